@@ -10,6 +10,7 @@ const root = fileURLToPath(new URL('../..', import.meta.url));
 export const releases = [
   'db6cda1fb7fb8d7f6ede3756bc5f937b55c85f86',
   '17e947ba567bf7aee294edf3dbdbc866f3087840',
+  'e90763cae5e80070b02e5324fcc74f735c429ee9',
 ] as const;
 
 export type Release = (typeof releases)[number];
