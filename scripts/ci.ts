@@ -1,6 +1,7 @@
 /** Runs all checks and tests for CI. Ends with `N passed, N failed`, the sum of both. */
 import { checks, runCheck } from './checks.ts';
-import { findTestFiles, runTests } from './test.ts';
+import { runTests } from './test.ts';
+import { findTestFiles } from './testing/selection.ts';
 
 function runChecks(): string[] {
   return Object.keys(checks).filter((name) => {
@@ -13,7 +14,10 @@ function runChecks(): string[] {
 }
 
 const failedChecks = runChecks();
-const tests = await runTests(findTestFiles(), true);
+const tests = await runTests(findTestFiles(), {
+  repeat: true,
+  recordDurations: process.argv.includes('--record-durations'),
+});
 const noTests = tests.passed + tests.failed === 0 ? ['tests: none found'] : [];
 const failures = [...failedChecks, ...noTests];
 if (failures.length > 0) {

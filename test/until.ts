@@ -1,18 +1,45 @@
 import { setTimeout as sleep } from 'node:timers/promises';
+import { inspect } from 'node:util';
+import { TransientError } from './failures.ts';
 
 /** How long a condition may take to come true on a machine that is ten times slower than usual, in milliseconds. */
 export const patienceMs = 120_000;
 
-/** Waits until a condition holds. @param what it is, or what tells that when it was in vain */
-export async function until(
-  what: string | (() => string),
-  condition: () => boolean | Promise<boolean>,
-  limitMs = patienceMs,
-): Promise<void> {
+type Condition = () => boolean | Promise<boolean>;
+
+/** What is waited for, or a function that describes it when the wait was in vain. */
+type Description = string | (() => string);
+
+async function comesTrue(condition: Condition, limitMs: number): Promise<boolean> {
   for (const end = Date.now() + limitMs; !(await condition()); await sleep(10)) {
     if (Date.now() > end) {
-      throw new Error(`this did not come true in time: ${typeof what === 'string' ? what : what()}`);
+      return false;
     }
+  }
+  return true;
+}
+
+/** Begins the message of a wait that was in vain. */
+export const timeoutPrefix = 'this did not come true in time: ';
+
+function inVain(what: Description): string {
+  return `${timeoutPrefix}${typeof what === 'string' ? what : what()}`;
+}
+
+/** Waits until a condition holds. If it never does, data may be lost or different, so CI does not repeat the test. */
+export async function until(what: Description, condition: Condition, limitMs = patienceMs): Promise<void> {
+  if (!(await comesTrue(condition, limitMs))) {
+    throw new Error(inVain(what));
+  }
+}
+
+/**
+ * Waits for a state of processes or connections, such as a server that answers or a leader that is known. CI repeats the test after a
+ * time-out, so the condition must not look at rows, positions or digests.
+ */
+export async function untilState(what: Description, condition: Condition, limitMs = patienceMs): Promise<void> {
+  if (!(await comesTrue(condition, limitMs))) {
+    throw new TransientError(inVain(what));
   }
 }
 
@@ -29,7 +56,7 @@ export async function within<Result>(limitMs: number, work: Promise<Result>): Pr
     for (let passedMs = 0; passedMs < limitMs; passedMs += tickMs) {
       await sleep(tickMs, undefined, { signal: ended.signal });
     }
-    throw new Error(`it took longer than ${limitMs} ms`);
+    throw new TransientError(`it took longer than ${limitMs} ms`);
   };
   try {
     return await Promise.race([work, late()]);
@@ -38,13 +65,13 @@ export async function within<Result>(limitMs: number, work: Promise<Result>): Pr
   }
 }
 
-/** Looks until what is found is enough; what was found then. */
-export async function eventually<T>(look: () => Promise<T>, isEnough: (found: T) => boolean): Promise<T> {
+/** Looks until what is found is enough, and returns it. @param wait `untilState` if what is looked at is no data */
+export async function eventually<T>(look: () => Promise<T>, isEnough: (found: T) => boolean, wait = until): Promise<T> {
   let found: T | undefined;
   const isFound = async () => {
     found = await look();
     return isEnough(found);
   };
-  await until(() => `what was looked for; found was ${JSON.stringify(found)}`, isFound);
+  await wait(() => `what was looked for; found was ${inspect(found, { depth: 6, breakLength: Infinity })}`, isFound);
   return found as T;
 }

@@ -1,4 +1,6 @@
 /** Runs random inputs for a fixed time. The seed is printed, and gives the same inputs again. */
+
+import { FailureContext } from '../failures.ts';
 import { RandomSource } from '../random-source.ts';
 
 const defaultSeconds = 5;
@@ -23,7 +25,7 @@ export async function fuzz(
       try {
         await round(new RandomSource(seed));
       } catch (cause) {
-        throw new Error(`${what}: QUORATE_FUZZ_SEED=${seed} failed: ${String(cause)}`, { cause });
+        throw new FailureContext(`${what}: QUORATE_FUZZ_SEED=${seed} failed: ${String(cause)}`, cause);
       }
     }
   };

@@ -8,6 +8,7 @@ import assert from 'node:assert/strict';
 import type { TestContext } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { createSeededRandom, type Random } from '../../src/runtime/interface.ts';
+import { FailureContext } from '../failures.ts';
 import type { MatrixCluster } from './matrix-cluster.ts';
 import type { MatrixNode } from './matrix-node.ts';
 
@@ -115,7 +116,7 @@ export async function eachRound(
     try {
       await run(new Round(scenario, index));
     } catch (error) {
-      throw new Error(`failed with KILL_MATRIX_SEED=${seed} KILL_MATRIX_ROUND=${index}`, { cause: error });
+      throw new FailureContext(`failed with KILL_MATRIX_SEED=${seed} KILL_MATRIX_ROUND=${index}`, error);
     }
   }
 }

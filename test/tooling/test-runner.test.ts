@@ -38,13 +38,28 @@ const failing =
   "import { test } from 'node:test'; test('fine', () => {}); test('bad', () => { throw new Error('x'); });";
 const skipping = "import { test } from 'node:test'; test('fine', () => {}); test('later', { skip: true }, () => {});";
 
-/** Fails in the given number of runs, then passes. */
-const failingTimes = (
-  times: number,
-) => `import { appendFileSync, readFileSync } from 'node:fs'; import { test } from 'node:test';
+const helpers = (name: string) => JSON.stringify(new URL(name, import.meta.url).href);
+
+/** A test file that knows how often it has been started: `runs`. */
+const counting = (body: string) => `
+  import assert from 'node:assert/strict'; import { appendFileSync, readFileSync } from 'node:fs';
+  import test from 'node:test';
+  import { reportDamage, TransientError } from ${helpers('../failures.ts')};
+  import { until, untilState } from ${helpers('../until.ts')};
   appendFileSync(import.meta.filename + '.runs', 'x');
   const runs = readFileSync(import.meta.filename + '.runs', 'utf8').length;
-  test('fine', () => {}); test('depends on luck', () => { if (runs <= ${times}) throw new Error('bad luck'); });`;
+  const unlucky = (times = 1) => { if (runs <= times) throw new TransientError('bad luck'); };
+${body}`;
+
+/** Times out in the given number of runs, then passes. */
+const failingTimes = (times: number) =>
+  counting(`test('fine', () => {}); test('depends on luck', () => unlucky(${times}));`);
+
+/** The names of the tests that have passed in repeats. */
+function repeated({ lines }: RunnerResult): string[] {
+  const later = lines.slice(lines.indexOf('--- again, alone:'));
+  return later.flatMap((line) => /^ *✔ (.*) \(/.exec(line)?.[1] ?? []);
+}
 
 test('passing files end with the sum of their tests and exit code 0', () => {
   const { code, lines } = runFiles(passing, passing, skipping);
@@ -95,6 +110,70 @@ test('when many files fail, they are not run again', () => {
     Array.from({ length: 11 }, () => failingTimes(1)),
   );
   assert.equal(lines.at(-1), '11 passed, 11 failed');
+});
+
+test('only the test that has timed out is repeated, also in a suite and with its subtests', () => {
+  const text = counting(`test('first', () => {});
+    test.describe('suite', () => { test('fine', () => {}); test('a.b (c)', () => untilState('x', () => runs > 1, 0)); });
+    test('parent', async (t) => { await t.test('step', () => {}); await t.test('slow', { timeout: 500 }, async (t) => {
+      if (runs === 1) await new Promise((resolve) => t.signal.addEventListener('abort', resolve));
+    }); });`);
+  const result = run(['--all'], [text]);
+  assert.deepEqual(repeated(result), ['a.b (c)', 'suite', 'step', 'slow', 'parent']);
+  assert.equal(result.lines.at(-1), '6 passed, 0 failed');
+});
+
+test('where tests share something, a test is repeated together with those before it', () => {
+  const text = counting(`let rows = 0;
+    test('writes', () => { rows += 1; });
+    test('reads', () => { unlucky(); assert.equal(rows, 1); });
+    test('later', () => {});`);
+  const result = run(['--all'], [text]);
+  assert.deepEqual(repeated(result), ['writes', 'reads']);
+  assert.equal(result.lines.at(-1), '3 passed, 0 failed');
+});
+
+test('the whole file is repeated if its set-up was unlucky, or a name has changed', () => {
+  const texts = [
+    `if (runs === 1) throw Object.assign(new Error('taken'), { code: 'EADDRINUSE' }); test('one', () => {});`,
+    `test.describe('suite', () => { test.before(() => unlucky()); test('two', () => {}); });`,
+    `test('seed ' + runs, () => unlucky());`,
+  ];
+  const result = run(['--all'], texts.map(counting));
+  const names = repeated(result).filter((name) => !name.endsWith('.test.ts'));
+  assert.deepEqual(names.sort(), ['one', 'seed 3', 'suite', 'two']);
+  assert.equal(result.lines.at(-1), '3 passed, 0 failed');
+});
+
+test('a wrong result is never repeated, also where a time-out would hide it', () => {
+  const wrong = 'assert.equal(runs, 2)';
+  const texts = [
+    `test('wrong', () => ${wrong});`,
+    `test('never converges', () => until('the replica has the row', () => runs > 1, 0));`,
+    `test('slow', () => unlucky()); test('wrong', () => ${wrong});`,
+    `test('slow', async (t) => { await t.test('wrong', () => ${wrong}); unlucky(); });`,
+    `test('wrong too late', () => { setTimeout(() => ${wrong}, 20); }); test('slow', () => unlucky());`,
+    `test('wrong too late', () => { setTimeout(async () => ${wrong}, 20); }); test('slow', () => unlucky());`,
+    `test('slow', () => { reportDamage('{"state":"diverged"}'); unlucky(); });`,
+    `test('fine', () => {}); test.after(() => ${wrong});`,
+    `test('ends the process', () => { if (runs === 1) process.exit(3); });`,
+  ];
+  const { code, lines } = run(['--all'], texts.map(counting));
+  assert.equal(lines.filter((line) => line.startsWith('--- not repeated')).length, texts.length, lines.join('\n'));
+  assert.ok(!lines.includes('--- again, alone:'));
+  assert.equal(code, 1);
+});
+
+test('damage that an earlier test has caused on its own servers does not prevent a repeat', () => {
+  const text = counting(`test('diverges', async () => {
+      reportDamage('{"state":"diverged"}');
+      await new Promise((resolve) => setTimeout(resolve, 200));
+    });
+    test('unavailable', async () => {
+      const refusal = Object.assign(new Error('no'), { code: runs === 1 ? 'UNAVAILABLE' : 'SQL_ERROR' });
+      await assert.rejects(Promise.reject(refusal), { code: 'SQL_ERROR' });
+    });`);
+  assert.deepEqual(repeated(run(['--all'], [text])), ['unavailable']);
 });
 
 test('without --all, a failure counts the first time', () => {
