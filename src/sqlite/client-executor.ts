@@ -1,22 +1,20 @@
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
-import type { CaptureMark } from './capture/capture-buffer.ts';
-import type { ChangeCapture } from './capture/change-capture.ts';
+import { assertInvariant } from '../errors/interface.ts';
+import type { CaptureStrategy, WriteSet } from './capture/capture-strategy.ts';
+import { type ChangeCapture, type Comparison, MispredictedRowid, type WriteResult } from './capture/change-capture.ts';
 import { unkeyedParent } from './capture/foreign-keys.ts';
-import type { ShadowCapture } from './capture/shadow-capture.ts';
 import { reorderedByTrigger } from './capture/update-order.ts';
 import type { ClientTransaction } from './client-transaction.ts';
-import { InnerSavepoint, requireTransaction } from './inner-savepoint.ts';
 import type { PrivateSchema } from './merge/private-schema.ts';
 import { operationKinds } from './operations/operation-format.ts';
 import type { PrimaryOptions } from './primary-options.ts';
+import type { SavepointStack } from './savepoint-stack.ts';
 import { refuseSchema, refuseStrings } from './schema/schema-rules.ts';
 import { legacyAlterText } from './schema/schema-statements.ts';
-import { statisticsSql } from './schema/sqlite-tables.ts';
 import type { SchemaSnapshot, TableCatalogue } from './schema/table-catalogue.ts';
-import type { TableShape } from './schema/table-shape.ts';
-import { parsePragma } from './sql/pragmas.ts';
 import { parseSavepoint, requireSavepointRoom } from './sql/statement-text.ts';
-import { mapSqliteError } from './sqlite-errors.ts';
+import { mapSqliteError, requireTransaction } from './sqlite-errors.ts';
+import { withSelectedValues } from './statements/rewritten-statement.ts';
 import type { ClientStatement, StatementPreparer } from './statements/statement-preparer.ts';
 import type { BoundParameters } from './statements/value-binding.ts';
 import type { Statement, StatementDescription, StatementResult } from './types.ts';
@@ -25,7 +23,7 @@ interface ExecutorParts {
   readonly db: DatabaseSync;
   readonly catalogue: TableCatalogue;
   readonly capture: ChangeCapture;
-  readonly shadow: ShadowCapture;
+  readonly savepoints: SavepointStack;
   readonly preparer: StatementPreparer;
   readonly privateSchema: PrivateSchema | undefined;
   /** Refuses schema changes. */
@@ -33,34 +31,47 @@ interface ExecutorParts {
   readonly options: PrimaryOptions;
 }
 
+type ScanOrder = Extract<CaptureStrategy, { readonly kind: 'scan-order' }>;
+
+/** A client's statement with its parameters. It can run several times, if a first attempt is undone. */
+interface Execution {
+  /** As the client has sent it. */
+  readonly text: string;
+  readonly statement: ClientStatement;
+  readonly execute: () => StatementResult;
+}
+
 export const emptyResult: StatementResult = { columns: [], columnTypes: [], rows: [], changes: 0, lastInsertRowid: 0n };
 
-/** Runs the statements of client transactions and captures their changes. A failed statement is undone completely. */
+/**
+ * Runs the statements of client transactions by their `CaptureStrategy`. A failed statement is undone completely.
+ *
+ * Some statements fail only because of their capture triggers. They run again with a slower form of capture, so that the client gets the
+ * result that SQLite would give without replication.
+ */
 export class ClientExecutor {
   readonly #db: DatabaseSync;
   readonly #catalogue: TableCatalogue;
   readonly #capture: ChangeCapture;
-  readonly #shadow: ShadowCapture;
+  readonly #savepoints: SavepointStack;
   readonly #preparer: StatementPreparer;
   readonly #privateSchema: PrivateSchema | undefined;
   /** For statements with RETURNING: SQLite's values for the last statement that wrote. */
   readonly #lastChange: StatementSync;
   readonly #options: PrimaryOptions;
-  readonly #savepoint: InnerSavepoint;
   readonly #schemaVersion: StatementSync;
   readonly #checkSchema: ExecutorParts['checkSchema'];
 
-  constructor({ db, catalogue, capture, shadow, preparer, privateSchema, checkSchema, options }: ExecutorParts) {
+  constructor({ db, catalogue, capture, savepoints, preparer, privateSchema, checkSchema, options }: ExecutorParts) {
     this.#db = db;
     this.#catalogue = catalogue;
     this.#capture = capture;
-    this.#shadow = shadow;
+    this.#savepoints = savepoints;
     this.#preparer = preparer;
     this.#privateSchema = privateSchema;
     this.#checkSchema = checkSchema;
     this.#options = options;
     this.#lastChange = db.prepare('SELECT changes(), last_insert_rowid()', { readBigInts: true, returnArrays: true });
-    this.#savepoint = new InnerSavepoint(db, '_quorate_statement');
     this.#schemaVersion = db.prepare('PRAGMA main.schema_version');
   }
 
@@ -71,89 +82,60 @@ export class ClientExecutor {
   }
 
   run(client: ClientTransaction, request: Statement, bigint: boolean): StatementResult {
-    this.#capture.begin();
     try {
-      return this.#run(client, request, bigint);
+      return this.#prepareAndRun(client, request, bigint);
     } catch (error) {
       requireTransaction(this.#db, error);
-      if (this.#capture.holdsTooMuch) {
-        const result = this.#runThroughDisk(client, request, bigint);
-        if (result !== undefined) {
-          return result;
-        }
-      }
-      const schema = this.#catalogue.current;
-      const again = () => this.#run(client, request, bigint);
-      const parent = unkeyedParent(error, request.sql, schema);
-      if (parent !== undefined) {
-        return this.#guarded(() => this.#capture.insertAlone(parent, again));
-      }
-      const reordered = reorderedByTrigger(error, () => this.#preparer.prepare(request.sql).effects, schema);
-      if (reordered !== undefined && this.#succeedsUncaptured(reordered, again)) {
-        return this.#guarded(() => this.#capture.comparingAllRows(reordered, again));
-      }
-      throw error;
+      return this.#prepareAgain(error, client, request, bigint);
     }
   }
 
-  /** Whether a statement succeeds without the capture triggers of a table. It is undone. */
-  #succeedsUncaptured(table: TableShape, statement: () => StatementResult): boolean {
-    const mark = this.#capture.buffer.mark();
-    this.#savepoint.begin();
-    try {
-      this.#capture.triggers.exchange(table, [], statement);
-      return true;
-    } catch {
-      return false;
-    } finally {
-      this.#undo(mark);
+  /** Continues after errors that need other triggers or another text before the statement is prepared. */
+  #prepareAgain(error: unknown, client: ClientTransaction, request: Statement, bigint: boolean): StatementResult {
+    if (error instanceof MispredictedRowid) {
+      // The net effect is right for the rowid -1, and a SELECT for a rowid that SQLite has evaluated twice.
+      const sql = this.#preparer.captureNetEffect(error.table) ? request.sql : withSelectedValues(request.sql);
+      assertInvariant(sql !== undefined, 'all rows are compared if nothing else helps');
+      return this.run(client, { ...request, sql }, bigint);
     }
+    const parent = unkeyedParent(error, request.sql, this.#catalogue.current);
+    if (parent !== undefined) {
+      const insert = () => this.#prepareAndRun(client, request, bigint);
+      return this.#savepoints.atomically(() => this.#capture.readingBack(parent, insert));
+    }
+    throw error;
   }
 
-  #runThroughDisk(client: ClientTransaction, request: Statement, bigint: boolean): StatementResult | undefined {
-    const { writtenTables } = this.#preparer.prepare(request.sql).effects;
-    return this.#guarded(() => this.#capture.throughDisk(writtenTables, () => this.#run(client, request, bigint)));
-  }
-
-  #run(client: ClientTransaction, request: Statement, bigint: boolean): StatementResult {
+  #prepareAndRun(client: ClientTransaction, request: Statement, bigint: boolean): StatementResult {
     const statement = this.#preparer.prepare(request.sql);
     const bound = statement.bind(request);
-    if (statement.effects.firesTriggers) {
-      this.#privateSchema?.install(statement.effects.isVolatile);
+    const { effects, finalState } = statement;
+    if (effects.firesTriggers) {
+      this.#privateSchema?.install(effects.isVolatile);
     }
-    if (statement.plain) {
-      return this.#runRows(statement, bound, bigint);
+    if (finalState !== undefined) {
+      client.mayChange(this.#db, finalState);
     }
-    if (statement.writesStatistics) {
-      client.statisticsBefore ??= statisticsSql(this.#db);
-    }
-    switch (statement.kind) {
-      case 'schema':
-        return this.#runSchema(client, statement, bound);
-      case 'transaction-control':
-        return this.#runSavepoint(client, statement);
-      case 'pragma':
-        return this.#runPragma(client, statement, bigint);
-      default:
-        return this.#runSpecial(client, statement, bound, bigint);
-    }
+    const execute = () => (statement.returnsRows ? this.#fetch(statement, bound, bigint) : statement.execute(bound));
+    const result = this.#runBy(statement.strategy, client, { text: request.sql, statement, execute });
+    client.usesTemp ||= effects.createsTemp;
+    return result;
   }
 
-  #runRows(statement: ClientStatement, bound: BoundParameters, bigint: boolean): StatementResult {
-    const mark = this.#capture.buffer.mark();
-    this.#capture.statementReplaces = statement.replaces;
-    const { givenRow } = statement;
-    const given = givenRow && this.#capture.given(givenRow, bound);
-    try {
-      const result = statement.returnsRows ? this.#fetch(statement, bound, bigint) : statement.execute(bound);
-      if (given !== undefined && result.changes > 0) {
-        this.#capture.addGiven(given, result.lastInsertRowid);
-      }
-      this.#capture.settle();
-      return result;
-    } catch (error) {
-      this.#capture.rewind(mark);
-      throw error;
+  #runBy(strategy: CaptureStrategy, client: ClientTransaction, execution: Execution): StatementResult {
+    switch (strategy.kind) {
+      case 'none':
+        return execution.execute();
+      case 'savepoint':
+        return this.#runSavepoint(client, execution.statement);
+      case 'rows':
+        return strategy.writes.virtual
+          ? this.#writeVirtual(strategy.writes, client, execution)
+          : this.#writeRows(strategy.writes, execution);
+      case 'scan-order':
+        return this.#updateInScanOrder(strategy, execution);
+      case 'schema':
+        return this.#runSchema(strategy.writes, client, execution);
     }
   }
 
@@ -168,77 +150,112 @@ export class ClientExecutor {
     return { columns, columnTypes, rows, changes: Number(changes), lastInsertRowid };
   }
 
-  /** Runs statements that need a session, their own savepoint, or a check of sqlite_sequence. */
-  #runSpecial(
-    client: ClientTransaction,
-    statement: ClientStatement,
-    bound: BoundParameters,
-    bigint: boolean,
-  ): StatementResult {
-    if (statement.writesVirtual) {
-      this.#shadow.open();
+  /** Runs one statement that changes rows, captured and audited. It is undone if it fails. Merges and imports use this, too. */
+  write<Result extends WriteResult>(writes: WriteSet, statement: () => Result): Result {
+    if (writes.virtual) {
+      this.#capture.shadow.open();
     }
-    for (const name of statement.sequences) {
-      client.sequences.add(name);
-    }
-    client.allSequences ||= statement.writesSequenceTable;
-    client.usesTemp ||= statement.effects.createsTemp;
-    const { reorderedTable } = statement;
-    if (reorderedTable !== undefined) {
-      return this.#guarded(() => this.#runInScanOrder(reorderedTable, statement, bound));
-    }
-    const version = statement.writesVirtual ? this.#schemaVersion.get()?.schema_version : undefined;
-    const result = statement.guarded
-      ? this.#guarded(() => this.#runRows(statement, bound, bigint))
-      : this.#runRows(statement, bound, bigint);
-    if (statement.writesVirtual && this.#schemaVersion.get()?.schema_version !== version) {
-      this.#logHiddenTables(client);
-    }
-    return result;
+    const captured = () => this.#capture.run(writes, statement);
+    return writes.undoneBy === 'sqlite' ? this.#savepoints.statement(captured) : this.#savepoints.atomically(captured);
   }
 
-  /**
-   * FTS3 creates a table at its first automatic merge, without a schema statement. A replica must reopen its virtual tables to
-   * see it.
-   */
+  #writeRows(writes: WriteSet, execution: Execution): StatementResult {
+    try {
+      return this.write(writes, execution.execute);
+    } catch (error) {
+      requireTransaction(this.#db, error);
+      return this.#writeAgain(error, writes, execution);
+    }
+  }
+
+  /** Continues after errors that the usual triggers have caused. Each form of capture is tried at most once for a table. */
+  #writeAgain(error: unknown, writes: WriteSet, execution: Execution): StatementResult {
+    const capture = this.#capture;
+    const again = () => this.#writeRows(writes, execution);
+    const spillable = capture.holdsTooMuch ? capture.spillable(writes.tables) : [];
+    if (spillable.length > 0) {
+      return this.#savepoints.atomically(() => capture.throughDisk(spillable, again));
+    }
+    const comparison = this.#comparisonAfter(error, execution);
+    if (comparison !== undefined) {
+      return this.#savepoints.atomically(() => capture.comparingAllRows(comparison, again));
+    }
+    throw error;
+  }
+
+  /** The table whose rows must all be compared, if triggers cannot capture its changes. */
+  #comparisonAfter(error: unknown, { text, statement, execute }: Execution): Comparison | undefined {
+    if (error instanceof MispredictedRowid) {
+      // What `#prepareAgain` tries is cheaper than a comparison.
+      const isLastResort =
+        this.#catalogue.current.netTables.has(error.table.name) && withSelectedValues(text) === undefined;
+      return isLastResort ? { table: error.table, reason: 'replace' } : undefined;
+    }
+    const table = reorderedByTrigger(error, statement.effects, this.#catalogue.current);
+    if (table === undefined || this.#capture.compares(table)) {
+      return undefined;
+    }
+    const savepoint = this.#savepoints.push();
+    try {
+      return this.#capture.succeedsWithout(table, execute) ? { table, reason: 'order' } : undefined;
+    } finally {
+      this.#savepoints.undo(savepoint);
+    }
+  }
+
+  /** FTS3 creates a table at its first automatic merge, without a schema statement. */
+  #writeVirtual(writes: WriteSet, client: ClientTransaction, execution: Execution): StatementResult {
+    const version = this.#schemaVersion.get()?.schema_version;
+    const result = this.#writeRows(writes, execution);
+    try {
+      if (this.#schemaVersion.get()?.schema_version !== version) {
+        this.#logHiddenTables(client);
+      }
+      return result;
+    } catch (error) {
+      // A savepoint could undo the statement now, but it would make every write to a full-text index flush its pending terms.
+      this.#capture.refuseCommit(mapSqliteError(error));
+      throw error;
+    }
+  }
+
+  /** A replica must reopen its virtual tables to see the new table. */
   #logHiddenTables(client: ClientTransaction): void {
     const before = this.#catalogue.current;
     const { tables } = this.#catalogue.refresh();
     this.#capture.triggers.follow(before);
-    this.#capture.buffer.closeRows();
+    this.#preparer.clear();
+    client.changesSchema = true;
     for (const [name, { sql }] of tables) {
       if (!before.tables.has(name)) {
         const statements = `${sql}; PRAGMA writable_schema = RESET`;
         this.#capture.buffer.append(operationKinds.schema, Buffer.from(statements, 'utf8'));
       }
     }
-    client.changesSchema = true;
-    this.#preparer.clear();
   }
 
   /**
-   * Runs an UPDATE as SQLite does without capture triggers, inside a savepoint. The order only matters for several rows, and most
-   * updates change one, so it first runs like any other statement.
+   * Runs an UPDATE as SQLite does without capture triggers. The order only matters for several rows, and most updates change one, so it
+   * first runs like any other statement.
    */
-  #runInScanOrder(table: TableShape, statement: ClientStatement, bound: BoundParameters): StatementResult {
-    const mark = this.#capture.buffer.mark();
-    const again = () => {
-      this.#savepoint.rewind();
-      this.#capture.rewind(mark);
-    };
-    if (!statement.resolvesConflicts) {
-      const first = this.#unlessViolated(() => this.#runRows(statement, bound, false));
-      if (first !== undefined && first.changes <= 1) {
-        return first;
+  #updateInScanOrder(strategy: ScanOrder, execution: Execution): StatementResult {
+    const { writes, table, resolvesConflicts } = strategy;
+    return this.#savepoints.atomically(() => {
+      const start = this.#savepoints.top;
+      if (!resolvesConflicts) {
+        const first = this.#unlessViolated(() => this.#writeRows(writes, execution));
+        if (first !== undefined && first.changes <= 1) {
+          return first;
+        }
+        this.#savepoints.rollbackTo(start);
       }
-      again();
-    }
-    const result = this.#capture.inScanOrder(table, () => statement.execute(bound));
-    if (result !== undefined) {
-      return result;
-    }
-    again();
-    return this.#runRows(statement, bound, false);
+      const result = this.#capture.inScanOrder(table, execution.execute);
+      if (result !== undefined) {
+        return result;
+      }
+      this.#savepoints.rollbackTo(start);
+      return this.#writeRows(writes, execution);
+    });
   }
 
   #unlessViolated<Result>(action: () => Result): Result | undefined {
@@ -253,62 +270,34 @@ export class ClientExecutor {
     }
   }
 
-  /** Runs an action in a savepoint, which is rolled back after a failure. */
-  #guarded<Result>(action: () => Result): Result {
-    const mark = this.#capture.buffer.mark();
-    this.#savepoint.begin();
-    try {
-      const result = action();
-      this.#savepoint.release();
-      return result;
-    } catch (error) {
-      this.#undo(mark);
-      throw error;
-    }
-  }
-
-  #undo(mark: CaptureMark): void {
-    this.#capture.rewind(mark);
-    this.#savepoint.undo();
-  }
-
-  #runSchema(client: ClientTransaction, statement: ClientStatement, bound: BoundParameters): StatementResult {
-    this.#shadow.flush();
-    this.#capture.buffer.closeRows();
-    if (statement.effects.changesSchema) {
+  #runSchema(writes: WriteSet, client: ClientTransaction, execution: Execution): StatementResult {
+    const { effects } = execution.statement;
+    this.#capture.flush();
+    if (effects.changesSchema) {
       this.#privateSchema?.remove();
     }
-    const before = this.#catalogue.current;
-    try {
-      this.#guarded(() => this.#changeSchema(statement, bound));
-    } catch (error) {
-      this.#capture.triggers.rolledBack();
-      this.#catalogue.restore(before);
-      this.#preparer.clear();
-      throw error;
-    }
+    this.#savepoints.atomically(() => this.#changeSchema(writes, execution));
     this.#preparer.clear();
-    client.changesSchema ||= statement.effects.changesSchema;
-    client.usesTemp ||= statement.effects.createsTemp;
+    client.changesSchema ||= effects.changesSchema;
     return emptyResult;
   }
 
-  #changeSchema(statement: ClientStatement, bound: BoundParameters): void {
+  #changeSchema(writes: WriteSet, execution: Execution): void {
+    const { sql, effects } = execution.statement;
     const before = this.#catalogue.current;
-    this.#capture.triggers.release(statement.sql, statement.effects.alteredTables);
-    this.#capture.statementReplaces = false;
-    statement.execute(bound);
-    this.#capture.settle();
-    const after = this.#catalogue.refresh(statement.sql);
-    refuseSchema(before, after, statement.effects.createdTable);
+    this.#capture.triggers.release(sql, effects.alteredTables);
+    if (writes.virtual) {
+      this.#capture.shadow.openFor(writes.tables);
+    }
+    this.#writeRows(writes, execution);
+    this.#capture.flush();
+    const after = this.#catalogue.refresh(sql);
+    refuseSchema(before, after, effects.createdTable);
     this.#checkSchema(before, after);
     this.#capture.triggers.follow(before);
     if (!after.rows.equals(before.rows)) {
-      this.#logSchemaChange(
-        before,
-        statement,
-        this.#altersAsLegacy() ? legacyAlterText(statement.sql, before.tables, after.tables) : statement.sql,
-      );
+      const logged = this.#altersAsLegacy() ? legacyAlterText(sql, before.tables, after.tables) : sql;
+      this.#logSchemaChange(before, execution.statement, logged);
     }
   }
 
@@ -325,50 +314,32 @@ export class ClientExecutor {
     }
   }
 
-  #runSavepoint(client: ClientTransaction, statement: ClientStatement): StatementResult {
-    const { action, name } = parseSavepoint(statement.sql);
-    if (action === 'savepoint') {
-      requireSavepointRoom(client.savepoints);
-      this.#shadow.flush();
-      this.#capture.buffer.closeRows();
-    }
-    statement.statement.run();
-    if (action === 'savepoint') {
-      client.push({ name, mark: this.#capture.buffer.mark(), schema: this.#catalogue.current });
-    } else if (action === 'release') {
-      client.release(name);
-    } else {
-      this.#rewind(client, name);
-    }
-    return emptyResult;
-  }
-
-  #rewind(client: ClientTransaction, name: string): void {
-    const savepoint = client.rewindTo(name);
-    if (savepoint === undefined) {
-      return;
-    }
-    this.#shadow.discard();
-    this.#capture.triggers.rolledBack();
-    this.#capture.buffer.rewind(savepoint.mark);
-    this.#catalogue.restore(savepoint.schema);
-    this.#preparer.clear();
-  }
-
   /** SQLite accepts many spellings of "on", so it is asked for the value. */
   #altersAsLegacy(): boolean {
     const isSet = this.#preparer.authorizer.appliedPragmas.has('legacy_alter_table');
     return isSet && Number(this.#db.prepare('PRAGMA legacy_alter_table').get()?.legacy_alter_table) === 1;
   }
 
-  #runPragma(client: ClientTransaction, statement: ClientStatement, bigint: boolean): StatementResult {
-    const call = parsePragma(statement.sql);
-    client.setsPragmas ||=
-      call?.argument !== null && (call?.name === 'user_version' || call?.name === 'application_id');
-    if (statement.returnsRows) {
-      return this.#fetch(statement, [], bigint);
+  #runSavepoint(client: ClientTransaction, statement: ClientStatement): StatementResult {
+    const { action, name } = parseSavepoint(statement.sql);
+    const savepoints = this.#savepoints;
+    if (action === 'savepoint') {
+      requireSavepointRoom(savepoints.top.depth - client.start.depth);
+      this.#capture.flush();
+      savepoints.push(name);
+      return emptyResult;
     }
-    statement.statement.run();
+    const savepoint = savepoints.find(name);
+    if (savepoint === undefined) {
+      // SQLite knows no savepoint by a client's name, so this throws its own error.
+      statement.statement.run();
+    }
+    assertInvariant(savepoint !== undefined, 'SQLite refuses an unknown savepoint');
+    if (action === 'release') {
+      savepoints.release(savepoint);
+    } else {
+      savepoints.rollbackTo(savepoint);
+    }
     return emptyResult;
   }
 }

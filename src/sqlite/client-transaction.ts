@@ -1,9 +1,11 @@
 import type { DatabaseSync } from 'node:sqlite';
 import { QuorateError } from '../errors/interface.ts';
-import type { CaptureBuffer, CaptureMark } from './capture/capture-buffer.ts';
+import type { CaptureBuffer } from './capture/capture-buffer.ts';
+import type { FinalState } from './capture/capture-strategy.ts';
 import { readPlainRows } from './digest/stored-rows.ts';
 import { ByteWriter } from './operations/byte-writer.ts';
 import { operationKinds, pragmaCodes, sequenceFlags } from './operations/operation-format.ts';
+import type { Savepoint } from './savepoint-stack.ts';
 import { hasTable, isInternalName } from './schema/internal-schema.ts';
 import {
   hideInternalStatistics,
@@ -16,19 +18,12 @@ import type { SchemaSnapshot } from './schema/table-catalogue.ts';
 import { quoteIdentifier } from './sql/tokenizer.ts';
 import type { SqlValue } from './types.ts';
 
-/** A savepoint of a client. */
-interface ClientSavepoint {
-  readonly name: string;
-  readonly mark: CaptureMark;
-  readonly schema: SchemaSnapshot;
-}
-
 /** State of the open client transaction. */
 export class ClientTransaction {
+  /** Its savepoint, or the start of the group; see `PrimaryConnection.beginClient`. */
+  readonly start: Savepoint;
   /** The schema when it began. */
   readonly schema: SchemaSnapshot;
-  /** It has no savepoint; see `PrimaryConnection.beginClient`. */
-  readonly undoesGroup: boolean;
   /** Statements that ran without an error. */
   statements = 0;
   /** AUTOINCREMENT tables that may have new rows. */
@@ -43,35 +38,30 @@ export class ClientTransaction {
   isMerging = false;
   /** The statistics of the query planner before the first statement that may have changed them. */
   statisticsBefore: string | undefined;
-  readonly #savepoints: ClientSavepoint[] = [];
 
-  constructor(schema: SchemaSnapshot, undoesGroup: boolean) {
+  constructor(start: Savepoint, schema: SchemaSnapshot) {
+    this.start = start;
     this.schema = schema;
-    this.undoesGroup = undoesGroup;
   }
 
-  get savepoints(): number {
-    return this.#savepoints.length;
+  /** Whether it has no savepoint, so that only a rollback of the whole group undoes it. */
+  get undoesGroup(): boolean {
+    return this.start.depth === 0;
   }
 
-  push(savepoint: ClientSavepoint): void {
-    this.#savepoints.push(savepoint);
-  }
-
-  /** Removes a savepoint and those inside it. */
-  release(name: string): void {
-    this.#savepoints.length = Math.max(0, this.#indexOf(name));
-  }
-
-  /** Returns the innermost savepoint with this name, and removes those inside it. */
-  rewindTo(name: string): ClientSavepoint | undefined {
-    const index = this.#indexOf(name);
-    this.#savepoints.length = Math.max(0, index + 1);
-    return this.#savepoints[index];
-  }
-
-  #indexOf(name: string): number {
-    return this.#savepoints.findLastIndex((savepoint) => savepoint.name === name);
+  /** Call this before a statement that may change this state. A rollback does not take it back: an unchanged value is logged then. */
+  mayChange(db: DatabaseSync, { sequences, statistics, header }: FinalState): void {
+    if (sequences === 'all') {
+      this.allSequences = true;
+    } else {
+      for (const name of sequences) {
+        this.sequences.add(name);
+      }
+    }
+    if (statistics) {
+      this.statisticsBefore ??= statisticsSql(db);
+    }
+    this.setsPragmas ||= header;
   }
 }
 
@@ -179,12 +169,6 @@ export function refuseLoneTempStatement(client: ClientTransaction): void {
       hint: 'Create and use it in one interactive transaction or batch, or use an ordinary table.',
     });
   }
-}
-
-export function tempTriggerRefusal(): QuorateError {
-  return new QuorateError('UNSUPPORTED_STATEMENT', 'TEMP triggers are not allowed', {
-    hint: 'Create an ordinary trigger, which is replicated.',
-  });
 }
 
 /**

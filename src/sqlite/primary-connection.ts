@@ -1,14 +1,13 @@
-import type { DatabaseSync, StatementSync } from 'node:sqlite';
+import type { DatabaseSync } from 'node:sqlite';
 import { assertInvariant, QuorateError } from '../errors/interface.ts';
 import { ChangeCapture } from './capture/change-capture.ts';
 import { DeferredForeignKeys } from './capture/foreign-keys.ts';
-import { ShadowCapture } from './capture/shadow-capture.ts';
+import { ReplayCheck } from './capture/replay-check.ts';
 import { ClientExecutor, emptyResult } from './client-executor.ts';
 import { appendFinalState, ClientTransaction, dropTempObjects, refuseLoneTempStatement } from './client-transaction.ts';
 import { compactFile, compactionMarker, isCompaction } from './files/compaction.ts';
 import { opened } from './files/database-file.ts';
 import { encodeKey, IdempotencyKeys, type KeyedTransaction } from './idempotency-keys.ts';
-import { InnerSavepoint } from './inner-savepoint.ts';
 import type { MergeConnection } from './merge/captured-rows.ts';
 import { ClientRules } from './merge/client-rules.ts';
 import { KeyBlocks } from './merge/key-blocks.ts';
@@ -16,9 +15,10 @@ import { partIn } from './merge/part.ts';
 import { PrivateSchema } from './merge/private-schema.ts';
 import { markerOperations, operationKinds } from './operations/operation-format.ts';
 import type { PrimaryOptions } from './primary-options.ts';
+import { SavepointStack } from './savepoint-stack.ts';
 import { emptinessSql } from './schema/internal-schema.ts';
 import { SchemaHistory } from './schema/schema-history.ts';
-import { type SchemaSnapshot, TableCatalogue } from './schema/table-catalogue.ts';
+import { TableCatalogue } from './schema/table-catalogue.ts';
 import { pragmaStatements } from './sql/pragmas.ts';
 import { isDiskFull } from './sqlite-errors.ts';
 import type { ProgramFunction } from './statements/program-functions.ts';
@@ -45,7 +45,6 @@ export class PrimaryConnection extends WritingConnection {
   readonly #db: DatabaseSync;
   readonly #catalogue: TableCatalogue;
   readonly #capture: ChangeCapture;
-  readonly #shadow: ShadowCapture;
   readonly #preparer: StatementPreparer;
   readonly #executor: ClientExecutor;
   readonly #deferred: DeferredForeignKeys;
@@ -55,10 +54,8 @@ export class PrimaryConnection extends WritingConnection {
   readonly #rules: ClientRules | undefined;
   readonly #size: SizeLimit | undefined;
   readonly multi: PrimaryOptions['multi'];
-  readonly #control: Readonly<Record<'begin' | 'commit', StatementSync>>;
-  readonly #savepoint: InnerSavepoint;
-  /** The schema at `begin`. */
-  #groupSchema: SchemaSnapshot;
+  readonly #savepoints: SavepointStack;
+  readonly #replay: ReplayCheck | undefined;
   #client: ClientTransaction | undefined;
   #compacted = false;
   /** Whether there was no room for something in the group. */
@@ -71,22 +68,26 @@ export class PrimaryConnection extends WritingConnection {
     super(db);
     this.#db = db;
     this.#catalogue = new TableCatalogue(db);
-    this.#groupSchema = this.#catalogue.current;
     const { multi = partIn(db, options.identity) } = options;
     this.multi = multi;
     const keys = multi && new KeyBlocks(db, this.#catalogue, 'slot' in multi ? multi.slot : 0);
     this.#capture = new ChangeCapture(db, this.#catalogue, keys, options);
-    this.#shadow = new ShadowCapture(db, this.#catalogue, this.#capture.buffer);
     this.#preparer = new StatementPreparer(db, this.#catalogue, this.#capture, options);
+    this.#savepoints = new SavepointStack(db, {
+      catalogue: this.#catalogue,
+      capture: this.#capture,
+      statements: this.#preparer,
+    });
     const { appliedPragmas } = this.#preparer.authorizer;
-    this.#privateSchema = keys && new PrivateSchema(db, this.#catalogue, keys, appliedPragmas);
+    this.#privateSchema =
+      keys && new PrivateSchema({ db, catalogue: this.#catalogue, savepoints: this.#savepoints, keys, appliedPragmas });
     this.#rules = multi && new ClientRules(db, this.#catalogue, multi);
     this.#size = options.maxDatabaseBytes ? new SizeLimit(db, options.maxDatabaseBytes) : undefined;
     this.#executor = new ClientExecutor({
       db,
       catalogue: this.#catalogue,
       capture: this.#capture,
-      shadow: this.#shadow,
+      savepoints: this.#savepoints,
       preparer: this.#preparer,
       privateSchema: this.#privateSchema,
       checkSchema: (before, after) => this.#rules?.checkSchema(this.#client, before, after),
@@ -95,8 +96,7 @@ export class PrimaryConnection extends WritingConnection {
     this.#deferred = new DeferredForeignKeys(db);
     this.#keys = new IdempotencyKeys(db);
     this.#history = new SchemaHistory(db);
-    this.#control = { begin: db.prepare('BEGIN IMMEDIATE'), commit: db.prepare('COMMIT') };
-    this.#savepoint = new InnerSavepoint(db, '_quorate_client');
+    this.#replay = ReplayCheck.of(db, this.#catalogue, options);
   }
 
   /**
@@ -137,7 +137,8 @@ export class PrimaryConnection extends WritingConnection {
       db: this.#db,
       catalogue: this.#catalogue,
       capture: this.#capture,
-      shadow: this.#shadow,
+      savepoints: this.#savepoints,
+      write: (writes, statement) => this.#guarded(() => this.#executor.write(writes, statement)),
       run: (statement) => this.#run(this.#mergingClient(), statement, false),
       asReplication: (action) => this.#mergingClient() && this.asReplication(action),
       noteSequence: (table) => this.#openClient().sequences.add(table),
@@ -165,27 +166,27 @@ export class PrimaryConnection extends WritingConnection {
         // Without foreign keys statements write to fewer tables, so their capture triggers may be missing.
         this.#preparer.clear();
       }
-      this.#control.begin.run();
+      this.#savepoints.begin();
+      this.#replay?.begun();
     });
-    this.#groupSchema = this.#catalogue.current;
   }
 
   /** Commits the group, which makes its changes visible to readers. */
   commit(): void {
-    translated(() => this.#control.commit.run());
-    this.#capture.triggers.committed();
-    this.#groupSchema = this.#catalogue.current;
+    assertInvariant(this.#client === undefined, 'a group commits only changes that were returned for the log');
+    translated(() => this.#savepoints.commit());
     this.#compacted = false;
     this.#freeRoom();
+    this.#replay?.committed();
   }
 
   /** Rolls back the whole group, unless SQLite has already done so. @param cause the error that makes this necessary */
   rollback(cause?: unknown): void {
     this.#noteError(cause);
-    if (this.#db.isTransaction) {
-      translated(() => this.#db.exec('ROLLBACK'));
-    }
-    this.#loseGroup();
+    translated(() => this.#savepoints.rollback());
+    this.#rollbacks += 1;
+    this.#closeClient();
+    this.#freeRoom();
   }
 
   /**
@@ -194,12 +195,8 @@ export class PrimaryConnection extends WritingConnection {
    * which SQLite would keep a copy of each page, first in memory and then, until the group ends, in a file
    */
   beginClient(pragmas?: TransactionPragmas, undoesGroup = false): void {
-    if (!undoesGroup) {
-      translated(() => this.#savepoint.begin());
-    }
-    this.#capture.buffer.clear();
-    this.#capture.begin();
-    const client = new ClientTransaction(this.#catalogue.current, undoesGroup);
+    const start = translated(() => (undoesGroup ? this.#savepoints.top : this.#savepoints.push()));
+    const client = new ClientTransaction(start, this.#catalogue.current);
     this.#client = client;
     this.#size?.begin();
     if (pragmas !== undefined) {
@@ -226,13 +223,18 @@ export class PrimaryConnection extends WritingConnection {
   }
 
   #run(client: ClientTransaction, statement: Statement, bigint: boolean): StatementResult {
+    return this.#guarded(() => this.#executor.run(client, statement, bigint));
+  }
+
+  /** Runs a statement, and notices if its error has ended the whole group. */
+  #guarded<Result>(statement: () => Result): Result {
     try {
-      return this.#executor.run(client, statement, bigint);
+      return statement();
     } catch (error) {
       this.#noteError(error);
       const explained = this.#size?.explain(error) ?? error;
       if (!this.#db.isTransaction) {
-        this.#loseGroup();
+        this.rollback();
       }
       throw explained;
     }
@@ -258,13 +260,13 @@ export class PrimaryConnection extends WritingConnection {
    * aborted.
    *
    * @param keyed the idempotency key of the transaction, with the id that it will have
-   * @throws QuorateError CONSTRAINT_VIOLATION for a violated deferred foreign key; TRANSACTION_TOO_LARGE
+   * @throws QuorateError CONSTRAINT_VIOLATION for a violated deferred foreign key; TRANSACTION_TOO_LARGE; INTERNAL if the audit
+   * has found changes that were not captured
    */
   endClient(keyed?: KeyedTransaction): CapturedTransaction {
     const client = this.#openClient();
     return translated(() => {
-      this.#shadow.flush();
-      this.#capture.buffer.closeRows();
+      this.#capture.flush();
       refuseLoneTempStatement(client);
       if (client.usesTemp) {
         dropTempObjects(this.#db);
@@ -281,13 +283,13 @@ export class PrimaryConnection extends WritingConnection {
       }
       this.#resetPragmas(client);
       const schema = this.#catalogue.current;
-      const operations = this.#capture.buffer.take();
+      const operations = this.#capture.take();
       this.#history.add(client.schema, schema, operations);
-      if (!client.undoesGroup) {
-        this.#savepoint.release();
-      }
+      this.#savepoints.keep(client.start);
       this.#client = undefined;
-      return { operations, schemaHash: schema.rows.hash };
+      const captured = { operations, schemaHash: schema.rows.hash };
+      this.#replay?.add(captured);
+      return captured;
     });
   }
 
@@ -323,13 +325,9 @@ export class PrimaryConnection extends WritingConnection {
     if (client.undoesGroup || !this.#db.isTransaction) {
       return this.rollback();
     }
-    this.#forgetClient();
-    translated(() => this.#savepoint.undo());
-    this.#resetPragmas(client);
-    this.#returnToSchema(client.schema);
-    if (client.usesTemp) {
-      this.#preparer.clear();
-    }
+    this.#size?.end();
+    translated(() => this.#savepoints.undo(client.start));
+    this.#closeClient();
   }
 
   /**
@@ -349,7 +347,11 @@ export class PrimaryConnection extends WritingConnection {
   }
 
   override close(): void {
-    this.#shadow.discard();
+    this.#capture.shadow.discard();
+    if (this.#replay !== undefined) {
+      this.#savepoints.rollback();
+      this.#replay.close();
+    }
     super.close();
   }
 
@@ -365,7 +367,7 @@ export class PrimaryConnection extends WritingConnection {
     if (client.changesSchema) {
       const { buffer } = this.#capture;
       this.#rules?.followTables(buffer, (statement) => this.#run(client, statement, false));
-      buffer.closeRows();
+      this.#capture.flush();
     }
   }
 
@@ -385,12 +387,16 @@ export class PrimaryConnection extends WritingConnection {
     this.#preparer.authorizer.resetPragmas();
   }
 
-  #loseGroup(): void {
-    this.#rollbacks += 1;
+  /** Call this after the client transaction, if there is one, was rolled back. */
+  #closeClient(): void {
+    this.#size?.end();
     this.#resetPragmas(this.#client);
-    this.#forgetClient();
-    this.#returnToSchema(this.#groupSchema);
-    this.#freeRoom();
+    this.#client = undefined;
+    if (this.#capture.clearFailure()) {
+      // Whatever has made the capture fail, the next transaction starts with new triggers and statements.
+      this.#capture.triggers.reset();
+      this.#preparer.clear();
+    }
   }
 
   #noteError(error: unknown): void {
@@ -401,22 +407,6 @@ export class PrimaryConnection extends WritingConnection {
     if (this.#isFull) {
       this.#isFull = false;
       this.freeUndone();
-    }
-  }
-
-  #forgetClient(): void {
-    this.#size?.end();
-    this.#client = undefined;
-    this.#shadow.discard();
-    this.#capture.buffer.clear();
-  }
-
-  /** After a rollback. */
-  #returnToSchema(schema: SchemaSnapshot): void {
-    const withoutTriggers = this.#capture.triggers.rolledBack();
-    if (this.#catalogue.current !== schema || withoutTriggers) {
-      this.#catalogue.restore(schema);
-      this.#preparer.clear();
     }
   }
 }

@@ -1,4 +1,5 @@
 import { getHeapStatistics } from 'node:v8';
+import type { QuorateError } from '../errors/interface.ts';
 import type { MultiPart } from './multi-part.ts';
 import type { RecordReader } from './operations/later-features.ts';
 
@@ -30,6 +31,10 @@ export interface PrimaryOptions {
   readonly writerMemoryBytes?: number | undefined;
   /** Called when a statement fails because of `writerMemoryBytes`. */
   readonly onTooLarge?: (() => void) | undefined;
+  /** Called when the audit refuses a transaction whose changes were not all captured. */
+  readonly onShortfall?: ((error: QuorateError) => void) | undefined;
+  /** Switches `ReplayCheck` on or off. Default: on if the environment has `QUORATE_REPLAY_REPORTS`. */
+  readonly replay?: { readonly onDifference: (difference: QuorateError) => void } | false | undefined;
   /** Maximum size of the rows of one result, in bytes. Default: no limit. */
   readonly maxResultBytes?: number | undefined;
   /** Size of the file beyond which statements that need more space fail, in bytes. Default: no limit. */

@@ -1,3 +1,4 @@
+import type { DatabaseSync } from 'node:sqlite';
 import { type ErrorCode, isQuorateError, QuorateError } from '../errors/interface.ts';
 
 /** The error that node:sqlite throws for an error of SQLite; `errcode` is the extended result code. */
@@ -126,4 +127,16 @@ function fromNodeError(error: unknown): QuorateError {
   }
   const invalid = code === 'ERR_INVALID_STATE' || code === 'ERR_INVALID_ARG_TYPE' || code === 'ERR_INVALID_ARG_VALUE';
   return new QuorateError(invalid ? 'INVALID_ARGUMENT' : 'INTERNAL', message, { cause: error });
+}
+
+/**
+ * Call this before trying something else after an error. `ON CONFLICT ROLLBACK`, `RAISE(ROLLBACK)`, a full disk and some other errors end
+ * the whole transaction (https://www.sqlite.org/lang_transaction.html). Whatever ran next would then be committed at once, without a record
+ * in the log.
+ * @throws the error, if it has ended the transaction
+ */
+export function requireTransaction(db: DatabaseSync, error: unknown): void {
+  if (!db.isTransaction) {
+    throw error;
+  }
 }

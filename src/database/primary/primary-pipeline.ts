@@ -483,13 +483,15 @@ export class PrimaryPipeline {
   }
 
   #open(isTailCommitted: boolean): void {
-    const { start, positions, file, earlierReplicas: readers } = this.#services;
+    const { start, positions, runtime, file, earlierReplicas: readers } = this.#services;
     const log = this.#log;
     const options = {
       ...start.limits,
       identity: { name: start.name, databaseId: log.databaseId },
       readers,
       onTooLarge: () => void positions.add('tooLarge', 1),
+      onShortfall: ({ message }: QuorateError) =>
+        runtime.logger.error({ database: start.name, error: message }, 'the audit has refused a transaction'),
     };
     const connection = openAtLogEnd(file(), log, options, isTailCommitted);
     if ('appliedTxId' in connection) {

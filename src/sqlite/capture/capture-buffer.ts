@@ -1,3 +1,4 @@
+import { assertInvariant } from '../../errors/interface.ts';
 import { RawText, type StoredValue } from '../operations/byte-reader.ts';
 import { ByteWriter } from '../operations/byte-writer.ts';
 import { changeFlags, operationKinds, rowItems, tableFlags } from '../operations/operation-format.ts';
@@ -11,6 +12,7 @@ export interface CaptureMark {
   readonly rowsStart: number;
   readonly tableCount: number;
   readonly currentTable: number;
+  readonly unfinishedItems: number;
 }
 
 const noRows = -1;
@@ -24,7 +26,12 @@ interface CapturedTable extends Pick<TableShape, 'number' | 'name' | 'keyedByPri
   readonly valueColumns: { readonly length: number };
 }
 
-/** Collects the operations of one transaction, in order. */
+/**
+ * Collects the operations of one transaction, in order.
+ *
+ * Writing an item can fail halfway, for example at the size limit. The buffer counts the items that were begun and not finished, and
+ * `take` refuses its content until `rewind` has dropped them: replicas could not read such a record.
+ */
 export class CaptureBuffer {
   readonly writer: ByteWriter;
   /** Names of the tables whose updates contain the whole row, not only the changed values. */
@@ -34,6 +41,7 @@ export class CaptureBuffer {
   /** Numbers of the tables named in the open rows operation. */
   #tables: number[] = [];
   #currentTable = noTable;
+  #unfinishedItems = 0;
 
   constructor(limitBytes: number) {
     this.writer = new ByteWriter(limitBytes);
@@ -48,6 +56,7 @@ export class CaptureBuffer {
     this.#rowsStart = noRows;
     this.#currentTable = noTable;
     this.#tables.length = 0;
+    this.#unfinishedItems = 0;
   }
 
   mark(): CaptureMark {
@@ -56,19 +65,33 @@ export class CaptureBuffer {
       rowsStart: this.#rowsStart,
       tableCount: this.#tables.length,
       currentTable: this.#currentTable,
+      unfinishedItems: this.#unfinishedItems,
     };
   }
 
-  /** Drops everything since `mark`. Must not cross a closed rows operation: see `closeRows`. */
+  /** Drops everything since `mark`. */
   rewind(mark: CaptureMark): void {
+    // Closing a rows operation moves its bytes, so an earlier mark inside it would now cut an item.
+    const cutsItem = mark.rowsStart !== noRows && mark.rowsStart !== this.#rowsStart;
     this.writer.truncate(mark.length);
     this.#rowsStart = mark.rowsStart;
     this.#tables.length = mark.tableCount;
     this.#currentTable = mark.currentTable;
+    this.#unfinishedItems = mark.unfinishedItems + Number(cutsItem);
+  }
+
+  /** Begins a change of a row in this table. The caller writes its bytes and then calls `endChange`. */
+  beginChange(table: CapturedTable): void {
+    this.#unfinishedItems++;
+    this.#selectTable(table);
+  }
+
+  endChange(): void {
+    this.#unfinishedItems--;
   }
 
   /** Makes a table the current one of the rows operation, and opens one if necessary. */
-  selectTable(table: CapturedTable): void {
+  #selectTable(table: CapturedTable): void {
     if (table.number === this.#currentTable) {
       return;
     }
@@ -93,10 +116,11 @@ export class CaptureBuffer {
     item: typeof rowItems.insert | typeof rowItems.delete,
     { key, values }: { readonly key: readonly StoredValue[]; readonly values: readonly StoredValue[] },
   ): void {
-    this.selectTable(table);
+    this.beginChange(table);
     this.writer.byte(item);
     this.#values(key);
     this.#values(values);
+    this.endChange();
   }
 
   /**
@@ -109,7 +133,7 @@ export class CaptureBuffer {
     changes: readonly ChangedValue[],
     newKey: readonly StoredValue[] = [],
   ): void {
-    this.selectTable(table);
+    this.beginChange(table);
     this.writer.byte(rowItems.update | (newKey.length > 0 ? changeFlags.rekeyed : 0));
     this.#values(key);
     this.#values(newKey);
@@ -119,6 +143,7 @@ export class CaptureBuffer {
     }
     this.writer.raw(bitmap);
     this.#values(changes.flatMap(({ before, after }) => [before, after]));
+    this.endChange();
   }
 
   /** Ends the open rows operation by writing its length. Marks taken while it was open are no longer valid. */
@@ -142,12 +167,15 @@ export class CaptureBuffer {
   /** Appends an operation other than a rows operation. */
   append(kind: number, payload: Uint8Array): void {
     this.closeRows();
+    this.#unfinishedItems++;
     this.writer.byte(kind);
     this.writer.sizedBytes(payload);
+    this.#unfinishedItems--;
   }
 
-  /** Returns all operations and clears the buffer. */
+  /** Returns all operations and clears the buffer. @throws QuorateError INTERNAL if one of them is incomplete */
   take(): Uint8Array {
+    assertInvariant(this.#unfinishedItems === 0, 'the record of a transaction is complete');
     this.closeRows();
     return this.writer.take();
   }
@@ -232,12 +260,13 @@ export class RowEncoder {
     this.#raw = raw;
     this.#next = firstValue;
     const mark = this.#buffer.mark();
-    this.#buffer.selectTable(table);
+    this.#buffer.beginChange(table);
     const written = kind === rowItems.update ? this.#update(table, flags) : this.#image(table, kind | flags);
     if (!written) {
       this.#buffer.rewind(mark);
       return !this.#failed;
     }
+    this.#buffer.endChange();
     return true;
   }
 

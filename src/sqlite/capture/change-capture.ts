@@ -1,35 +1,42 @@
+/**
+ * Captures the changes of a primary's transaction as operations of the log.
+ *
+ * SQLite's session extension would be the obvious way, but it skips rows without a primary key and records neither rowids nor the order
+ * of changes. So TEMP triggers pass each changed row to a function of this file, and a session records only the shadow tables of virtual
+ * tables. `DESIGN.md` explains the cases in which triggers are not enough.
+ *
+ * Every statement that changes rows goes through `run`, whether a client, a merge or an import has sent it. `run` completes the capture
+ * and audits it; after a shortfall, `take` refuses the record, so that the transaction cannot commit (invariant I4).
+ */
 import type { DatabaseSync } from 'node:sqlite';
-import { asQuorateError, QuorateError } from '../../errors/interface.ts';
-import { requireTransaction } from '../inner-savepoint.ts';
+import { asQuorateError, assertInvariant, QuorateError } from '../../errors/interface.ts';
 import type { KeyBlocks } from '../merge/key-blocks.ts';
 import { changeFlags, rowItems } from '../operations/operation-format.ts';
 import { defaultMaxHeldBytes, defaultMaxTransactionBytes, type PrimaryOptions } from '../primary-options.ts';
 import type { TableCatalogue } from '../schema/table-catalogue.ts';
 import type { TableShape } from '../schema/table-shape.ts';
-import { resultCodeOf } from '../sqlite-errors.ts';
+import { quoteIdentifier } from '../sql/tokenizer.ts';
+import { requireTransaction } from '../sqlite-errors.ts';
 import { stepped } from '../statements/sqlite-statement.ts';
-import type { BoundParameters } from '../statements/value-binding.ts';
 import type { SqlValue, StatementResult } from '../types.ts';
+import { CaptureAudit, type ChangeCounter } from './capture-audit.ts';
 import { CaptureBuffer, type CaptureMark, RowEncoder } from './capture-buffer.ts';
+import { CaptureSpill } from './capture-spill.ts';
+import { directWrite, type WriteSet } from './capture-strategy.ts';
 import {
-  type CaptureTrigger,
   captureAllRowsSql,
   captureFunction,
   capturePartFunction,
   capturePartsFunction,
   captureRawFunction,
   captureRowSql,
-  replacedRowsTrigger,
   replacingFunction,
   reportingTrigger,
-  spillColumns,
-  spillDeletedSql,
-  spillTriggers,
   spillWidth,
-  TriggerInstaller,
 } from './capture-triggers.ts';
-import type { GivenRow, GivenValues } from './given-row.ts';
 import { NetCapture } from './net-capture.ts';
+import { ShadowCapture } from './shadow-capture.ts';
+import { TriggerInstaller } from './trigger-installer.ts';
 
 /** Memory that node:sqlite needs for a value passed to a function, besides its text, and the extra for a blob, in bytes. */
 const heldValueBytes = 32;
@@ -37,59 +44,145 @@ const heldBlobBytes = 256;
 /** Memory for the net effect of a row after the statement has ended and its values are released, in bytes. */
 const heldNetRowBytes = 128;
 
-/** Captures changes of ordinary tables through TEMP triggers on the writer's connection. */
+/** What was captured up to a savepoint. */
+export interface CaptureState {
+  readonly buffer: CaptureMark;
+  /** See `ShadowCapture.recording`. */
+  readonly recording: object | undefined;
+}
+
+/** What the capture needs to know of a statement's result. */
+export type WriteResult = Pick<StatementResult, 'changes' | 'lastInsertRowid'>;
+
+/** A table whose rows are all read before and after a statement, because triggers cannot capture its changes. */
+export interface Comparison {
+  readonly table: TableShape;
+  /** `order`: triggers would change the order of an UPDATE. `replace`: they cannot predict the replaced rows. */
+  readonly reason: 'order' | 'replace';
+}
+
+/** Ends an INSERT whose new row has another rowid than the search for its replaced rows assumed. */
+export class MispredictedRowid extends Error {
+  readonly table: TableShape;
+
+  constructor(table: TableShape) {
+    super(`the rows that a new row of ${table.name} replaces are unknown`);
+    this.table = table;
+  }
+}
+
+/** The changes of the open client transaction. */
 export class ChangeCapture {
   readonly buffer: CaptureBuffer;
-  readonly #net: NetCapture;
   readonly triggers: TriggerInstaller;
+  readonly shadow: ShadowCapture;
   /** Only if the database has several primaries. */
   readonly keys: KeyBlocks | undefined;
-  /** Set around a statement that may replace rows. */
-  statementReplaces = false;
   readonly #db: DatabaseSync;
   readonly #catalogue: TableCatalogue;
   readonly #encoder: RowEncoder;
-  /** The table whose changes are temporarily captured as net effect. */
-  #reportedTable: TableShape | undefined;
-  /** The table whose rows are all read again at the end of the current statement. */
-  #comparedTable: TableShape | undefined;
+  readonly #net: NetCapture;
   readonly #spill: CaptureSpill;
+  readonly #audit: CaptureAudit;
   readonly #maxHeldBytes: number;
+  readonly #onShortfall: PrimaryOptions['onShortfall'];
+  /** Why the transaction must not commit: SQLite has changes that the buffer lacks. */
+  #failure: QuorateError | undefined;
+  /** Whether the running statement may replace rows. */
+  #replaces = false;
+  /** The row that the running statement is about to insert, as the search for replaced rows has seen it. */
+  #expected: { readonly table: TableShape; readonly rowid: bigint } | undefined;
+  /** See `inScanOrder`. */
+  #scannedTable: TableShape | undefined;
+  /** See `comparingAllRows`. */
+  readonly #comparisons = new Map<TableShape, Comparison>();
+  /** See `readingBack`. */
+  #readBackTable: TableShape | undefined;
   /** Memory held by trigger arguments since the statement started; SQLite releases it when the statement ends. */
   #heldBytes = 0;
   /** Values of the current change, for tables whose values do not fit into one call. */
   readonly #parts: (readonly SqlValue[])[] = [];
 
-  constructor(
-    db: DatabaseSync,
-    catalogue: TableCatalogue,
-    keys: KeyBlocks | undefined,
-    {
-      maxTransactionBytes: limitBytes = defaultMaxTransactionBytes,
-      maxHeldBytes = defaultMaxHeldBytes,
-    }: PrimaryOptions,
-  ) {
+  constructor(db: DatabaseSync, catalogue: TableCatalogue, keys: KeyBlocks | undefined, options: PrimaryOptions) {
+    const limitBytes = options.maxTransactionBytes ?? defaultMaxTransactionBytes;
     this.#db = db;
     this.keys = keys;
-    this.#maxHeldBytes = maxHeldBytes;
+    this.#maxHeldBytes = options.maxHeldBytes ?? defaultMaxHeldBytes;
+    this.#onShortfall = options.onShortfall;
     this.#catalogue = catalogue;
     this.buffer = new CaptureBuffer(limitBytes);
     this.#encoder = new RowEncoder(this.buffer);
     this.#net = new NetCapture(db, catalogue, limitBytes);
     this.triggers = new TriggerInstaller(db, catalogue);
+    this.shadow = new ShadowCapture(db, catalogue, this.buffer);
     this.#spill = new CaptureSpill(db, this.triggers, limitBytes);
-    const options = { useBigIntArguments: true, varargs: true };
-    db.function(captureFunction, options, (...values) => this.#captureHeld(values as SqlValue[], false));
-    db.function(captureRawFunction, options, (...values) => this.#captureHeld(values as SqlValue[], true));
-    db.function(capturePartFunction, options, (...values) => this.#keepPart(values as SqlValue[]));
-    db.function(capturePartsFunction, options, (...values) => this.#captureParts(values as SqlValue[]));
-    db.function(replacingFunction, (table) => Number(this.#mayReplace(catalogue.shape(table as number))));
+    this.#audit = new CaptureAudit(db);
+    const traits = { useBigIntArguments: true, varargs: true };
+    db.function(captureFunction, traits, (...values) => this.#captureHeld(values as SqlValue[], false));
+    db.function(captureRawFunction, traits, (...values) => this.#captureHeld(values as SqlValue[], true));
+    db.function(capturePartFunction, traits, (...values) => this.#keepPart(values as SqlValue[]));
+    db.function(capturePartsFunction, traits, (...values) => this.#captureParts(values as SqlValue[]));
+    db.function(replacingFunction, traits, (table, rowid) => this.#beforeReplacing(table as number, rowid));
   }
 
-  /** Captures all rows of a table as if they had just been inserted. */
+  /**
+   * Runs one statement that changes rows, and captures its changes. Call this inside `SavepointStack.statement` or a savepoint, and
+   * after `shadow.open` if it writes to a virtual table.
+   * @throws QuorateError INTERNAL if it has changed rows that were not captured; then the transaction cannot commit
+   */
+  run<Result extends WriteResult>(writes: WriteSet, statement: () => Result): Result {
+    this.#beginStatement();
+    this.#replaces = writes.replaces;
+    try {
+      this.#readComparedRows(rowItems.delete);
+      this.#audit.begin(this.#usableCounter(writes.counter), writes.tables);
+      const result = statement();
+      this.#audit.end(result.changes);
+      this.#audit.rowsSpilled(this.#spill.drain((values) => this.#capture(values, true)));
+      this.#readBack(result);
+      this.#readComparedRows(rowItems.insert);
+      this.#net.settle(this.buffer);
+      this.#refuseIf(this.#audit.checkRows());
+      return result;
+    } catch (error) {
+      // A session may have recorded the row at which the statement has failed, before any trigger saw it.
+      for (const name of this.shadow.recording === undefined ? [] : writes.tables) {
+        this.#audit.tableCaptured(name);
+      }
+      throw error;
+    }
+  }
+
+  #beginStatement(): void {
+    this.#heldBytes = 0;
+    this.#expected = undefined;
+    this.keys?.begin();
+  }
+
+  /** See `CaptureAudit`. A comparison of all rows does not depend on triggers, and reports a row that changes often only once. */
+  #usableCounter(counter: ChangeCounter): ChangeCounter {
+    if (this.#comparisons.size > 0) {
+      return 'none';
+    }
+    if (this.shadow.recording === undefined) {
+      return counter;
+    }
+    return counter === 'own' || counter === 'total' ? 'own' : 'none';
+  }
+
+  #readBack({ changes, lastInsertRowid }: WriteResult): void {
+    if (this.#readBackTable !== undefined && changes > 0) {
+      this.#db.exec(captureRowSql(this.#readBackTable, lastInsertRowid));
+    }
+  }
+
+  /** Captures all rows of a new table as if they had just been inserted. */
   captureAllRows(table: TableShape): void {
-    this.#readAllRows(table, rowItems.insert);
-    this.settle();
+    this.run(directWrite(this.#catalogue.current, table, []), () => {
+      this.#readAllRows(table, rowItems.insert);
+      const counted = this.#db.prepare(`SELECT count(*) AS rows FROM main.${quoteIdentifier(table.name)}`).get();
+      return { changes: Number(counted?.rows), lastInsertRowid: 0n };
+    });
   }
 
   #readAllRows(table: TableShape, item: number): void {
@@ -99,57 +192,86 @@ export class ChangeCapture {
     }
   }
 
-  #readComparedRows(table: TableShape, item: number): void {
-    try {
-      this.#readAllRows(table, item);
-    } catch (error) {
-      throw asQuorateError(error).code === 'TRANSACTION_TOO_LARGE' ? comparisonTooLarge(table, error) : error;
-    }
-  }
-
-  /** Runs an INSERT of at most one row without the triggers of its table, inside a savepoint. */
-  insertAlone(table: TableShape, insert: () => StatementResult): StatementResult {
-    return this.triggers.exchange(table, [], () => {
-      const result = insert();
-      if (result.changes > 0) {
-        this.#db.exec(captureRowSql(table, result.lastInsertRowid));
-        this.settle();
+  #readComparedRows(item: number): void {
+    for (const comparison of this.#comparisons.values()) {
+      try {
+        this.#readAllRows(comparison.table, item);
+      } catch (error) {
+        throw asQuorateError(error).code === 'TRANSACTION_TOO_LARGE' ? comparisonTooLarge(comparison, error) : error;
       }
-      return result;
-    });
-  }
-
-  /** Call this after each statement to complete its capture. */
-  settle(): void {
-    this.#spill.drain((values) => this.#capture(values, true));
-    if (this.#comparedTable !== undefined) {
-      this.#readComparedRows(this.#comparedTable, rowItems.insert);
-      this.#comparedTable = undefined;
     }
-    this.#net.settle(this.buffer);
   }
 
-  /** The row that a statement is about to insert, if no trigger will capture it. Pass it to `addGiven` afterwards. */
-  given(row: GivenRow, bound: BoundParameters): GivenValues | undefined {
-    if (this.triggers.captureInserts(row.table)) {
-      return undefined;
+  /**
+   * Writes everything that was captured so far into the buffer, and ends its rows operation. Call this before a savepoint inside which
+   * this may be called again, because the changes in a session cannot be split.
+   * @throws QuorateError TRANSACTION_TOO_LARGE; nothing is lost then, and a later call tries again
+   */
+  flush(): void {
+    if (this.shadow.recording !== undefined) {
+      const missed = this.#audit.checkTables(this.shadow.flush());
+      this.#audit.forgetTables();
+      this.#refuseIf(missed);
     }
-    const values = row.read(bound);
-    if (values !== undefined && this.buffer.writer.hasRoomFor(values.maxBytes)) {
-      return values;
+    this.buffer.closeRows();
+  }
+
+  /** Returns the operations of the transaction. @throws QuorateError if they are not complete */
+  take(): Uint8Array {
+    if (this.#failure !== undefined) {
+      throw this.#failure;
     }
-    this.triggers.install([row.table.name]);
-    return undefined;
+    const isSettled = this.#net.reportedRows === 0 && this.shadow.recording === undefined;
+    assertInvariant(isSettled, 'all captured changes are in the record of their transaction');
+    return this.buffer.take();
   }
 
-  addGiven({ table, key, values }: GivenValues, rowid: bigint): void {
-    this.buffer.addRow(table, rowItems.insert, { key: table.keyedByPrimaryKey ? key : [rowid], values });
+  /** Prevents the commit of the transaction, because a change that SQLite keeps could not be captured. */
+  refuseCommit(cause: QuorateError): void {
+    this.#failure ??= cause;
   }
 
-  /** Call this before each statement: the memory of the previous one is released. */
-  begin(): void {
-    this.#heldBytes = 0;
-    this.keys?.begin();
+  #refuseIf(shortfall: QuorateError | undefined): void {
+    if (shortfall !== undefined) {
+      this.refuseCommit(shortfall);
+      this.#onShortfall?.(shortfall);
+      throw shortfall;
+    }
+  }
+
+  /** Call this after a transaction was rolled back. Returns whether its commit was refused. */
+  clearFailure(): boolean {
+    const hasFailed = this.#failure !== undefined;
+    this.#failure = undefined;
+    return hasFailed;
+  }
+
+  /** For `SavepointStack`. */
+  state(): CaptureState {
+    return { buffer: this.buffer.mark(), recording: this.shadow.recording };
+  }
+
+  /** For `SavepointStack`: drops what was captured since `state`. A session that was open then follows the rollback by itself. */
+  restore(state: CaptureState): void {
+    this.buffer.rewind(state.buffer);
+    this.#net.forget();
+    if (state.recording !== this.shadow.recording) {
+      this.shadow.discard();
+      this.#audit.forgetTables();
+      if (state.recording !== undefined) {
+        this.refuseCommit(new QuorateError('INTERNAL', 'a rollback has dropped earlier changes of a virtual table'));
+      }
+    }
+  }
+
+  /** Runs an INSERT of at most one row without the triggers of its table, and then reads that row. Call this in a savepoint. */
+  readingBack<Result>(table: TableShape, insert: () => Result): Result {
+    this.#readBackTable = table;
+    try {
+      return this.triggers.exchange(table, [], insert);
+    } finally {
+      this.#readBackTable = undefined;
+    }
   }
 
   /** Whether the last statement failed because it held too much memory. */
@@ -157,42 +279,52 @@ export class ChangeCapture {
     return this.#heldBytes > this.#maxHeldBytes;
   }
 
+  /** Those of these tables whose changes `throughDisk` can capture now. */
+  spillable(names: readonly string[]): TableShape[] {
+    const { tables, netTables } = this.#catalogue.current;
+    const isSupported = (table: TableShape) =>
+      !netTables.has(table.name) && !this.compares(table) && spillWidth(table) !== undefined;
+    return this.#spill.isOpen ? [] : names.flatMap((name) => tables.get(name) ?? []).filter(isSupported);
+  }
+
   /**
-   * Reruns a statement that held too much memory, now with its changes on disk. Call this in a savepoint that is rolled back
-   * after an error.
-   * @returns undefined when none of its tables supports this
+   * Runs a statement that held too much memory, now with its changes of these tables on disk. Call this in a savepoint.
    * @throws QuorateError TRANSACTION_TOO_LARGE when the other tables still hold too much, or the changes exceed the size of a
    * record
    */
-  throughDisk<Result>(writtenTables: Iterable<string>, statement: () => Result): Result | undefined {
-    const { tables, netTables, replacedTables } = this.#catalogue.current;
-    const spilled = [...writtenTables]
-      .flatMap((name) => tables.get(name) ?? [])
-      .filter((table) => table.kind === 'ordinary' && !netTables.has(table.name) && spillWidth(table) !== undefined);
-    this.begin();
-    return spilled.length === 0
-      ? undefined
-      : this.#spill.run(spilled, { fullRows: this.buffer.fullRows, replacedTables }, statement);
+  throughDisk<Result>(tables: readonly TableShape[], statement: () => Result): Result {
+    const { replacedTables } = this.#catalogue.current;
+    return this.#spill.run(tables, { fullRows: this.buffer.fullRows, replacedTables }, statement);
   }
 
   /**
    * Runs an UPDATE of one table without the triggers that would change the order in which SQLite finds and changes rows. It runs
-   * twice: first only to report the rows that it finds. Call this in a savepoint that is rolled back after an error.
+   * twice: first only to report the rows that it finds. Call this in a savepoint.
    *
    * @returns undefined when it changed rows that were not reported; the caller must then undo it
    */
   inScanOrder(table: TableShape, update: () => StatementResult): StatementResult | undefined {
-    this.#reportedTable = table;
+    this.#beginStatement();
+    this.#scannedTable = table;
     try {
       const isComplete = this.triggers.exchange(table, [reportingTrigger(table)], () => this.#succeeds(update));
       const { reportedRows } = this.#net;
       // If the first run failed, this one fails, too, with SQLite's original error.
       const result = this.triggers.exchange(table, [], update);
-      this.settle();
-      return isComplete && result.changes <= reportedRows ? result : undefined;
+      if (!isComplete || result.changes > reportedRows) {
+        return undefined;
+      }
+      this.#net.settle(this.buffer);
+      return result;
     } finally {
-      this.#reportedTable = undefined;
+      this.#scannedTable = undefined;
     }
+  }
+
+  /** Whether a statement succeeds without the capture triggers of a table. Call this in a savepoint, and roll it back. */
+  succeedsWithout(table: TableShape, statement: () => unknown): boolean {
+    this.#beginStatement();
+    return this.#succeeds(() => this.triggers.exchange(table, [], statement));
   }
 
   #succeeds(action: () => unknown): boolean {
@@ -206,25 +338,22 @@ export class ChangeCapture {
   }
 
   /**
-   * Runs a statement whose triggers update a table, without the capture triggers that change the order of these updates. All rows
-   * of the table are read before and after it instead. Call this in a savepoint that is rolled back after an error.
+   * Runs a statement without the capture triggers of a table. All rows of the table are read before and after it instead. Call this in a
+   * savepoint.
    */
-  comparingAllRows(table: TableShape, statement: () => StatementResult): StatementResult {
-    this.#reportedTable = table;
-    this.#comparedTable = table;
+  comparingAllRows<Result>(comparison: Comparison, statement: () => Result): Result {
+    const { table } = comparison;
+    this.#comparisons.set(table, comparison);
     try {
-      this.#readComparedRows(table, rowItems.delete);
       return this.triggers.exchange(table, [], statement);
     } finally {
-      this.#reportedTable = undefined;
-      this.#comparedTable = undefined;
+      this.#comparisons.delete(table);
     }
   }
 
-  /** Rewinds the buffer to a mark after a statement failed or was undone. */
-  rewind(mark: CaptureMark): void {
-    this.buffer.rewind(mark);
-    this.#net.forget();
+  /** Whether this runs inside `comparingAllRows` for a table. */
+  compares(table: TableShape): boolean {
+    return this.#comparisons.size > 0 && this.#comparisons.has(table);
   }
 
   #captureHeld(values: readonly SqlValue[], raw: boolean): 0 | 1 {
@@ -266,16 +395,54 @@ export class ChangeCapture {
   #capture(values: readonly SqlValue[], raw: boolean): 0 | 1 {
     const table = this.#catalogue.shape(values[0] as number);
     const item = values[1] as number;
+    if (item === rowItems.insert && !table.keyedByPrimaryKey && (this.#replaces || table.replaces)) {
+      this.#checkRowid(table, values[2] as bigint);
+    }
     if (this.keys !== undefined && item !== rowItems.delete && !table.keyedByPrimaryKey) {
       // An update has the old key first.
       this.keys.used(table.number, values[item === rowItems.update ? 3 : 2] as bigint);
     }
-    const isNet = table === this.#reportedTable || this.#catalogue.current.netTables.has(table.name);
+    const isNet = this.#isNet(table);
     this.#heldBytes += isNet ? heldNetRowBytes : 0;
     const encoded = isNet
       ? this.#net.report(table, item, values, raw)
       : this.#encoder.encode(table, item, values, raw, this.#flags(table, item));
-    return encoded ? 0 : 1;
+    if (!encoded) {
+      return 1;
+    }
+    this.#audit.rowCaptured(table);
+    if (this.shadow.recording !== undefined) {
+      this.#audit.tableCaptured(table.name);
+    }
+    return 0;
+  }
+
+  #isNet(table: TableShape): boolean {
+    return table === this.#scannedTable || this.#catalogue.current.netTables.has(table.name) || this.compares(table);
+  }
+
+  /** Called before a trigger searches for the rows that a change replaces. Returns whether it must. */
+  #beforeReplacing(tableNumber: number, rowid: unknown): 0 | 1 {
+    const table = this.#catalogue.shape(tableNumber);
+    if (!this.#mayReplace(table)) {
+      return 0;
+    }
+    if (rowid !== undefined && (this.#replaces || table.replaces)) {
+      this.#expected = typeof rowid === 'bigint' && !this.#spill.isOpen ? { table, rowid } : undefined;
+    }
+    return 1;
+  }
+
+  /** @throws MispredictedRowid if the search for replaced rows has assumed another rowid than the one that was stored */
+  #checkRowid(table: TableShape, stored: bigint): void {
+    const expected = this.#expected?.table === table ? this.#expected.rowid : stored;
+    this.#expected = undefined;
+    // SQLite asks `KeyBlocks` twice, too. But its keys are new, so they replace no row.
+    const isOther = stored !== expected && Number(stored) !== this.keys?.lastAssigned;
+    // `replacedRowsTrigger` takes -1 for an automatic rowid.
+    if (isOther || (stored === -1n && !this.#isNet(table))) {
+      throw new MispredictedRowid(table);
+    }
   }
 
   #flags(table: TableShape, item: number): number {
@@ -283,117 +450,24 @@ export class ChangeCapture {
   }
 
   #mayReplace(table: TableShape): boolean {
-    return this.statementReplaces || this.#catalogue.current.triggersReplace || table.replaces;
+    return this.#replaces || this.#catalogue.current.triggersReplace || table.replaces;
   }
 }
 
-function comparisonTooLarge({ name }: TableShape, cause: unknown): QuorateError {
-  const message = `a trigger moves unique values between rows of ${name}, and the table is too large to find all changed rows`;
-  return new QuorateError('TRANSACTION_TOO_LARGE', message, {
+function comparisonTooLarge({ table: { name }, reason }: Comparison, cause: unknown): QuorateError {
+  const { what, hint } = {
+    order: {
+      what: `a trigger moves unique values between rows of ${name}`,
+      hint: 'Update these rows with a statement of its own instead of a trigger.',
+    },
+    replace: {
+      what: `the rows of ${name} that REPLACE deletes depend on an id that is only known afterwards`,
+      hint: 'Pass the id of the new row as a value, or use INSERT … ON CONFLICT DO UPDATE.',
+    },
+  }[reason];
+  return new QuorateError('TRANSACTION_TOO_LARGE', `${what}, and the table is too large to find all changed rows`, {
     cause,
-    hint: 'Update these rows with a statement of its own instead of a trigger.',
+    hint,
     details: { table: name },
   });
-}
-
-const spillTable = '_quorate_spill';
-
-/** Factor for the size of the table: a change may contain all old and new values, while its record only has the changed ones. */
-const spillPerRecord = 4;
-
-const pageBytes = 4096;
-
-/** https://www.sqlite.org/rescode.html#full */
-const full = 13;
-
-interface SpilledContent {
-  readonly fullRows: ReadonlySet<string>;
-  readonly replacedTables: ReadonlyMap<string, string>;
-}
-
-/**
- * Keeps the changes of a large statement in a TEMP table on disk until the statement has ended.
- *
- * node:sqlite keeps all arguments of a registered function in memory until the statement ends, about 150 bytes for a small row. A
- * statement that changes millions of rows would take gigabytes and crash the process.
- */
-class CaptureSpill {
-  readonly #db: DatabaseSync;
-  readonly #triggers: TriggerInstaller;
-  readonly #limitBytes: number;
-  #isOpen = false;
-
-  /** @param limitBytes maximum size of a record */
-  constructor(db: DatabaseSync, triggers: TriggerInstaller, limitBytes: number) {
-    this.#db = db;
-    this.#triggers = triggers;
-    this.#limitBytes = limitBytes;
-  }
-
-  /**
-   * Runs a statement whose changes to these tables go through the disk. Call this in a savepoint that is rolled back after an
-   * error.
-   * @param fullRows see `CaptureBuffer`
-   * @param replacedTables see `SchemaSnapshot`
-   * @throws QuorateError TRANSACTION_TOO_LARGE
-   */
-  run<Result>(
-    tables: readonly TableShape[],
-    { fullRows, replacedTables }: SpilledContent,
-    action: () => Result,
-  ): Result {
-    const width = Math.max(...tables.map((table) => spillWidth(table) ?? 0));
-    const pages = Math.ceil((this.#limitBytes * spillPerRecord) / pageBytes);
-    this.#db.exec(`CREATE TEMP TABLE ${spillTable} (${spillColumns(width).join(', ')})`);
-    this.#db.exec(`PRAGMA temp.max_page_count = ${pages}`);
-    this.#isOpen = true;
-    try {
-      const run = tables.reduce<() => Result>(
-        (inner, table) => () =>
-          this.#triggers.exchange(
-            table,
-            [
-              ...spillTriggers(table, spillTable, fullRows.has(table.name)),
-              ...(replacedTables.has(table.name) ? [this.#replacedRowsTrigger(table)] : []),
-            ],
-            inner,
-          ),
-        action,
-      );
-      const result = run();
-      this.#db.exec(`DROP TABLE temp.${spillTable}`);
-      return result;
-    } catch (error) {
-      throw resultCodeOf(error) === full ? this.#tooLarge(error) : error;
-    } finally {
-      this.#isOpen = false;
-      this.#db.exec(`PRAGMA temp.max_page_count = ${0xfffffffe}`);
-    }
-  }
-
-  #replacedRowsTrigger(table: TableShape): CaptureTrigger {
-    return replacedRowsTrigger(this.#db, table, (rows) => spillDeletedSql(table, spillTable, 't', rows));
-  }
-
-  /** Passes on the changes of the last statement, in order, and clears them. */
-  drain(take: (values: readonly SqlValue[]) => void): void {
-    if (this.#isOpen) {
-      const rows = this.#db.prepare(`SELECT * FROM temp.${spillTable} ORDER BY rowid`, {
-        readBigInts: true,
-        returnArrays: true,
-      });
-      for (const values of stepped(rows, [])) {
-        take(values as readonly SqlValue[]);
-      }
-      this.#db.exec(`DELETE FROM temp.${spillTable}`);
-    }
-  }
-
-  #tooLarge(cause: unknown): QuorateError {
-    const message = `the changes of the statement exceed ${this.#limitBytes} bytes, or the disk is full`;
-    return new QuorateError('TRANSACTION_TOO_LARGE', message, {
-      cause,
-      details: { limitBytes: this.#limitBytes },
-    });
-  }
 }

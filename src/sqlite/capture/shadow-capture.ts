@@ -8,14 +8,14 @@ import type { CaptureBuffer } from './capture-buffer.ts';
 
 /**
  * Captures writes of virtual tables to their shadow tables. Triggers on shadow tables crash the process, so SQLite's session
- * extension records changes while a transaction may write to a virtual table. Its changes of ordinary tables are ignored, because
- * triggers capture them.
+ * extension records changes while a transaction may write to a virtual table. Triggers capture the changes of ordinary tables; what
+ * the session has of them only serves the audit.
  */
 export class ShadowCapture {
   readonly #db: DatabaseSync;
   readonly #catalogue: TableCatalogue;
   readonly #buffer: CaptureBuffer;
-  #session: Session | undefined;
+  #recording: readonly Session[] | undefined;
 
   constructor(db: DatabaseSync, catalogue: TableCatalogue, buffer: CaptureBuffer) {
     this.#db = db;
@@ -23,32 +23,67 @@ export class ShadowCapture {
     this.#buffer = buffer;
   }
 
-  /** Starts recording if necessary. */
-  open(): void {
-    this.#session ??= this.#db.createSession({ db: 'main' });
+  /** Identifies the recording between `open` and `flush`; undefined if there is none. */
+  get recording(): object | undefined {
+    return this.#recording;
   }
 
-  /** Encodes the changes since `open` and stops recording. */
-  flush(): void {
-    if (this.#session === undefined) {
-      return;
-    }
+  /** Starts recording if necessary. */
+  open(): void {
+    this.#recording ??= [this.#db.createSession({ db: 'main' })];
+  }
+
+  /**
+   * Starts recording for a schema statement: only the shadow tables and these others. A session fails if a table that it has recorded is
+   * dropped.
+   */
+  openFor(ordinaryTables: readonly string[]): void {
+    const shadows = [...this.#catalogue.current.tables.values()].filter(({ kind }) => kind === 'shadow');
+    const names = [...shadows.map(({ name }) => name), ...ordinaryTables];
+    this.#recording ??= names.map((table) => this.#db.createSession({ db: 'main', table }));
+  }
+
+  /**
+   * Encodes the changes since `open` and stops recording. If that fails, the buffer is unchanged and the recording goes on.
+   * @returns the ordinary tables that have changed meanwhile
+   * @throws QuorateError TRANSACTION_TOO_LARGE
+   */
+  flush(): ReadonlySet<TableShape> {
     // A savepoint makes full-text tables write their pending changes from memory.
     this.#db.exec('SAVEPOINT _quorate_flush; RELEASE _quorate_flush');
-    const changeset = this.#session.changeset();
-    this.discard();
-    for (const change of new ChangesetReader(changeset).changes()) {
-      const table = this.#catalogue.current.tables.get(change.table);
-      if (table?.kind === 'shadow') {
-        this.#encode(table, change);
-      }
+    const changesets = (this.#recording ?? []).map((session) => session.changeset());
+    const mark = this.#buffer.mark();
+    try {
+      const ordinaryTables = this.#encodeAll(changesets);
+      this.discard();
+      return ordinaryTables;
+    } catch (error) {
+      this.#buffer.rewind(mark);
+      throw error;
     }
   }
 
   /** Stops recording and drops the changes. */
   discard(): void {
-    this.#session?.close();
-    this.#session = undefined;
+    for (const session of this.#recording ?? []) {
+      session.close();
+    }
+    this.#recording = undefined;
+  }
+
+  #encodeAll(changesets: readonly Uint8Array[]): ReadonlySet<TableShape> {
+    const ordinaryTables = new Set<TableShape>();
+    for (const changeset of changesets) {
+      for (const change of new ChangesetReader(changeset).changes()) {
+        const table = this.#catalogue.current.tables.get(change.table);
+        if (table?.kind === 'shadow') {
+          this.#encode(table, change);
+        } else if (table !== undefined) {
+          ordinaryTables.add(table);
+        }
+      }
+    }
+    return ordinaryTables;
   }
 
   #encode(table: TableShape, change: ChangesetChange): void {

@@ -55,12 +55,11 @@ const uniqueViolation = /^UNIQUE constraint failed: (.*)$/s;
 /** The table whose rows a trigger of the schema has updated in a different order, if that could have caused an error. */
 export function reorderedByTrigger(
   error: unknown,
-  effectsOf: () => StatementEffects,
+  { updatedByTriggers }: StatementEffects,
   { tables }: SchemaSnapshot,
 ): TableShape | undefined {
   const [, columns] = uniqueViolation.exec(error instanceof Error ? error.message : '') ?? [];
-  const updated = columns === undefined ? undefined : effectsOf().updatedByTriggers;
-  const [name = ''] = columns?.split(', ').flatMap((column) => updated?.get(column) ?? []) ?? [];
+  const [name = ''] = columns?.split(', ').flatMap((column) => updatedByTriggers.get(column) ?? []) ?? [];
   return tables.get(name);
 }
 

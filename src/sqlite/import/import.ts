@@ -1,5 +1,6 @@
 import { assertInvariant, QuorateError } from '../../errors/interface.ts';
 import { TableWriter, wholeRow } from '../apply/table-writer.ts';
+import { directWrite, type WriteSet } from '../capture/capture-strategy.ts';
 import type { StoredRow } from '../digest/stored-rows.ts';
 import { compactFile } from '../files/compaction.ts';
 import { openDatabaseFile } from '../files/database-file.ts';
@@ -248,8 +249,7 @@ function useOwnPages(filePath: string): void {
  */
 export class RowImporter {
   readonly #connection: MergeConnection;
-  #writer: TableWriter | undefined;
-  #table: TableShape | undefined;
+  #open: { readonly table: TableShape; readonly writer: TableWriter; readonly writes: WriteSet } | undefined;
 
   constructor(connection: MergeConnection) {
     this.#connection = connection;
@@ -257,12 +257,12 @@ export class RowImporter {
 
   /** Deletes the rows that creating a virtual table has put into its shadow table. */
   clear(tableName: string): void {
-    this.#select(tableName);
-    this.#connection.db.exec(`DELETE FROM main.${quoteIdentifier(tableName)}`);
+    const { db } = this.#connection;
+    this.#write(tableName, () => Number(db.prepare(`DELETE FROM main.${quoteIdentifier(tableName)}`).run().changes));
   }
 
   insert(tableName: string, row: StoredRow): void {
-    this.#select(tableName).apply(wholeRow(rowItems.insert, row));
+    this.#write(tableName, (writer) => Number(writer.apply(wholeRow(rowItems.insert, row))));
   }
 
   /** Imported rows may be older than a CHECK constraint. Call this outside a transaction. */
@@ -272,24 +272,21 @@ export class RowImporter {
 
   /** Makes virtual tables read their shadow tables again. Call this outside a transaction. */
   finish(): void {
-    this.#writer?.close();
+    this.#open?.writer.close();
     this.#connection.db.exec('PRAGMA writable_schema = RESET');
   }
 
-  #select(tableName: string): TableWriter {
-    const { db, catalogue, capture, shadow } = this.#connection;
+  /** @param statement returns the number of changed rows */
+  #write(tableName: string, statement: (writer: TableWriter) => number): void {
+    const { db, catalogue, capture } = this.#connection;
     const table = catalogue.current.tables.get(tableName);
     assertInvariant(table !== undefined, `the imported table ${tableName} exists`);
-    capture.begin();
-    if (table.kind === 'shadow') {
-      shadow.open();
+    if (this.#open?.table !== table) {
+      this.#open?.writer.close();
+      this.#open = { table, writer: new TableWriter(db, table), writes: directWrite(catalogue.current, table, []) };
     }
-    if (this.#writer === undefined || table !== this.#table) {
-      this.#writer?.close();
-      capture.triggers.install([tableName]);
-      this.#writer = new TableWriter(db, table);
-      this.#table = table;
-    }
-    return this.#writer;
+    const { writer, writes } = this.#open;
+    capture.triggers.install(writes.tables);
+    this.#connection.write(writes, () => ({ changes: statement(writer), lastInsertRowid: 0n }));
   }
 }

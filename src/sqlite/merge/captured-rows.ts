@@ -1,13 +1,13 @@
 import type { DatabaseSync } from 'node:sqlite';
 import type { QuorateError } from '../../errors/interface.ts';
 import { TableWriter } from '../apply/table-writer.ts';
-import type { ChangeCapture } from '../capture/change-capture.ts';
-import type { ShadowCapture } from '../capture/shadow-capture.ts';
+import { directWrite, type WriteSet } from '../capture/capture-strategy.ts';
+import type { ChangeCapture, WriteResult } from '../capture/change-capture.ts';
 import { RowReader, type StoredRow } from '../digest/stored-rows.ts';
-import { InnerSavepoint } from '../inner-savepoint.ts';
 import type { StoredValue } from '../operations/byte-reader.ts';
 import type { RowChange } from '../operations/row-changes.ts';
 import { publicationTable } from '../publications/publication.ts';
+import type { SavepointStack } from '../savepoint-stack.ts';
 import type { SchemaSnapshot, TableCatalogue } from '../schema/table-catalogue.ts';
 import type { TableShape } from '../schema/table-shape.ts';
 import { foldCase } from '../sql/tokenizer.ts';
@@ -19,11 +19,13 @@ export interface MergeConnection {
   readonly db: DatabaseSync;
   readonly catalogue: TableCatalogue;
   readonly capture: ChangeCapture;
-  readonly shadow: ShadowCapture;
+  readonly savepoints: SavepointStack;
   /** Number of groups that were undone. */
   readonly rollbacks: number;
   /** Runs a statement in the open client transaction, even one that changes the schema of a member. */
   run(statement: Statement): StatementResult;
+  /** Runs a prepared statement of Quorate that changes rows. It is captured and audited, and undone if it fails. */
+  write<Result extends WriteResult>(writes: WriteSet, statement: () => Result): Result;
   /** Runs an action without the triggers of the schema. */
   asReplication<Result>(action: () => Result): Result;
   /** Logs the value of an AUTOINCREMENT table at the end of the client transaction. */
@@ -47,8 +49,7 @@ export function retireKey({ connection, snapshot }: Taking, table: TableShape, [
 interface OpenTable {
   readonly writer: TableWriter;
   readonly reader: RowReader;
-  /** Tables whose rows a change can affect through foreign keys, with the table itself. */
-  readonly affected: readonly string[];
+  readonly writes: WriteSet;
   readonly hasDependents: boolean;
 }
 
@@ -57,11 +58,9 @@ export class CapturedRows {
   readonly #connection: MergeConnection;
   readonly #tables = new Map<TableShape, OpenTable>();
   #schema: SchemaSnapshot | undefined;
-  readonly #savepoint: InnerSavepoint;
 
   constructor(connection: MergeConnection) {
     this.#connection = connection;
-    this.#savepoint = new InnerSavepoint(connection.db, '_quorate_row');
   }
 
   /** The row with exactly this key. */
@@ -76,31 +75,16 @@ export class CapturedRows {
 
   /** Applies a change: false if no row has its key and old values, the error if it violates a constraint. */
   attempt(table: TableShape, change: RowChange): boolean | QuorateError {
-    const { capture, catalogue } = this.#connection;
-    const { writer, affected } = this.#open(table);
-    capture.triggers.install(affected);
+    const connection = this.#connection;
+    const { writer, writes } = this.#open(table);
+    connection.capture.triggers.install(writes.tables);
     if (table.autoincrement) {
-      this.#connection.noteSequence(table.name);
+      connection.noteSequence(table.name);
     }
-    capture.statementReplaces = false;
-    capture.begin();
-    const mark = capture.buffer.mark();
-    const isGuarded = catalogue.current.netTables.size > 0;
-    if (isGuarded) {
-      this.#savepoint.begin();
-    }
+    const apply = () => ({ changes: Number(writer.apply(change)), lastInsertRowid: 0n });
     try {
-      const isDone = this.#connection.asReplication(() => writer.apply(change));
-      capture.settle();
-      if (isGuarded) {
-        this.#savepoint.release();
-      }
-      return isDone;
+      return connection.asReplication(() => connection.write(writes, apply)).changes > 0;
     } catch (thrown) {
-      capture.rewind(mark);
-      if (isGuarded) {
-        this.#savepoint.undo();
-      }
       const error = mapSqliteError(thrown);
       if (error.code === 'CONSTRAINT_VIOLATION') {
         return error;
@@ -120,7 +104,7 @@ export class CapturedRows {
       open = {
         writer: new TableWriter(db, table),
         reader: new RowReader(db, table),
-        affected: affectedTables(table, catalogue.current),
+        writes: directWrite(catalogue.current, table, allDependentsOf(table, catalogue.current)),
         hasDependents: dependentsOf(table, catalogue.current).length > 0,
       };
       this.#tables.set(table, open);
@@ -138,15 +122,15 @@ export class CapturedRows {
   }
 }
 
-/** The names of a table and of those that its foreign-key actions can change, directly or through others. */
-function affectedTables(table: TableShape, schema: SchemaSnapshot): string[] {
-  const found = new Set([table]);
+/** The tables that the foreign-key actions of a table can change, directly or through others. */
+function allDependentsOf(table: TableShape, schema: SchemaSnapshot): TableShape[] {
+  const found = new Set(dependentsOf(table, schema));
   for (const parent of found) {
     for (const child of dependentsOf(parent, schema)) {
       found.add(child);
     }
   }
-  return [...found].map(({ name }) => name);
+  return [...found];
 }
 
 /** The tables whose rows foreign-key actions of a table can change. */

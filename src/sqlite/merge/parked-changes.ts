@@ -1,7 +1,6 @@
 import type { QuorateError } from '../../errors/interface.ts';
 import { wholeRow } from '../apply/table-writer.ts';
 import type { StoredRow } from '../digest/stored-rows.ts';
-import { InnerSavepoint } from '../inner-savepoint.ts';
 import { rowItems } from '../operations/operation-format.ts';
 import { type RowChange, rowId } from '../operations/row-changes.ts';
 import { isSame } from '../operations/row-image.ts';
@@ -86,7 +85,7 @@ export class ParkedChanges {
  * changed.
  */
 export function exchangeValues(
-  { db, capture, catalogue }: MergeConnection,
+  { savepoints, capture, catalogue }: MergeConnection,
   rows: CapturedRows,
   updates: readonly TableChange[],
 ): boolean {
@@ -96,18 +95,15 @@ export function exchangeValues(
     const changed = change.changed.map((column) => positionIn(table, known, column));
     return { table, ...replacement(rows.read(table, change.key), { ...change, changed }) };
   });
-  capture.buffer.closeRows();
-  const mark = capture.buffer.mark();
-  const savepoint = new InnerSavepoint(db, '_quorate_exchange');
-  savepoint.begin();
+  capture.flush();
+  const savepoint = savepoints.push();
   const isDone =
     replaced.every(({ table, before }) => before && rows.attempt(table, wholeRow(rowItems.delete, before)) === true) &&
     replaced.every(({ table, after }) => after && rows.attempt(table, wholeRow(rowItems.insert, after)) === true);
   if (!isDone) {
-    savepoint.rewind();
-    capture.rewind(mark);
+    savepoints.rollbackTo(savepoint);
   }
-  savepoint.release();
+  savepoints.release(savepoint);
   return isDone;
 }
 

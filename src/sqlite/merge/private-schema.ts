@@ -1,5 +1,5 @@
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
-import { InnerSavepoint } from '../inner-savepoint.ts';
+import type { SavepointStack } from '../savepoint-stack.ts';
 import { suspendedTable } from '../schema/internal-schema.ts';
 import type { SchemaSnapshot, TableCatalogue } from '../schema/table-catalogue.ts';
 import { triggerParts } from '../schema/trigger-traits.ts';
@@ -14,6 +14,15 @@ const markedTable = `CREATE TABLE ${suspendedTable} (position INTEGER PRIMARY KE
 /** SQLite reads the schema again when this is rolled back, as it does after any schema change. */
 const schemaChange = 'CREATE TEMP VIEW _quorate_change AS SELECT 1; DROP VIEW temp._quorate_change';
 
+interface PrivateSchemaParts {
+  readonly db: DatabaseSync;
+  readonly catalogue: TableCatalogue;
+  readonly savepoints: SavepointStack;
+  readonly keys: KeyBlocks;
+  /** The pragmas of the client transaction. */
+  readonly appliedPragmas: ReadonlySet<string>;
+}
+
 /**
  * The triggers as only this connection sees them: see `privateTrigger`. The file, other connections and queries of the schema have
  * the original ones.
@@ -25,19 +34,18 @@ export class PrivateSchema {
   readonly #db: DatabaseSync;
   readonly #catalogue: TableCatalogue;
   readonly #keys: KeyBlocks;
-  readonly #savepoint: InnerSavepoint;
+  readonly #savepoints: SavepointStack;
   /** The last schema that was found to have no triggers. */
   #withoutTriggers: SchemaSnapshot | undefined;
   /** Fails if SQLite has read the schema of the file again; undefined if that is known. */
   #probe: StatementSync | undefined;
   #byClient = true;
 
-  /** @param appliedPragmas those of the client transaction */
-  constructor(db: DatabaseSync, catalogue: TableCatalogue, keys: KeyBlocks, appliedPragmas: ReadonlySet<string>) {
+  constructor({ db, catalogue, savepoints, keys, appliedPragmas }: PrivateSchemaParts) {
     this.#db = db;
     this.#catalogue = catalogue;
     this.#keys = keys;
-    this.#savepoint = new InnerSavepoint(db, '_quorate_private');
+    this.#savepoints = savepoints;
     db.function(clientFunction, () => Number(this.#byClient && !appliedPragmas.has(triggersPragma)));
   }
 
@@ -57,7 +65,7 @@ export class PrivateSchema {
       return;
     }
     const changes = readsChanges ? lastChanges(this.#db) : undefined;
-    this.#savepoint.begin();
+    const savepoint = this.#savepoints.push();
     try {
       this.#db.exec('PRAGMA writable_schema = ON');
       const update = this.#db.prepare('UPDATE main.sqlite_schema SET sql = ? WHERE rowid = ?');
@@ -68,11 +76,11 @@ export class PrivateSchema {
       this.#db.exec('PRAGMA writable_schema = RESET');
       this.#probe = this.#db.prepare(`SELECT is_private FROM main.${suspendedTable}`);
     } catch (error) {
-      this.#savepoint.undo();
+      this.#savepoints.undo(savepoint);
       this.#readFile();
       throw error;
     }
-    this.#savepoint.undo();
+    this.#savepoints.undo(savepoint);
     this.#db.exec(schemaChange);
     if (changes !== undefined) {
       restoreChanges(this.#db, changes);

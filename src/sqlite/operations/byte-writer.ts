@@ -43,11 +43,6 @@ export class ByteWriter {
     }
   }
 
-  /** Whether so many bytes can follow without an error. */
-  hasRoomFor(count: number): boolean {
-    return this.length + count <= this.limitBytes;
-  }
-
   byte(value: number): void {
     this.reserve(1);
     this.bytes[this.length++] = value;

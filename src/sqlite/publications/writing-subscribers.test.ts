@@ -5,6 +5,7 @@ import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { test } from 'node:test';
 import { RandomSource } from '../../../test/random-source.ts';
+import { CaptureBuffer } from '../capture/capture-buffer.ts';
 import { ownersTableSql } from '../merge/client-rules.ts';
 import { conflictsTableSql, membersTableSql } from '../merge/conflict-log.ts';
 import { MergeNode } from '../merge/testing/merge-node.ts';
@@ -355,17 +356,19 @@ test('a subscriber never assigns the key of a row that it no longer sees', () =>
 /** Writes a transaction as a subscriber with another program could send it: customers with any content, and statements without checks. */
 function forge(node: MergeNode, rows: readonly (readonly StoredValue[])[], ...statements: readonly string[]): void {
   const { connection } = node;
-  const { capture, catalogue, run } = connection.merging;
+  const { catalogue, run } = connection.merging;
   node.transact(() => {
     connection.beginClient();
     for (const sql of statements) {
       run({ sql });
     }
+    const { operations, schemaHash } = connection.endClient();
+    const forged = new CaptureBuffer(Number.POSITIVE_INFINITY);
     for (const [key = null, ...values] of rows) {
       const table = catalogue.current.tables.get('customer') as TableShape;
-      capture.buffer.addRow(table, rowItems.insert, { key: [key], values });
+      forged.addRow(table, rowItems.insert, { key: [key], values });
     }
-    return connection.endClient();
+    return { operations: Buffer.concat([operations, forged.take()]), schemaHash };
   });
 }
 

@@ -195,3 +195,11 @@ export function quoteString(text: string): string {
 export function foldCase(name: string): string {
   return name.replace(/[A-Z]/g, (letter) => letter.toLowerCase());
 }
+
+/** The words of a statement in upper case, without the names of functions. Names that are not quoted count, too. */
+export function keywordsOf(sql: string): ReadonlySet<string> {
+  const tokens = tokenize(sql);
+  // replace(a, b, c) is a function; the keyword is never followed by a parenthesis.
+  const words = tokens.filter((token, i) => token.kind === 'word' && tokens[i + 1]?.text !== '(');
+  return new Set(words.map((token) => token.text));
+}

@@ -193,3 +193,21 @@ function asColumn(sql: string, [token, next]: readonly Token[], column: string |
     ? []
     : [{ start: (token as Token).start, end: (token as Token).end, text: `\`${name.replaceAll('`', '``')}\`` }];
 }
+
+/**
+ * An INSERT with one row of VALUES as `INSERT … SELECT`; undefined for other statements. For a table with a BEFORE trigger, SQLite
+ * evaluates the rowid in VALUES twice, and the result of a SELECT only once.
+ */
+export function withSelectedValues(sql: string): string | undefined {
+  const tokens = tokenize(sql);
+  const outer = outerTokens(tokens);
+  const at = outer.findIndex((i) => tokens[i]?.kind === 'word' && tokens[i]?.text === 'VALUES');
+  const values = tokens[outer[at] ?? -1];
+  const open = tokens[(outer[at] ?? -1) + 1];
+  const close = tokens[outer[at + 2] ?? -1];
+  const next = tokens[outer[at + 3] ?? -1];
+  if (values === undefined || open?.text !== '(' || close === undefined || next?.text === ',') {
+    return undefined;
+  }
+  return `${sql.slice(0, values.start)}SELECT ${sql.slice(open.end, close.start)} ${sql.slice(close.end)}`;
+}

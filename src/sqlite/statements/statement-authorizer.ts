@@ -1,7 +1,6 @@
 import { type DatabaseSync, type StatementSync, constants as sqlite } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
 import { captureFunctions } from '../capture/capture-triggers.ts';
-import { tempTriggerRefusal } from '../client-transaction.ts';
 import { isInternalName } from '../schema/internal-schema.ts';
 import type { SchemaSnapshot } from '../schema/table-catalogue.ts';
 import { isLasting, pragmaRefusal, triggersPragma } from '../sql/pragmas.ts';
@@ -15,6 +14,8 @@ class Recording {
   readonly appliesPragmas: boolean;
   /** Names of the tables in main whose rows it may change, including changes through triggers. */
   readonly writtenTables = new Set<string>();
+  /** Those of `writtenTables` that triggers of the schema write to. */
+  readonly writtenByTriggers = new Set<string>();
   /** It may insert rows, including rows of TEMP tables. */
   inserts = false;
   /** Columns that it updates, in any table. */
@@ -215,6 +216,9 @@ export class StatementAuthorizer {
       recording.writtenShadowTable ??= table;
     }
     recording.writtenTables.add(table);
+    if (trigger !== null) {
+      recording.writtenByTriggers.add(table);
+    }
     recording.updatesOnly &&= code === sqlite.SQLITE_UPDATE;
     if (code === sqlite.SQLITE_UPDATE) {
       recording.updatedColumns.add(second as string);
@@ -281,6 +285,10 @@ function noteTemp(recording: Recording, code: number, name: string): void {
 
 function shadowRefusal(table: string): QuorateError {
   return unsupported(`table ${table} belongs to a virtual table`, 'Use the virtual table itself.');
+}
+
+function tempTriggerRefusal(): QuorateError {
+  return unsupported('TEMP triggers are not allowed', 'Create an ordinary trigger, which is replicated.');
 }
 
 function tempRefusal(schema: string | null): QuorateError | undefined {

@@ -1,15 +1,20 @@
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
-import { replacesExactly } from '../capture/capture-triggers.ts';
+import {
+  type CaptureStrategy,
+  captureStrategy,
+  type FinalState,
+  finalStateOf,
+  writtenTables,
+} from '../capture/capture-strategy.ts';
 import type { ChangeCapture } from '../capture/change-capture.ts';
-import { GivenRow } from '../capture/given-row.ts';
-import { reorderedTable } from '../capture/update-order.ts';
+import { replacesExactly } from '../capture/conflict-triggers.ts';
 import { vacuumRefusal } from '../files/compaction.ts';
 import { defaultMaxCachedStatements, type PrimaryOptions } from '../primary-options.ts';
 import type { SchemaSnapshot, TableCatalogue } from '../schema/table-catalogue.ts';
 import type { TableShape } from '../schema/table-shape.ts';
-import { parsePragma, pragmaToRun } from '../sql/pragmas.ts';
+import { pragmaToRun } from '../sql/pragmas.ts';
 import { classify, singleStatement } from '../sql/statement-splitter.ts';
-import { firstKeyword, tokenize } from '../sql/tokenizer.ts';
+import { firstKeyword, keywordsOf, tokenize } from '../sql/tokenizer.ts';
 import type { SqlValue, Statement, StatementKind, StatementResult } from '../types.ts';
 import { type Limited, ValueBudget } from './resource-limits.ts';
 import { withCopiedColumns, withVisibleSchema, withVisibleSource } from './rewritten-statement.ts';
@@ -54,6 +59,21 @@ export class StatementPreparer {
     this.#budget.clear();
   }
 
+  /** Until the schema changes, a table is captured as net effect. False if it already was. */
+  captureNetEffect({ name }: TableShape): boolean {
+    const before = this.#catalogue.current;
+    return this.#follow(before, this.#catalogue.captureNet([name]));
+  }
+
+  /** Removes the triggers and statements that were made for another form of capture, if it has changed. */
+  #follow(before: SchemaSnapshot, hasChanged: boolean): boolean {
+    if (hasChanged) {
+      this.#capture.triggers.follow(before);
+      this.clear();
+    }
+    return hasChanged;
+  }
+
   #prepare(text: string, runs: boolean): ClientStatement {
     const single = singleStatement(text);
     if (firstKeyword(single) === 'VACUUM') {
@@ -65,23 +85,13 @@ export class StatementPreparer {
       refuseHiddenFunctions(single);
     }
     const { sql, statement, effects } = this.#compile(this.#rewritten(single, kind), kind, runs);
-    if (kind === 'write') {
+    if (kind === 'write' || (kind === 'schema' && effects.firesTriggers)) {
       this.#captureReplaced(sql, effects);
     }
-    const parameters = listParameters(sql);
     const schema = this.#catalogue.current;
-    // With several primaries, all inserts are captured by triggers.
-    const mayKnow = this.#capture.keys === undefined;
-    const givenRow =
-      kind === 'write' && mayKnow ? GivenRow.of(this.#db, schema, { sql, effects, parameters }) : undefined;
-    if (givenRow === undefined) {
-      // DROP TABLE deletes rows of other tables through foreign keys.
-      const written = [...effects.writtenTables].filter((name) => !effects.alteredTables.has(name));
-      this.#capture.triggers.install(written, effects.inserts || !mayKnow);
-    }
+    this.#capture.triggers.install(writtenTables(schema, effects).map(({ name }) => name));
     const limited = this.#budget.limit(sql, kind, effects);
-    const parts = { sql, statement, kind, effects, parameters, givenRow };
-    const prepared = new ClientStatement(this.#db, schema, parts, limited);
+    const prepared = new ClientStatement(this.#db, schema, { sql, statement, kind, effects }, limited);
     // Some pragmas take effect when they are prepared, and schema statements run only once.
     if (kind === 'read' || kind === 'write') {
       this.#cache.set(text, prepared);
@@ -125,10 +135,10 @@ export class StatementPreparer {
   #captureReplaced(sql: string, effects: StatementEffects): void {
     const { keys } = this.#capture;
     const before = this.#catalogue.current;
-    const words = /replace/i.test(sql) ? keywordsOf(sql) : noKeywords;
+    const words = keywordsOf(/replace/i.test(sql) ? sql : '');
     const triggersReplace = before.triggersReplace && (keys !== undefined || effects.firesTriggers);
     const replaces = triggersReplace || words.has('REPLACE');
-    const tables = [...effects.writtenTables].flatMap((name) => before.tables.get(name) ?? []);
+    const tables = writtenTables(before, effects);
     const replaced = tables.filter((table) => table.kind === 'ordinary' && (replaces || table.replaces));
     const [only, ...others] = replaced;
     const isExact =
@@ -140,17 +150,14 @@ export class StatementPreparer {
       isInsertOrReplace(sql, words) &&
       replacesExactly(this.#db, only);
     const names = replaced.map(({ name }) => name);
-    if (isExact ? this.#catalogue.captureReplaced(names) : this.#catalogue.captureNet(names)) {
-      this.#capture.triggers.follow(before);
-      this.clear();
-    }
+    this.#follow(before, isExact ? this.#catalogue.captureReplaced(names) : this.#catalogue.captureNet(names));
   }
 }
 
 const noRows: StatementResult['rows'] = [];
 const noColumns: readonly string[] = [];
 
-/** A client's prepared statement, with everything needed to run it, and the precautions that it needs. */
+/** A client's prepared statement, with everything needed to run and capture it. */
 export class ClientStatement {
   /** Without its semicolon. */
   readonly sql: string;
@@ -160,24 +167,8 @@ export class ClientStatement {
   readonly parameters: ParameterList;
   readonly columns: readonly string[];
   readonly columnTypes: readonly (string | null)[];
-  readonly givenRow: GivenRow | undefined;
-  /** It may replace rows, which fires no delete triggers. */
-  readonly replaces: boolean;
-  /** It may write to a virtual table. */
-  readonly writesVirtual: boolean;
-  /** If it fails, some of its changes may remain, so it runs in its own savepoint. */
-  readonly guarded: boolean;
-  /** The AUTOINCREMENT tables that it may insert into. */
-  readonly sequences: readonly string[];
-  readonly writesSequenceTable: boolean;
-  /** A row that violates a constraint does not make the whole statement fail. */
-  readonly resolvesConflicts: boolean;
-  /** See `reorderedTable`. */
-  readonly reorderedTable: TableShape | undefined;
-  /** It may change the statistics of the query planner. */
-  readonly writesStatistics: boolean;
-  /** It needs no precautions except `replaces`. */
-  readonly plain: boolean;
+  readonly finalState: FinalState | undefined;
+  readonly strategy: CaptureStrategy;
   /** Whether it changes rows. After other statements, SQLite still returns the values of the last one that did. */
   readonly #changesRows: boolean;
   readonly #limited: Limited | undefined;
@@ -187,7 +178,7 @@ export class ClientStatement {
   constructor(
     db: DatabaseSync,
     schema: SchemaSnapshot,
-    parts: Pick<ClientStatement, 'sql' | 'statement' | 'kind' | 'effects' | 'parameters' | 'givenRow'>,
+    parts: Pick<ClientStatement, 'sql' | 'statement' | 'kind' | 'effects'>,
     limited: Limited | undefined,
   ) {
     const { sql, statement, kind, effects } = parts;
@@ -197,44 +188,15 @@ export class ClientStatement {
     this.kind = kind;
     this.effects = effects;
     this.#limited = limited;
-    this.parameters = parts.parameters;
-    this.givenRow = parts.givenRow;
+    this.parameters = listParameters(sql);
     this.columns = columns.length === 0 ? noColumns : columns.map((column) => column.name);
     this.columnTypes = columns.length === 0 ? [] : columns.map((column) => column.type);
     statement.setReadBigInts(true);
     statement.setReturnArrays(true);
-    const isWrite = kind === 'write';
-    const words = isWrite ? keywordsOf(sql) : noKeywords;
-    const tables = [...effects.writtenTables].flatMap((name) => schema.tables.get(name) ?? []);
-    this.#changesRows = isWrite && !/^(ANALYZE|REINDEX)$/.test(firstKeyword(sql));
-    this.replaces = words.has('REPLACE');
-    this.writesVirtual = effects.optimizes || tables.some((table) => table.kind !== 'ordinary');
-    this.guarded =
-      isWrite &&
-      (this.returnsRows ||
-        words.has('FAIL') ||
-        schema.triggersFail ||
-        tables.some((table) => table.fails || schema.netTables.has(table.name)));
-    this.sequences = tables.filter((table) => table.autoincrement).map((table) => table.name);
-    this.writesSequenceTable = effects.writtenTables.has('sqlite_sequence');
-    this.resolvesConflicts =
-      ['IGNORE', 'FAIL', 'ROLLBACK'].some((word) => words.has(word)) ||
-      tables.some((table) => table.fails || table.ignores);
-    this.reorderedTable = isWrite ? reorderedTable(db, schema, this) : undefined;
-    this.writesStatistics =
-      effects.writtenTables.has('sqlite_stat1') ||
-      firstKeyword(sql) === 'ANALYZE' ||
-      (kind === 'pragma' && parsePragma(sql)?.name === 'optimize');
-    this.plain =
-      (kind === 'read' && !effects.optimizes) ||
-      (isWrite &&
-        !this.guarded &&
-        this.reorderedTable === undefined &&
-        !this.writesVirtual &&
-        this.sequences.length === 0 &&
-        !this.writesSequenceTable &&
-        !this.writesStatistics &&
-        !effects.createsTemp);
+    this.#changesRows = kind === 'write' && !/^(ANALYZE|REINDEX)$/.test(firstKeyword(sql));
+    const facts = { sql, kind, effects, returnsRows: this.returnsRows };
+    this.strategy = captureStrategy(db, schema, facts);
+    this.finalState = finalStateOf(schema, facts);
   }
 
   get returnsRows(): boolean {
@@ -269,15 +231,6 @@ export class ClientStatement {
     const collect = () => collectRows(this.statement, bound, limits);
     return this.#limited === undefined ? collect() : this.#limited(collect);
   }
-}
-
-const noKeywords: ReadonlySet<string> = new Set();
-
-function keywordsOf(sql: string): ReadonlySet<string> {
-  const tokens = tokenize(sql);
-  // replace(a, b, c) is a function; the keyword is never followed by a parenthesis.
-  const words = tokens.filter((token, i) => token.kind === 'word' && tokens[i + 1]?.text !== '(');
-  return new Set(words.map((token) => token.text));
 }
 
 /** Whether each row that clashes with a new one is replaced. */

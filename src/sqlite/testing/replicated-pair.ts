@@ -14,7 +14,7 @@ import type { CapturedTransaction, SqlParameters, Statement, StatementResult } f
 /** A statement as its text alone, with positional parameters, or whole. */
 export type Sql = string | readonly [string, SqlParameters] | Statement;
 
-function statementOf(sql: Sql): Statement {
+export function statementOf(sql: Sql): Statement {
   if (typeof sql === 'string') {
     return { sql };
   }

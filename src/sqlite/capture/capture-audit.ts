@@ -1,0 +1,112 @@
+/**
+ * Checks on every write that the capture has seen what SQLite has changed, so that a defect fails a transaction instead of leaving
+ * acknowledged rows out of the log (invariant I4).
+ *
+ * SQLite counts changed rows by itself, without any trigger. A statement must not have captured fewer. It can capture more: SQLite does
+ * not count the rows that REPLACE deletes, and a net effect reports rows that stay the same.
+ *
+ * While a full-text index has pending writes, any statement can make it write its shadow tables, which SQLite counts, too. Then only the
+ * statement's own rows are counted, and the session that records the shadow tables names the other tables that must have been captured.
+ *
+ * The audit does not check values. `ReplayCheck` does so in tests.
+ */
+import type { DatabaseSync, StatementSync } from 'node:sqlite';
+import { QuorateError } from '../../errors/interface.ts';
+import type { TableShape } from '../schema/table-shape.ts';
+
+/** Which of SQLite's counters has only rows that triggers must capture: https://www.sqlite.org/c3ref/total_changes.html */
+export type ChangeCounter =
+  /** The statement writes to a table without capture triggers, such as a virtual or TEMP table. */
+  | 'none'
+  /** `changes()`: the rows that the statement itself changes. */
+  | 'own'
+  /** `total_changes()`: also those of triggers and foreign-key actions. */
+  | 'total'
+  /** The difference of both. DROP TABLE counts the rows of the dropped table, which the log does not need. */
+  | 'indirect';
+
+/** Compares the captured rows with SQLite's counters. */
+export class CaptureAudit {
+  readonly #counters: StatementSync;
+  #counter: ChangeCounter = 'none';
+  #tables: readonly string[] = [];
+  #totalBefore = 0;
+  #changedRows = 0;
+  #capturedRows = 0;
+  /** The tables with captured rows since the session for shadow tables was opened. */
+  readonly #capturedTables = new Set<string>();
+
+  constructor(db: DatabaseSync) {
+    this.#counters = db.prepare('SELECT total_changes(), changes()', { readBigInts: false, returnArrays: true });
+  }
+
+  /** Call this right before a statement runs. @param tables see `WriteSet` */
+  begin(counter: ChangeCounter, tables: readonly string[]): void {
+    this.#tables = tables;
+    this.#counter = counter;
+    this.#capturedRows = 0;
+    if (this.#usesTotal) {
+      [this.#totalBefore] = this.#readCounters();
+    }
+  }
+
+  rowCaptured({ name }: TableShape): void {
+    if (this.#counter !== 'own' || name === this.#tables[0]) {
+      this.#capturedRows++;
+    }
+  }
+
+  /** Call this right after the statement. @param ownChanges as in its result */
+  end(ownChanges: number): void {
+    if (this.#usesTotal) {
+      const [total, own] = this.#readCounters();
+      this.#changedRows = total - this.#totalBefore - (this.#counter === 'indirect' ? own : 0);
+    } else {
+      this.#changedRows = this.#counter === 'own' ? ownChanges : 0;
+    }
+  }
+
+  /** The total includes the rows that capture triggers have written to the table of `CaptureSpill`. */
+  rowsSpilled(count: number): void {
+    this.#changedRows -= this.#usesTotal ? count : 0;
+  }
+
+  /** The error if fewer rows were captured than changed. */
+  checkRows(): QuorateError | undefined {
+    const changed = this.#changedRows;
+    const captured = this.#capturedRows;
+    return captured >= changed
+      ? undefined
+      : shortfall(`SQLite counted ${changed} changes of ${this.#tables.join(', ')}, but ${captured} were captured`);
+  }
+
+  get #usesTotal(): boolean {
+    return this.#counter === 'total' || this.#counter === 'indirect';
+  }
+
+  /** Call this for the changes of ordinary tables while a session is open. */
+  tableCaptured(name: string): void {
+    this.#capturedTables.add(name);
+  }
+
+  /** The error if a session has recorded changes of a table for which nothing was captured. */
+  checkTables(changed: Iterable<TableShape>): QuorateError | undefined {
+    const missed = [...changed].find(({ name }) => !this.#capturedTables.has(name));
+    return missed && shortfall(`rows of ${missed.name} have changed, but none were captured`);
+  }
+
+  /** Call this when the session has ended. */
+  forgetTables(): void {
+    this.#capturedTables.clear();
+  }
+
+  #readCounters(): readonly [total: number, own: number] {
+    return this.#counters.get() as unknown as readonly [number, number];
+  }
+}
+
+function shortfall(finding: string): QuorateError {
+  return new QuorateError('INTERNAL', `the transaction cannot commit, because the log would lack changes: ${finding}`, {
+    hint: 'Nothing of it is stored. Roll it back and run it again, and please report this defect with the statement and the schema.',
+  });
+}

@@ -1,0 +1,116 @@
+import type { DatabaseSync } from 'node:sqlite';
+import { QuorateError } from '../../errors/interface.ts';
+import type { TableShape } from '../schema/table-shape.ts';
+import { resultCodeOf } from '../sqlite-errors.ts';
+import { stepped } from '../statements/sqlite-statement.ts';
+import type { SqlValue } from '../types.ts';
+import { type CaptureTrigger, spillColumns, spillDeletedSql, spillTriggers, spillWidth } from './capture-triggers.ts';
+import { replacedRowsTrigger } from './conflict-triggers.ts';
+import type { TriggerInstaller } from './trigger-installer.ts';
+
+const spillTable = '_quorate_spill';
+
+/** Factor for the size of the table: a change may contain all old and new values, while its record only has the changed ones. */
+const spillPerRecord = 4;
+
+const pageBytes = 4096;
+
+/** https://www.sqlite.org/rescode.html#full */
+const full = 13;
+
+interface SpilledContent {
+  readonly fullRows: ReadonlySet<string>;
+  readonly replacedTables: ReadonlyMap<string, string>;
+}
+
+/**
+ * Keeps the changes of a large statement in a TEMP table on disk until the statement has ended.
+ *
+ * node:sqlite keeps all arguments of a registered function in memory until the statement ends, about 150 bytes for a small row. A
+ * statement that changes millions of rows would take gigabytes and crash the process.
+ */
+export class CaptureSpill {
+  readonly #db: DatabaseSync;
+  readonly #triggers: TriggerInstaller;
+  readonly #limitBytes: number;
+  #isOpen = false;
+
+  /** @param limitBytes maximum size of a record */
+  constructor(db: DatabaseSync, triggers: TriggerInstaller, limitBytes: number) {
+    this.#db = db;
+    this.#triggers = triggers;
+    this.#limitBytes = limitBytes;
+  }
+
+  get isOpen(): boolean {
+    return this.#isOpen;
+  }
+
+  /**
+   * Runs a statement whose changes to these tables go through the disk. Call this in a savepoint that is rolled back after an
+   * error.
+   * @param fullRows see `CaptureBuffer`
+   * @param replacedTables see `SchemaSnapshot`
+   * @throws QuorateError TRANSACTION_TOO_LARGE
+   */
+  run<Result>(
+    tables: readonly TableShape[],
+    { fullRows, replacedTables }: SpilledContent,
+    action: () => Result,
+  ): Result {
+    const width = Math.max(...tables.map((table) => spillWidth(table) ?? 0));
+    const pages = Math.ceil((this.#limitBytes * spillPerRecord) / pageBytes);
+    this.#db.exec(`CREATE TEMP TABLE ${spillTable} (${spillColumns(width).join(', ')})`);
+    this.#db.exec(`PRAGMA temp.max_page_count = ${pages}`);
+    this.#isOpen = true;
+    try {
+      const run = tables.reduce<() => Result>(
+        (inner, table) => () =>
+          this.#triggers.exchange(
+            table,
+            [
+              ...spillTriggers(table, spillTable, fullRows.has(table.name)),
+              ...(replacedTables.has(table.name) ? [this.#replacedRowsTrigger(table)] : []),
+            ],
+            inner,
+          ),
+        action,
+      );
+      const result = run();
+      this.#db.exec(`DROP TABLE temp.${spillTable}`);
+      return result;
+    } catch (error) {
+      throw resultCodeOf(error) === full ? this.#tooLarge(error) : error;
+    } finally {
+      this.#isOpen = false;
+      this.#db.exec(`PRAGMA temp.max_page_count = ${0xfffffffe}`);
+    }
+  }
+
+  #replacedRowsTrigger(table: TableShape): CaptureTrigger {
+    return replacedRowsTrigger(this.#db, table, (rows) => spillDeletedSql(table, spillTable, 't', rows));
+  }
+
+  /** Passes on the changes of the last statement, in order, and clears them. Returns their number. */
+  drain(capture: (values: readonly SqlValue[]) => void): number {
+    if (!this.#isOpen) {
+      return 0;
+    }
+    const rows = this.#db.prepare(`SELECT * FROM temp.${spillTable} ORDER BY rowid`, {
+      readBigInts: true,
+      returnArrays: true,
+    });
+    for (const values of stepped(rows, [])) {
+      capture(values as readonly SqlValue[]);
+    }
+    return Number(this.#db.prepare(`DELETE FROM temp.${spillTable}`).run().changes);
+  }
+
+  #tooLarge(cause: unknown): QuorateError {
+    const message = `the changes of the statement exceed ${this.#limitBytes} bytes, or the disk is full`;
+    return new QuorateError('TRANSACTION_TOO_LARGE', message, {
+      cause,
+      details: { limitBytes: this.#limitBytes },
+    });
+  }
+}

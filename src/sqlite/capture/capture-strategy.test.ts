@@ -1,0 +1,115 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { rowItems } from '../operations/operation-format.ts';
+import { rowChanges } from '../operations/row-changes.ts';
+import { ReplicatedPair, type Sql } from '../testing/replicated-pair.ts';
+
+const cascade = [
+  'CREATE TABLE author (id INTEGER PRIMARY KEY)',
+  'CREATE TABLE note (id INTEGER PRIMARY KEY, author REFERENCES author ON DELETE CASCADE, text)',
+  'INSERT INTO author VALUES (1), (2)',
+  "INSERT INTO note VALUES (1, 1, 'tea'), (2, 2, 'milk')",
+];
+
+/** A table, and what a trigger does to it for each deleted note. */
+const effectsOfDrop = {
+  FTS5: ['VIRTUAL TABLE x USING fts5(text)', 'INSERT INTO x VALUES (old.text)'],
+  FTS4: ['VIRTUAL TABLE x USING fts4(text)', 'INSERT INTO x VALUES (old.text)'],
+  'an AUTOINCREMENT table': [
+    'TABLE x (id INTEGER PRIMARY KEY AUTOINCREMENT, a UNIQUE)',
+    'INSERT OR IGNORE INTO x (a) VALUES (1)',
+  ],
+  sqlite_sequence: [
+    'TABLE x (id INTEGER PRIMARY KEY AUTOINCREMENT)',
+    "INSERT INTO sqlite_sequence VALUES ('x' || old.id, 7)",
+  ],
+  'a table by REPLACE': ['TABLE x (a UNIQUE, b)', 'INSERT OR REPLACE INTO x VALUES (1, old.text)'],
+  'the dropped table': ['TABLE x (a)', 'DELETE FROM author; INSERT INTO x VALUES (old.id)'],
+};
+
+for (const [name, [table, effect]] of Object.entries(effectsOfDrop)) {
+  test(`what DROP TABLE writes to ${name} through a cascade and a trigger is logged`, () => {
+    for (const maxHeldBytes of [undefined, 200]) {
+      using pair = new ReplicatedPair(name.includes('REPLACE') ? {} : { maxHeldBytes });
+      pair.run(...cascade, `CREATE ${table}`, `CREATE TRIGGER gone AFTER DELETE ON note BEGIN ${effect}; END`);
+      pair.run('DROP TABLE author');
+      assert.deepEqual(pair.queryReplica('SELECT * FROM note'), []);
+      pair.assertEqual();
+    }
+  });
+}
+
+test('the log has the value that SQLite has stored for a parameter, not the parameter', () => {
+  using pair = new ReplicatedPair();
+  pair.run('CREATE TABLE t (a INTEGER, b TEXT, c REAL, d NUMERIC, e)');
+  const logged = (sql: Sql) => Buffer.from(pair.capture(sql).captured.operations).toString('hex');
+  for (const value of ['12\0', ' 7 ', '1e3', '0x10', '7.0', 12n, 0.1 + 0.2, 2 ** 63]) {
+    const inserted = logged(['INSERT INTO t VALUES (?, ?, ?, ?, ?)', [value, value, value, value, value]]);
+    pair.capture('CREATE TABLE stored AS SELECT * FROM t', 'DELETE FROM t');
+    assert.equal(inserted, logged('INSERT INTO t SELECT * FROM stored'), JSON.stringify(String(value)));
+    pair.capture('DROP TABLE stored', 'DELETE FROM t');
+  }
+});
+
+/** The keys of the rows that the last record deletes or changes. */
+function replacedKeys(pair: ReplicatedPair): number[] {
+  const changes = rowChanges(pair.captured.at(-1)?.operations ?? new Uint8Array());
+  return changes.flatMap(({ change }) => (change.kind === rowItems.insert ? [] : [Number(change.key[0])])).toArray();
+}
+
+test('REPLACE with an automatic id keeps the row -1, and REPLACE of that row logs its old content', () => {
+  for (const maxHeldBytes of [undefined, 1500]) {
+    using pair = new ReplicatedPair({ maxHeldBytes });
+    pair.run('CREATE TABLE customer (id INTEGER PRIMARY KEY, tenant INTEGER, name TEXT, UNIQUE (tenant, id))');
+    pair.run("INSERT INTO customer VALUES (-1, 1, 'unknown')");
+    pair.run(['INSERT OR REPLACE INTO customer (tenant, name) VALUES (?, ?)', [1, 'Ada']]);
+    assert.deepEqual(replacedKeys(pair), []);
+    pair.run('CREATE TABLE other (a)', "REPLACE INTO customer VALUES (-1, 2, 'nobody')");
+    assert.deepEqual(replacedKeys(pair), [-1]);
+    pair.assertEqual();
+  }
+});
+
+const uniqueFromId = {
+  'a generated column': ['CREATE TABLE t (id INTEGER PRIMARY KEY, a, half AS (id % 4), slot AS (half % 2) UNIQUE)'],
+  'an expression': ['CREATE TABLE t (id INTEGER PRIMARY KEY, a)', 'CREATE UNIQUE INDEX slot ON t (abs("ID") % 2)'],
+};
+
+for (const [name, schema] of Object.entries(uniqueFromId)) {
+  test(`REPLACE logs the deleted row if ${name} computes a unique value from the automatic id`, () => {
+    using pair = new ReplicatedPair();
+    pair.run(...schema, "INSERT INTO t (a) VALUES ('one'), ('two')");
+    for (const replaced of [1, 2, 3]) {
+      pair.run(['INSERT OR REPLACE INTO t (a) VALUES (?)', ['next']]);
+      assert.deepEqual(replacedKeys(pair), [replaced]);
+      pair.assertEqual();
+    }
+  });
+}
+
+test('REPLACE logs the deleted row if the id is computed differently each time', () => {
+  const randomId = 'abs(random()) % 5';
+  for (const insert of [`REPLACE INTO t VALUES (${randomId}, ?)`, 'INSERT INTO source VALUES (?)']) {
+    using pair = new ReplicatedPair();
+    pair.run(
+      'CREATE TABLE t (id INTEGER PRIMARY KEY, a)',
+      'CREATE TABLE source (a)',
+      ...(insert.includes('source')
+        ? [`CREATE TRIGGER copy AFTER INSERT ON source BEGIN REPLACE INTO t VALUES (${randomId}, new.a); END`]
+        : []),
+    );
+    for (let round = 0; round < 40; round++) {
+      pair.run([insert, [round]]);
+      pair.assertEqual();
+    }
+  }
+});
+
+test('REPLACE with a computed id does not read a large table', () => {
+  using pair = new ReplicatedPair({ maxTransactionBytes: 10_000 });
+  pair.run('CREATE TABLE t (id INTEGER PRIMARY KEY, a)');
+  for (let round = 0; round < 10; round++) {
+    pair.run(['INSERT OR REPLACE INTO t VALUES (abs(random()), ?) RETURNING a', ['x'.repeat(4000)]]);
+  }
+  pair.assertEqual();
+});

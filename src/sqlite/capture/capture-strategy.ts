@@ -1,0 +1,173 @@
+/** Chooses how the changes of a statement are captured, once, when the statement is prepared. */
+import type { DatabaseSync } from 'node:sqlite';
+import { droppedObject } from '../schema/schema-statements.ts';
+import type { SchemaSnapshot } from '../schema/table-catalogue.ts';
+import type { TableShape } from '../schema/table-shape.ts';
+import { parsePragma } from '../sql/pragmas.ts';
+import { firstKeyword, foldCase, keywordsOf } from '../sql/tokenizer.ts';
+import type { StatementEffects } from '../statements/statement-authorizer.ts';
+import type { StatementKind } from '../types.ts';
+import type { ChangeCounter } from './capture-audit.ts';
+import { reorderedTable } from './update-order.ts';
+
+/** The rows that a statement may change, also through triggers and foreign keys. */
+export interface WriteSet {
+  /** The ordinary tables, which need capture triggers. The statement's own table is the first. */
+  readonly tables: readonly string[];
+  /** Whether it may write to a virtual table, which needs a session. */
+  readonly virtual: boolean;
+  /** Whether it may replace rows, which fires no delete triggers. */
+  readonly replaces: boolean;
+  /** Who undoes it after an error. SQLite keeps some changes after `OR FAIL`, and all of them if an error follows the statement. */
+  readonly undoneBy: 'sqlite' | 'savepoint';
+  readonly counter: ChangeCounter;
+}
+
+export type CaptureStrategy =
+  /** The statement changes no rows. */
+  | { readonly kind: 'none' }
+  /** SAVEPOINT, RELEASE or ROLLBACK TO. */
+  | { readonly kind: 'savepoint' }
+  /** Triggers and a session capture its rows. */
+  | { readonly kind: 'rows'; readonly writes: WriteSet }
+  /**
+   * An UPDATE whose order a trigger would change; see `reorderedTable`. If it resolves conflicts, a first run with triggers cannot show
+   * whether the order mattered.
+   */
+  | {
+      readonly kind: 'scan-order';
+      readonly writes: WriteSet;
+      readonly table: TableShape;
+      readonly resolvesConflicts: boolean;
+    }
+  /** Its text is logged, after the rows that it changes: DROP TABLE runs the actions of foreign keys, and these fire triggers. */
+  | { readonly kind: 'schema'; readonly writes: WriteSet };
+
+/** State that has no triggers. If a statement may change it, its value is logged at the end of the transaction. */
+export interface FinalState {
+  /** Names of AUTOINCREMENT tables, or `all` for the whole of sqlite_sequence. */
+  readonly sequences: readonly string[] | 'all';
+  /** The statistics of the query planner. */
+  readonly statistics: boolean;
+  /** `user_version` and `application_id`. */
+  readonly header: boolean;
+}
+
+/** What SQLite has reported about a statement while preparing it. */
+export interface PreparedFacts {
+  readonly sql: string;
+  readonly kind: StatementKind;
+  readonly effects: StatementEffects;
+  readonly returnsRows: boolean;
+}
+
+/** The strategy for a statement. It stays valid until the schema changes. */
+export function captureStrategy(db: DatabaseSync, schema: SchemaSnapshot, facts: PreparedFacts): CaptureStrategy {
+  const { sql, kind, effects } = facts;
+  if (kind === 'transaction-control') {
+    return { kind: 'savepoint' };
+  }
+  if (kind === 'pragma' || (kind === 'read' && !effects.optimizes)) {
+    return { kind: 'none' };
+  }
+  const words = keywordsOf(kind === 'write' ? sql : '');
+  const writes = writeSet(schema, facts, words);
+  if (kind === 'schema') {
+    return { kind: 'schema', writes };
+  }
+  const table = kind === 'write' ? reorderedTable(db, schema, { ...facts, replaces: writes.replaces }) : undefined;
+  if (table === undefined) {
+    return { kind: 'rows', writes };
+  }
+  const resolvesConflicts =
+    ['IGNORE', 'FAIL', 'ROLLBACK'].some((word) => words.has(word)) || table.fails || table.ignores;
+  return { kind: 'scan-order', writes, table, resolvesConflicts };
+}
+
+/** The tables that exist after a statement and whose rows it may change. */
+export function writtenTables(
+  { tables }: SchemaSnapshot,
+  { writtenTables, alteredTables }: StatementEffects,
+): TableShape[] {
+  return [...writtenTables].flatMap((name) => (alteredTables.has(name) ? [] : (tables.get(name) ?? [])));
+}
+
+function writeSet(schema: SchemaSnapshot, facts: PreparedFacts, words: ReadonlySet<string>): WriteSet {
+  const { kind, effects, returnsRows } = facts;
+  const tables = writtenTables(schema, effects);
+  const keepsChanges =
+    (kind === 'write' && returnsRows) ||
+    words.has('FAIL') ||
+    (schema.triggersFail && effects.firesTriggers) ||
+    tables.some((table) => table.fails || schema.netTables.has(table.name));
+  // A schema statement that names a virtual table creates, renames or drops it, and replicas repeat that.
+  const mayWriteVirtual = kind !== 'schema' || effects.firesTriggers;
+  return {
+    tables: tables.filter((table) => table.kind === 'ordinary').map(({ name }) => name),
+    virtual: effects.optimizes || (mayWriteVirtual && tables.some((table) => table.kind !== 'ordinary')),
+    replaces: words.has('REPLACE') || (schema.triggersReplace && effects.firesTriggers),
+    undoneBy: keepsChanges ? 'savepoint' : 'sqlite',
+    counter: kind === 'schema' ? schemaCounter(schema, facts) : rowCounter(schema, effects),
+  };
+}
+
+function rowCounter(schema: SchemaSnapshot, effects: StatementEffects): ChangeCounter {
+  // SQLite reports the statement's own table first, but connecting a virtual table can report shadow tables before it.
+  const [own, ...others] = [...effects.writtenTables].filter((name) => schema.tables.get(name)?.kind !== 'shadow');
+  const table = schema.tables.get(own ?? '');
+  if (own === undefined || own.startsWith('sqlite_') || table?.kind === 'virtual') {
+    return 'none';
+  }
+  const hasIndirectChanges = effects.firesTriggers || others.length > 0 || table?.foreignKeys.some((key) => key.acts);
+  return hasIndirectChanges && !writesSqliteTables(effects) ? 'total' : 'own';
+}
+
+/** Only DROP TABLE changes rows that are not logged with a new table. */
+function schemaCounter(schema: SchemaSnapshot, { sql, effects }: PreparedFacts): ChangeCounter {
+  const dropsTable = firstKeyword(sql) === 'DROP' && droppedObject(sql).type === 'table';
+  const dropped = dropsTable ? schema.tables.get([...effects.alteredTables][0] ?? '') : undefined;
+  if (dropped === undefined || writesSqliteTables(effects)) {
+    return 'none';
+  }
+  // Changes that lead back into the dropped table are counted, but not captured.
+  const written = new Set([...effects.writtenTables].map((name) => foldCase(name)));
+  const isChangedAgain =
+    effects.writtenByTriggers.has(dropped.name) ||
+    dropped.foreignKeys.some((key) => key.acts && written.has(foldCase(key.parent)));
+  return isChangedAgain ? 'none' : 'indirect';
+}
+
+/** SQLite counts the rows that triggers write to sqlite_sequence and sqlite_stat1, which are logged as `FinalState`. */
+function writesSqliteTables({ writtenByTriggers }: StatementEffects): boolean {
+  return writtenByTriggers.has('sqlite_sequence') || writtenByTriggers.has('sqlite_stat1');
+}
+
+/**
+ * The write set of a statement of Quorate itself, such as a merge or an import, which fires no triggers of the schema.
+ * @param dependents the tables that actions of foreign keys can change with it
+ */
+export function directWrite(schema: SchemaSnapshot, table: TableShape, dependents: readonly TableShape[]): WriteSet {
+  const isOrdinary = table.kind === 'ordinary';
+  const tables = [...new Set(isOrdinary ? [table, ...dependents] : [])].map(({ name }) => name);
+  const ownOrTotal = dependents.length > 0 ? 'total' : 'own';
+  return {
+    tables,
+    virtual: !isOrdinary,
+    replaces: false,
+    undoneBy: tables.some((name) => schema.netTables.has(name)) ? 'savepoint' : 'sqlite',
+    counter: isOrdinary ? ownOrTotal : 'none',
+  };
+}
+
+/** Undefined if the statement changes none of it. */
+export function finalStateOf(schema: SchemaSnapshot, { sql, kind, effects }: PreparedFacts): FinalState | undefined {
+  // What a schema statement itself does to sqlite_sequence, it does on replicas, too.
+  const direct = kind === 'schema' ? effects.writtenByTriggers : effects.writtenTables;
+  const counted = writtenTables(schema, effects).filter((table) => table.autoincrement);
+  const sequences = direct.has('sqlite_sequence') ? 'all' : counted.map(({ name }) => name);
+  const pragma = kind === 'pragma' ? parsePragma(sql) : undefined;
+  const statistics =
+    effects.writtenTables.has('sqlite_stat1') || firstKeyword(sql) === 'ANALYZE' || pragma?.name === 'optimize';
+  const header = pragma?.argument !== null && (pragma?.name === 'user_version' || pragma?.name === 'application_id');
+  return sequences.length > 0 || statistics || header ? { sequences, statistics, header } : undefined;
+}

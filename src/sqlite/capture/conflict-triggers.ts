@@ -1,0 +1,273 @@
+/**
+ * The capture triggers that run before a change, and find the rows that it conflicts with.
+ *
+ * REPLACE deletes conflicting rows without firing triggers, so these triggers predict them from the values of the new row. One value
+ * is not reliable in a BEFORE trigger: the rowid is -1 if SQLite will choose it, and SQLite evaluates an explicit one a second time
+ * afterwards. `ChangeCapture` therefore checks the rowid that the prediction has assumed against the one that was stored.
+ */
+import type { DatabaseSync } from 'node:sqlite';
+import { rowItems } from '../operations/operation-format.ts';
+import { parseDefinition } from '../schema/schema-statements.ts';
+import { type Affinity, columnNames, type TableShape } from '../schema/table-shape.ts';
+import { foldCase, identifierOf, quoteIdentifier, tokenize } from '../sql/tokenizer.ts';
+import { type CapturedRows, type CaptureTrigger, captureSql, replacingFunction } from './capture-triggers.ts';
+
+/** A key column of an index. */
+interface IndexColumn {
+  /** Null for an expression. */
+  readonly name: string | null;
+  readonly expression: string;
+  readonly collation: string;
+}
+
+/**
+ * The triggers that capture the rows of a table before a statement changes them.
+ *
+ * REPLACE deletes conflicting rows without firing triggers. So if REPLACE is possible, the rows with a unique value of the new
+ * row are captured, too. Capturing an extra row is harmless: rows that have not changed in the end are omitted.
+ */
+export function netTriggers(db: DatabaseSync, table: TableShape): CaptureTrigger[] {
+  const defaults = defaultsOf(db, table);
+  const newRow = newRowSql(db, table, defaults);
+  // The primary key is known before the row is stored, a rowid only afterwards.
+  const isKeyed = table.keyedByPrimaryKey;
+  const hasDefaultKey = isKeyed && table.keyColumns.some(({ name }) => defaults.has(name));
+  const after = hasDefaultKey
+    ? { image: 'stored', source: `FROM (${newRow}) AS stored` }
+    : { image: 'new', source: '' };
+  const insert = captureSql(table, rowItems.insert, ['new']);
+  const sameKey = table.keyColumns
+    .map(({ name }) => equal(`t.${quoteIdentifier(name)}`, newValue(defaults, name)))
+    .join(' AND ');
+  const isSelf = table.keyColumns.map(({ name }) => `t.${quoteIdentifier(name)} IS old.${quoteIdentifier(name)}`);
+  const source = `main.${quoteIdentifier(table.name)} AS t`;
+  const rowsWith = (condition: string, from = source) =>
+    captureSql(table, rowItems.delete, ['t'], { source: `FROM ${from}`, condition });
+  // CROSS JOIN enforces this order: the table is read only if the statement can replace rows.
+  const gated = `(SELECT 1 WHERE ${replacingFunction}(${table.number}.0)) CROSS JOIN ${source}`;
+  const clashes = clashConditions(db, table, { defaults, newRow }).map(({ condition }) => condition);
+  // A row that already has the new key may stay if the statement ignores conflicts.
+  const beforeInsert = isKeyed
+    ? [rowsWith(sameKey), captureSql(table, rowItems.insert, [after.image], after)]
+    : [`SELECT ${mayReplaceSql(db, table)}`];
+  const other = `AND NOT (${isSelf.join(' AND ')})`;
+  // An AFTER trigger may see converted keys, which other rows can have. It is needed where the key is known only then.
+  const isKeyComputed = isKeyed && table.keyColumns.some(({ name }) => defaults.get(name)?.isComputed);
+  return [
+    {
+      name: 'before_insert',
+      event: 'BEFORE INSERT',
+      statements: [...clashes.map((clash) => rowsWith(clash, gated)), ...beforeInsert],
+    },
+    { name: 'insert', event: 'AFTER INSERT', statements: isKeyed && !isKeyComputed ? [] : [insert] },
+    {
+      name: 'update',
+      event: 'BEFORE UPDATE',
+      statements: [
+        ...clashes.map((clash) => rowsWith(`${clash} ${other}`, gated)),
+        rowsWith(`${sameKey} ${other}`),
+        captureSql(table, rowItems.update, ['old', after.image], after),
+      ],
+    },
+    { name: 'after_update', event: 'AFTER UPDATE', statements: isKeyComputed ? [insert] : [] },
+    { name: 'delete', event: 'BEFORE DELETE', statements: [captureSql(table, rowItems.delete, ['old'])] },
+  ].filter(({ statements }) => statements.length > 0);
+}
+
+/**
+ * Captures exactly the rows that a new row replaces, for statements that are `INSERT OR REPLACE` (`replacesExactly`).
+ * @param capture makes the statement for some rows `t`; by default it passes them to the capture function
+ */
+export function replacedRowsTrigger(
+  db: DatabaseSync,
+  table: TableShape,
+  capture = (rows: Required<CapturedRows>) => captureSql(table, rowItems.delete, ['t'], rows),
+): CaptureTrigger {
+  const defaults = defaultsOf(db, table);
+  const clashes = clashConditions(db, table, { defaults, newRow: newRowSql(db, table, defaults) });
+  const source = `FROM main.${quoteIdentifier(table.name)} AS t`;
+  // With the rowid -1, the new row usually gets an automatic one, and then conflicts with no row by a key that contains the rowid.
+  const isExplicit = `new.${rowidOf(table)} <> -1`;
+  const conditions = clashes.map(({ condition, hasRowid }) =>
+    hasRowid ? `${condition} AND ${isExplicit}` : condition,
+  );
+  const statements = conditions.map((condition, i) => {
+    const others = conditions.slice(0, i).map((other) => `NOT (${other})`);
+    return capture({ source, condition: [condition, ...others].join(' AND ') });
+  });
+  return { name: 'before_insert', event: 'BEFORE INSERT', when: mayReplaceSql(db, table), statements };
+}
+
+function rowidOf({ keyColumns }: TableShape): string {
+  return quoteIdentifier(keyColumns[0]?.name ?? '');
+}
+
+/** For a BEFORE INSERT trigger: whether the statement may replace rows. It also announces the expected rowid. */
+function mayReplaceSql(db: DatabaseSync, table: TableShape): string {
+  return `${replacingFunction}(${table.number}.0, ${expectedRowid(db, table)})`;
+}
+
+/**
+ * The rowid that the new row must get for the search to be right; NULL if it does not matter. An automatic rowid is new, so it causes no
+ * conflict, unless a unique value is computed from it.
+ */
+function expectedRowid(db: DatabaseSync, table: TableShape): string {
+  if (table.keyedByPrimaryKey) {
+    return 'NULL';
+  }
+  const rowid = `new.${rowidOf(table)}`;
+  return computesUniqueFromRowid(db, table) ? rowid : `nullif(${rowid}, -1)`;
+}
+
+/** Whether a unique index has an expression or a generated column that depends on the rowid. */
+function computesUniqueFromRowid(db: DatabaseSync, table: TableShape): boolean {
+  const stored = new Set([...table.keyColumns, ...table.valueColumns].map(({ name }) => foldCase(name)));
+  const generated = parseDefinition(table.sql).parts.filter(
+    ({ column }) => column !== undefined && !stored.has(column),
+  );
+  const dependent = new Set(table.keyColumns.map(({ name }) => foldCase(name)));
+  for (const name of dependent) {
+    for (const { column = '' } of generated.filter(({ names }) => names.includes(name))) {
+      dependent.add(column);
+    }
+  }
+  const mentionsDependent = (sql: string) =>
+    tokenize(sql).some((token) => dependent.has(foldCase(identifierOf(sql, token))));
+  return uniqueIndexes(db, table).some((columns) =>
+    columns.some(({ name, expression }) =>
+      name === null ? mentionsDependent(expression) : dependent.has(foldCase(name)) && !stored.has(foldCase(name)),
+    ),
+  );
+}
+
+/** Whether `replacedRowsTrigger` finds exactly the replaced rows: no unique index contains only some rows, or expressions. */
+export function replacesExactly(db: DatabaseSync, table: TableShape): boolean {
+  const inexact = db
+    .prepare(
+      `SELECT 1 FROM pragma_index_list(?, 'main') l WHERE l."unique" AND (l.partial OR EXISTS (
+         SELECT 1 FROM pragma_index_xinfo(l.name, 'main') WHERE key AND name IS NULL))`,
+    )
+    .get(table.name);
+  const resolvesConflicts = table.replaces || table.ignores || table.fails;
+  return inexact === undefined && !resolvesConflicts && !computesUniqueFromRowid(db, table);
+}
+
+/**
+ * `a = b`, in a form that also uses an index. With `=`, SQLite replaces `a` by `b` everywhere, and may then call the capture
+ * function before it has found a row.
+ */
+function equal(a: string, b: string): string {
+  return `${a} IS ${b} AND ${b} IS NOT NULL`;
+}
+
+/** What NOT NULL ON CONFLICT REPLACE stores in a column instead of NULL. */
+interface ColumnDefault {
+  readonly sql: string;
+  /** It may have another value each time. */
+  readonly isComputed: boolean;
+}
+
+type ColumnDefaults = ReadonlyMap<string, ColumnDefault>;
+
+/** The value of a column of the row `new` as it is stored. */
+function newValue(defaults: ColumnDefaults, name: string): string {
+  const value = `new.${quoteIdentifier(name)}`;
+  const fallback = defaults.get(name)?.sql;
+  return fallback === undefined ? value : `coalesce(${value}, ${fallback})`;
+}
+
+/** A SELECT of the row `new` as it is stored. */
+function newRowSql(db: DatabaseSync, table: TableShape, defaults: ColumnDefaults): string {
+  // Index expressions may use generated columns, too.
+  const columns = columnNames(db, table).map((name) => `${newValue(defaults, name)} AS ${quoteIdentifier(name)}`);
+  return `SELECT ${columns.join(', ')}`;
+}
+
+/** A unique key. */
+interface Clash {
+  /** True for the rows `t` with the values of the row `new`. */
+  readonly condition: string;
+  readonly hasRowid: boolean;
+}
+
+function clashConditions(
+  db: DatabaseSync,
+  table: TableShape,
+  { defaults, newRow }: { defaults: ColumnDefaults; newRow: string },
+): Clash[] {
+  const rowidName = table.keyedByPrimaryKey ? undefined : table.keyColumns[0]?.name;
+  const isSame = ({ name, expression, collation }: IndexColumn) =>
+    name === null
+      ? equal(expression, `(SELECT ${expression} FROM (${newRow}))`)
+      : equal(`t.${quoteIdentifier(name)}`, `${newValue(defaults, name)} COLLATE ${quoteIdentifier(collation)}`);
+  const clashes = uniqueIndexes(db, table).map((columns) => ({
+    condition: columns.map(isSame).join(' AND '),
+    hasRowid: columns.some(({ name }) => name === rowidName),
+  }));
+  const sameRowid = { condition: equal(`t.${rowidOf(table)}`, `new.${rowidOf(table)}`), hasRowid: true };
+  return rowidName === undefined ? clashes : [...clashes, sameRowid];
+}
+
+/** The key columns of each unique index. */
+function uniqueIndexes(db: DatabaseSync, table: TableShape): IndexColumn[][] {
+  const indexes = db
+    .prepare(
+      `SELECT l.name, s.sql FROM pragma_index_list(?, 'main') l
+       LEFT JOIN main.sqlite_schema s ON s.name = l.name AND s.type = 'index' WHERE l."unique"`,
+    )
+    .all(table.name) as unknown as { name: string; sql: string | null }[];
+  return indexes.map((index) => {
+    const columns = db
+      .prepare("SELECT name, coll AS collation FROM pragma_index_xinfo(?, 'main') WHERE key ORDER BY seqno")
+      .all(index.name) as unknown as Omit<IndexColumn, 'expression'>[];
+    const expressions = columns.some(({ name }) => name === null) ? indexExpressions(index.sql ?? '') : [];
+    return columns.map((column, i) => ({ ...column, expression: expressions[i] ?? '' }));
+  });
+}
+
+/** Defaults of the columns that cannot be NULL. */
+function defaultsOf(db: DatabaseSync, table: TableShape): ColumnDefaults {
+  const rows = db
+    .prepare(
+      `SELECT name, dflt_value AS value FROM pragma_table_info(?, 'main') WHERE "notnull" AND dflt_value IS NOT NULL`,
+    )
+    .all(table.name) as unknown as { name: string; value: string }[];
+  const columns = new Map([...table.keyColumns, ...table.valueColumns].map(({ name, affinity }) => [name, affinity]));
+  return new Map(
+    rows.map(({ name, value }) => {
+      const [only, ...others] = tokenize(value);
+      const isComputed = others.length > 0 || (only?.kind === 'word' && /^CURRENT_/.test(only.text));
+      return [name, { sql: withAffinity(`(${defaultExpression(value)})`, columns.get(name)), isComputed }];
+    }),
+  );
+}
+
+/** An expression with the value that a column stores for it: https://www.sqlite.org/datatype3.html#type_affinity */
+function withAffinity(value: string, affinity: Affinity | undefined): string {
+  if (affinity === 'TEXT') {
+    return `iif(typeof${value} = 'blob', ${value}, CAST(${value} AS TEXT))`;
+  }
+  if (affinity === 'BLOB' || affinity === undefined) {
+    return value;
+  }
+  const number = `CAST(${value} AS NUMERIC)`;
+  const whole = `CAST(${value} AS INTEGER)`;
+  const stored = affinity === 'REAL' ? `CAST(${value} AS REAL)` : `iif(${number} = ${whole}, ${whole}, ${number})`;
+  // The comparison is true for numbers, and for text that is a number.
+  return `iif(typeof${value} <> 'blob' AND ${number} = ${value}, ${stored}, ${value})`;
+}
+
+/** DEFAULT "new" and DEFAULT new are strings; in an expression they would be columns. */
+function defaultExpression(sql: string): string {
+  const [only, ...others] = tokenize(sql);
+  const isName =
+    only?.kind === 'quoted' || (only?.kind === 'word' && !/^(NULL|TRUE|FALSE|CURRENT_\w+)$/.test(only.text));
+  return only === undefined || others.length > 0 || !isName
+    ? sql
+    : `'${identifierOf(sql, only).replaceAll("'", "''")}'`;
+}
+
+/** The expressions in `CREATE UNIQUE INDEX name ON table (expression [ASC | DESC], …)`. */
+function indexExpressions(sql: string): string[] {
+  return parseDefinition(sql).parts.map((part) => part.sql.replace(/\b(ASC|DESC)$/i, ''));
+}

@@ -1,0 +1,152 @@
+import type { DatabaseSync } from 'node:sqlite';
+import type { SchemaSnapshot, TableCatalogue } from '../schema/table-catalogue.ts';
+import type { TableShape } from '../schema/table-shape.ts';
+import { firstKeyword } from '../sql/tokenizer.ts';
+import {
+  type CaptureTrigger,
+  installCaptureTriggers,
+  plainTriggers,
+  removeCaptureTriggers,
+  requireCapturable,
+} from './capture-triggers.ts';
+import { netTriggers, replacedRowsTrigger } from './conflict-triggers.ts';
+
+/**
+ * Creates the capture triggers of a table when the first statement that writes to it is prepared. SQLite reads all triggers again
+ * when one is created or a table is altered, so triggers on thousands of tables would make each schema change slow.
+ *
+ * The triggers are created inside the client's transaction, so a rollback also undoes their creation or removal. `SavepointStack`
+ * calls `invalidate` then.
+ */
+export class TriggerInstaller {
+  readonly #db: DatabaseSync;
+  readonly #catalogue: TableCatalogue;
+  /** Tables with triggers, by name; undefined if SQLite must be asked for them. */
+  #installed: Map<string, TableShape> | undefined = new Map();
+  #version = 0;
+
+  constructor(db: DatabaseSync, catalogue: TableCatalogue) {
+    this.#db = db;
+    this.#catalogue = catalogue;
+    requireAllCapturable(catalogue.current.tables, new Map());
+  }
+
+  /** Increases whenever a table gets or loses its triggers. */
+  get version(): number {
+    return this.#version;
+  }
+
+  /** Call this before running a statement that may write to these tables. */
+  install(names: Iterable<string>): void {
+    for (const name of names) {
+      const table = this.#catalogue.current.tables.get(name);
+      if (table?.kind === 'ordinary' && !this.#tables().has(name)) {
+        this.#create(table);
+      }
+    }
+  }
+
+  /**
+   * Runs an action while a table has other triggers, or none, then restores its own. Call this in a savepoint that is rolled back
+   * after an error.
+   */
+  exchange<Result>(table: TableShape, triggers: readonly CaptureTrigger[], action: () => Result): Result {
+    const wasInstalled = this.#tables().has(table.name);
+    removeCaptureTriggers(this.#db, table);
+    installCaptureTriggers(this.#db, table, triggers);
+    const result = action();
+    removeCaptureTriggers(this.#db, table);
+    if (wasInstalled) {
+      installCaptureTriggers(this.#db, table, this.#triggersOf(table));
+    }
+    return result;
+  }
+
+  /**
+   * Removes the triggers that a schema statement would change or search. ALTER TABLE searches those of all tables for names, which
+   * can take minutes if one has 1,000 columns.
+   * @param altered names of the tables that it changes
+   */
+  release(sql: string, altered: ReadonlySet<string>): void {
+    const isSearch = firstKeyword(sql) === 'ALTER';
+    this.#remove((name) => isSearch || altered.has(name));
+  }
+
+  /**
+   * Removes the triggers of tables that a schema change has changed or dropped, or that now need other triggers.
+   * @throws QuorateError UNSUPPORTED_STATEMENT for a new table that cannot be captured
+   */
+  follow(before: SchemaSnapshot): void {
+    const { tables, netTables, replacedTables } = this.#catalogue.current;
+    this.#remove(
+      (name, table) =>
+        tables.get(name) !== table ||
+        before.netTables.get(name) !== netTables.get(name) ||
+        before.replacedTables.get(name) !== replacedTables.get(name),
+    );
+    requireAllCapturable(tables, before.tables);
+  }
+
+  /** Makes the next call ask SQLite which tables have triggers. */
+  invalidate(): void {
+    this.#installed = undefined;
+  }
+
+  /** Drops all capture triggers, whatever is known about them, so that they are created again. */
+  reset(): void {
+    this.invalidate();
+    this.#remove(() => true);
+    this.#version++;
+  }
+
+  #remove(isRemoved: (name: string, table: TableShape) => boolean): void {
+    for (const [name, table] of this.#tables()) {
+      if (isRemoved(name, table)) {
+        this.#version++;
+        this.#tables().delete(name);
+        removeCaptureTriggers(this.#db, table);
+      }
+    }
+  }
+
+  /** A table has all of its triggers or none: with only some of them, it would count as installed after `invalidate`. */
+  #create(table: TableShape): void {
+    this.#version++;
+    try {
+      installCaptureTriggers(this.#db, table, this.#triggersOf(table));
+    } catch (error) {
+      removeCaptureTriggers(this.#db, table);
+      throw error;
+    }
+    this.#tables().set(table.name, table);
+  }
+
+  #triggersOf(table: TableShape): CaptureTrigger[] {
+    const { netTables, replacedTables } = this.#catalogue.current;
+    if (netTables.has(table.name)) {
+      return netTriggers(this.#db, table);
+    }
+    const replaced = replacedTables.has(table.name) ? [replacedRowsTrigger(this.#db, table)] : [];
+    return [...plainTriggers(table), ...replaced];
+  }
+
+  #tables(): Map<string, TableShape> {
+    this.#installed ??= this.#readInstalled();
+    return this.#installed;
+  }
+
+  #readInstalled(): Map<string, TableShape> {
+    const { tables } = this.#catalogue.current;
+    const rows = this.#db.prepare("SELECT DISTINCT tbl_name FROM temp.sqlite_schema WHERE type = 'trigger'").all();
+    const installed = rows.flatMap((row) => tables.get(row.tbl_name as string) ?? []);
+    return new Map(installed.map((table) => [table.name, table]));
+  }
+}
+
+function requireAllCapturable(tables: SchemaSnapshot['tables'], known: SchemaSnapshot['tables']): void {
+  for (const [name, table] of tables) {
+    if (table.kind === 'ordinary' && known.get(name) !== table) {
+      requireCapturable(table);
+    }
+  }
+}
