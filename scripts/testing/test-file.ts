@@ -1,5 +1,6 @@
 /** Runs one test file in a process of its own, and collects what has failed. */
-import { readFileSync } from 'node:fs';
+import { mkdtempDisposableSync, readdirSync, readFileSync } from 'node:fs';
+import os from 'node:os';
 import path from 'node:path';
 import { run } from 'node:test';
 import { spec, type TestEvent } from 'node:test/reporters';
@@ -80,10 +81,12 @@ export async function runFile(name: string, only?: readonly string[]): Promise<F
   const startMs = performance.now();
   const stalled = new AbortController();
   const timer = setTimeout(() => stalled.abort(), fileTimeoutMs);
+  using reports = mkdtempDisposableSync(path.join(os.tmpdir(), 'quorate-replay-'));
   const stream = run({
     files: [file],
     execArgv: nodeFlags,
-    env: { ...process.env, ...testEnvironment },
+    // With this variable, each primary checks its records on a copy: src/sqlite/capture/replay-check.ts.
+    env: { ...process.env, ...testEnvironment, QUORATE_REPLAY_REPORTS: reports.path },
     testNamePatterns: only?.map(exactly),
     timeout: timeoutMs,
     signal: stalled.signal,
@@ -99,6 +102,11 @@ export async function runFile(name: string, only?: readonly string[]): Promise<F
     text += `✖ ${name} was stopped: no test has ended for ${fileTimeoutMs / 1000} s\n`;
   } else if (results.isEmpty) {
     text += `✖ ${name} has run no test\n`;
+  }
+  const differences = readdirSync(reports.path).map((report) => readFileSync(path.join(reports.path, report), 'utf8'));
+  if (differences.length > 0) {
+    text += `✖ ${name}: replaying the log of a primary gave other content\n${differences.join('')}`;
+    results.failFinally('the log of a primary differs from its content');
   }
   const durationMs = performance.now() - startMs;
   return {
@@ -144,6 +152,12 @@ class FileResults {
         yield event;
       }
     }
+  }
+
+  /** Fails the file for a reason that none of its tests has seen. */
+  failFinally(reason: string): void {
+    this.#hasFailed = true;
+    this.#finalReasons.add(reason);
   }
 
   summarize({ wasStopped }: { wasStopped: boolean }): Omit<FileOutcome, 'name' | 'durationMs' | 'text'> {

@@ -181,3 +181,18 @@ test('without --all, a failure counts the first time', () => {
   assert.equal(lines.at(-1), '1 passed, 1 failed');
   assert.equal(code, 1);
 });
+
+test('a file whose tests pass fails for good if a primary has logged something else than it has stored', () => {
+  const unlogged = counting(`
+    import { ReplicatedPair } from ${helpers('../../src/sqlite/testing/replicated-pair.ts')};
+    test('notices nothing', () => {
+      using pair = new ReplicatedPair();
+      pair.run('CREATE TABLE t (a)');
+      if (runs === 1) pair.primary.merging.db.exec('INSERT INTO t VALUES (1)');
+      pair.run('SELECT 1');
+    });`);
+  const { code, lines } = run(['--all'], [unlogged]);
+  assert.match(lines.join('\n'), /table t has \(1, 1\) where the log gives no row/);
+  assert.equal(lines.at(-1), '1 passed, 1 failed');
+  assert.equal(code, 1);
+});
