@@ -29,8 +29,8 @@ export const replayReportsVariable = 'QUORATE_REPLAY_REPORTS';
 const maxCopyBytes = 1024 * 1024;
 
 /** The budget for comparisons, in rows: at the start, and what each record adds. Reading a table costs as much as `tableCost` rows. */
-const initialBudget = 2000;
-const budgetPerRecord = 10;
+const initialBudget = 500;
+const budgetPerRecord = 5;
 const tableCost = 10;
 
 /** Positions of the two bytes that mark a file as in WAL mode, which a database in memory lacks: https://www.sqlite.org/fileformat.html */
