@@ -114,7 +114,7 @@ function Drawing({ nodes, databases }: DrawingProps) {
 }
 
 function NodeHead({ node, vitals }: { readonly node: NodeSummary; readonly vitals: NodeVitals | undefined }) {
-  const { name, reachable, version } = node;
+  const { name, reachable, version, versions } = node;
   const level = reachable === false ? 'broken' : 'fine';
   const certificateMs = vitals?.certificateExpiresAtMs;
   return (
@@ -123,6 +123,11 @@ function NodeHead({ node, vitals }: { readonly node: NodeSummary; readonly vital
         <Level level={level} /> {node.vitals === undefined ? <NodeLink node={node} /> : name}
       </span>
       <small>{reachable === false ? 'cannot be reached' : version}</small>
+      {versions !== undefined && (
+        <small>
+          Node.js {versions.node}, SQLite {versions.sqlite}
+        </small>
+      )}
       {vitals !== undefined && (
         <small>
           {Math.round(100 * vitals.processor)} % of a core, {sizeText(vitals.memoryBytes)}

@@ -179,7 +179,7 @@ function Members({ group, mayManage, onChange }: MembersProps) {
           <Level level="at-risk" /> {sentence(text ?? '')}
         </p>
       ))}
-      <List heading={['Name', 'Role', { number: 'Behind' }, 'Version', '']}>
+      <List heading={['Name', 'Role', { number: 'Behind' }, 'Version', 'Node.js', 'SQLite', '']}>
         {members.map((member) => (
           <Member
             key={member.nodeId}
@@ -212,6 +212,8 @@ function Member({ group, member: { nodeId, name, witness, learner }, mayLead, on
       <td>{state?.reachable === false ? `${role}, cannot be reached` : role}</td>
       <td class="number">{state === undefined ? '' : lagText(state).replace(' behind', '')}</td>
       <td>{state?.version}</td>
+      <td>{state?.versions?.node}</td>
+      <td>{state?.versions?.sqlite}</td>
       <td>
         {mayLead && !witness && state?.reachable && (
           <ConfirmedButton

@@ -64,6 +64,7 @@ test('a peer that does not read what it has asked for costs the primary no memor
           databaseId: Buffer.alloc(0),
           promisedTerm: 0,
           acceptsSnapshot: false,
+          indirectReplicas: [],
         },
         ...{ durable: nothing, committed: nothing, between: [], replicaId: 'deaf', replicaName: 'deaf', httpUrl: '' },
       },

@@ -381,7 +381,7 @@ export class Database implements AsyncDisposable {
   }
 
   /** Replicas that have followed, also disconnected ones. */
-  get knownReplicas(): Pick<ReplicaHolds, 'forget' | 'handOver'> {
+  get knownReplicas(): Pick<ReplicaHolds, 'forget' | 'handOver' | 'noteVersions' | 'watch'> {
     return this.#holds;
   }
 

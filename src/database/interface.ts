@@ -34,6 +34,7 @@ export {
   proofBytes,
   SocketFrames,
 } from './export/direct-frames.ts';
+export { checkedIndirectReplicas, checkedVersions, reportedReplicas } from './export/replica-versions.ts';
 export { forwardingLogger, type LogEntry, writeLogEntry } from './forwarding-logger.ts';
 export { Leadership, type UpdateOptions } from './leadership/leadership.ts';
 export { ResolverFunction } from './merge/resolver-functions.ts';

@@ -2,6 +2,7 @@ import type { AckLevel } from '../api/interface.ts';
 import type { ErrorCode } from '../errors/interface.ts';
 import type { LogPosition, RecordBatch, Term, TxId } from '../log/interface.ts';
 import type { Position } from '../position/interface.ts';
+import type { IndirectReplica, NodeVersions } from '../proto/interface.ts';
 import type {
   ConsumerRow,
   Statement,
@@ -412,6 +413,10 @@ export interface KnownReplica {
   readonly refreshes?: boolean | undefined;
   /** Highest kind of operation that it and its own replicas can apply; undefined if it has not said it here yet. */
   readonly latestOperation?: number | undefined;
+  /** Undefined if unknown. */
+  readonly versions?: NodeVersions | undefined;
+  /** Its own replicas with another or an unknown version of SQLite. */
+  readonly indirectReplicas?: readonly IndirectReplica[] | undefined;
 }
 
 /** A replica for which the log is kept. */

@@ -14,7 +14,8 @@ export type Difference =
 export interface RowDifference {
   readonly kind: 'row';
   readonly table: string;
-  readonly what: 'missing' | 'extra' | 'different';
+  /** `generated`: only stored generated columns differ, which each node computes itself. */
+  readonly what: 'missing' | 'extra' | 'different' | 'generated';
   /** Encoded as in docs/operations-format.md. */
   readonly key: Uint8Array;
   /** The key by column. */
@@ -82,6 +83,8 @@ export interface ComparisonOptions {
   readonly from?: ComparisonCursor | undefined;
 }
 
+type Digests = Pick<RangeDigest, 'digest' | 'generatedDigest'>;
+
 /** Maximum total bytes of listed keys and rows. */
 const maxListedBytes = 64 * 1024 * 1024;
 
@@ -116,6 +119,8 @@ class SnapshotComparison {
   #rows = 0;
   #sizeBytes = 0;
   #rowDifferences = 0;
+  /** Counted separately, so that they cannot hide rows whose logged values differ. */
+  #generatedDifferences = 0;
   #listedBytes = 0;
   #more = false;
 
@@ -146,7 +151,7 @@ class SnapshotComparison {
       sizeBytes: this.#sizeBytes,
       differences: this.#differences,
       ranges: this.#ranges,
-      more: this.#more,
+      more: this.#more || this.#hasMoreGenerated,
       next,
     };
   }
@@ -209,10 +214,23 @@ class SnapshotComparison {
   async #compareRanges(table: string, theirs: readonly RangeDigest[], own: readonly RangeDigest[]): Promise<void> {
     for (const [i, range] of theirs.entries()) {
       const mine = own[i];
-      if (mine !== undefined && Buffer.compare(mine.digest, range.digest) !== 0) {
+      if (mine !== undefined && this.#differenceOf(mine, range) !== undefined) {
         await this.#lookInto(table, range, mine);
       }
     }
+  }
+
+  get #hasMoreGenerated(): boolean {
+    return this.#generatedDifferences > this.#options.maxDifferences;
+  }
+
+  /** How two ranges or two rows differ. Generated columns are compared only if both nodes have sent their digest. */
+  #differenceOf(own: Digests, other: Digests): 'different' | 'generated' | undefined {
+    if (Buffer.compare(own.digest, other.digest) !== 0) {
+      return 'different';
+    }
+    const isCompared = own.generatedDigest.length > 0 && other.generatedDigest.length > 0 && !this.#hasMoreGenerated;
+    return isCompared && Buffer.compare(own.generatedDigest, other.generatedDigest) !== 0 ? 'generated' : undefined;
   }
 
   /** Finds the differing rows of a range. */
@@ -237,8 +255,9 @@ class SnapshotComparison {
     for await (const row of this.#rowsOf(this.#options.here, table, range, this.#options.content)) {
       const right = wanted.get(keyText(row));
       wanted.delete(keyText(row));
-      if (right === undefined || Buffer.compare(right.digest, row.digest) !== 0) {
-        this.#note(table, right === undefined ? 'extra' : 'different', row, right);
+      const what = right === undefined ? 'extra' : this.#differenceOf(row, right);
+      if (what !== undefined) {
+        this.#note(table, what, row, right);
       }
       if (this.#more) {
         return;
@@ -273,9 +292,11 @@ class SnapshotComparison {
       this.#more = true;
       return;
     }
+    const isGenerated = what === 'generated';
+    this.#generatedDifferences += Number(isGenerated);
     const row = own ?? right;
-    if (row !== undefined) {
-      this.#rowDifferences += 1;
+    if (row !== undefined && !(isGenerated && this.#hasMoreGenerated)) {
+      this.#rowDifferences += Number(!isGenerated);
       this.#listedBytes += row.key.length + (own?.row.length ?? 0) + (right?.row.length ?? 0);
       const { key, readableKey } = row;
       const nothing = new Uint8Array(0);

@@ -139,11 +139,12 @@ function wireRange({ after, through }: stored.KeyRange): KeyRange {
 }
 
 function rangesOf({ ranges }: RangesResponse): stored.RangeDigest[] {
-  return ranges.map(({ range, rows, sizeBytes, digest }) => ({
+  return ranges.map(({ range, rows, sizeBytes, digest, generatedDigest }) => ({
     after: range?.after ?? new Uint8Array(0),
     through: range?.through ?? new Uint8Array(0),
     rows,
     sizeBytes,
     digest,
+    generatedDigest,
   }));
 }

@@ -73,10 +73,11 @@ export { type Condition, conditionOf, severities } from './overview/condition.ts
 export { type NodeView, nodeViews } from './overview/node-views.ts';
 export { bytesText, copiedText, copyingText, exposureText, roleText } from './overview/status-words.ts';
 export { Summaries } from './overview/summary.ts';
+export { versionProblems } from './overview/version-problems.ts';
 export { CollectionAdministration, PublicationAdministration } from './publications/publication-administration.ts';
 export { type ReceivedRequest, ReceivedRequests } from './received-requests.ts';
 export { Recovery } from './recovery/past-rows.ts';
 export { SerialQueue } from './serial-queue.ts';
 export { type Peer, UnreadAnswers } from './unread-answers.ts';
-export { version } from './version.ts';
+export { version, versions } from './version.ts';
 export { visibleStatus } from './visible-status.ts';

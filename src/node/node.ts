@@ -10,6 +10,7 @@ import type {
 } from '../proto/interface.ts';
 import { GrpcReplicationTransport } from '../replication/interface.ts';
 import { type Runtime, Slots } from '../runtime/interface.ts';
+import { cutsTextAtNul } from '../sqlite/interface.ts';
 import {
   type CertificateStatus,
   openCertificate,
@@ -54,7 +55,7 @@ import { NodeDirectory, type NodeIdentity } from './node-directory.ts';
 import type { NodeOptions } from './node-options.ts';
 import type { NodeServices } from './node-services.ts';
 import { PastStates } from './recovery/past-states.ts';
-import { version } from './version.ts';
+import { version, versions } from './version.ts';
 
 /** Default interval in milliseconds. */
 const defaultDiscoveryIntervalMs = 2_000;
@@ -332,6 +333,14 @@ export class Node implements AsyncDisposable {
       detail: isSudden ? 'It was killed, or its machine failed.' : `Version ${version}.`,
       databases: [],
     });
+    if (cutsTextAtNul()) {
+      this.runtime.logger.warn(
+        {
+          hint: 'Upgrade to Node.js 24.16 or later, or to 26.1 or later. Stored text and read-only queries are not affected.',
+        },
+        `Node.js ${versions.node} cuts text at a NUL character in the results of write transactions, and in arguments of functions`,
+      );
+    }
   }
 
   async #openGroups(): Promise<Groups | undefined> {
@@ -441,6 +450,7 @@ export class Node implements AsyncDisposable {
     return {
       ...this.identity,
       version,
+      versions,
       httpUrl: this.httpUrl ?? '',
       uptimeMs: Math.round(this.runtime.clock.monotonicMs() - this.startedAtMs),
       databases: listed.map((managed) => this.#statusOf(managed)),

@@ -1,2 +1,8 @@
+import type { NodeVersions } from '../proto/interface.ts';
+import { sqliteVersion } from '../sqlite/interface.ts';
+
 /** Version of this package; a test checks that package.json has the same. */
 export const version = '0.2.0';
+
+/** What this node runs. */
+export const versions: NodeVersions = { quorate: version, node: process.versions.node, sqlite: sqliteVersion };

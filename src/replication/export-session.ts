@@ -1,5 +1,12 @@
 import type { ReplicationLimits } from '../config/interface.ts';
-import type { DirectAddress, RecordRun, ReplicationSource, ReplicaUser } from '../database/interface.ts';
+import {
+  checkedIndirectReplicas,
+  checkedVersions,
+  type DirectAddress,
+  type RecordRun,
+  type ReplicationSource,
+  type ReplicaUser,
+} from '../database/interface.ts';
 import { asQuorateError, QuorateError } from '../errors/interface.ts';
 import type { LogPosition } from '../log/interface.ts';
 import type {
@@ -8,6 +15,8 @@ import type {
   ExportTxRequest,
   ExportTxResponse,
   Heartbeat,
+  IndirectReplica,
+  NodeVersions,
   TransactionTrace,
 } from '../proto/interface.ts';
 import { type Runtime, Schedule } from '../runtime/interface.ts';
@@ -34,6 +43,8 @@ export interface ExportSessionOptions {
   readonly onEnd: () => void;
   /** See ExporterOptions. */
   readonly path?: (() => readonly string[]) | undefined;
+  /** See ExporterOptions. */
+  readonly versions?: NodeVersions | undefined;
   readonly awaited: () => AwaitedReplica;
   /** Whether this replica counts, and is the first one to get what clients wait for. */
   readonly isFirst: () => boolean;
@@ -96,6 +107,11 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
     return this.#start && latestOperationOf(this.#start);
   }
 
+  /** The replicas of the replica that may restrict what is logged. */
+  get indirectReplicas(): readonly IndirectReplica[] | undefined {
+    return this.#start?.indirectReplicas;
+  }
+
   get isNode(): boolean {
     return this.#options.user.isNode;
   }
@@ -134,13 +150,14 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
           appliedTxId: this.#appliedTxId,
           acknowledgedAtMs: this.#acknowledgedAtMs,
           httpUrl: start.httpUrl,
+          versions: start.versions,
           isNode: this.isNode,
         };
   }
 
   onMessage({ message }: ExportTxRequest): void {
     if (message?.$case === 'start' && this.#start === undefined) {
-      this.#start = message.value;
+      this.#start = this.#checked(message.value);
       this.sendPath();
       this.#run(message.value).catch((error: unknown) => this.close(asQuorateError(error)));
     } else if (message?.$case === 'acknowledgement' && this.#start !== undefined) {
@@ -148,6 +165,13 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
     } else {
       this.close(new QuorateError('PROTOCOL_ERROR', 'expected one start message on ExportTx, then acknowledgements'));
     }
+  }
+
+  #checked(start: ExportStart): ExportStart {
+    // A former primary still knows this database as one of its replicas.
+    const path = this.#options.path?.() ?? [];
+    const indirect = start.indirectReplicas.filter(({ replicaId }) => !path.includes(replicaId));
+    return { ...start, versions: checkedVersions(start.versions), indirectReplicas: checkedIndirectReplicas(indirect) };
   }
 
   /** The last record that was sent in any way. */
@@ -207,7 +231,7 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
   sendPath(): void {
     const path = this.#options.path?.();
     if (this.#start !== undefined && path !== undefined) {
-      this.#send({ $case: 'path', value: { replicaIds: [...path] } });
+      this.#send({ $case: 'path', value: { replicaIds: [...path], versions: this.#options.versions } });
     }
   }
 

@@ -81,6 +81,7 @@ function startOf(name: string, refreshes: boolean): ExportTxRequest {
       httpUrl: '',
       refreshes,
     },
+    indirectReplicas: [],
   };
   return { message: { $case: 'start', value } };
 }

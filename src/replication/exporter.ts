@@ -1,7 +1,7 @@
 import type { ReplicationLimits } from '../config/interface.ts';
 import type { DirectAddress, ReplicationSource, ReplicaUser, SnapshotSource } from '../database/interface.ts';
 import { QuorateError } from '../errors/interface.ts';
-import type { ExportSnapshotRequest, ExportTxRequest, ExportTxResponse } from '../proto/interface.ts';
+import type { ExportSnapshotRequest, ExportTxRequest, ExportTxResponse, NodeVersions } from '../proto/interface.ts';
 import type { Runtime } from '../runtime/interface.ts';
 import { Acknowledgements, connectedReplicas, counts, FastestReplicas, type NamedReplica } from './acknowledgements.ts';
 import { type AwaitedReplica, ExportSession } from './export-session.ts';
@@ -18,6 +18,8 @@ export interface ExporterOptions {
   readonly snapshots?: SnapshotSource | undefined;
   /** Replica ids of this database and of its upstreams, to detect loops. Not sent to replicas if absent. */
   readonly path?: (() => readonly string[]) | undefined;
+  /** Of this node; sent with the path. */
+  readonly versions?: NodeVersions | undefined;
   /**
    * Replicas that have everything and connect as soon as they are needed. They count as connected: otherwise, a write that needs them
    * would be refused.
@@ -168,8 +170,8 @@ export class Exporter {
     const replica = session.status();
     if (replica !== undefined) {
       // First, since it throws if the identity belongs to another user.
-      const { refreshes, latestOperation } = session;
-      source.hold({ ...replica, refreshes, latestOperation }, user);
+      const { refreshes, latestOperation, indirectReplicas } = session;
+      source.hold({ ...replica, refreshes, latestOperation, indirectReplicas }, user);
       if (session.refreshes) {
         return;
       }

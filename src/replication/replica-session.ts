@@ -1,16 +1,27 @@
 import type { ReplicationLimits } from '../config/interface.ts';
-import type {
-  Awaited,
-  decodeDirectRecords,
-  FrameChannel,
-  FrameListener,
-  LogEnds,
-  RecordTrace,
-  ReplicationSink,
+import {
+  type Awaited,
+  checkedVersions,
+  type decodeDirectRecords,
+  type FrameChannel,
+  type FrameListener,
+  type LogEnds,
+  type RecordTrace,
+  type ReplicationSink,
 } from '../database/interface.ts';
 import { asQuorateError, errorCodes, QuorateError } from '../errors/interface.ts';
 import { databaseIdBytes, hashSizeBytes, type LogPosition } from '../log/interface.ts';
-import type { DirectOffer, ExportStarted, ExportTxResponse, Heartbeat, Position, Records } from '../proto/interface.ts';
+import type {
+  DirectOffer,
+  ExportStarted,
+  ExportTxResponse,
+  Heartbeat,
+  IndirectReplica,
+  NodeVersions,
+  Position,
+  Records,
+  UpstreamPath,
+} from '../proto/interface.ts';
 import { type Runtime, Schedule } from '../runtime/interface.ts';
 import { latestOperation } from '../sqlite/interface.ts';
 import { parseTraceparent } from '../tracing/interface.ts';
@@ -28,6 +39,7 @@ export interface ReplicaIdentity {
   readonly replicaName: string;
   /** URL for HTTP clients. */
   readonly httpUrl?: string | undefined;
+  readonly versions?: NodeVersions | undefined;
 }
 
 export interface ReplicaSessionOptions {
@@ -51,10 +63,12 @@ export interface ReplicaSessionOptions {
   readonly awaitsChanges?: boolean | undefined;
   /** Highest kind of operation that this replica and its own replicas can apply. Default: that of this version. */
   readonly latestOperation?: number | undefined;
+  /** Its own replicas with another or an unknown version of SQLite. Default: none. */
+  readonly indirectReplicas?: readonly IndirectReplica[] | undefined;
   /** Connects to the writer of the upstream. Absent if that is impossible. */
   readonly openDirect?: ((offer: DirectOffer, listener: FrameListener) => FrameChannel) | undefined;
-  /** Called with the replica ids of the upstream and of its upstreams; with none when it is refused as a loop. */
-  readonly onUpstreamPath?: ((path: readonly string[]) => void) | undefined;
+  /** Called with the replica ids of the upstream and of its upstreams, and with its versions; with none when it is refused as a loop. */
+  readonly onUpstreamPath?: ((path: readonly string[], versions?: NodeVersions) => void) | undefined;
   /** Called with new positions of the upstream. `began`: all earlier ones are invalid. */
   readonly onHeard?: ((lag: LagMeter, began: boolean) => void) | undefined;
   /** Called when streaming starts. */
@@ -132,6 +146,8 @@ export class ReplicaSession implements ChannelListener<ExportTxResponse> {
         refreshes: this.#options.maxLogBytes !== undefined,
         awaitsChanges: this.#options.awaitsChanges,
         latestOperation: this.#options.latestOperation ?? latestOperation,
+        versions: identity.versions,
+        indirectReplicas: [...(this.#options.indirectReplicas ?? [])],
         acceptsDirect: this.#options.openDirect !== undefined,
       };
       this.#send({ $case: 'start', value: start });
@@ -148,7 +164,7 @@ export class ReplicaSession implements ChannelListener<ExportTxResponse> {
     this.#heardAtMs = this.#options.runtime.clock.monotonicMs();
     try {
       if (message?.$case === 'path') {
-        this.#learnPath(message.value.replicaIds);
+        this.#learnPath(message.value);
       } else if (this.#phase === 'preparing') {
         this.#keepEarly(response);
       } else if ((message?.$case === 'started') !== (this.#phase === 'starting')) {
@@ -179,11 +195,11 @@ export class ReplicaSession implements ChannelListener<ExportTxResponse> {
   }
 
   /** If two databases would follow each other, only the one that detects it first stops; the loop is broken then. */
-  #learnPath(path: readonly string[]): void {
+  #learnPath({ replicaIds: path, versions }: UpstreamPath): void {
     const { identity, onUpstreamPath } = this.#options;
     try {
       checkPath(identity.replicaId, path);
-      onUpstreamPath?.(path);
+      onUpstreamPath?.(path, checkedVersions(versions));
     } catch (error) {
       onUpstreamPath?.([]);
       throw error;

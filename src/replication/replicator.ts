@@ -1,6 +1,8 @@
+import { isDeepStrictEqual } from 'node:util';
 import type { ReplicationLimits } from '../config/interface.ts';
 import type { Feeds, ReplicationSink, SnapshotInbox, Upstream } from '../database/interface.ts';
 import { asQuorateError, type ErrorCode, errorCodes, QuorateError } from '../errors/interface.ts';
+import type { IndirectReplica, NodeVersions } from '../proto/interface.ts';
 import { type Backoff, createBackoff, type Runtime, Schedule, type Slots } from '../runtime/interface.ts';
 import type { ConnectionSecurity } from '../tls/interface.ts';
 import type { TokenSource } from './grpc-transport.ts';
@@ -37,7 +39,7 @@ export interface ReplicatorOptions {
   /** Adds details to the error of a replica whose history is not that of its upstream, such as the fork point. */
   readonly explainDivergence?: ((error: QuorateError) => Promise<QuorateError>) | undefined;
   /** Called with the replica ids of the upstream and of its upstreams; with none when it cannot be reached. */
-  readonly onUpstreamPath?: ((path: readonly string[]) => void) | undefined;
+  readonly onUpstreamPath?: ((path: readonly string[], versions?: NodeVersions) => void) | undefined;
   /** For an upstream that is closed while it is not used. */
   readonly changes?: ChangeWait | undefined;
   /** Whether no other replica has given the same reason lately: all of an upstream lose their connections together. Default: always */
@@ -46,6 +48,8 @@ export interface ReplicatorOptions {
   readonly isCurrent?: boolean | undefined;
   /** See ReplicaSessionOptions. */
   readonly latestOperation?: (() => number) | undefined;
+  /** See ReplicaSessionOptions. Call `reportReplicas` when they may have changed. */
+  readonly indirectReplicas?: (() => readonly IndirectReplica[]) | undefined;
   /** Only for the refresh of a replica with a schedule. */
   readonly refresh?: RefreshOptions | undefined;
 }
@@ -86,9 +90,14 @@ export class Replicator implements AsyncDisposable {
   #lag: LagMeter;
   /** When the current session was opened, by the wall clock. */
   #openedAtMs = 0;
+  /** The indirect replicas that the upstream knows from the last session. */
+  #reported: readonly IndirectReplica[];
+  /** Aborted to end the current session or wait, and to connect again at once. */
+  #reconnect = new AbortController();
 
   constructor(options: ReplicatorOptions) {
     this.#options = options;
+    this.#reported = options.indirectReplicas?.() ?? [];
     this.#lag = newLagMeter(options.runtime.clock, options.limits);
     const { runtime, limits } = options;
     this.#schedule = new Schedule(runtime.timers);
@@ -127,6 +136,14 @@ export class Replicator implements AsyncDisposable {
     };
   }
 
+  /** Connects again if the indirect replicas have changed, because only the first message of a session has them. */
+  reportReplicas(): void {
+    if (!isDeepStrictEqual(this.#options.indirectReplicas?.() ?? [], this.#reported)) {
+      this.#reconnect.abort();
+      this.#session?.end();
+    }
+  }
+
   /** Whether this replica has applied everything that its upstream is known to have. */
   get isCaughtUp(): boolean {
     const { lagTransactions, receivedLagTransactions } = this.#lag;
@@ -151,6 +168,9 @@ export class Replicator implements AsyncDisposable {
         await this.#awaitChanges(changes);
         continue;
       }
+      if (error.code === 'UNAVAILABLE' && this.#reconnect.signal.aborted) {
+        continue;
+      }
       if (this.#schedule.hasEnded || !(await this.#pause(await this.#explained(error)))) {
         return;
       }
@@ -161,7 +181,7 @@ export class Replicator implements AsyncDisposable {
   async #awaitChanges(changes: ChangeWait | undefined): Promise<void> {
     if (!this.#schedule.hasEnded) {
       this.#enter('idle', '');
-      await changes?.wait(this.#schedule.signal);
+      await changes?.wait(AbortSignal.any([this.#schedule.signal, this.#reconnect.signal]));
       // As far as known, it had everything until now: the time without a stream is no lag.
       this.#lag = newLagMeter(this.#options.runtime.clock, this.#options.limits);
     }
@@ -232,8 +252,11 @@ export class Replicator implements AsyncDisposable {
     const ended = Promise.withResolvers<QuorateError | undefined>();
     this.#enter('connecting', '');
     this.#openedAtMs = this.#options.runtime.clock.nowMs();
+    this.#reported = this.#options.indirectReplicas?.() ?? [];
+    this.#reconnect = new AbortController();
     const options = {
       ...this.#options,
+      indirectReplicas: this.#reported,
       lag: this.#lag,
       acceptsSnapshot: snapshots !== undefined,
       wantsSnapshot: this.#wantsSnapshot,
@@ -243,9 +266,9 @@ export class Replicator implements AsyncDisposable {
       latestOperation: this.#options.latestOperation?.(),
     };
     const listener: SessionListener = {
-      onUpstreamPath: (path) => {
+      onUpstreamPath: (path, versions) => {
         reached = true;
-        onUpstreamPath?.(path);
+        onUpstreamPath?.(path, versions);
       },
       onStreaming: () => this.#streaming(),
       onEnd: ended.resolve,

@@ -1,7 +1,9 @@
 /** Module for the writer's thread: runs replica sessions there. */
+
 import type { ReplicationLimits } from '../config/interface.ts';
 import type { FeedOwner, FeedRunner, Feeds, ReplicationSink, RunningFeed, Upstream } from '../database/interface.ts';
 import { asQuorateError, type QuorateError } from '../errors/interface.ts';
+import type { IndirectReplica, NodeVersions } from '../proto/interface.ts';
 import { createNodeRuntime, nullLogger, type Runtime, siblingModule } from '../runtime/interface.ts';
 import type { ConnectionSecurity } from '../tls/interface.ts';
 import { GrpcReplicationTransport, type TokenSource } from './grpc-transport.ts';
@@ -11,7 +13,7 @@ import type { ReplicationTransport } from './types.ts';
 
 /** Messages from a session to the node's thread. */
 type SessionEvent =
-  | { readonly kind: 'path'; readonly replicaIds: readonly string[] }
+  | { readonly kind: 'path'; readonly replicaIds: readonly string[]; readonly versions: NodeVersions | undefined }
   | { readonly kind: 'streaming' }
   | { readonly kind: 'heard'; readonly upstream: UpstreamPosition; readonly began: boolean }
   | { readonly kind: 'token-refused' };
@@ -50,7 +52,7 @@ export function createFeedRunner(): FeedRunner {
       const session = localSession(
         { ...settings, sink, transport, runtime },
         {
-          onUpstreamPath: (replicaIds) => report({ kind: 'path', replicaIds }),
+          onUpstreamPath: (replicaIds, versions) => report({ kind: 'path', replicaIds, versions }),
           onStreaming: () => report({ kind: 'streaming' }),
           onHeard: (lag, began) => {
             const nowMs = runtime.clock.monotonicMs();
@@ -93,7 +95,7 @@ export function feedSession(options: FeedSessionOptions, listener: SessionListen
   const receive = (event: SessionEvent, token: string) => {
     switch (event.kind) {
       case 'path':
-        return listener.onUpstreamPath(event.replicaIds);
+        return listener.onUpstreamPath(event.replicaIds, event.versions);
       case 'streaming':
         return listener.onStreaming();
       case 'heard':
@@ -120,17 +122,17 @@ export function feedSession(options: FeedSessionOptions, listener: SessionListen
 }
 
 function openFeed({ feeds, ...options }: FeedSessionOptions, token: string, owner: FeedOwner): RunningFeed {
-  const { upstream, identity, limits, security } = options;
+  const { upstream, identity, indirectReplicas, limits, security } = options;
   const { acceptsSnapshot, wantsSnapshot, discardsLog, maxLogBytes, awaitsChanges, latestOperation } = options;
   const wishes = { acceptsSnapshot, wantsSnapshot, discardsLog, maxLogBytes, awaitsChanges, latestOperation };
-  const start: FeedStart = { upstream, identity, limits, ...wishes, security, token };
+  const start: FeedStart = { upstream, identity, indirectReplicas, limits, ...wishes, security, token };
   return feeds.open(start, owner);
 }
 
 /** Events of a session for its replicator. */
 export interface SessionListener {
   /** See ReplicaSessionOptions. */
-  readonly onUpstreamPath: (path: readonly string[]) => void;
+  readonly onUpstreamPath: (path: readonly string[], versions?: NodeVersions) => void;
   readonly onStreaming: () => void;
   /** Called once, with the error if there was one. */
   readonly onEnd: (error: QuorateError | undefined) => void;
@@ -159,6 +161,8 @@ interface SessionSettings {
   readonly awaitsChanges: boolean;
   /** See ReplicaSessionOptions. */
   readonly latestOperation: number | undefined;
+  /** See ReplicaSessionOptions. */
+  readonly indirectReplicas: readonly IndirectReplica[];
   /** TLS settings for a session on another thread; a local one uses its transport. */
   readonly security?: ConnectionSecurity | undefined;
 }

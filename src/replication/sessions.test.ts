@@ -77,7 +77,7 @@ async function refuses(
 function start(changes: Partial<ExportStart> = {}): ExportTxRequest['message'] {
   const identity = { replicaId: 'node/shop', replicaName: 'berlin', httpUrl: '', acceptsSnapshot: false };
   const ends = { durable: position, committed: position, between: [] };
-  const versions = { protocolMin: 1, protocolMax: 1, promisedTerm: 3, latestOperation };
+  const versions = { protocolMin: 1, protocolMax: 1, promisedTerm: 3, latestOperation, indirectReplicas: [] };
   return { $case: 'start', value: { database: 'shop', databaseId, ...versions, ...ends, ...identity, ...changes } };
 }
 

@@ -7,6 +7,7 @@ import type {
   ExportTxRequest,
   ExportTxResponse,
   ListDatabasesResponse,
+  NodeVersions,
 } from '../proto/interface.ts';
 import type { TransferReport } from './refresh-transfer.ts';
 
@@ -37,7 +38,7 @@ export interface ChangeWait {
   /** Resolves when the replica should connect, or the signal aborts. */
   wait(signal: AbortSignal): Promise<void>;
   /** Meanwhile. `reason`: why changes may be unknown; empty if they are not. */
-  status(): LagReport & { readonly reason: string };
+  status(): LagReport & Pick<ReplicatorStatus, 'reason' | 'upstreamVersions'>;
 }
 
 /** The network interface of replication: gRPC in production, a seeded simulation in tests. */
@@ -149,6 +150,8 @@ export interface ReplicatorStatus extends LagReport {
   readonly state: ReplicatorState;
   readonly reason: string;
   readonly upstream: string;
+  /** Undefined if unknown. */
+  readonly upstreamVersions?: NodeVersions | undefined;
   readonly retries: number;
   /** While a snapshot is copied or installed. */
   readonly snapshot?: SnapshotProgress | undefined;
@@ -168,6 +171,8 @@ export interface AttachedReplica {
   readonly acknowledgedAtMs: number;
   /** URL for HTTP clients; empty if unknown. */
   readonly httpUrl: string;
+  /** Undefined if unknown. */
+  readonly versions?: NodeVersions | undefined;
   /** Whether it is an authenticated node of the cluster. */
   readonly isNode: boolean;
 }

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import fs from 'node:fs';
+import { connect } from 'node:net';
 import os from 'node:os';
 import path from 'node:path';
 import { type TestContext, test } from 'node:test';
@@ -17,8 +18,8 @@ const sent = [{ text: 'ä', large: 2n ** 62n }, new Uint8Array(3_000_000).fill(7
 async function exchange(one: ProcessLink, other: ProcessLink): Promise<void> {
   const received: unknown[] = [];
   let ends = 0;
-  one.onMessage(() => {});
-  other.onMessage((message) => received.push(message));
+  one.onMessage(() => {}, assert.fail);
+  other.onMessage((message) => received.push(message), assert.fail);
   for (const link of [one, other]) {
     link.onClose(() => {
       ends += 1;
@@ -46,6 +47,18 @@ for (const [name, nested] of Object.entries({ short: 'a', 'too long for the addr
     assert.equal(await connectProcess(folder), undefined);
   });
 }
+
+test('a message in a later format of V8 is reported, and does not end the process', {
+  skip: process.platform === 'win32',
+}, async (t) => {
+  const folder = path.join(temporaryFolder(t), 'links');
+  const unreadable = Promise.withResolvers<void>();
+  const listening = await acceptProcesses(folder, (link) => link.onMessage(() => assert.fail(), unreadable.resolve));
+  t.after(() => listening.close());
+  // Its length, the tag and number of the format, and `true`.
+  connect(path.join(folder, 'socket')).end(Uint8Array.of(3, 0, 0, 0, 0xff, 0x7f, 0x54));
+  await unreadable.promise;
+});
 
 test('both ends inside one process behave like those of two', async () => {
   await exchange(...innerLinks());

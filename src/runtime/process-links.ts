@@ -10,8 +10,11 @@ import { deserialize, serialize } from 'node:v8';
 export interface ProcessLink {
   /** Ignored after the end of the connection. */
   send(message: unknown): void;
-  /** Call both at once, because messages may be waiting. */
-  onMessage(listener: (message: unknown) => void): void;
+  /**
+   * Call both at once, because messages may be waiting.
+   * @param onUnreadable called for a message in a later format of `v8.serialize`, from a newer Node.js
+   */
+  onMessage(listener: (message: unknown) => void, onUnreadable: () => void): void;
   /** Also called after `close`, which sends the last messages first. */
   onClose(listener: () => void): void;
   close(): void;
@@ -43,12 +46,19 @@ class SocketLink implements ProcessLink {
     }
   }
 
-  onMessage(listener: (message: unknown) => void): void {
+  onMessage(listener: (message: unknown) => void, onUnreadable: () => void): void {
     this.#socket.on('data', (chunk: Buffer) => {
       this.#chunks.push(chunk);
       this.#receivedBytes += chunk.length;
       for (let content = this.#next(); content !== undefined; content = this.#next()) {
-        listener(deserialize(content));
+        let message: unknown;
+        try {
+          message = deserialize(content);
+        } catch {
+          onUnreadable();
+          continue;
+        }
+        listener(message);
       }
     });
   }

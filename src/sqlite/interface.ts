@@ -100,6 +100,7 @@ export {
   type RecordReader,
   requireReaders,
 } from './operations/later-features.ts';
+export { decodeResults, encodeResults } from './operations/logged-results.ts';
 export { markerIdBytes, markerOf, operationKinds, termStartOperations } from './operations/operation-format.ts';
 export type { ReadableChange, RecordDescriber } from './operations/readable-operations.ts';
 export { type ChangeSummary, summarizeChanges } from './operations/readable-operations.ts';
@@ -138,6 +139,7 @@ export {
 export { rowWrites, triggerPause } from './recovery/row-writes.ts';
 export { ReplicaConnection } from './replica-connection.ts';
 export { emptinessSql } from './schema/internal-schema.ts';
+export { sqliteVersion } from './schema/sqlite-differences.ts';
 export { affinityOf } from './schema/table-shape.ts';
 export { tableSizesSql } from './schema/table-sizes.ts';
 export type { PragmaCall } from './sql/pragmas.ts';
@@ -165,6 +167,7 @@ export {
   type TransactionCommand,
 } from './sql/statement-text.ts';
 export { firstKeyword, quoteIdentifier } from './sql/tokenizer.ts';
+export { newerSqliteHint } from './sqlite-errors.ts';
 export { pragmaColumns } from './statements/pragma-columns.ts';
 export type { PreparedStatement } from './statements/prepared-statement.ts';
 export {
@@ -187,4 +190,5 @@ export type {
   StatementResult,
   TransactionPragmas,
 } from './types.ts';
+export { cutsTextAtNul } from './whole-text.ts';
 export type { WritingConnection } from './writing-connection.ts';

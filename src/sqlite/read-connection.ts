@@ -37,6 +37,7 @@ import type {
   StatementKind,
   StatementResult,
 } from './types.ts';
+import { prepareWholeText } from './whole-text.ts';
 import { translated } from './writing-connection.ts';
 
 /** Type of integers, and limits on the result of one query. */
@@ -276,13 +277,18 @@ export class ReadConnection implements Disposable {
   }
 
   #preparedAlone(text: string, kind: StatementKind): PreparedStatement {
+    const sql = kind === 'pragma' ? this.#pragma(text) : withVisibleSchema(text, { suspendedTriggers: true });
+    const statement = prepareWholeText(this.#db, sql, (query) => this.#authorized(query));
+    return new PreparedStatement(statement, sql);
+  }
+
+  #authorized(sql: string): StatementSync {
     // SQLite prepares statements with the last schema that it read, and detects a newer one only when a statement runs.
     this.#state.read();
-    const sql = kind === 'pragma' ? this.#pragma(text) : withVisibleSchema(text, { suspendedTriggers: true });
     this.#refusal = undefined;
     this.#preparing = true;
     try {
-      return new PreparedStatement(this.#db.prepare(sql), sql);
+      return this.#db.prepare(sql);
     } catch (error) {
       throw this.#refusal ?? error;
     } finally {

@@ -110,9 +110,16 @@ function fromResultCode(error: SqliteError): QuorateError {
   const sqliteCode = constraintNames[error.errcode] ?? error.errstr;
   return new QuorateError(code, error.message, {
     cause: error,
-    hint: hints[code],
+    hint: (code === 'DATABASE_CORRUPT' ? newerSqliteHint(error) : undefined) ?? hints[code],
     details: { sqliteCode, sqliteErrorNumber: error.errcode },
   });
+}
+
+/** A hint if SQLite does not know the syntax or a function in a schema that another node has accepted. */
+export function newerSqliteHint({ message }: Error): string | undefined {
+  return /syntax error|no such function/.test(message)
+    ? `A newer version of SQLite than ${process.versions.sqlite} has probably written this schema. Run this node with the version of Node.js that the primary has.`
+    : undefined;
 }
 
 /** Errors of node:sqlite itself, identified by their `code`. */

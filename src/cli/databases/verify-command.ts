@@ -199,14 +199,16 @@ interface RepairOptions {
 async function repairAll(context: CommandContext, sides: Sides, options: RepairOptions): Promise<Comparison> {
   const { maxDifferences, json, show } = options;
   const stopped = await continued(context, sides.here, sides.database);
+  let before: readonly Difference[] = [];
   try {
     for (let round = 1; ; round += 1) {
       const comparison = await compare(context, sides, { maxDifferences, content: true, mayGoOn: stopped?.renew });
       show(comparison);
-      if (round === maxRounds || !comparison.differences.some(({ kind }) => kind === 'row')) {
-        await stopped?.end(comparison.differences.length === 0);
+      if (round === maxRounds || !isRepairable(comparison.differences, before)) {
+        await stopped?.end(comparison.differences.every(isGenerated));
         return comparison;
       }
+      before = comparison.differences;
       const summary = await repairReplica(sides.here, sides.database, comparison);
       context.print(json, { database: sides.database, ...summary }, () => repairText(summary));
     }
@@ -214,6 +216,16 @@ async function repairAll(context: CommandContext, sides: Sides, options: RepairO
     await stopped?.end(false);
     throw error;
   }
+}
+
+function isGenerated(difference: Difference): boolean {
+  return difference.kind === 'row' && difference.what === 'generated';
+}
+
+/** A repair computes generated columns again. If they still differ afterwards, another round cannot help. */
+function isRepairable(differences: readonly Difference[], repaired: readonly Difference[]): boolean {
+  const recomputed = new Set(repaired.filter(isGenerated).map(nameOf));
+  return differences.some((one) => one.kind === 'row' && !(isGenerated(one) && recomputed.has(nameOf(one))));
 }
 
 /** @param upstream of a replica, which can have another name there */
@@ -242,6 +254,9 @@ async function compare(
 
 /** Only rows can be repaired; other differences need a new copy. */
 function hintFor(database: string, other: string, differences: readonly Difference[]): string {
+  if (differences.every(isGenerated)) {
+    return `Versions of SQLite compute some generated columns differently. Run both nodes with the same version of Node.js, then repair the replica: quorate verify ${database} --with ${other} --repair`;
+  }
   return differences.every(({ kind }) => kind === 'row')
     ? `If ${database} here is a replica, repair it: quorate verify ${database} --with ${other} --repair`
     : `Not only rows differ. If ${database} here is a replica, copy it again: quorate database rejoin ${database} --snapshot`;
@@ -322,7 +337,7 @@ function differenceText(difference: Difference): string {
     case 'table':
       return `  table ${difference.table}: ${difference.what === 'definition' ? 'different definition' : difference.what}`;
     case 'row':
-      return `  ${difference.table} ${JSON.stringify(difference.readableKey)}: ${difference.what}`;
+      return `  ${difference.table} ${JSON.stringify(difference.readableKey)}: ${isGenerated(difference) ? 'different generated column' : difference.what}`;
   }
 }
 

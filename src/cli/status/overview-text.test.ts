@@ -13,10 +13,12 @@ import { overviewText } from './overview-text.ts';
 import { detailText } from './status-text.ts';
 import { storageText } from './storage-text.ts';
 
+const versions = { quorate: '1.2.3', node: '26.10.0', sqlite: '3.53.4' };
+
 /** A primary that a replica on `berlin` holds as a whole. */
 function primary(database: string, more: Partial<DatabaseStatus> = {}): DatabaseStatus {
   const loss = { transactions: 0, replicaName: 'berlin', summary: '', safeOn: ['berlin'] };
-  const replica = { replicaId: `b/${database}`, replicaName: 'berlin', address: '', httpUrl: '' };
+  const replica = { replicaId: `b/${database}`, replicaName: 'berlin', address: '', httpUrl: '', versions };
   const confirmed = { sentTxId: 1204, durableTxId: 1204, appliedTxId: 1204, acknowledgedAtMs: 1 };
   return {
     ...{ database, role: 'primary', state: 'open', databaseId: Buffer.alloc(16), term: 1 },
@@ -36,7 +38,7 @@ function primary(database: string, more: Partial<DatabaseStatus> = {}): Database
 const streaming = { ...ReplicatorStatus.decode(new Uint8Array()), state: 'streaming' };
 
 function node(databases: DatabaseStatus[]): StatusResponse {
-  return { nodeId: 'a', nodeName: 'athens', version: '1.2.3', uptimeMs: 5_000, httpUrl: '', databases };
+  return { nodeId: 'a', nodeName: 'athens', version: '1.2.3', versions, uptimeMs: 5_000, httpUrl: '', databases };
 }
 
 const longName = (index: number) =>
@@ -155,7 +157,8 @@ test('the nodes of a cluster are listed, those that are not reachable first, wit
   assert.match(text, /^nodes {6}3: /m);
   assert.match(text, /^nodes {6}3: 1 UNREACHABLE: paris$/m);
   assert.match(text, /^paris +UNREACHABLE/m);
-  assert.match(text, /^athens +this node +2 +1 +0 tx +1\.2\.3$/m);
+  assert.match(text, /^athens +this node +2 +1 +0 tx +1\.2\.3 +26\.10\.0 +3\.53\.4$/m);
+  assert.match(text, /^WARNING +versions of Node.js and SQLite are unknown on berlin$/m);
   assert.match(text, /^berlin +reachable +1 +1 +5 tx +1\.2\.2$/m);
   assert.ok(text.indexOf('paris  ') < text.indexOf('athens  '));
   assert.match(text, /^shop +primary +berlin +NO FAILOVER: 2 members/m);

@@ -7,6 +7,7 @@ import {
   roleText,
   severities,
   spareVoters,
+  versionProblems,
 } from '../../node/interface.ts';
 import type { DatabaseStatus, EtcdMember, Finding, Group, StatusResponse } from '../../proto/interface.ts';
 import { backupsLine } from '../backup/backup-text.ts';
@@ -56,10 +57,18 @@ export function overviewText({ status, groups, etcd }: Cluster, size: OverviewSi
     summaryLine('etcd', etcdText(agreementProblem(etcd, nodes.length)), size),
     summaryLine('to remove', spareVoters(etcd) < 0 ? '' : lostText(groups, etcd.length > 0), size),
     summaryLine('to upgrade', upgradeText(groups), size),
+    versionWarnings(nodes, size),
   ].join('');
   const summary = `${nodeText(status)}${cluster}databases  ${number}: ${countsText(rated)}\n${backupsLine(status.databases)}`;
   const head = `${summary}\n${nodes.length > 1 ? `${nodesTable(nodes, size)}\n` : ''}`;
   return head + databasesPart(rated, { ...size, rows: size.rows && size.rows - linesOf(head) });
+}
+
+/** A line for each version that differs between the nodes or is unknown, followed by the remedy for the first. */
+export function versionWarnings(nodes: readonly NodeView[], size: OverviewSize): string {
+  const problems = versionProblems(nodes);
+  const lines = problems.map(({ text }) => summaryLine('WARNING', text, size));
+  return lines.join('') + summaryLine('', problems[0]?.hint ?? '', size);
 }
 
 function etcdText(problem: Finding | undefined): string {
@@ -96,19 +105,21 @@ function nodesText(nodes: readonly NodeView[]): string {
   return nodes.length === 1 ? '' : `${nodes.length}${rest}`;
 }
 
-const nodeHeading = ['node', 'state', 'primary of', 'replica of', 'lag', 'version'];
+const nodeHeading = ['node', 'state', 'primary of', 'replica of', 'lag', 'version', 'Node.js', 'SQLite'];
 
 function nodesTable(nodes: readonly NodeView[], { columns, all = false }: OverviewSize): string {
   const sorted = nodes.toSorted((a, b) => Number(a.reachable !== false) - Number(b.reachable !== false));
   const shown = all ? sorted : sorted.slice(0, defaultLines);
   const rows = shown.map(
-    ({ name, isSelf, reachable, version, primaryOf, replicaOf, lagTransactions }): CellContent[] => [
+    ({ name, isSelf, reachable, version, versions, primaryOf, replicaOf, lagTransactions }): CellContent[] => [
       shortName(name),
       isSelf ? 'this node' : reachable === undefined ? '' : reachable ? 'reachable' : 'UNREACHABLE',
       primaryOf,
       replicaOf,
       { text: reachable ? `${lagTransactions} tx` : '', align: 'right' },
       version,
+      versions?.node ?? '',
+      versions?.sqlite ?? '',
     ],
   );
   const more = nodes.length > shown.length ? `${nodes.length - shown.length} more nodes; --all shows them\n` : '';

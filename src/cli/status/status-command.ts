@@ -2,7 +2,7 @@ import type { Command } from 'commander';
 import { defineOptions, option } from '../../config/interface.ts';
 import { isQuorateError, QuorateError } from '../../errors/interface.ts';
 import type { NodeClient } from '../../grpc-client/interface.ts';
-import { nodeViews, statusJson } from '../../node/interface.ts';
+import { nodeViews, statusJson, versionProblems } from '../../node/interface.ts';
 import type { DatabaseStatus, EtcdMember, Group, StatusResponse } from '../../proto/interface.ts';
 import { clientOptions } from '../client-options.ts';
 import { type CommandContext, describe, onServer } from '../command-context.ts';
@@ -10,7 +10,7 @@ import { isReady } from '../databases/replica-wait.ts';
 import { groupText } from '../groups/group-text.ts';
 import { stopSignal } from '../terminal/stop-signal.ts';
 import { fitScreen, renderTable } from '../terminal/text-table.ts';
-import { type OverviewSize, overviewText } from './overview-text.ts';
+import { type OverviewSize, overviewText, versionWarnings } from './overview-text.ts';
 import { detailText, statusText } from './status-text.ts';
 import { storageText } from './storage-text.ts';
 
@@ -56,6 +56,7 @@ export function addStatusCommand(program: Command, context: CommandContext): voi
     const jsonOf = ({ status, groups, etcd }: Seen) => ({
       ...statusJson(status),
       nodes: nodeViews(status, groups),
+      versionWarnings: versionProblems(nodeViews(status, groups)).map(({ text, hint }) => ({ text, hint })),
       ...(etcd.length > 0 && { etcd }),
     });
     const conflictsOf = async ({ status }: Seen) =>
@@ -125,7 +126,8 @@ function textOf({ status, groups, etcd }: Seen, database: string, size: Overview
     return overviewText({ status, groups, etcd }, size) + etcdText(etcd);
   }
   const members = groups.map((group) => `\n${groupText(group)}`).join('');
-  return `${statusText(status)}${members}\n${detailText(one)}${storageText(one)}`;
+  const warnings = versionWarnings(nodeViews(status, groups), size);
+  return `${statusText(status)}${members}\n${detailText(one)}${storageText(one)}${warnings}`;
 }
 
 interface Watched {

@@ -133,9 +133,18 @@ function certificateText(certificate: StatusResponse['certificate']): string {
 }
 
 /** One line each about the node, its certificate and the server that it follows. */
-export function nodeText({ nodeName, nodeId, version, uptimeMs, following, certificate }: StatusResponse): string {
+export function nodeText({
+  nodeName,
+  nodeId,
+  version,
+  versions,
+  uptimeMs,
+  following,
+  certificate,
+}: StatusResponse): string {
   const seconds = Math.round(uptimeMs / 1_000);
-  const node = `node ${nodeName} (${nodeId}), Quorate ${version}, up ${seconds} s\n`;
+  const runtime = versions === undefined ? '' : `, Node.js ${versions.node}, SQLite ${versions.sqlite}`;
+  const node = `node ${nodeName} (${nodeId}), Quorate ${version}, up ${seconds} s${runtime}\n`;
   return node + certificateText(certificate) + followingText(following);
 }
 

@@ -1,10 +1,13 @@
 import path from 'node:path';
+import { isDeepStrictEqual } from 'node:util';
 import * as v from 'valibot';
 import { QuorateError } from '../../errors/interface.ts';
 import type { TxId } from '../../log/interface.ts';
+import type { NodeVersions } from '../../proto/interface.ts';
 import { OptionalFile, type Runtime, type Timer } from '../../runtime/interface.ts';
-import { latestOperation, type RecordReader } from '../../sqlite/interface.ts';
+import type { RecordReader } from '../../sqlite/interface.ts';
 import type { KnownReplica, ReplicaHold, ReplicationSource, ReplicaUser } from '../types.ts';
+import { restrictingReaders, versionsSchema } from './replica-versions.ts';
 
 const fileName = 'replicas.json';
 
@@ -32,6 +35,13 @@ const fileSchema = v.array(
     durableTxId: v.number(),
     seenAtMs: v.number(),
     latestOperation: v.optional(v.number()),
+    versions: v.optional(versionsSchema),
+    indirectReplicas: v.optional(
+      v.pipe(
+        v.array(v.object({ replicaId: v.string(), replicaName: v.string(), versions: v.optional(versionsSchema) })),
+        v.readonly(),
+      ),
+    ),
   }),
 );
 
@@ -52,7 +62,7 @@ export interface ReplicaHoldsOptions {
   readonly source: Pick<ReplicationSource, 'firstTxId' | 'countsNodesOnly' | 'logBytes'>;
   /** Whether to keep everything until a reader has said what it needs. */
   readonly awaitsReader?: boolean | undefined;
-  /** Called with the oldest record that a known replica still needs, and with the replicas that cannot apply everything. */
+  /** Called with the oldest record that a known replica still needs, and with the replicas that may restrict what is logged. */
   readonly onNeeded: (neededFrom: TxId, earlier: readonly RecordReader[]) => void;
 }
 
@@ -63,7 +73,7 @@ export interface ReplicaHoldsOptions {
 export class ReplicaHolds {
   readonly #options: ReplicaHoldsOptions;
   /** If it is lost, a disconnected replica may need a snapshot. */
-  readonly #file: OptionalFile<v.InferInput<typeof fileSchema>>;
+  readonly #file: OptionalFile<v.InferOutput<typeof fileSchema>>;
   readonly #replicas = new Map<string, Remembered>();
   /**
    * The saved position of each replica. No later records are deleted: after a crash, the replica would seem to need those before, and
@@ -77,6 +87,7 @@ export class ReplicaHolds {
   #timer: Timer | undefined;
   #changed = false;
   #savedAtMs = 0;
+  #onChange: (() => void) | undefined;
 
   constructor(options: ReplicaHoldsOptions) {
     this.#options = options;
@@ -122,7 +133,9 @@ export class ReplicaHolds {
   note(replica: KnownReplica, user: ReplicaUser): void {
     const { replicaId, replicaName, durableTxId, refreshes = false } = replica;
     const known = this.#replicas.get(replicaId);
-    const { latestOperation = known?.latestOperation } = replica;
+    // A request for a snapshot does not say what the replica runs.
+    const { latestOperation, versions, indirectReplicas } =
+      replica.latestOperation === undefined ? (known ?? replica) : replica;
     const isSame = known?.user === user.name && known.replicaName === replicaName;
     if (!isSame) {
       this.#checkUser({ replicaId, replicaName }, user);
@@ -136,15 +149,42 @@ export class ReplicaHolds {
     }
     this.#replicas.delete(replicaId);
     const seenAtMs = this.#options.runtime.clock.nowMs();
-    this.#replicas.set(replicaId, { replicaId, replicaName, user: user.name, durableTxId, seenAtMs, latestOperation });
+    this.#replicas.set(replicaId, {
+      replicaId,
+      replicaName,
+      user: user.name,
+      durableTxId,
+      seenAtMs,
+      latestOperation,
+      versions,
+      indirectReplicas,
+    });
     const isDue = seenAtMs - this.#savedAtMs >= this.#options.retentionAgeMs / savesUntilForgotten;
-    const isUpgraded = known?.latestOperation !== latestOperation;
+    const isUpgraded =
+      known?.latestOperation !== latestOperation ||
+      !isEqual(known?.versions, versions) ||
+      !isEqual(known?.indirectReplicas, indirectReplicas);
     this.#changed ||= !isSame || isUpgraded || durableTxId < known.durableTxId || isDue;
     if (known === undefined || isUpgraded || durableTxId < known.durableTxId || known.user !== user.name) {
       this.#pass();
     } else {
       this.#schedule();
     }
+  }
+
+  /** Takes the versions of a known replica that waits for changes without a stream. It may have been upgraded since its last one. */
+  noteVersions(replicaId: string, versions: NodeVersions | undefined): void {
+    const known = this.#replicas.get(replicaId);
+    if (known !== undefined && !isEqual(known.versions, versions)) {
+      this.#replicas.set(replicaId, { ...known, versions });
+      this.#changed = true;
+      this.#pass();
+    }
+  }
+
+  /** Sets the one function that is called when replicas have come or gone, or run other versions. */
+  watch(onChange: (() => void) | undefined): void {
+    this.#onChange = onChange;
   }
 
   /** See `ReplicationSource.keep`. */
@@ -252,12 +292,6 @@ export class ReplicaHolds {
     });
   }
 
-  #earlier(): RecordReader[] {
-    return [...this.#replicas.values()].flatMap(({ replicaName, latestOperation: latest = latestOperation }) =>
-      latest < latestOperation ? [{ replicaName, latestOperation: latest }] : [],
-    );
-  }
-
   close(): void {
     this.#timer?.cancel();
     if (this.#changed || this.#hasAdvanced()) {
@@ -275,10 +309,14 @@ export class ReplicaHolds {
     this.#expire();
     const { runtime, source, longLogBytes } = this.#options;
     const isDue = source.logBytes() > longLogBytes || runtime.clock.nowMs() - this.#savedAtMs >= saveIntervalMs;
-    if (this.#changed || (isDue && this.#hasAdvanced())) {
+    const hasChanged = this.#changed;
+    if (hasChanged || (isDue && this.#hasAdvanced())) {
       this.#write();
     }
-    this.#options.onNeeded(this.neededFrom, this.#earlier());
+    this.#options.onNeeded(this.neededFrom, restrictingReaders([...this.#replicas.values()]));
+    if (hasChanged) {
+      this.#onChange?.();
+    }
     if (this.#replicas.size > 0) {
       this.#schedule();
     }
@@ -322,4 +360,9 @@ export class ReplicaHolds {
   #noteSaved(): void {
     this.#saved = new Map([...this.#replicas.values()].map(({ replicaId, durableTxId }) => [replicaId, durableTxId]));
   }
+}
+
+/** A session passes the same objects with each acknowledgement, so the first comparison usually decides. */
+function isEqual<Value>(one: Value, other: Value): boolean {
+  return one === other || isDeepStrictEqual(one, other);
 }

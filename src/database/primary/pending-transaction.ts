@@ -1,12 +1,14 @@
-import { deserialize, serialize } from 'node:v8';
 import { asQuorateError, QuorateError } from '../../errors/interface.ts';
 import type { LogRecord } from '../../log/interface.ts';
 import type { Clock } from '../../runtime/interface.ts';
 import {
   type CapturedTransaction,
+  decodeResults,
+  encodeResults,
   type KeyedTransaction,
   loggedOutcome,
   type PrimaryConnection,
+  type RecordReader,
   refuseLoneSavepoint,
   type Statement,
   type StatementResult,
@@ -57,6 +59,14 @@ export type TransactionRun =
   | { readonly results: CompactResult[]; readonly captured: CapturedTransaction }
   | { readonly repeats: KeyedTransaction };
 
+interface RunOptions {
+  readonly clock: Clock;
+  /** Whether it is the first transaction of its group. */
+  readonly isFirst: boolean;
+  /** The replicas that may not read everything. */
+  readonly readers: readonly RecordReader[];
+}
+
 /**
  * Runs one client transaction inside the open group. When it throws, its changes are undone; a statement may also have rolled
  * back the whole group. `next` describes the record that it will write, if any.
@@ -65,7 +75,7 @@ export function runTransaction(
   connection: PrimaryConnection,
   pending: PendingTransaction,
   next: Omit<KeyedTransaction, 'key'>,
-  { clock, isFirst }: { readonly clock: Clock; readonly isFirst: boolean },
+  { clock, isFirst, readers }: RunOptions,
 ): TransactionRun {
   const { key } = pending;
   const earlier = key === undefined ? undefined : connection.findKey(key, next.timeMs);
@@ -87,7 +97,7 @@ export function runTransaction(
       sinceMs = nowMs;
       results.push(compactResult(result));
     }
-    const outcome = pending.keepsResults === true ? serialize(results.map(withoutTime)) : undefined;
+    const outcome = pending.keepsResults === true ? encodeResults(results.map(expandResult), readers) : undefined;
     return { results, captured: connection.endClient(key === undefined ? undefined : { key, ...next, outcome }) };
   } catch (error) {
     connection.abortClient(error);
@@ -98,11 +108,7 @@ export function runTransaction(
 /** The results of an earlier transaction, from its record; none if they were not logged. */
 export function resultsOf(record: Pick<LogRecord, 'operations'> | undefined): readonly CompactResult[] {
   const outcome = record && loggedOutcome(record.operations);
-  return outcome === undefined ? [] : (deserialize(outcome) as CompactResult[]);
-}
-
-function withoutTime(result: CompactResult): CompactResult {
-  return compactResult({ ...expandResult(result), elapsedMs: undefined });
+  return outcome === undefined ? [] : decodeResults(outcome).map(compactResult);
 }
 
 /** Adds the number of the statement to its error. */

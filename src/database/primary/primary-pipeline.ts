@@ -195,7 +195,8 @@ export class PrimaryPipeline {
     this.#services.positions.set('request', pending.request ?? 0);
     const connection = this.#opened;
     const { clock } = this.#services.runtime;
-    const run = runTransaction(connection, pending, this.recordAfter(this.#lastTxId()), { clock, isFirst });
+    const readers = this.#services.earlierReplicas();
+    const run = runTransaction(connection, pending, this.recordAfter(this.#lastTxId()), { clock, isFirst, readers });
     trace?.done('execute');
     if ('repeats' in run) {
       const { txId, term } = run.repeats;

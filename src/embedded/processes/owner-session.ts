@@ -3,7 +3,13 @@ import { QuorateError } from '../../errors/interface.ts';
 import type { RoleEvent } from '../../node/interface.ts';
 import type { ProcessLink } from '../../runtime/interface.ts';
 import type { HostCall, HostCalls, HostReady } from '../host-messages.ts';
-import type { FromOwner, OwnedDatabase, PositionsNews, ToOwner } from './process-messages.ts';
+import {
+  type FromOwner,
+  type OwnedDatabase,
+  otherNodeVersion,
+  type PositionsNews,
+  type ToOwner,
+} from './process-messages.ts';
 
 interface Waiting {
   readonly resolve: (answer: never) => void;
@@ -41,7 +47,13 @@ export class OwnerSession {
   private constructor(link: ProcessLink, onRole: (event: RoleEvent) => void) {
     this.#link = link;
     this.#onRole = onRole;
-    link.onMessage((message) => this.#receive(message as FromOwner));
+    link.onMessage(
+      (message) => this.#receive(message as FromOwner),
+      () => {
+        this.#ready.reject(otherNodeVersion());
+        link.close();
+      },
+    );
     link.onClose(() => this.#end());
   }
 

@@ -1,5 +1,5 @@
 import type { WriterAttachment } from '../../database/interface.ts';
-import type { SerializedError } from '../../errors/interface.ts';
+import { QuorateError, type SerializedError } from '../../errors/interface.ts';
 import type { RoleEvent } from '../../node/interface.ts';
 import type { TermStart } from '../../position/interface.ts';
 import type { HostCall, HostReady } from '../host-messages.ts';
@@ -40,4 +40,11 @@ export interface OwnedDatabase {
     readonly transactionTotalTimeoutMs: number;
     readonly queryTimeoutMs: number;
   };
+}
+
+/** Messages are encoded by V8, and older versions of Node.js cannot read the encoding of some newer ones. */
+export function otherNodeVersion(): QuorateError {
+  return new QuorateError('DATABASE_LOCKED', 'a process with an incompatible version of Node.js has the folder open', {
+    hint: 'Stop all processes that use the folder, and start them with one version of Node.js.',
+  });
 }

@@ -5,7 +5,7 @@ import type { TermStart } from '../../position/interface.ts';
 import { holdsInTime, type ProcessLink, type Runtime, Schedule } from '../../runtime/interface.ts';
 import type { HostCall, HostCalls, HostReady } from '../host-messages.ts';
 import type { NodeHost, SharedDatabase } from '../node-host.ts';
-import type { FromOwner, OwnedDatabase, ToOwner } from './process-messages.ts';
+import { type FromOwner, type OwnedDatabase, otherNodeVersion, type ToOwner } from './process-messages.ts';
 
 /** How often a process learns that its writes are still at work, in milliseconds. */
 const busyMs = 250;
@@ -46,7 +46,13 @@ export class ServedProcess {
     this.#version = version;
     this.#opened = opened;
     this.#runtime = runtime;
-    link.onMessage((message) => this.#receive(message as ToOwner));
+    link.onMessage(
+      (message) => this.#receive(message as ToOwner),
+      () => {
+        this.#send(['refused', otherNodeVersion().serialize()]);
+        link.close();
+      },
+    );
     link.onClose(() => void this.#end());
   }
 

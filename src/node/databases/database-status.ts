@@ -178,7 +178,10 @@ function storageStatus(managed: ManagedDatabase, limits: DatabaseLimits): Storag
     retentionAgeMs: limits.logRetentionAgeMs,
     freeBytes,
     minFreeBytes: limits.minFreeBytes,
-    holds: holds.map(({ latestOperation, ...hold }) => ({ ...hold, seenAtMs: Math.floor(hold.seenAtMs) })),
+    holds: holds.map(({ latestOperation, indirectReplicas, ...hold }) => ({
+      ...hold,
+      seenAtMs: Math.floor(hold.seenAtMs),
+    })),
     consumers: [...consumers],
   };
 }

@@ -22,6 +22,7 @@ import { databaseContext, type NodeServices } from '../node-services.ts';
 import { lacksSource } from '../publications/source-check.ts';
 import { SerialQueue } from '../serial-queue.ts';
 import { retryOnDisk } from '../storage-retry.ts';
+import { versions } from '../version.ts';
 import { builtInDatabases } from './database-names.ts';
 import { type DatabaseState, notOpen } from './database-state.ts';
 import type { Scrubber } from './scrubber.ts';
@@ -647,6 +648,7 @@ function newExporter(database: Database, services: NodeServices, path: () => rea
     runtime,
     maxReplicas: options.limits.maxReplicas,
     path,
+    versions,
     waiting: () => services.waiting.of(database.name),
     known: () => [...services.groupReplicas(database.name), ...database.gauges.knownReplicas()],
   });

@@ -1,6 +1,13 @@
 import path from 'node:path';
-import { type Database, type DatabaseSettings, replicaIdOf, type Upstream } from '../../database/interface.ts';
+import {
+  type Database,
+  type DatabaseSettings,
+  replicaIdOf,
+  reportedReplicas,
+  type Upstream,
+} from '../../database/interface.ts';
 import { asQuorateError, QuorateError } from '../../errors/interface.ts';
+import type { NodeVersions } from '../../proto/interface.ts';
 import {
   type LagReport,
   ownPath,
@@ -26,6 +33,7 @@ import { HubNodes, hubNodesFile } from '../multi-primary/hub-nodes.ts';
 import { HubSharing } from '../multi-primary/hub-sharing.ts';
 import type { NodeServices } from '../node-services.ts';
 import { collectionState, PublicationLink, type PublicationState } from '../publications/publication-link.ts';
+import { versions } from '../version.ts';
 import { resolveUpstream } from './follow-settings.ts';
 import { explainDivergence } from './rejoining.ts';
 
@@ -69,6 +77,7 @@ export class Following {
   readonly #services: NodeServices;
   readonly #onPathChanged: () => void;
   #upstreamPath: readonly string[];
+  #upstreamVersions: NodeVersions | undefined;
   /** From an external replicator; at most one at a time. */
   #inbound: InboundStream | undefined;
   #replicator: Replicator | ScheduledReplicator | undefined;
@@ -90,6 +99,11 @@ export class Following {
   }
 
   get status(): ReplicatorStatus | undefined {
+    const status = this.#sourceStatus();
+    return status && { upstreamVersions: this.#upstreamVersions, ...status };
+  }
+
+  #sourceStatus(): ReplicatorStatus | undefined {
     const status = this.#waiting?.status() ?? this.#replicator?.status();
     if (status !== undefined || this.#inbound === undefined) {
       return status;
@@ -101,7 +115,12 @@ export class Following {
   /** Identity that the database uses towards its upstream. */
   get identity(): ReplicaIdentity {
     const { identity, httpUrl } = this.#services;
-    return { replicaId: replicaIdOf(identity.nodeId, this.#name), replicaName: identity.nodeName, httpUrl: httpUrl() };
+    return {
+      replicaId: replicaIdOf(identity.nodeId, this.#name),
+      replicaName: identity.nodeName,
+      httpUrl: httpUrl(),
+      versions,
+    };
   }
 
   /** Replica ids of this database, its upstream, and so on, as far as known. */
@@ -110,7 +129,8 @@ export class Following {
   }
 
   /** Call this when the replica ids of the upstream and its upstreams are known. */
-  learnPath(path: readonly string[]): void {
+  learnPath(path: readonly string[], upstreamVersions?: NodeVersions): void {
+    this.#upstreamVersions = upstreamVersions;
     if (path.join() !== this.#upstreamPath.join()) {
       this.#upstreamPath = path;
       this.#onPathChanged();
@@ -273,15 +293,17 @@ export class Following {
         const known = database.gauges.knownReplicas();
         return Math.min(latestOperation, ...known.map((replica) => replica.latestOperation ?? latestOperation));
       },
+      indirectReplicas: () => reportedReplicas(database.gauges.knownReplicas()),
       // In a group, only members of the latest term may be followed.
       mayLowerTerm: !isInGroup,
       explainDivergence: (error) => explainDivergence({ database, isInGroup, upstreams }, error),
-      onUpstreamPath: (path) => this.learnPath(path),
+      onUpstreamPath: (path, upstreamVersions) => this.learnPath(path, upstreamVersions),
     };
     const { snapshotSchedule } = database.settings.replication;
     if (snapshotSchedule === undefined) {
       const continuous = new Replicator(replicator);
       this.#replicator = continuous;
+      database.knownReplicas.watch(() => continuous.reportReplicas());
       this.#scrubber = this.#newScrubber(database, continuous);
     } else {
       this.#replicator = scheduled(database, snapshotSchedule, { ...replicator, changes: undefined });

@@ -7,6 +7,7 @@ import {
   hasContact,
   type ReplicatorStatus,
 } from '../../replication/interface.ts';
+import { newerSqliteHint } from '../../sqlite/interface.ts';
 import type { UpstreamClients } from './upstream-clients.ts';
 
 interface Replica {
@@ -98,6 +99,10 @@ export async function explainDivergence(
   if (error.code === 'STALE_TERM') {
     // A group changes the upstream of its members by itself.
     return isInGroup ? error : explainHigherTerm(database.name, error);
+  }
+  if (error.code === 'SCHEMA_MISMATCH' && newerSqliteHint(error) !== undefined) {
+    // Its content is right, and it continues with a newer Node.js.
+    return error;
   }
   const parting = await findForkPointOf(database, upstreams);
   const { commonTxId, firstDifferentTxId } = parting;

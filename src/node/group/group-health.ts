@@ -81,10 +81,10 @@ export function groupHealth(
   const leader = views.find((view) => (view?.leadsTerm ?? 0) > 0);
   const shown = leader?.position?.appliedTxId ?? 0;
   const members = group.members.map(({ nodeId }, index): wire.MemberHealth => {
-    const { version = '', position, lagMs } = views[index] ?? {};
+    const { version = '', versions, position, lagMs } = views[index] ?? {};
     const appliedTxId = position?.appliedTxId ?? 0;
     const lagTransactions = position === undefined ? 0 : Math.max(0, shown - appliedTxId);
-    return { nodeId, reachable: views[index] !== undefined, version, appliedTxId, lagTransactions, lagMs };
+    return { nodeId, reachable: views[index] !== undefined, version, versions, appliedTxId, lagTransactions, lagMs };
   });
   const failover = failoverProblem(group, views, nowMs);
   return {

@@ -4,7 +4,7 @@ import { defaultAckSettings } from '../../database/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import type * as wire from '../../proto/interface.ts';
 import { ackLevelOf } from '../following/follow-settings.ts';
-import { version } from '../version.ts';
+import { version, versions } from '../version.ts';
 
 /** Encodes a group for users and other nodes. */
 export function wireGroup(
@@ -101,6 +101,7 @@ export function wireView(
     heardAgeMs: hears?.ageMs ?? 0,
     leadsTerm: leads?.term ?? 0,
     version,
+    versions,
     quorum: local.quorum,
     lagMs: local.lagMs,
     unusedMs,

@@ -1,13 +1,14 @@
 import type { ReplicationLimits } from '../../config/interface.ts';
-import type { Position, Upstream } from '../../database/interface.ts';
+import { checkedVersions, type Position, type Upstream } from '../../database/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
-import type { AwaitChangesRequest, AwaitChangesResponse, WaitingReplica } from '../../proto/interface.ts';
+import type { AwaitChangesRequest, AwaitChangesResponse, NodeVersions, WaitingReplica } from '../../proto/interface.ts';
 import type {
   ChannelListener,
   GrpcReplicationTransport,
   LagReport,
   MessageChannel,
   ReplicaIdentity,
+  ReplicatorStatus,
 } from '../../replication/interface.ts';
 import { type Backoff, createBackoff, type Runtime, Schedule } from '../../runtime/interface.ts';
 
@@ -59,6 +60,7 @@ export class UpstreamChanges implements ChannelListener<AwaitChangesResponse>, D
   #isConnected = false;
   #heardAtMs: number;
   #error: QuorateError | undefined;
+  #upstreamVersions: NodeVersions | undefined;
   /** Reasons of replicas here for losing their connections, with the time by the monotonic clock. */
   readonly #reasons = new Map<string, number>();
 
@@ -104,13 +106,14 @@ export class UpstreamChanges implements ChannelListener<AwaitChangesResponse>, D
   }
 
   /** Status of a waiting replica: it has everything while this stream works. */
-  status({ txId }: Position): LagReport & { readonly reason: string } {
+  status({ txId }: Position): LagReport & Pick<ReplicatorStatus, 'reason' | 'upstreamVersions'> {
     const silenceMs = this.#options.runtime.clock.monotonicMs() - this.#heardAtMs;
     const isBroken = !this.#isConnected;
     return {
       ...{ upstreamTipTxId: txId, lagTransactions: 0, lagBytes: 0, receivedLagTransactions: 0, receivedLagBytes: 0 },
       ...{ lagMs: isBroken ? silenceMs : 0, receivedLagMs: isBroken ? silenceMs : 0, staleMs: silenceMs, silenceMs },
       isSync: false,
+      upstreamVersions: this.#upstreamVersions,
       reason: isBroken ? (this.#error?.message ?? 'connecting to the upstream') : '',
     };
   }
@@ -166,7 +169,8 @@ export class UpstreamChanges implements ChannelListener<AwaitChangesResponse>, D
     this.#schedule.every(limits.upstreamTimeoutMs / 4, look, 'watch');
   }
 
-  onMessage({ changed }: AwaitChangesResponse): void {
+  onMessage({ changed, versions }: AwaitChangesResponse): void {
+    this.#upstreamVersions = checkedVersions(versions);
     this.#heardAtMs = this.#options.runtime.clock.monotonicMs();
     this.#isConnected = true;
     this.#backoff.reset();
@@ -215,9 +219,9 @@ export class UpstreamChanges implements ChannelListener<AwaitChangesResponse>, D
 }
 
 function wireReplica(number: number, { database, databaseId, shown, identity }: CurrentReplica): WaitingReplica {
-  const { replicaId, replicaName, httpUrl = '' } = identity;
+  const { replicaId, replicaName, httpUrl = '', versions } = identity;
   const id = Buffer.from(databaseId ?? []);
-  return { number, database, databaseId: id, ...shown, replicaId, replicaName, httpUrl };
+  return { number, database, databaseId: id, ...shown, replicaId, replicaName, httpUrl, versions };
 }
 
 /** The streams to all upstreams of a node. */

@@ -1,4 +1,4 @@
-import type { Database } from '../../database/interface.ts';
+import { checkedVersions, type Database } from '../../database/interface.ts';
 import type { QuorateError } from '../../errors/interface.ts';
 import type { WaitingReplica } from '../../proto/interface.ts';
 import type { AttachedReplica } from '../../replication/interface.ts';
@@ -108,6 +108,8 @@ export class WaitingReplicas {
     const database = this.#find(name);
     this.#follow(database?.opened);
     for (const waiter of waiters) {
+      const { replicaId, versions } = waiter.replica;
+      database?.opened?.knownReplicas.noteVersions(replicaId, checkedVersions(versions));
       if (isOutdated(waiter.replica, database)) {
         this.#call(waiter);
       }
@@ -127,7 +129,8 @@ export class WaitingReplicas {
     return [...(this.#waiters.get(database) ?? [])].map(({ replica, address, isNode, sinceMs }) => {
       const { replicaId, replicaName, httpUrl, txId } = replica;
       const positions = { sentTxId: txId, durableTxId: txId, appliedTxId: txId };
-      return { ...{ replicaId, replicaName, httpUrl, address, isNode }, ...positions, acknowledgedAtMs: sinceMs };
+      const versions = checkedVersions(replica.versions);
+      return { replicaId, replicaName, httpUrl, address, isNode, versions, ...positions, acknowledgedAtMs: sinceMs };
     });
   }
 }

@@ -1,5 +1,5 @@
 import { nodeIdOf } from '../../database/interface.ts';
-import type { DatabaseStatus, Group, StatusResponse } from '../../proto/interface.ts';
+import type { DatabaseStatus, Group, NodeVersions, StatusResponse } from '../../proto/interface.ts';
 
 /** A node of the cluster, as seen by the node that the command connects to. */
 export interface NodeView {
@@ -11,6 +11,8 @@ export interface NodeView {
   readonly reachable: boolean | undefined;
   /** Version of Quorate; empty if unknown. */
   readonly version: string;
+  /** Also those of Node.js and SQLite; undefined if unknown. */
+  readonly versions: NodeVersions | undefined;
   /** Number of databases. */
   readonly primaryOf: number;
   readonly replicaOf: number;
@@ -27,10 +29,10 @@ type Seen = Pick<NodeView, 'nodeId'> & Partial<NodeView>;
 
 /** The queried node, followed by all nodes that share databases with it. @param groups its groups with their health */
 export function nodeViews(status: StatusResponse, groups: readonly Group[]): NodeView[] {
-  const { nodeId, nodeName, version, databases } = status;
+  const { nodeId, nodeName, version, versions, databases } = status;
   const nodes = new Map<string, NodeView>();
   const see = (seen: Seen) => nodes.set(seen.nodeId, merged(nodes.get(seen.nodeId), seen));
-  see({ nodeId, name: nodeName, isSelf: true, reachable: true, version });
+  see({ nodeId, name: nodeName, isSelf: true, reachable: true, version, versions });
   const copies = copiesOf(status, groups);
   // Those of groups first, because others may know a member by its address only.
   groups.flatMap(({ database }) => copies.get(database) ?? []).forEach(see);
@@ -57,13 +59,21 @@ export function copiesOf(
   ]);
 }
 
+/** What a node ran when it was last connected counts only while it cannot be reached. */
+function latestVersions(before: NodeView | undefined, seen: Seen): NodeVersions | undefined {
+  const reached = [seen, before].filter((one) => one?.reachable);
+  return (reached.length > 0 ? reached : [before, seen]).find((one) => one?.versions !== undefined)?.versions;
+}
+
 function merged(before: NodeView | undefined, seen: Seen): NodeView {
+  const versions = latestVersions(before, seen);
   return {
     nodeId: seen.nodeId,
     name: seen.name ?? before?.name ?? seen.nodeId,
     isSelf: before?.isSelf === true || seen.isSelf === true,
     reachable: before?.reachable || (seen.reachable ?? before?.reachable),
-    version: seen.version || before?.version || '',
+    version: seen.version || before?.version || versions?.quorate || '',
+    versions,
     primaryOf: (before?.primaryOf ?? 0) + (seen.primaryOf ?? 0),
     replicaOf: (before?.replicaOf ?? 0) + (seen.replicaOf ?? 0),
     lagTransactions: Math.max(before?.lagTransactions ?? 0, seen.lagTransactions ?? 0),
@@ -77,12 +87,13 @@ function membersOf({ members, leader, health }: Group): Seen[] {
     const {
       reachable = health && false,
       version = '',
+      versions,
       lagTransactions = 0,
       lagMs,
     } = health?.members.find((member) => member.nodeId === nodeId) ?? {};
     const isPrimary = nodeId === leader;
     const roles = { primaryOf: Number(isPrimary), replicaOf: Number(!isPrimary && !witness) };
-    return { nodeId, name, reachable, version, lagTransactions, lagMs, httpUrl, ...roles };
+    return { nodeId, name, reachable, version, versions, lagTransactions, lagMs, httpUrl, ...roles };
   });
 }
 
@@ -93,7 +104,14 @@ function peersOf(
   members: ReadonlyMap<string, string>,
 ): Seen[] {
   const isPrimary = role === 'primary';
-  const { upstream = '', state, reason, lagTransactions = 0, upstreamIsReplica = false } = replicator ?? {};
+  const {
+    upstream = '',
+    state,
+    reason,
+    lagTransactions = 0,
+    upstreamIsReplica = false,
+    upstreamVersions,
+  } = replicator ?? {};
   // Some are late on purpose.
   const isPrompt = replicator?.refresh === undefined && replicator?.delayMs === 0;
   const lagMs = isPrompt ? replicator?.lagMs : undefined;
@@ -107,14 +125,29 @@ function peersOf(
   const upstreamRoles = { primaryOf: Number(!upstreamIsReplica), replicaOf: Number(upstreamIsReplica) };
   return [
     own,
-    ...(address === '' ? [] : [{ nodeId: members.get(address) ?? address, reachable: isReachable, ...upstreamRoles }]),
-    ...replicas.map(({ replicaId, replicaName, appliedTxId, httpUrl }) => ({
-      ...{ nodeId: nodeIdOf(replicaId), name: replicaName, httpUrl, reachable: true, replicaOf: 1 },
-      lagTransactions: Math.max(0, commitTxId - appliedTxId),
-    })),
-    ...disconnected.map(({ replicaId, replicaName }) => ({
+    ...(address === ''
+      ? []
+      : [
+          {
+            nodeId: members.get(address) ?? address,
+            reachable: isReachable,
+            versions: upstreamVersions,
+            ...upstreamRoles,
+          },
+        ]),
+    ...replicas.map(({ replicaId, replicaName, appliedTxId, httpUrl, versions }) => ({
       nodeId: nodeIdOf(replicaId),
       name: replicaName,
+      httpUrl,
+      versions,
+      reachable: true,
+      replicaOf: 1,
+      lagTransactions: Math.max(0, commitTxId - appliedTxId),
+    })),
+    ...disconnected.map(({ replicaId, replicaName, versions }) => ({
+      nodeId: nodeIdOf(replicaId),
+      name: replicaName,
+      versions,
       reachable: false,
       replicaOf: 1,
     })),

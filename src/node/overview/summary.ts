@@ -22,6 +22,7 @@ import { conditionOf, severities } from './condition.ts';
 import { copiesOf, type NodeView, nodeViews } from './node-views.ts';
 import { finding, findingOf, outlookOf, problemsOf, type Rated } from './outlook.ts';
 import { roleText } from './status-words.ts';
+import { versionProblems } from './version-problems.ts';
 
 /** Milliseconds for which a survey is shown again, and the multiple of its processor time if that is longer: it takes 1 % of a core. */
 const minFreshMs = 1_000;
@@ -157,7 +158,7 @@ function reportOf({ status, groups, etcd, vitals }: Survey, reader?: Identity): 
   const sharing = new Set(users?.members.map(({ nodeId }) => nodeId));
   return {
     outlook: outlookOf(rated, spareVoters(etcd)),
-    problems: [...nodeProblems(nodes), ...etcdProblems(etcd, nodes), ...problemsOf(rated)],
+    problems: [...nodeProblems(nodes), ...etcdProblems(etcd, nodes), ...problemsOf(rated), ...versionProblems(nodes)],
     nodes: nodes.map((node) => ({
       ...nodeSummary(node, vitals, status.httpUrl),
       sharesUsers: node.isSelf || sharing.has(node.nodeId),

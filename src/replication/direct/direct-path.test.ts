@@ -67,6 +67,7 @@ class Upstream {
           ...{ protocolMin: 1, protocolMax: 1, database: 'shop', databaseId, durable: nothing, committed: nothing },
           ...{ between: [], replicaId: 'node/shop', replicaName: 'berlin', promisedTerm: 0, httpUrl: '' },
           ...{ acceptsSnapshot: false, latestOperation, acceptsDirect },
+          indirectReplicas: [],
         },
       },
     });

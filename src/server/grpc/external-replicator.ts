@@ -1,4 +1,5 @@
 import type { ServerDuplexStream } from '@grpc/grpc-js';
+import { reportedReplicas } from '../../database/interface.ts';
 import { asQuorateError, QuorateError } from '../../errors/interface.ts';
 import type { InboundStream, ManagedDatabase } from '../../node/interface.ts';
 import type {
@@ -89,7 +90,8 @@ function startSession(
     identity: managed.following.identity,
     runtime: node.runtime,
     limits: node.options.replicationLimits,
-    onUpstreamPath: (path) => managed.following.learnPath(path),
+    indirectReplicas: reportedReplicas(managed.require().gauges.knownReplicas()),
+    onUpstreamPath: (path, versions) => managed.following.learnPath(path, versions),
     onStreaming: () => {
       state = 'streaming';
       const isLeft = (error: unknown) =>

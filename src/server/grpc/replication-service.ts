@@ -1,7 +1,7 @@
 import type { ServerWritableStream } from '@grpc/grpc-js';
 import type { DirectAddress, ReplicaUser } from '../../database/interface.ts';
 import { isQuorateError, QuorateError } from '../../errors/interface.ts';
-import { checkMemberId, type Identity, type Waiter } from '../../node/interface.ts';
+import { checkMemberId, type Identity, versions, type Waiter } from '../../node/interface.ts';
 import {
   type AwaitChangesRequest,
   type AwaitChangesResponse,
@@ -155,7 +155,10 @@ const batchMs = 1;
 /** Tells another node when its waiting replicas should connect. */
 function awaitChanges(context: RpcContext): ReplicationServer['awaitChanges'] {
   return (call) => {
-    const channel: WaitingChannel = new ServerChannel(context, call, (changed) => ({ changed: [...changed] }));
+    const channel: WaitingChannel = new ServerChannel(context, call, (changed) => ({
+      changed: [...changed],
+      versions,
+    }));
     serveStream(call, channel, new WaitingNode(context, channel, call.getPeer()));
   };
 }

@@ -8,6 +8,7 @@ import type {
   PositionsResponse,
   RangesResponse,
   RowRepair,
+  SnapshotRow,
   VerificationServer,
 } from '../../proto/interface.ts';
 import type * as stored from '../../sqlite/interface.ts';
@@ -83,15 +84,7 @@ export function verificationService({ node }: RpcContext): Methods<VerificationS
         const { table, range, content } = request;
         const wanted = { table, range: rangeOf(range), limits: { ...pageLimits, content } };
         const { rows, done } = await (await local(request)).ask(markerOf(request), 'rows', wanted);
-        return {
-          rows: rows.map(({ key, readableKey, digest, row }) => ({
-            key: Buffer.from(key),
-            readableKey: JSON.stringify(readableKey),
-            digest: Buffer.from(digest),
-            row: Buffer.from(row),
-          })),
-          done,
-        };
+        return { rows: rows.map(wireRow), done };
       },
     },
     end: {
@@ -176,11 +169,22 @@ function rangeOf(range: KeyRange | undefined): stored.KeyRange {
 
 function wireRanges(ranges: readonly stored.RangeDigest[]): RangesResponse {
   return {
-    ranges: ranges.map(({ after, through, rows, sizeBytes, digest }) => ({
+    ranges: ranges.map(({ after, through, rows, sizeBytes, digest, generatedDigest }) => ({
       range: { after: Buffer.from(after), through: Buffer.from(through) },
       rows,
       sizeBytes,
       digest: Buffer.from(digest),
+      generatedDigest: Buffer.from(generatedDigest),
     })),
+  };
+}
+
+function wireRow({ key, readableKey, digest, generatedDigest, row }: stored.SnapshotRow): SnapshotRow {
+  return {
+    key: Buffer.from(key),
+    readableKey: JSON.stringify(readableKey),
+    digest: Buffer.from(digest),
+    generatedDigest: Buffer.from(generatedDigest),
+    row: Buffer.from(row),
   };
 }

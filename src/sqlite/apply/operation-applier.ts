@@ -27,7 +27,7 @@ import { droppedObject } from '../schema/schema-statements.ts';
 import { isSequencesSql, isStatisticsSql, renewSchemaVersion } from '../schema/sqlite-tables.ts';
 import { TableCatalogue } from '../schema/table-catalogue.ts';
 import { firstKeyword } from '../sql/tokenizer.ts';
-import { mapSqliteError } from '../sqlite-errors.ts';
+import { mapSqliteError, newerSqliteHint } from '../sqlite-errors.ts';
 import type { SqlValue } from '../types.ts';
 import { RowApplier, type Tolerate } from './row-applier.ts';
 import { type RepairOutcome, repairRows, type WantedRow } from './row-repair.ts';
@@ -195,6 +195,7 @@ export class OperationApplier {
       const mapped = mapSqliteError(error);
       throw new QuorateError('SCHEMA_MISMATCH', `cannot apply a schema change of the primary: ${mapped.message}`, {
         cause: mapped,
+        hint: newerSqliteHint(mapped),
         details: { sql: sql.slice(0, 200) },
       });
     }

@@ -8,7 +8,7 @@ import { decodeValues, encodeValues, type ReadableValue, readableValues } from '
 import { hasTable, StateTable, stateTable } from '../schema/internal-schema.ts';
 import { canonicalRow, canonicalSchema, type SchemaRow } from '../schema/schema-hash.ts';
 import { TableCatalogue } from '../schema/table-catalogue.ts';
-import type { TableShape } from '../schema/table-shape.ts';
+import { storedGeneratedColumns, type TableShape } from '../schema/table-shape.ts';
 import { isCannotOpen } from '../sqlite-errors.ts';
 import type { SqlValue } from '../types.ts';
 import { translated } from '../writing-connection.ts';
@@ -46,6 +46,8 @@ export interface RangeDigest extends KeyRange {
   readonly sizeBytes: number;
   /** SHA-256, 32 bytes. */
   readonly digest: Uint8Array;
+  /** SHA-256 of the stored generated columns, which `digest` leaves out. Empty if there are none, and from earlier versions. */
+  readonly generatedDigest: Uint8Array;
 }
 
 export interface RangeLimits {
@@ -63,6 +65,8 @@ export interface SnapshotRow {
   readonly readableKey: Readonly<Record<string, ReadableValue>>;
   /** SHA-256 of the row, 32 bytes. */
   readonly digest: Uint8Array;
+  /** See `RangeDigest`. */
+  readonly generatedDigest: Uint8Array;
   /** The whole row: its key, then its other values. Empty unless `content` was requested. */
   readonly row: Uint8Array;
 }
@@ -78,6 +82,11 @@ export interface RowLimits {
   readonly maxBytes: number;
   /** Whether to return the rows themselves. */
   readonly content: boolean;
+}
+
+/** A row with the values of its stored generated columns. */
+interface ComparedRow extends StoredRow {
+  readonly generated?: readonly StoredValue[];
 }
 
 const nothing = new Uint8Array(0);
@@ -186,7 +195,7 @@ export class PinnedSnapshot implements Disposable {
       const ranges: RangeDigest[] = [];
       let range = new RangeHash(after);
       let totalBytes = 0;
-      for (const row of readRows(this.#db, table, intervalOf(table, { after, through: nothing }))) {
+      for (const row of this.#read(table, { after, through: nothing })) {
         if (range.rows >= limits.rangeRows || range.sizeBytes >= limits.rangeBytes) {
           const ended = range.end(range.lastKey());
           ranges.push(ended);
@@ -208,7 +217,7 @@ export class PinnedSnapshot implements Disposable {
       const table = this.#table(name);
       return wanted.map((asked) => {
         const range = new RangeHash(asked.after);
-        for (const row of readRows(this.#db, table, intervalOf(table, asked))) {
+        for (const row of this.#read(table, asked)) {
           range.add(row);
         }
         return range.end(asked.through);
@@ -222,7 +231,7 @@ export class PinnedSnapshot implements Disposable {
       const table = this.#table(name);
       const rows: SnapshotRow[] = [];
       let sizeBytes = 0;
-      for (const { key, values } of readRows(this.#db, table, intervalOf(table, range))) {
+      for (const { key, values, generated } of this.#read(table, range)) {
         if (rows.length >= maxRows || sizeBytes >= maxBytes) {
           return { rows, done: false };
         }
@@ -232,6 +241,7 @@ export class PinnedSnapshot implements Disposable {
           key: encodeValues(key),
           readableKey: readableValues(table.keyColumns, key),
           digest: sha256(row),
+          generatedDigest: generated === undefined ? nothing : sha256(encodeValues(generated)),
           row: content ? row : nothing,
         });
       }
@@ -245,6 +255,15 @@ export class PinnedSnapshot implements Disposable {
 
   [Symbol.dispose](): void {
     this.close();
+  }
+
+  #read(table: TableShape, range: KeyRange): Iterable<ComparedRow> {
+    const valueColumns = [...table.valueColumns, ...storedGeneratedColumns(this.#db, table)];
+    const rows = readRows(this.#db, { ...table, valueColumns }, intervalOf(table, range));
+    const count = table.valueColumns.length;
+    return valueColumns.length === count
+      ? rows
+      : rows.map(({ key, values }) => ({ key, values: values.slice(0, count), generated: values.slice(count) }));
   }
 
   #table(name: string): TableShape {
@@ -295,6 +314,7 @@ class ValueHash {
 class RangeHash extends ValueHash {
   readonly #after: Uint8Array;
   #lastKey: readonly StoredValue[] = [];
+  #generated: ValueHash | undefined;
   rows = 0;
 
   constructor(after: Uint8Array) {
@@ -302,8 +322,12 @@ class RangeHash extends ValueHash {
     this.#after = after;
   }
 
-  override add(row: StoredRow): void {
+  override add(row: ComparedRow): void {
     super.add(row);
+    if (row.generated !== undefined) {
+      this.#generated ??= new ValueHash();
+      this.#generated.add({ key: [], values: row.generated });
+    }
     this.#lastKey = row.key;
     this.rows += 1;
   }
@@ -313,7 +337,9 @@ class RangeHash extends ValueHash {
   }
 
   end(through: Uint8Array): RangeDigest {
-    return { after: this.#after, through, rows: this.rows, sizeBytes: this.sizeBytes, digest: this.digest() };
+    const { rows, sizeBytes } = this;
+    const generatedDigest = this.#generated?.digest() ?? nothing;
+    return { after: this.#after, through, rows, sizeBytes, digest: this.digest(), generatedDigest };
   }
 }
 

@@ -17,6 +17,8 @@ export interface RecordReader {
   readonly replicaName: string;
   /** Highest kind of operation that it can apply, if that is known. */
   readonly latestOperation?: number | undefined;
+  /** Undefined if it has not sent them: earlier versions of Quorate never do. */
+  readonly versions?: { readonly sqlite: string } | undefined;
 }
 
 /** Who must be upgraded before the database can have these features. */

@@ -2,6 +2,7 @@ import { QuorateError } from '../../errors/interface.ts';
 import { openDatabaseFile } from '../files/database-file.ts';
 import { type RecordReader, requireReaders } from '../operations/later-features.ts';
 import type { SchemaRow } from './schema-hash.ts';
+import { requireCompatibleSqlite } from './sqlite-differences.ts';
 import type { SchemaSnapshot } from './table-catalogue.ts';
 
 /** Refuses problems that only the changed schema reveals, such as the new name after RENAME TO. */
@@ -36,9 +37,10 @@ export function miscountedRefusal(table: string): QuorateError {
   });
 }
 
-/** @throws QuorateError UNSUPPORTED_STATEMENT for strings in double quotes that a replica could not follow */
+/** @throws QuorateError UNSUPPORTED_STATEMENT for a schema statement that a known replica could not follow */
 export function refuseStrings(before: SchemaSnapshot, sql: string, readers: readonly RecordReader[] = []): void {
   requireReaders('strings in double quotes in a schema', readers, () => hasDoubleQuotedStrings(before.rows.all, sql));
+  requireCompatibleSqlite({ sql, tables: before.tables }, readers);
 }
 
 /** How SQLite explains that it takes a name in double quotes for a column. */

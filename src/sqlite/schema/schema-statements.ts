@@ -30,9 +30,27 @@ export function renameIn(sql: string): Rename | undefined {
 export function droppedColumn(sql: string): { readonly table: string; readonly column: string } | undefined {
   const [table, verb, first, second] = alterTokens(sql);
   const column = isWord(first, 'COLUMN') && second !== undefined && second.kind !== 'symbol' ? second : first;
-  return table && column && isWord(verb, 'DROP')
+  return table && column && isWord(verb, 'DROP') && !isWord(first, 'CONSTRAINT')
     ? { table: identifierOf(sql, table), column: identifierOf(sql, column) }
     : undefined;
+}
+
+export interface AddedColumn {
+  readonly table: string;
+  readonly column: string;
+  /** Its name, type and constraints. */
+  readonly definition: string;
+}
+
+/** Parses `ALTER TABLE [schema.]table ADD [COLUMN] definition` in the same way. */
+export function addedColumn(sql: string): AddedColumn | undefined {
+  const [table, verb, ...rest] = alterTokens(sql);
+  const [name, ...others] = isWord(rest[0], 'COLUMN') ? rest.slice(1) : rest;
+  if (!table || !name || !isWord(verb, 'ADD') || isWord(name, 'CONSTRAINT') || isWord(name, 'CHECK')) {
+    return undefined;
+  }
+  const end = others.find(({ text }) => text === ';')?.start ?? others.at(-1)?.end ?? name.end;
+  return { table: identifierOf(sql, table), column: identifierOf(sql, name), definition: sql.slice(name.start, end) };
 }
 
 /** The name in `CREATE TABLE [IF NOT EXISTS] [schema.]name`; undefined for other statements. */
@@ -46,7 +64,7 @@ export function createdTable(sql: string): string | undefined {
 }
 
 /** The tokens after `ALTER TABLE [schema.]`; none for other statements. */
-function alterTokens(sql: string): readonly Token[] {
+export function alterTokens(sql: string): readonly Token[] {
   const tokens = tokenize(sql);
   const alter = tokens.findIndex((token, i) => isWord(token, 'ALTER') && isWord(tokens[i + 1], 'TABLE'));
   return alter < 0 ? [] : afterSchema(tokens.slice(alter + 2));

@@ -237,6 +237,15 @@ function shapes(columns: readonly ColumnRow[], strict: boolean): ColumnShape[] {
   return columns.map((column) => columnShape(column, strict));
 }
 
+/** https://www.sqlite.org/pragma.html#pragma_table_xinfo */
+const hiddenAsStoredGenerated = 3;
+
+/** The columns that are declared `AS (…) STORED`. They are not logged: each node computes them. */
+export function storedGeneratedColumns(db: DatabaseSync, { name, sql }: TableShape): ColumnShape[] {
+  const generated = readColumns(db, name).filter(({ hidden }) => hidden === hiddenAsStoredGenerated);
+  return shapes(generated, tableOptions(sql).strict);
+}
+
 /** All columns of an ordinary table, including generated ones. */
 export function columnNames(db: DatabaseSync, { name }: TableShape): string[] {
   const rows = db.prepare("SELECT name FROM pragma_table_xinfo(?, 'main')").all(name);

@@ -138,9 +138,9 @@ export function* stepped(statement: StatementSync, values: readonly SqlValue[]):
 }
 
 /** Closing a failed statement reports its error again. */
-function endQuietly(rows: { return?(): unknown }): void {
+export function endQuietly(rows: { return?(): unknown } | undefined): void {
   try {
-    rows.return?.();
+    rows?.return?.();
   } catch {
     // The caller gets the first error.
   }

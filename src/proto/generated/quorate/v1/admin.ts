@@ -23,6 +23,7 @@ import {
   type UntypedServiceImplementation,
 } from "@grpc/grpc-js";
 import { ReplicaQuorum } from "./cluster.ts";
+import { NodeVersions } from "./replication.ts";
 
 /** Administration of a node: databases, their roles, status. */
 
@@ -144,6 +145,8 @@ export interface NodeSummary {
     | undefined;
   /** Whether it has the same users, so that the answering node can pass requests on to it. */
   sharesUsers: boolean;
+  /** Absent if unknown. */
+  versions?: NodeVersions | undefined;
 }
 
 export interface NodeVitals {
@@ -242,6 +245,7 @@ export interface StatusResponse {
     | undefined;
   /** HTTP address for clients; empty without an HTTP endpoint. */
   httpUrl: string;
+  versions?: NodeVersions | undefined;
 }
 
 /** TLS certificate of a node. */
@@ -568,6 +572,8 @@ export interface ReplicaHold {
   seenAtMs: number;
   /** The log no longer contains what it needs; it will copy a snapshot. */
   lost: boolean;
+  /** Absent if unknown. */
+  versions?: NodeVersions | undefined;
 }
 
 export interface ReplicatorStatus {
@@ -608,7 +614,11 @@ export interface ReplicatorStatus {
     | boolean
     | undefined;
   /** Present while a snapshot is copied or installed. */
-  snapshot?: SnapshotProgress | undefined;
+  snapshot?:
+    | SnapshotProgress
+    | undefined;
+  /** Absent if unknown. */
+  upstreamVersions?: NodeVersions | undefined;
 }
 
 /** A replica that is refreshed at intervals. */
@@ -653,6 +663,8 @@ export interface AttachedReplica {
   acknowledgedAtMs: number;
   /** HTTP address for clients; empty if unknown. */
   httpUrl: string;
+  /** Absent if unknown. */
+  versions?: NodeVersions | undefined;
 }
 
 export interface ErrorInfo {
@@ -1616,6 +1628,7 @@ function createBaseNodeSummary(): NodeSummary {
     lagTransactions: 0,
     vitals: undefined,
     sharesUsers: false,
+    versions: undefined,
   };
 }
 
@@ -1650,6 +1663,9 @@ export const NodeSummary: MessageFns<NodeSummary> = {
     }
     if (message.sharesUsers !== false) {
       writer.uint32(80).bool(message.sharesUsers);
+    }
+    if (message.versions !== undefined) {
+      NodeVersions.encode(message.versions, writer.uint32(162).fork()).join();
     }
     return writer;
   },
@@ -1747,6 +1763,14 @@ export const NodeSummary: MessageFns<NodeSummary> = {
             message.sharesUsers = reader.bool();
             continue;
           }
+          case 20: {
+            if (tag !== 162) {
+              break;
+            }
+
+            message.versions = NodeVersions.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1795,6 +1819,7 @@ export const NodeSummary: MessageFns<NodeSummary> = {
         : isSet(object.shares_users)
         ? globalThis.Boolean(object.shares_users)
         : false,
+      versions: isSet(object.versions) ? NodeVersions.fromJSON(object.versions) : undefined,
     };
   },
 };
@@ -2637,6 +2662,7 @@ function createBaseStatusResponse(): StatusResponse {
     following: undefined,
     certificate: undefined,
     httpUrl: "",
+    versions: undefined,
   };
 }
 
@@ -2665,6 +2691,9 @@ export const StatusResponse: MessageFns<StatusResponse> = {
     }
     if (message.httpUrl !== "") {
       writer.uint32(66).string(message.httpUrl);
+    }
+    if (message.versions !== undefined) {
+      NodeVersions.encode(message.versions, writer.uint32(162).fork()).join();
     }
     return writer;
   },
@@ -2746,6 +2775,14 @@ export const StatusResponse: MessageFns<StatusResponse> = {
             message.httpUrl = reader.string();
             continue;
           }
+          case 20: {
+            if (tag !== 162) {
+              break;
+            }
+
+            message.versions = NodeVersions.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2786,6 +2823,7 @@ export const StatusResponse: MessageFns<StatusResponse> = {
         : isSet(object.http_url)
         ? globalThis.String(object.http_url)
         : "",
+      versions: isSet(object.versions) ? NodeVersions.fromJSON(object.versions) : undefined,
     };
   },
 };
@@ -5410,7 +5448,7 @@ export const ConsumerHold: MessageFns<ConsumerHold> = {
 };
 
 function createBaseReplicaHold(): ReplicaHold {
-  return { replicaId: "", replicaName: "", durableTxId: 0, seenAtMs: 0, lost: false };
+  return { replicaId: "", replicaName: "", durableTxId: 0, seenAtMs: 0, lost: false, versions: undefined };
 }
 
 export const ReplicaHold: MessageFns<ReplicaHold> = {
@@ -5429,6 +5467,9 @@ export const ReplicaHold: MessageFns<ReplicaHold> = {
     }
     if (message.lost !== false) {
       writer.uint32(40).bool(message.lost);
+    }
+    if (message.versions !== undefined) {
+      NodeVersions.encode(message.versions, writer.uint32(162).fork()).join();
     }
     return writer;
   },
@@ -5486,6 +5527,14 @@ export const ReplicaHold: MessageFns<ReplicaHold> = {
             message.lost = reader.bool();
             continue;
           }
+          case 20: {
+            if (tag !== 162) {
+              break;
+            }
+
+            message.versions = NodeVersions.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5521,6 +5570,7 @@ export const ReplicaHold: MessageFns<ReplicaHold> = {
         ? globalThis.Number(object.seen_at_ms)
         : 0,
       lost: isSet(object.lost) ? globalThis.Boolean(object.lost) : false,
+      versions: isSet(object.versions) ? NodeVersions.fromJSON(object.versions) : undefined,
     };
   },
 };
@@ -5544,6 +5594,7 @@ function createBaseReplicatorStatus(): ReplicatorStatus {
     refresh: undefined,
     upstreamIsReplica: undefined,
     snapshot: undefined,
+    upstreamVersions: undefined,
   };
 }
 
@@ -5599,6 +5650,9 @@ export const ReplicatorStatus: MessageFns<ReplicatorStatus> = {
     }
     if (message.snapshot !== undefined) {
       SnapshotProgress.encode(message.snapshot, writer.uint32(162).fork()).join();
+    }
+    if (message.upstreamVersions !== undefined) {
+      NodeVersions.encode(message.upstreamVersions, writer.uint32(242).fork()).join();
     }
     return writer;
   },
@@ -5752,6 +5806,14 @@ export const ReplicatorStatus: MessageFns<ReplicatorStatus> = {
             message.snapshot = SnapshotProgress.decode(reader, reader.uint32());
             continue;
           }
+          case 30: {
+            if (tag !== 242) {
+              break;
+            }
+
+            message.upstreamVersions = NodeVersions.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5827,6 +5889,11 @@ export const ReplicatorStatus: MessageFns<ReplicatorStatus> = {
         ? globalThis.Boolean(object.upstream_is_replica)
         : undefined,
       snapshot: isSet(object.snapshot) ? SnapshotProgress.fromJSON(object.snapshot) : undefined,
+      upstreamVersions: isSet(object.upstreamVersions)
+        ? NodeVersions.fromJSON(object.upstreamVersions)
+        : isSet(object.upstream_versions)
+        ? NodeVersions.fromJSON(object.upstream_versions)
+        : undefined,
     };
   },
 };
@@ -6153,6 +6220,7 @@ function createBaseAttachedReplica(): AttachedReplica {
     appliedTxId: 0,
     acknowledgedAtMs: 0,
     httpUrl: "",
+    versions: undefined,
   };
 }
 
@@ -6181,6 +6249,9 @@ export const AttachedReplica: MessageFns<AttachedReplica> = {
     }
     if (message.httpUrl !== "") {
       writer.uint32(66).string(message.httpUrl);
+    }
+    if (message.versions !== undefined) {
+      NodeVersions.encode(message.versions, writer.uint32(162).fork()).join();
     }
     return writer;
   },
@@ -6262,6 +6333,14 @@ export const AttachedReplica: MessageFns<AttachedReplica> = {
             message.httpUrl = reader.string();
             continue;
           }
+          case 20: {
+            if (tag !== 162) {
+              break;
+            }
+
+            message.versions = NodeVersions.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -6312,6 +6391,7 @@ export const AttachedReplica: MessageFns<AttachedReplica> = {
         : isSet(object.http_url)
         ? globalThis.String(object.http_url)
         : "",
+      versions: isSet(object.versions) ? NodeVersions.fromJSON(object.versions) : undefined,
     };
   },
 };

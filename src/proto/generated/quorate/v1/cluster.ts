@@ -18,7 +18,7 @@ import {
   type ServiceError,
   type UntypedServiceImplementation,
 } from "@grpc/grpc-js";
-import { Position } from "./replication.ts";
+import { NodeVersions, Position } from "./replication.ts";
 
 /** Replication groups: elections and group management. docs/failover.md describes the rules. */
 
@@ -174,7 +174,11 @@ export interface MemberHealth {
   appliedTxId: number;
   lagTransactions: number;
   /** As the member measures it; absent on the primary, and if it is unknown. */
-  lagMs?: number | undefined;
+  lagMs?:
+    | number
+    | undefined;
+  /** Absent if unknown. */
+  versions?: NodeVersions | undefined;
 }
 
 /** Replicas that writes of a primary wait for. */
@@ -219,6 +223,7 @@ export interface MemberView {
     | undefined;
   /** Whether writes to the database would fail on this member, because its disk is full or refuses writes. */
   diskFull: boolean;
+  versions?: NodeVersions | undefined;
 }
 
 export interface MemberPosition {
@@ -1800,7 +1805,15 @@ export const RelayResponse: MessageFns<RelayResponse> = {
 };
 
 function createBaseMemberHealth(): MemberHealth {
-  return { nodeId: "", reachable: false, version: "", appliedTxId: 0, lagTransactions: 0, lagMs: undefined };
+  return {
+    nodeId: "",
+    reachable: false,
+    version: "",
+    appliedTxId: 0,
+    lagTransactions: 0,
+    lagMs: undefined,
+    versions: undefined,
+  };
 }
 
 export const MemberHealth: MessageFns<MemberHealth> = {
@@ -1822,6 +1835,9 @@ export const MemberHealth: MessageFns<MemberHealth> = {
     }
     if (message.lagMs !== undefined) {
       writer.uint32(49).double(message.lagMs);
+    }
+    if (message.versions !== undefined) {
+      NodeVersions.encode(message.versions, writer.uint32(162).fork()).join();
     }
     return writer;
   },
@@ -1887,6 +1903,14 @@ export const MemberHealth: MessageFns<MemberHealth> = {
             message.lagMs = reader.double();
             continue;
           }
+          case 20: {
+            if (tag !== 162) {
+              break;
+            }
+
+            message.versions = NodeVersions.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1923,6 +1947,7 @@ export const MemberHealth: MessageFns<MemberHealth> = {
         : isSet(object.lag_ms)
         ? globalThis.Number(object.lag_ms)
         : undefined,
+      versions: isSet(object.versions) ? NodeVersions.fromJSON(object.versions) : undefined,
     };
   },
 };
@@ -2066,6 +2091,7 @@ function createBaseMemberView(): MemberView {
     unusedMs: undefined,
     lagMs: undefined,
     diskFull: false,
+    versions: undefined,
   };
 }
 
@@ -2103,6 +2129,9 @@ export const MemberView: MessageFns<MemberView> = {
     }
     if (message.diskFull !== false) {
       writer.uint32(88).bool(message.diskFull);
+    }
+    if (message.versions !== undefined) {
+      NodeVersions.encode(message.versions, writer.uint32(162).fork()).join();
     }
     return writer;
   },
@@ -2208,6 +2237,14 @@ export const MemberView: MessageFns<MemberView> = {
             message.diskFull = reader.bool();
             continue;
           }
+          case 20: {
+            if (tag !== 162) {
+              break;
+            }
+
+            message.versions = NodeVersions.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2261,6 +2298,7 @@ export const MemberView: MessageFns<MemberView> = {
         : isSet(object.disk_full)
         ? globalThis.Boolean(object.disk_full)
         : false,
+      versions: isSet(object.versions) ? NodeVersions.fromJSON(object.versions) : undefined,
     };
   },
 };

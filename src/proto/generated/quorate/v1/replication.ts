@@ -43,6 +43,7 @@ export interface WaitingReplica {
   replicaId: string;
   replicaName: string;
   httpUrl: string;
+  versions?: NodeVersions | undefined;
 }
 
 /** Also sent without content, as a heartbeat. */
@@ -52,6 +53,24 @@ export interface AwaitChangesResponse {
    * no longer wait.
    */
   changed: number[];
+  /** Of the upstream. */
+  versions?: NodeVersions | undefined;
+}
+
+/** The software that a node runs. Earlier versions of Quorate do not send this message. */
+export interface NodeVersions {
+  /** Such as "0.2.0", "26.10.0" and "3.53.4". */
+  quorate: string;
+  node: string;
+  sqlite: string;
+}
+
+/** A replica of a replica, at any depth. */
+export interface IndirectReplica {
+  replicaId: string;
+  replicaName: string;
+  /** Absent if unknown. */
+  versions?: NodeVersions | undefined;
 }
 
 /** Position in a log. */
@@ -114,7 +133,15 @@ export interface ExportStart {
     | number
     | undefined;
   /** Whether the replica accepts a DirectOffer. */
-  acceptsDirect?: boolean | undefined;
+  acceptsDirect?:
+    | boolean
+    | undefined;
+  /** Of the replica's node. A replica that sends them also reads results in format 1 (docs/operations-format.md). */
+  versions?:
+    | NodeVersions
+    | undefined;
+  /** Those of its own replicas, and of theirs, whose SQLite is unknown or has another version than its own; at most 32. */
+  indirectReplicas: IndirectReplica[];
 }
 
 /** Progress of the replica; both numbers only grow within a stream. */
@@ -155,6 +182,8 @@ export interface DirectOffer {
 export interface UpstreamPath {
   /** Replica ids of the upstream itself, its upstream, and so on, as far as known; at most 16. */
   replicaIds: string[];
+  /** Of the upstream itself. */
+  versions?: NodeVersions | undefined;
 }
 
 /** The first message of the upstream. */
@@ -440,6 +469,7 @@ function createBaseWaitingReplica(): WaitingReplica {
     replicaId: "",
     replicaName: "",
     httpUrl: "",
+    versions: undefined,
   };
 }
 
@@ -468,6 +498,9 @@ export const WaitingReplica: MessageFns<WaitingReplica> = {
     }
     if (message.httpUrl !== "") {
       writer.uint32(66).string(message.httpUrl);
+    }
+    if (message.versions !== undefined) {
+      NodeVersions.encode(message.versions, writer.uint32(74).fork()).join();
     }
     return writer;
   },
@@ -549,6 +582,14 @@ export const WaitingReplica: MessageFns<WaitingReplica> = {
             message.httpUrl = reader.string();
             continue;
           }
+          case 9: {
+            if (tag !== 74) {
+              break;
+            }
+
+            message.versions = NodeVersions.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -591,12 +632,13 @@ export const WaitingReplica: MessageFns<WaitingReplica> = {
         : isSet(object.http_url)
         ? globalThis.String(object.http_url)
         : "",
+      versions: isSet(object.versions) ? NodeVersions.fromJSON(object.versions) : undefined,
     };
   },
 };
 
 function createBaseAwaitChangesResponse(): AwaitChangesResponse {
-  return { changed: [] };
+  return { changed: [], versions: undefined };
 }
 
 export const AwaitChangesResponse: MessageFns<AwaitChangesResponse> = {
@@ -607,6 +649,9 @@ export const AwaitChangesResponse: MessageFns<AwaitChangesResponse> = {
         writer.uint64(v);
       }
       writer.join();
+    }
+    if (message.versions !== undefined) {
+      NodeVersions.encode(message.versions, writer.uint32(18).fork()).join();
     }
     return writer;
   },
@@ -642,6 +687,14 @@ export const AwaitChangesResponse: MessageFns<AwaitChangesResponse> = {
 
             break;
           }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.versions = NodeVersions.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -657,6 +710,167 @@ export const AwaitChangesResponse: MessageFns<AwaitChangesResponse> = {
   fromJSON(object: any): AwaitChangesResponse {
     return {
       changed: globalThis.Array.isArray(object?.changed) ? object.changed.map((e: any) => globalThis.Number(e)) : [],
+      versions: isSet(object.versions) ? NodeVersions.fromJSON(object.versions) : undefined,
+    };
+  },
+};
+
+function createBaseNodeVersions(): NodeVersions {
+  return { quorate: "", node: "", sqlite: "" };
+}
+
+export const NodeVersions: MessageFns<NodeVersions> = {
+  encode(message: NodeVersions, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.quorate !== "") {
+      writer.uint32(10).string(message.quorate);
+    }
+    if (message.node !== "") {
+      writer.uint32(18).string(message.node);
+    }
+    if (message.sqlite !== "") {
+      writer.uint32(26).string(message.sqlite);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): NodeVersions {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseNodeVersions();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.quorate = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.node = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.sqlite = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): NodeVersions {
+    return {
+      quorate: isSet(object.quorate) ? globalThis.String(object.quorate) : "",
+      node: isSet(object.node) ? globalThis.String(object.node) : "",
+      sqlite: isSet(object.sqlite) ? globalThis.String(object.sqlite) : "",
+    };
+  },
+};
+
+function createBaseIndirectReplica(): IndirectReplica {
+  return { replicaId: "", replicaName: "", versions: undefined };
+}
+
+export const IndirectReplica: MessageFns<IndirectReplica> = {
+  encode(message: IndirectReplica, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.replicaId !== "") {
+      writer.uint32(10).string(message.replicaId);
+    }
+    if (message.replicaName !== "") {
+      writer.uint32(18).string(message.replicaName);
+    }
+    if (message.versions !== undefined) {
+      NodeVersions.encode(message.versions, writer.uint32(26).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): IndirectReplica {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseIndirectReplica();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.replicaId = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.replicaName = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.versions = NodeVersions.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): IndirectReplica {
+    return {
+      replicaId: isSet(object.replicaId)
+        ? globalThis.String(object.replicaId)
+        : isSet(object.replica_id)
+        ? globalThis.String(object.replica_id)
+        : "",
+      replicaName: isSet(object.replicaName)
+        ? globalThis.String(object.replicaName)
+        : isSet(object.replica_name)
+        ? globalThis.String(object.replica_name)
+        : "",
+      versions: isSet(object.versions) ? NodeVersions.fromJSON(object.versions) : undefined,
     };
   },
 };
@@ -828,6 +1042,8 @@ function createBaseExportStart(): ExportStart {
     awaitsChanges: undefined,
     latestOperation: undefined,
     acceptsDirect: undefined,
+    versions: undefined,
+    indirectReplicas: [],
   };
 }
 
@@ -880,6 +1096,12 @@ export const ExportStart: MessageFns<ExportStart> = {
     }
     if (message.acceptsDirect !== undefined) {
       writer.uint32(128).bool(message.acceptsDirect);
+    }
+    if (message.versions !== undefined) {
+      NodeVersions.encode(message.versions, writer.uint32(138).fork()).join();
+    }
+    for (const v of message.indirectReplicas) {
+      IndirectReplica.encode(v!, writer.uint32(146).fork()).join();
     }
     return writer;
   },
@@ -1025,6 +1247,22 @@ export const ExportStart: MessageFns<ExportStart> = {
             message.acceptsDirect = reader.bool();
             continue;
           }
+          case 17: {
+            if (tag !== 138) {
+              break;
+            }
+
+            message.versions = NodeVersions.decode(reader, reader.uint32());
+            continue;
+          }
+          case 18: {
+            if (tag !== 146) {
+              break;
+            }
+
+            message.indirectReplicas.push(IndirectReplica.decode(reader, reader.uint32()));
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1099,6 +1337,12 @@ export const ExportStart: MessageFns<ExportStart> = {
         : isSet(object.accepts_direct)
         ? globalThis.Boolean(object.accepts_direct)
         : undefined,
+      versions: isSet(object.versions) ? NodeVersions.fromJSON(object.versions) : undefined,
+      indirectReplicas: globalThis.Array.isArray(object?.indirectReplicas)
+        ? object.indirectReplicas.map((e: any) => IndirectReplica.fromJSON(e))
+        : globalThis.Array.isArray(object?.indirect_replicas)
+        ? object.indirect_replicas.map((e: any) => IndirectReplica.fromJSON(e))
+        : [],
     };
   },
 };
@@ -1360,13 +1604,16 @@ export const DirectOffer: MessageFns<DirectOffer> = {
 };
 
 function createBaseUpstreamPath(): UpstreamPath {
-  return { replicaIds: [] };
+  return { replicaIds: [], versions: undefined };
 }
 
 export const UpstreamPath: MessageFns<UpstreamPath> = {
   encode(message: UpstreamPath, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     for (const v of message.replicaIds) {
       writer.uint32(10).string(v!);
+    }
+    if (message.versions !== undefined) {
+      NodeVersions.encode(message.versions, writer.uint32(18).fork()).join();
     }
     return writer;
   },
@@ -1392,6 +1639,14 @@ export const UpstreamPath: MessageFns<UpstreamPath> = {
             message.replicaIds.push(reader.string());
             continue;
           }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.versions = NodeVersions.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1411,6 +1666,7 @@ export const UpstreamPath: MessageFns<UpstreamPath> = {
         : globalThis.Array.isArray(object?.replica_ids)
         ? object.replica_ids.map((e: any) => globalThis.String(e))
         : [],
+      versions: isSet(object.versions) ? NodeVersions.fromJSON(object.versions) : undefined,
     };
   },
 };

@@ -70,8 +70,10 @@ export interface RangeDigest {
   range?: KeyRange | undefined;
   rows: number;
   sizeBytes: number;
-  /** SHA-256 over the rows. */
+  /** SHA-256 over the rows, without generated columns. */
   digest: Buffer;
+  /** SHA-256 over their stored generated columns. Empty if the table has none, and from earlier versions. */
+  generatedDigest: Buffer;
 }
 
 export interface RangesRequest {
@@ -113,6 +115,8 @@ export interface SnapshotRow {
   digest: Buffer;
   /** The values of the key followed by all others, encoded like the key; empty unless requested. */
   row: Buffer;
+  /** As in RangeDigest. */
+  generatedDigest: Buffer;
 }
 
 export interface RowsResponse {
@@ -653,7 +657,7 @@ export const KeyRange: MessageFns<KeyRange> = {
 };
 
 function createBaseRangeDigest(): RangeDigest {
-  return { range: undefined, rows: 0, sizeBytes: 0, digest: Buffer.alloc(0) };
+  return { range: undefined, rows: 0, sizeBytes: 0, digest: Buffer.alloc(0), generatedDigest: Buffer.alloc(0) };
 }
 
 export const RangeDigest: MessageFns<RangeDigest> = {
@@ -669,6 +673,9 @@ export const RangeDigest: MessageFns<RangeDigest> = {
     }
     if (message.digest.length !== 0) {
       writer.uint32(34).bytes(message.digest);
+    }
+    if (message.generatedDigest.length !== 0) {
+      writer.uint32(42).bytes(message.generatedDigest);
     }
     return writer;
   },
@@ -718,6 +725,14 @@ export const RangeDigest: MessageFns<RangeDigest> = {
             message.digest = Buffer.from(reader.bytes());
             continue;
           }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.generatedDigest = Buffer.from(reader.bytes());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -740,6 +755,11 @@ export const RangeDigest: MessageFns<RangeDigest> = {
         ? globalThis.Number(object.size_bytes)
         : 0,
       digest: isSet(object.digest) ? Buffer.from(bytesFromBase64(object.digest)) : Buffer.alloc(0),
+      generatedDigest: isSet(object.generatedDigest)
+        ? Buffer.from(bytesFromBase64(object.generatedDigest))
+        : isSet(object.generated_digest)
+        ? Buffer.from(bytesFromBase64(object.generated_digest))
+        : Buffer.alloc(0),
     };
   },
 };
@@ -1089,7 +1109,13 @@ export const RowsRequest: MessageFns<RowsRequest> = {
 };
 
 function createBaseSnapshotRow(): SnapshotRow {
-  return { key: Buffer.alloc(0), readableKey: "", digest: Buffer.alloc(0), row: Buffer.alloc(0) };
+  return {
+    key: Buffer.alloc(0),
+    readableKey: "",
+    digest: Buffer.alloc(0),
+    row: Buffer.alloc(0),
+    generatedDigest: Buffer.alloc(0),
+  };
 }
 
 export const SnapshotRow: MessageFns<SnapshotRow> = {
@@ -1105,6 +1131,9 @@ export const SnapshotRow: MessageFns<SnapshotRow> = {
     }
     if (message.row.length !== 0) {
       writer.uint32(34).bytes(message.row);
+    }
+    if (message.generatedDigest.length !== 0) {
+      writer.uint32(42).bytes(message.generatedDigest);
     }
     return writer;
   },
@@ -1154,6 +1183,14 @@ export const SnapshotRow: MessageFns<SnapshotRow> = {
             message.row = Buffer.from(reader.bytes());
             continue;
           }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.generatedDigest = Buffer.from(reader.bytes());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1176,6 +1213,11 @@ export const SnapshotRow: MessageFns<SnapshotRow> = {
         : "",
       digest: isSet(object.digest) ? Buffer.from(bytesFromBase64(object.digest)) : Buffer.alloc(0),
       row: isSet(object.row) ? Buffer.from(bytesFromBase64(object.row)) : Buffer.alloc(0),
+      generatedDigest: isSet(object.generatedDigest)
+        ? Buffer.from(bytesFromBase64(object.generatedDigest))
+        : isSet(object.generated_digest)
+        ? Buffer.from(bytesFromBase64(object.generated_digest))
+        : Buffer.alloc(0),
     };
   },
 };

@@ -1,0 +1,68 @@
+import * as v from 'valibot';
+import type { IndirectReplica, NodeVersions } from '../../proto/interface.ts';
+import { latestOperation, type RecordReader, sqliteVersion } from '../../sqlite/interface.ts';
+import type { KnownReplica } from '../types.ts';
+
+/** Maximum number of indirect replicas that one replica reports. */
+const maxIndirectReplicas = 32;
+
+/** Maximum length of their ids and names, in characters. */
+const maxNameLength = 256;
+
+const versionSchema = v.pipe(v.string(), v.regex(/^[\w.+-]{1,64}$/));
+
+export const versionsSchema = v.object({ quorate: versionSchema, node: versionSchema, sqlite: versionSchema });
+
+/** Versions that another node has sent. Malformed ones count as unknown, because they are stored and displayed. */
+export function checkedVersions(versions: NodeVersions | undefined): NodeVersions | undefined {
+  return v.is(versionsSchema, versions) ? versions : undefined;
+}
+
+/** The same for the indirect replicas that it has sent. */
+export function checkedIndirectReplicas(replicas: readonly IndirectReplica[]): IndirectReplica[] {
+  return replicas.slice(0, maxIndirectReplicas).map(({ replicaId, replicaName, versions }) => ({
+    replicaId: replicaId.slice(0, maxNameLength),
+    replicaName: replicaName.slice(0, maxNameLength),
+    versions: checkedVersions(versions),
+  }));
+}
+
+/** The replicas, direct or not, that may restrict what this database logs. */
+export function restrictingReaders(known: readonly KnownReplica[]): RecordReader[] {
+  const direct = known.map(({ replicaName, latestOperation, versions }) => ({
+    replicaName,
+    latestOperation,
+    versions,
+  }));
+  const indirect = indirectReplicas(known).map(({ replicaName, upstreamName, versions }) => ({
+    replicaName: `${replicaName} (a replica of ${upstreamName})`,
+    versions,
+  }));
+  const readers: RecordReader[] = [...direct, ...indirect];
+  return readers.filter(
+    (reader) => hasOtherSqlite(reader) || (reader.latestOperation ?? latestOperation) < latestOperation,
+  );
+}
+
+/** What a replica reports to its upstream about its own replicas. Its own version stands for those with the same SQLite. */
+export function reportedReplicas(known: readonly KnownReplica[]): IndirectReplica[] {
+  // A replica that is still copying its first snapshot has not sent its versions yet.
+  const started = known.filter((replica) => replica.latestOperation !== undefined);
+  return [...started, ...indirectReplicas(known)]
+    .filter(hasOtherSqlite)
+    .map(({ replicaId, replicaName, versions }) => ({ replicaId, replicaName, versions }))
+    .sort((a, b) => (a.replicaId < b.replicaId ? -1 : 1))
+    .slice(0, maxIndirectReplicas);
+}
+
+function hasOtherSqlite({ versions }: Pick<RecordReader, 'versions'>): boolean {
+  return versions?.sqlite !== sqliteVersion;
+}
+
+/** A former primary reports replicas that now follow this database directly. Its information about them is outdated. */
+function indirectReplicas(known: readonly KnownReplica[]) {
+  const direct = new Set(known.map(({ replicaId }) => replicaId));
+  return known.flatMap(({ replicaName: upstreamName, indirectReplicas: replicas = [] }) =>
+    replicas.filter(({ replicaId }) => !direct.has(replicaId)).map((replica) => ({ ...replica, upstreamName })),
+  );
+}

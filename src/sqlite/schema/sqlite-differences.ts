@@ -1,0 +1,174 @@
+import { QuorateError } from '../../errors/interface.ts';
+import type { RecordReader } from '../operations/later-features.ts';
+import { foldCase, identifierOf, type Token, tokenize } from '../sql/tokenizer.ts';
+import { addedColumn, alterTokens, droppedColumn, renameIn } from './schema-statements.ts';
+import { realConversions } from './stored-expressions.ts';
+import type { TableShape } from './table-shape.ts';
+
+/** The version of SQLite in this process, such as `3.53.4`. */
+export const sqliteVersion: string = process.versions.sqlite ?? '';
+
+/** A schema statement that this node has run. */
+export interface SchemaStatement {
+  /** As it is logged. */
+  readonly sql: string;
+  /** The tables before the statement. */
+  readonly tables: ReadonlyMap<string, TableShape>;
+}
+
+/** Something in a schema that versions of SQLite treat differently. */
+interface Difference {
+  /** The first version with the new behaviour. */
+  readonly since: string;
+  /** The replicas that cannot follow a primary on the other side of `since`. */
+  readonly affects: 'older' | 'newer' | 'both';
+  /** Subject of the error message. */
+  readonly name: string;
+  /** A remedy besides an upgrade. */
+  readonly alternative?: string;
+  isUsed(statement: SchemaStatement): boolean;
+}
+
+const convertingAlternative =
+  "Declare columns that never hold reals as TEXT or INTEGER, use printf('%.2f', x), or use a generated column that is VIRTUAL and has no index.";
+
+/** The differences between the versions of SQLite in supported versions of Node.js, from 3.51 to 3.54. */
+const differences: readonly Difference[] = [
+  {
+    since: '3.52.0',
+    affects: 'older',
+    name: 'adding or dropping a constraint with ALTER TABLE',
+    alternative: 'Create a new table with the constraints, and copy the rows.',
+    isUsed: altersConstraint,
+  },
+  { since: '3.52.0', affects: 'older', name: 'an alias for the table that a trigger changes', isUsed: aliasesTarget },
+  newFunctions('3.52.0', ['json_array_insert', 'jsonb_array_insert']),
+  newFunctions('3.53.0', ['median', 'percentile', 'percentile_cont', 'percentile_disc']),
+  {
+    since: '3.52.0',
+    affects: 'both',
+    name: 'a stored generated column or an index that may turn a real into text',
+    alternative: convertingAlternative,
+    isUsed: (statement) => conversionsOf(statement).has('text'),
+  },
+  {
+    since: '3.53.2',
+    affects: 'both',
+    name: 'a stored generated column or an index that may put a real into JSON',
+    alternative: convertingAlternative,
+    isUsed: (statement) => conversionsOf(statement).has('json'),
+  },
+  {
+    since: '3.54.0',
+    affects: 'both',
+    name: "the date modifiers 'end of …' and 'weekday -N'",
+    isUsed: hasNewDateModifier,
+  },
+  {
+    since: '3.54.0',
+    affects: 'newer',
+    name: 'ALTER TABLE with a column named rowid, _rowid_ or oid',
+    isUsed: altersRowidName,
+  },
+];
+
+/**
+ * Refuses a schema statement that a replica with another version of SQLite cannot apply, or applies with other results. Replicas that do
+ * not send their versions refuse nothing: most of them have the same SQLite, and earlier versions of Quorate did not check it.
+ * @param own version of SQLite on this node
+ * @throws QuorateError UNSUPPORTED_STATEMENT
+ */
+export function requireCompatibleSqlite(
+  statement: SchemaStatement,
+  readers: readonly RecordReader[],
+  own = sqliteVersion,
+): void {
+  for (const difference of differences) {
+    const affected = readers.filter(({ versions }) => versions && isAffected(difference, own, versions.sqlite));
+    if (affected.length > 0 && difference.isUsed(statement)) {
+      throw refusal(difference, own, affected);
+    }
+  }
+}
+
+function isAffected({ since, affects }: Difference, own: string, other: string): boolean {
+  const isOlder = isBefore(other, since);
+  return isOlder !== isBefore(own, since) && affects !== (isOlder ? 'newer' : 'older');
+}
+
+function isBefore(version: string, other: string): boolean {
+  return version.localeCompare(other, 'en', { numeric: true }) < 0;
+}
+
+function refusal(
+  { name, since, alternative }: Difference,
+  own: string,
+  affected: readonly RecordReader[],
+): QuorateError {
+  const names = affected.map(({ replicaName }) => replicaName).join(', ');
+  const described = affected.map(({ replicaName, versions }) => `${replicaName} has ${versions?.sqlite}`).join(', ');
+  const outdated = isBefore(own, since) ? 'this node' : names;
+  const remedies = [
+    `Upgrade Node.js on ${outdated} first, to a version with SQLite ${since} or later.`,
+    ...(alternative === undefined ? [] : [alternative]),
+    'To forget a replica that is gone for good: quorate database forget-replica DATABASE REPLICA',
+  ];
+  const message = `${name}: replicas with another version of SQLite cannot follow: this node has ${own}, ${described}`;
+  return new QuorateError('UNSUPPORTED_STATEMENT', message, { hint: remedies.join(' '), details: { replicas: names } });
+}
+
+/** `ALTER [COLUMN] …`, `ADD CONSTRAINT`, `ADD CHECK` and `DROP CONSTRAINT`. A column cannot have these names without quotes. */
+function altersConstraint({ sql }: SchemaStatement): boolean {
+  const [, verb, object] = alterTokens(sql).map(({ text }) => text);
+  return verb === 'ALTER' || object === 'CONSTRAINT' || object === 'CHECK';
+}
+
+/** `UPDATE [OR action] table AS`, `DELETE FROM table AS` and `INTO table AS`, which only a trigger can contain. */
+function aliasesTarget({ sql }: SchemaStatement): boolean {
+  const words = tokenize(sql).map(({ text }) => text);
+  return words.some((word, i) => {
+    const table = word === 'DELETE' ? i + 2 : words[i + 1] === 'OR' ? i + 3 : i + 1;
+    return ['UPDATE', 'DELETE', 'INTO'].includes(word) && words[table + 1] === 'AS';
+  });
+}
+
+/** Older versions accept calls in views, triggers and defaults, but then fail in reads, or in writes after a failover. */
+function newFunctions(since: string, names: readonly string[]): Difference {
+  const name = `the functions ${names.join(', ')}`;
+  return { since, affects: 'older', name, isUsed: ({ sql }) => calls(sql, names) };
+}
+
+/** After these words, a name with a bracket is a table with its columns. */
+const beforeTable: ReadonlySet<string> = new Set('TABLE VIEW EXISTS INTO REFERENCES ON WITH RECURSIVE .'.split(' '));
+
+function calls(sql: string, names: readonly string[]): boolean {
+  const tokens = tokenize(sql);
+  const isCall = (i: number) => tokens[i + 1]?.text === '(' && !beforeTable.has(tokens[i - 1]?.text ?? '');
+  return tokens.some((token, i) => isCall(i) && names.includes(foldCase(identifierOf(sql, token))));
+}
+
+const dateFunctions = ['date', 'time', 'datetime', 'julianday', 'unixepoch', 'strftime'];
+
+/** Older versions return NULL for them. */
+function hasNewDateModifier({ sql }: SchemaStatement): boolean {
+  const isModifier = ({ text }: Token) => /^'(?:end of (?:day|month|year)|weekday -\d)'$/i.test(text);
+  return tokenize(sql).some(isModifier) && calls(sql, dateFunctions);
+}
+
+function altersRowidName(statement: SchemaStatement): boolean {
+  const { sql } = statement;
+  const rename = renameIn(sql);
+  const altered = rename ?? addedColumn(sql) ?? droppedColumn(sql);
+  if (altered?.column === undefined || tableOf(statement, foldCase(altered.table))?.keyedByPrimaryKey) {
+    return false;
+  }
+  return [altered.column, rename?.to ?? ''].some((name) => /^(?:rowid|_rowid_|oid)$/i.test(name));
+}
+
+function conversionsOf(statement: SchemaStatement) {
+  return realConversions(statement.sql, (name) => tableOf(statement, name)?.sql);
+}
+
+function tableOf({ tables }: SchemaStatement, name: string): TableShape | undefined {
+  return tables.values().find(({ foldedName }) => foldedName === name);
+}

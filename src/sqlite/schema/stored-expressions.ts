@@ -1,0 +1,322 @@
+/**
+ * Finds out whether the values that a schema statement makes SQLite store (stored generated columns and indexes) turn reals into text.
+ * Each node computes these values itself, and versions of SQLite write a real with different numbers of digits.
+ *
+ * The types of expressions are inferred from the declared types of columns. A value without a declared type may be a real.
+ */
+import { foldCase, identifierOf, outerTokens, type Token, tokenize } from '../sql/tokenizer.ts';
+import { addedColumn, createdTable, type DefinitionPart, parseDefinition } from './schema-statements.ts';
+import { affinityOf } from './table-shape.ts';
+
+/** What a real is turned into. SQLite formats reals in JSON with separate code. */
+export type RealConversion = 'text' | 'json';
+
+/** `real` means that the value may be a real. `text` includes blobs. */
+type ValueType = 'integer' | 'text' | 'real';
+
+/**
+ * The conversions of reals in the stored values that a valid statement adds to the schema.
+ * @param definitionOf the CREATE statement of an existing table, by its name in lower case
+ */
+export function realConversions(
+  sql: string,
+  definitionOf: (table: string) => string | undefined,
+): ReadonlySet<RealConversion> {
+  const partsOf = (table: string) => parseDefinition(definitionOf(foldCase(table)) ?? '').parts;
+  if (createdTable(sql) !== undefined) {
+    const { parts } = parseDefinition(sql);
+    return new TableExpressions(parts).ofDefinitions(parts);
+  }
+  const added = addedColumn(sql);
+  if (added !== undefined) {
+    const { parts } = parseDefinition(`(${added.definition})`);
+    return new TableExpressions([...partsOf(added.table), ...parts]).ofDefinitions(parts);
+  }
+  const tokens = tokenize(sql);
+  const isIndex = tokens[0]?.text === 'CREATE' && ['INDEX', 'UNIQUE'].includes(tokens[1]?.text ?? '');
+  const on = tokens.findIndex(({ text }) => text === 'ON');
+  const table = tokens[on + 1];
+  return isIndex && table !== undefined
+    ? new TableExpressions(partsOf(identifierOf(sql, table))).ofIndex(sql.slice(table.end))
+    : new Set();
+}
+
+/** Words that end the declared type of a column. */
+const constraintWords = wordSet('CONSTRAINT PRIMARY NOT NULL UNIQUE CHECK DEFAULT COLLATE REFERENCES GENERATED AS');
+
+/** The columns of one table, and the conversions in the expressions that were read so far. */
+class TableExpressions {
+  readonly conversions = new Set<RealConversion>();
+  readonly #columns: ReadonlyMap<string | undefined, DefinitionPart>;
+  readonly #types = new Map<string, ValueType>();
+
+  constructor(parts: readonly DefinitionPart[]) {
+    this.#columns = new Map(parts.map((part) => [part.column, part]));
+  }
+
+  /** Reads the stored columns among these parts of a table, and the columns that their UNIQUE constraints index. */
+  ofDefinitions(parts: readonly DefinitionPart[]): ReadonlySet<RealConversion> {
+    for (const { sql, column, names } of parts) {
+      const tokens = tokenize(sql);
+      const isStored = outerTokens(tokens).some((i) => ['STORED', 'UNIQUE'].includes(tokens[i]?.text ?? ''));
+      for (const name of !isStored ? [] : column === undefined ? names : [column]) {
+        this.typeOf(name);
+      }
+    }
+    return this.conversions;
+  }
+
+  /** @param sql `(terms) [WHERE condition]` */
+  ofIndex(sql: string): ReadonlySet<RealConversion> {
+    const reader = new ExpressionReader(sql, this);
+    reader.list();
+    if (reader.takes('WHERE')) {
+      reader.expression();
+    }
+    return this.conversions;
+  }
+
+  /** The type of a column. The expression of a generated column is read once. */
+  typeOf(name: string): ValueType {
+    const column = this.#columns.get(name);
+    if (column !== undefined && !this.#types.has(name)) {
+      // SQLite accepts some cycles of generated columns until they are used.
+      this.#types.set(name, 'real');
+      this.#types.set(name, this.#readColumn(column.sql));
+    }
+    // Other names are the rowid, constants such as NULL, or strings in double quotes.
+    return this.#types.get(name) ?? 'integer';
+  }
+
+  #readColumn(sql: string): ValueType {
+    const tokens = tokenize(sql).slice(1);
+    const constraint = tokens.find(({ text }) => constraintWords.has(text));
+    const declared = sql.slice(tokens[0]?.start ?? sql.length, constraint?.start).trim();
+    const as = outerTokens(tokens)
+      .map((i) => tokens[i])
+      .find((token) => token?.text === 'AS');
+    const computed = as && widest(new ExpressionReader(sql.slice(as.end), this).list());
+    if (computed === 'real' && affinityOf(declared, false) === 'TEXT') {
+      this.conversions.add('text');
+    }
+    return declaredType(declared) ?? computed ?? 'real';
+  }
+}
+
+/** Undefined for columns that take any value. Names such as DATETIME and UUID have numeric affinity, but are not meant for reals. */
+function declaredType(declared: string): ValueType | undefined {
+  const affinity = affinityOf(declared, false);
+  if (declared === '' || declared.toUpperCase() === 'ANY') {
+    return undefined;
+  }
+  if (affinity === 'REAL' || (affinity === 'NUMERIC' && /NUM|DEC|MONEY/i.test(declared))) {
+    return 'real';
+  }
+  return affinity === 'INTEGER' || /BOOL/i.test(declared) ? 'integer' : 'text';
+}
+
+function widest(types: readonly ValueType[]): ValueType {
+  return types.includes('real') ? 'real' : types.includes('text') ? 'text' : 'integer';
+}
+
+function wordSet(words: string): ReadonlySet<string> {
+  return new Set(words.split(/\s+/));
+}
+
+/** Functions by what they do with their arguments. All others read them as text, and return text. */
+const functions = {
+  returnReal:
+    wordSet(`acos acosh asin asinh atan atan2 atanh cos cosh degrees exp julianday ln log log10 log2 mod pi pow power
+    radians round sin sinh sqrt tan tanh`),
+  returnArgument: wordSet('abs ceil ceiling coalesce floor if ifnull iif likely max min nullif trunc unlikely'),
+  takeNumbers: wordSet('char date datetime time timediff typeof zeroblob'),
+  takeNumbersReturnInteger: wordSet('likelihood sign unixepoch'),
+  returnInteger: wordSet(
+    'glob instr length like octet_length unicode json_array_length json_error_position json_valid',
+  ),
+};
+
+/** Operators with an integer result, those with two characters first. */
+const conditions = '<= >= <> != == << >> = < > & | AND OR IS IN BETWEEN ESCAPE'.split(' ');
+const patternOperators = ['LIKE', 'GLOB'];
+const arithmetic = ['+', '-', '*', '/', '%'];
+
+/** Infers the types of expressions that SQLite has accepted: https://www.sqlite.org/lang_expr.html */
+class ExpressionReader {
+  readonly #sql: string;
+  readonly #tokens: readonly Token[];
+  readonly #table: TableExpressions;
+  #at = 0;
+
+  constructor(sql: string, table: TableExpressions) {
+    this.#sql = sql;
+    this.#tokens = tokenize(sql);
+    this.#table = table;
+  }
+
+  /** Skips a keyword or an operator if it comes next. Each character of an operator is a token. */
+  takes(text: string): boolean {
+    const texts = /\w/.test(text) ? [text] : [...text];
+    const isNext = texts.every((one, i) => this.#tokens[this.#at + i]?.text === one);
+    this.#at += isNext ? texts.length : 0;
+    return isNext;
+  }
+
+  #takesOne(texts: readonly string[]): boolean {
+    return texts.some((text) => this.takes(text));
+  }
+
+  /** Reads `(expression, …)`. */
+  list(): ValueType[] {
+    const types: ValueType[] = [];
+    this.takes('(');
+    while (this.#at < this.#tokens.length && !this.takes(')')) {
+      types.push(this.expression());
+      this.#takesOne(['ASC', 'DESC']);
+      this.takes(',');
+    }
+    return types;
+  }
+
+  expression(): ValueType {
+    let last = this.#sum();
+    for (let type = last; ; type = 'integer') {
+      this.takes('NOT');
+      if (this.#takesOne(patternOperators)) {
+        const subject = last;
+        last = this.#sum();
+        this.#convert([subject, last]);
+      } else if (this.#takesOne(conditions)) {
+        last = this.#sum();
+      } else if (!this.#takesOne(['ISNULL', 'NOTNULL', 'NULL'])) {
+        return type;
+      }
+    }
+  }
+
+  #sum(): ValueType {
+    const types = [this.#concatenation()];
+    while (this.#takesOne(arithmetic)) {
+      types.push(this.#concatenation());
+    }
+    // Arithmetic reads text as a number, which may be a real.
+    return types.length > 1 && widest(types) === 'text' ? 'real' : widest(types);
+  }
+
+  #concatenation(): ValueType {
+    let type = this.#operand();
+    for (;;) {
+      const operator = ['||', '->>', '->', 'COLLATE'].find((text) => this.takes(text));
+      if (operator === undefined) {
+        return type;
+      }
+      if (operator === 'COLLATE') {
+        this.#at += 1;
+        continue;
+      }
+      const right = this.#operand();
+      this.#convert(operator === '||' ? [type, right] : []);
+      type = operator === '->>' ? 'real' : 'text';
+    }
+  }
+
+  #operand(): ValueType {
+    // DISTINCT FROM is the end of the operator IS.
+    if (this.#takesOne(['-', '+', '~', 'NOT', 'DISTINCT', 'FROM'])) {
+      return this.#operand();
+    }
+    if (this.takes('CASE')) {
+      return this.#case();
+    }
+    const token = this.#tokens[this.#at];
+    if (token?.text === '(') {
+      return widest(this.list());
+    }
+    this.#at += 1;
+    if (token?.kind === 'number') {
+      return /^0x|^[\d_]+$/i.test(token.text) ? 'integer' : 'real';
+    }
+    return token === undefined || token.kind === 'blob' ? 'text' : this.#named(token);
+  }
+
+  #named(token: Token): ValueType {
+    const name = foldCase(identifierOf(this.#sql, token));
+    if (this.takes('.')) {
+      return this.#operand();
+    }
+    if (this.#tokens[this.#at]?.text === '(') {
+      return name === 'cast' ? this.#cast() : this.#call(name);
+    }
+    // In an index, SQLite takes a string for the name of a column.
+    const type = this.#table.typeOf(name);
+    return token.kind === 'string' ? 'text' : type;
+  }
+
+  #case(): ValueType {
+    const results: ValueType[] = [];
+    while (this.#at < this.#tokens.length && !this.takes('END')) {
+      const isResult = this.#takesOne(['THEN', 'ELSE']);
+      this.takes('WHEN');
+      const type = this.expression();
+      results.push(isResult ? type : 'integer');
+    }
+    return widest(results);
+  }
+
+  #cast(): ValueType {
+    this.takes('(');
+    const type = this.expression();
+    this.takes('AS');
+    const start = this.#at;
+    for (let depth = 1; depth > 0 && this.#at < this.#tokens.length; this.#at += 1) {
+      const text = this.#tokens[this.#at]?.text;
+      depth += Number(text === '(') - Number(text === ')');
+    }
+    const words = this.#tokens.slice(start, this.#at).map(({ text }) => text);
+    const affinity = affinityOf(words.join(' '), false);
+    if (affinity === 'TEXT' || affinity === 'BLOB') {
+      this.#convert([type]);
+      return 'text';
+    }
+    return affinity === 'INTEGER' ? 'integer' : 'real';
+  }
+
+  #call(name: string): ValueType {
+    const first = this.#tokens[this.#at + 1];
+    const format = first?.kind === 'string' && this.#tokens[this.#at + 2]?.text === ',' ? first.text : undefined;
+    const types = this.list();
+    if (functions.returnReal.has(name) || /^jsonb?_extract$/.test(name)) {
+      return 'real';
+    }
+    if (functions.returnArgument.has(name)) {
+      return widest(types);
+    }
+    if (functions.takeNumbersReturnInteger.has(name)) {
+      return 'integer';
+    }
+    if (name.startsWith('json')) {
+      // The other functions begin with a document.
+      this.#convert(/^jsonb?_(array|object|quote)$/.test(name) ? types : types.slice(1), 'json');
+    } else if (['printf', 'format', 'strftime'].includes(name)) {
+      this.#format(format, types);
+    } else if (!functions.takeNumbers.has(name)) {
+      this.#convert(types);
+    }
+    return functions.returnInteger.has(name) ? 'integer' : 'text';
+  }
+
+  /** Formats such as `%.2f` give the same digits in all versions. Others use the default digits or the maximum. */
+  #format(format: string | undefined, types: readonly ValueType[]): void {
+    if (format?.includes('%J')) {
+      this.#convert(['real']);
+    } else if (format === undefined || /%[^a-z%]*(?:!|[sqwz])/i.test(format)) {
+      this.#convert(types);
+    }
+  }
+
+  #convert(types: readonly ValueType[], conversion: RealConversion = 'text'): void {
+    if (types.includes('real')) {
+      this.#table.conversions.add(conversion);
+    }
+  }
+}
