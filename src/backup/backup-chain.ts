@@ -9,7 +9,15 @@ import {
 } from './backup-content.ts';
 import { type BackupFolder, type NewestContent, newestContent } from './backup-folder.ts';
 import type { LogSection } from './committed-log.ts';
-import { logKey, type Manifest, mergedKey, type RecordedRun, type StoredLog, type StoredSnapshot } from './objects.ts';
+import {
+  isBaseline,
+  logKey,
+  type Manifest,
+  mergedKey,
+  type RecordedRun,
+  type StoredLog,
+  type StoredSnapshot,
+} from './objects.ts';
 
 /** Number and size of uploads after which a new manifest merges them. A long manifest is written less often. */
 const maxRecentLogs = 64;
@@ -93,6 +101,7 @@ export class BackupChain implements BackupContent {
       ...{ generation, throughSeq, databaseId, madeMs: nowMs, logs: content.logs },
       snapshots: withoutInterim(content, snapshotIntervalMs),
       serverId: serverId ?? this.#manifest?.serverId,
+      hasBaseline: generation === 1 || this.#manifest?.hasBaseline === true || snapshots.some(isBaseline),
     };
     if (!(await this.#folder.createManifest(manifest))) {
       return false;
@@ -225,6 +234,7 @@ export function snapshotNeed({ sizeBytes, transactions, databaseBytes }: Unsaved
 /**
  * Leaves out snapshots that only made restores of the newest state faster: each one between two others with less than `intervalMs`
  * and a short log between them. So frequent snapshots need little space, and every moment can still be restored.
+ * The log may be broken before a baseline snapshot, so that one and its predecessor always stay.
  */
 export function withoutInterim({ logs, snapshots }: BackupContent, intervalMs: number): readonly StoredSnapshot[] {
   const stretches = stretchesOf(currentHistory(logs));
@@ -241,6 +251,8 @@ export function withoutInterim({ logs, snapshots }: BackupContent, intervalMs: n
     const isInterim =
       before !== undefined &&
       next !== undefined &&
+      !isBaseline(snapshot) &&
+      !isBaseline(next) &&
       [before, snapshot, next].every((one) => isCurrent(one, logs)) &&
       areClose(before, next);
     if (!isInterim) {

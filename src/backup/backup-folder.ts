@@ -14,7 +14,7 @@ import {
   type StoredLog,
 } from './objects.ts';
 import { seal, unseal } from './sealed-object.ts';
-import type { ObjectStore, Sealer, SealOptions } from './types.ts';
+import type { BackupAccess, ObjectStore, Sealer, SealOptions } from './types.ts';
 
 interface BackupFolderOptions {
   readonly store: ObjectStore;
@@ -112,6 +112,11 @@ export class BackupFolder {
   }
 }
 
+/** The folder with the backup of an open database. */
+export function folderFor(access: BackupAccess): BackupFolder {
+  return new BackupFolder({ ...access, databaseId: access.source.databaseId ?? new Uint8Array() });
+}
+
 function storedLog(key: string, sizeBytes: number, recorded: readonly RecordedRun[]): StoredLog {
   const runs = recorded.map(({ records: _, ...run }) => run);
   const [firstSeq, lastSeq] = seqsOf(key);
@@ -160,16 +165,24 @@ export async function newestContent(folder: BackupFolder): Promise<NewestContent
 
 async function readContent(folder: BackupFolder): Promise<NewestContent> {
   const damaged: DamagedObject[] = [];
-  const manifestKeys = await Array.fromAsync(folder.keys('manifest/'));
-  const generation = numberOf(manifestKeys.at(-1) ?? '0');
-  let manifest: Manifest | undefined;
-  for (const key of manifestKeys.toReversed()) {
-    manifest = await unlessDamaged(key, async () => decodeManifest(key, await folder.read(key)), damaged);
+  const { generation, manifest } = await newestManifest(folder, damaged);
+  return { generation, manifest, recent: await recentLogs(folder, manifest?.throughSeq ?? 0, damaged), damaged };
+}
+
+/** Reads the newest manifest that is not damaged, and adds the others to `damaged`. @throws MissingObject */
+export async function newestManifest(
+  folder: BackupFolder,
+  damaged: DamagedObject[] = [],
+): Promise<Pick<NewestContent, 'generation' | 'manifest'>> {
+  const keys = await Array.fromAsync(folder.keys('manifest/'));
+  const generation = numberOf(keys.at(-1) ?? '0');
+  for (const key of keys.toReversed()) {
+    const manifest = await unlessDamaged(key, async () => decodeManifest(key, await folder.read(key)), damaged);
     if (manifest !== undefined) {
-      break;
+      return { generation, manifest };
     }
   }
-  return { generation, manifest, recent: await recentLogs(folder, manifest?.throughSeq ?? 0, damaged), damaged };
+  return { generation, manifest: undefined };
 }
 
 async function recentLogs(folder: BackupFolder, afterSeq: number, damaged: DamagedObject[]): Promise<StoredLog[]> {
@@ -183,7 +196,11 @@ async function recentLogs(folder: BackupFolder, afterSeq: number, damaged: Damag
 }
 
 /** Undefined if the object is damaged, and was not only changed on its way. */
-async function unlessDamaged<T>(key: string, read: () => Promise<T>, damaged: DamagedObject[]): Promise<T | undefined> {
+export async function unlessDamaged<T>(
+  key: string,
+  read: () => Promise<T>,
+  damaged: DamagedObject[] = [],
+): Promise<T | undefined> {
   for (let attempt = 1; ; attempt += 1) {
     try {
       return await read();

@@ -1,7 +1,9 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { serialize } from 'node:v8';
+import { deserialize, serialize } from 'node:v8';
 import { BackupUploader, StandbyBackup } from './backup-uploader.ts';
+import { addBaseline, baselineState } from './baseline.ts';
+import { isBaseline } from './objects.ts';
 import { BackupNode, BackupWorld } from './testing/backup-node.ts';
 import { hashOf, type ReadBackup, readBack } from './testing/read-back.ts';
 
@@ -21,6 +23,18 @@ async function assertComplete({ log, store }: BackupNode, world: BackupWorld): P
   );
   assert.deepEqual(content, Buffer.from(log.content(snapshot?.position ?? log.end)));
   return backup;
+}
+
+/** Adds a baseline snapshot after a new transaction, as a primary does. */
+async function takeBaseline(node: BackupNode, world: BackupWorld, afterMarker = () => {}): Promise<number> {
+  const prepare = async () => {
+    node.write();
+    afterMarker();
+    return node.log.end.txId;
+  };
+  const adding = addBaseline({ ...node.options(), signal: new AbortController().signal, prepare });
+  const [txId] = await Promise.all([adding, world.advance(30_000)]);
+  return txId;
 }
 
 test('a commit is in the backup after the interval, and an idle database causes no requests and has no timer', async () => {
@@ -360,12 +374,73 @@ test('a snapshot with damaged parts is replaced by a complete one, even if the d
   for (const key of [...world.bucket.keys()].filter((one) => /snapshot\/.*\/\d+$/.test(one))) {
     world.bucket.delete(key);
   }
-  uploader.replaceSnapshot();
-  await world.advance(1000);
+  await takeBaseline(node, world);
+  await Promise.all([uploader.reload(1000), world.advance(1000)]);
   await assertComplete(node, world);
   const before = node.store.requests;
   await world.advance(1000 * hourMs);
   assert.equal(node.store.requests, before, 'it is replaced once');
+});
+
+test('a baseline of the primary survives the snapshots of the replica that uploads, and so does the snapshot before it', async () => {
+  const world = new BackupWorld();
+  const primary = new BackupNode(world);
+  const replica = new BackupNode(world, { snapshotIntervalMs: hourMs });
+  primary.log.content = () => Buffer.from('rows that never reached the log');
+  const replicate = () => replica.log.follow(primary.log);
+  primary.write();
+  replicate();
+  replica.start();
+  await world.advance(2 * hourMs);
+  // The marker makes a snapshot of the replica due, which gets into the backup first.
+  const first = await takeBaseline(primary, world, replicate);
+  assert.equal((await assertComplete(primary, world)).snapshot?.position.txId, first);
+  const second = await takeBaseline(primary, world, replicate);
+
+  await world.advance(2 * hourMs);
+  primary.write();
+  replicate();
+  await world.advance(hourMs);
+  const { chain } = await assertComplete(replica, world);
+  assert.deepEqual(
+    chain.snapshots.map((snapshot) => [snapshot.position.txId, isBaseline(snapshot)]),
+    [
+      [1, false],
+      [first - 1, false],
+      [first, true],
+      [second, true],
+      [second + 1, false],
+    ],
+  );
+});
+
+test('a backup needs no further baseline when its own has left the retention time', async () => {
+  const world = new BackupWorld();
+  const node = new BackupNode(world, { snapshotIntervalMs: hourMs, retentionMs: 2 * hourMs });
+  const state = async () => {
+    const reading = baselineState({ ...node.options(), signal: new AbortController().signal });
+    await world.advance(1000);
+    return await reading;
+  };
+  assert.equal(await state(), 'empty');
+  node.start();
+  node.write();
+  await world.advance(1000);
+  assert.equal(await state(), 'present');
+  // This is the manifest as an earlier version writes it.
+  for (const [key, object] of [...world.bucket].filter(([one]) => one.includes('/manifest/'))) {
+    const { header, body } = deserialize(object);
+    world.bucket.set(key, serialize({ header: { ...header, hasBaseline: undefined }, body }));
+  }
+  assert.equal(await state(), 'missing');
+  await takeBaseline(node, world);
+  for (let round = 0; round < 4; round += 1) {
+    await world.advance(2 * hourMs);
+    node.write();
+  }
+  await world.advance(1000);
+  assert.equal((await assertComplete(node, world)).chain.snapshots.some(isBaseline), false);
+  assert.equal(await state(), 'present');
 });
 
 test('many small uploads become few objects, and old ones are deleted an hour later', async () => {

@@ -4,7 +4,7 @@ import type { TxId } from '../log/interface.ts';
 import { type Backoff, createBackoff, inTime, Schedule } from '../runtime/interface.ts';
 import { BackupChain } from './backup-chain.ts';
 import { endOf, restorableRange } from './backup-content.ts';
-import { BackupFolder } from './backup-folder.ts';
+import { folderFor } from './backup-folder.ts';
 import { BackupUpkeep } from './backup-upkeep.ts';
 import { committedTxId, contains } from './committed-log.ts';
 import { LogUploader } from './log-uploader.ts';
@@ -93,12 +93,10 @@ export class BackupUploader implements AsyncDisposable {
     }
   }
 
-  /** Uploads a complete new snapshot: parts of the backup are damaged or missing, and the next snapshots would use them again. */
-  replaceSnapshot(): void {
-    if (!this.#schedule.hasEnded) {
-      this.#upkeep.replaceSnapshot();
-      this.#moved();
-    }
+  /** Reads the backup again, because somebody else has changed it, and uploads what it lacks. @throws QuorateError as `flush` does */
+  async reload(limitMs: number): Promise<void> {
+    this.#log.forget();
+    await this.flush(limitMs);
   }
 
   status(): BackupStatus {
@@ -216,7 +214,8 @@ export class BackupUploader implements AsyncDisposable {
 
   #endFlushes(): void {
     for (const { txId, done } of this.#flushes) {
-      if (this.#savedTxId >= txId || this.#log.obstacle === 'behind') {
+      const isSaved = txId === 0 || (this.#savedTxId >= txId && this.#log.chain !== undefined);
+      if (isSaved || this.#log.obstacle === 'behind') {
         done();
       }
     }
@@ -311,8 +310,7 @@ export class StandbyBackup implements AsyncDisposable {
 
   async #lookUp(): Promise<void> {
     const { source } = this.#options;
-    const { signal } = this.#schedule;
-    const folder = new BackupFolder({ ...this.#options, databaseId: source.databaseId ?? new Uint8Array(), signal });
+    const folder = folderFor({ ...this.#options, signal: this.#schedule.signal });
     const end = endOf((await BackupChain.load(folder)).logs)?.end;
     if (end !== undefined && (await contains(source, end))) {
       source.keep(this.#reader, end.txId + 1);

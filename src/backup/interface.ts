@@ -3,13 +3,16 @@ export { listBackups, openBackup, type StoredBackup } from './backup-list.ts';
 export { BackupReader, type ReaderOptions } from './backup-reader.ts';
 export { BackupUploader, StandbyBackup } from './backup-uploader.ts';
 export { type VerifyProgress, type VerifyReport, verifyBackup } from './backup-verification.ts';
+export { addBaseline, awaitUpload, type BaselineOptions, baselineState } from './baseline.ts';
 export type { LogRun, Manifest, PartRange, StoredLog, StoredSnapshot } from './objects.ts';
 export { openObjectStore } from './open-store.ts';
 export { type RestoreOptions, type RestoreProgress, type RestoreReport, restoreDatabase } from './restore.ts';
 export { RetentionClock } from './retention-clock.ts';
 export { readKeyFile, seal, unseal } from './sealed-object.ts';
 export { Budget } from './store-limits.ts';
+export { addTestRecord, type BackupTest, readTestRecord, type TestRecord, testRecordSchema } from './test-record.ts';
 export type {
+  BackupAccess,
   BackupSettings,
   BackupSource,
   BackupState,

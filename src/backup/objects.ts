@@ -10,6 +10,7 @@ import { QuorateError } from '../errors/interface.ts';
  *   DATABASE/ID/manifest/GENERATION          everything that is needed, up to one upload
  *   DATABASE/ID/snapshot/SNAPSHOT/PART       8 MiB of a SQLite file, without a header
  *   DATABASE/ID/snapshot/SNAPSHOT/hashes     SHA-256 of each part
+ *   DATABASE/ID/test/SEQ                     the result of the last test restore (`test-record.ts`)
  */
 
 /** Size of the parts of a SQLite file, except the last one. */
@@ -84,6 +85,14 @@ const snapshotSchema = v.object({
 
 export type StoredSnapshot = v.InferOutput<typeof snapshotSchema>;
 
+/** Ends the id of a baseline snapshot. Earlier versions keep ids when they rewrite a manifest, but drop fields that they do not know. */
+export const baselineSuffix = '-baseline';
+
+/** Whether a snapshot may have other content than the records before it produce, see `baseline.ts`. */
+export function isBaseline({ id }: Pick<StoredSnapshot, 'id'>): boolean {
+  return id.endsWith(baselineSuffix);
+}
+
 const manifestSchema = v.object({
   generation: count,
   /** Uploads with a higher number are not listed here, but belong to the backup. */
@@ -92,6 +101,8 @@ const manifestSchema = v.object({
   databaseId: bytes,
   /** See `BackupUploaderOptions`. Earlier versions do not write it. */
   serverId: v.optional(v.string()),
+  /** Whether the backup has ever had a baseline snapshot, or was begun by a version that needs none. */
+  hasBaseline: v.optional(v.boolean()),
   madeMs: v.number(),
   logs: listOf(storedLogSchema),
   snapshots: listOf(snapshotSchema),
@@ -126,6 +137,10 @@ export function mergedKey(folder: string, firstSeq: number, lastSeq: number, gen
 
 export function manifestKey(folder: string, generation: number): string {
   return `${folder}manifest/${padded(generation)}`;
+}
+
+export function testKey(folder: string, seq: number): string {
+  return `${folder}test/${padded(seq)}`;
 }
 
 export function partKey(folder: string, snapshotId: string, part: number): string {

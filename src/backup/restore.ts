@@ -108,7 +108,9 @@ async function fill(work: DatabaseContext, { backup, plan, onProgress }: Filling
   const copy = { backup, plan, clock, onProgress, signal: work.signal };
   const content = new RestoredContent(work);
   const earlier = content.position();
-  if (earlier === undefined || !(await backup.leadsTo(earlier, plan.end))) {
+  // Content from before the snapshot of the plan may lack what that snapshot has corrected.
+  const isOutdated = earlier === undefined || earlier.txId < plan.snapshot.position.txId;
+  if (isOutdated || !(await backup.leadsTo(earlier, plan.end))) {
     if (Database.exists(work)) {
       files.removeSync(work.directory);
     }

@@ -30,6 +30,11 @@ export class Budget {
     this.#limit = limit;
   }
 
+  /** Number of tasks that wait. */
+  get waiting(): number {
+    return this.#waiting.size;
+  }
+
   /** Waits until the amount is free; more than the limit is given to one task alone. @throws QuorateError CANCELLED */
   async take(amount: number, signal?: AbortSignal): Promise<Share> {
     const { promise, resolve, reject } = Promise.withResolvers<void>();

@@ -92,9 +92,17 @@ export interface BackupUploaderOptions {
   readonly runtime: Runtime;
 }
 
+/** For work on the backup of an open database beside its uploader, which may be another node. */
+export interface BackupAccess extends BackupUploaderOptions {
+  /** Cancels the work. */
+  readonly signal: AbortSignal;
+}
+
 export type BackupState =
   /** Everything committed is in the backup. */
   | 'current'
+  /** The same, but a test restore has found that the backup differs from the database. */
+  | 'differs'
   | 'uploading'
   /** The last attempt failed; it is repeated. */
   | 'retrying'

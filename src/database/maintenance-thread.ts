@@ -1,7 +1,7 @@
 /** Entry of the thread for work on a whole database file. */
 import { parentPort, workerData } from 'node:worker_threads';
-import { asQuorateError } from '../errors/interface.ts';
-import { decodeRecords } from '../log/interface.ts';
+import { asQuorateError, type ErrorCode, QuorateError } from '../errors/interface.ts';
+import { decodeRecords, type TxId } from '../log/interface.ts';
 import {
   adoptFile,
   checkpointFile,
@@ -13,6 +13,9 @@ import {
 } from '../sqlite/interface.ts';
 import type { MaintenanceAnswer, ThreadTask } from './file-work.ts';
 import { applyRecords } from './writer/recovery.ts';
+
+/** Errors that say nothing about the record that was being applied. */
+const fileFailures: ReadonlySet<ErrorCode> = new Set(['IO_ERROR', 'DATABASE_CORRUPT']);
 
 async function run(task: ThreadTask): Promise<unknown> {
   switch (task.task) {
@@ -42,12 +45,32 @@ parentPort?.postMessage(answer);
 /**
  * Applies consecutive records to a SQLite file that has no log. Each item becomes one SQLite transaction. In the end, everything is
  * in the file itself, and on disk.
- * @throws QuorateError DIVERGED, DISK_FULL, IO_ERROR, and the errors of `records`
+ * @throws QuorateError DIVERGED …, with `failedTxId` in its details if a record is the cause; DISK_FULL, IO_ERROR; the errors of `records`
  */
 export async function replayRecords(file: string, records: AsyncIterable<Uint8Array>): Promise<void> {
   using connection = ReplicaConnection.open(file);
   for await (const item of records) {
-    applyRecords(connection, decodeRecords(item));
+    replayItem(connection, item);
   }
   connection.checkpoint('truncate');
+}
+
+function replayItem(connection: ReplicaConnection, item: Uint8Array): void {
+  let applyingTxId: TxId | undefined;
+  const records = function* () {
+    for (const record of decodeRecords(item)) {
+      applyingTxId = record.txId;
+      yield record;
+    }
+    applyingTxId = undefined;
+  };
+  try {
+    applyRecords(connection, records());
+  } catch (cause) {
+    const { code, message, hint, details, retryable } = asQuorateError(cause);
+    if (applyingTxId === undefined || retryable || fileFailures.has(code)) {
+      throw cause;
+    }
+    throw new QuorateError(code, message, { cause, hint, details: { ...details, failedTxId: applyingTxId } });
+  }
 }

@@ -123,13 +123,13 @@ export interface ConsumerStatus {
 /** Continuous backup of a database to one place. */
 export interface BackupStatus {
   readonly target: string;
-  /** `current`: everything is in the backup; otherwise `uploading`, `retrying`, `standby` or `conflict`. */
+  /** `current`: everything is in the backup; otherwise `differs` (says a test restore), `uploading`, `retrying`, `standby` or `conflict`. */
   readonly state: string;
   /** Age of the oldest transaction that is not in the backup; 0 if there is none. */
   readonly exposureMs: number;
   /** Number of these transactions. */
   readonly exposureTransactions: number;
-  /** The last test restore on this node: milliseconds since 1970, and why the backup is not usable. */
+  /** The last test restore: milliseconds since 1970, and why the backup is not usable. */
   readonly lastTest?: { readonly atMs: number; readonly failure?: BackupStatus['lastError'] } | undefined;
   readonly lastError?: { readonly code: string; readonly message: string; readonly hint: string } | undefined;
 }

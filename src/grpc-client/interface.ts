@@ -12,6 +12,7 @@ export {
   type RowDifference,
 } from './comparison.ts';
 export { forwardedUserHeader, NodeClient, type NodeClientOptions } from './node-client.ts';
+export type { RemoteBackups } from './remote-backups.ts';
 export type { MemberRequest } from './remote-multi.ts';
 export { type RemoteBeginOptions, RemoteTransaction } from './remote-transaction.ts';
 export { RemoteWriter, type WriterConnection } from './remote-writer.ts';

@@ -3,11 +3,14 @@ import { isQuorateError } from '../errors/interface.ts';
 import type {
   BackupLogRequest,
   BackupLogResponse,
+  BackupSnapshotRequest,
+  BackupSnapshotResponse,
   BackupsClient,
   CompareRowsRequest,
   CompareRowsResponse,
   ListBackupsRequest,
   ListBackupsResponse,
+  ReloadBackupRequest,
   RestoreRequest,
   RestoreResponse,
   TestBackupRequest,
@@ -41,9 +44,19 @@ export class RemoteBackups implements BackupArchive, BackupRestorer {
     return receiveAll(this.#client.verify(request, this.#metadata), receive, signal);
   }
 
-  /** Tests the backups that the server uploads, see `BackupTester.test`. */
+  /** Tests the backups of a database, see `BackupTester.test`. */
   test(request: TestBackupRequest, receive: Receiver<TestBackupResponse>, signal?: AbortSignal): Promise<void> {
     return receiveAll(this.#client.test(request, this.#metadata), receive, signal);
+  }
+
+  /** Adds a snapshot from the primary to the backups of a database, and waits for it. */
+  snapshot(request: BackupSnapshotRequest, signal?: AbortSignal): Promise<BackupSnapshotResponse> {
+    return unary((callback) => this.#client.snapshot(request, this.#metadata, callback), { signal });
+  }
+
+  /** Tells a member of a group that the backups of a database have changed. */
+  async reload(request: ReloadBackupRequest, signal?: AbortSignal): Promise<void> {
+    await unary((callback) => this.#client.reload(request, this.#metadata, callback), { signal });
   }
 
   restore(request: RestoreRequest, receive: Receiver<RestoreResponse>, signal?: AbortSignal): Promise<void> {

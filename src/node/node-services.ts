@@ -14,6 +14,7 @@ import {
   sessionFeedModule,
 } from '../replication/interface.ts';
 import type { Runtime, Slots } from '../runtime/interface.ts';
+import type { BackupPeers } from './backup/backup-peers.ts';
 import type { NodeBackups } from './backup/node-backups.ts';
 import type { Scrubber } from './databases/scrubber.ts';
 import type { WriterWatch } from './databases/writer-watch.ts';
@@ -42,6 +43,7 @@ export interface NodeServices {
   readonly upstreams: UpstreamClients;
   readonly writers: Pick<WriterWatch, 'failureOf'>;
   readonly backups: NodeBackups;
+  readonly backupPeers: BackupPeers;
   readonly open: OpenDatabases;
   /** Changes of upstreams, for replicas without a stream of their own. */
   readonly upstreamChanges: ChangesOfUpstreams;

@@ -27,6 +27,7 @@ import { httpUrlOf } from './advertised-address.ts';
 import type { Authenticator } from './auth/authenticator.ts';
 import { systemDatabaseName } from './auth/permissions.ts';
 import { Security } from './auth/security.ts';
+import { BackupPeers } from './backup/backup-peers.ts';
 import { BackupTester } from './backup/backup-tester.ts';
 import { NodeBackups } from './backup/node-backups.ts';
 import { ChangeSubscriptions } from './changes/change-subscriptions.ts';
@@ -77,6 +78,7 @@ export class Node implements AsyncDisposable {
   /** Milliseconds of the monotonic clock. */
   readonly startedAtMs: number;
   readonly backups: NodeBackups;
+  readonly backupPeers: BackupPeers;
   readonly backupTester: BackupTester;
   /** Earlier states of the databases. */
   readonly past: PastStates;
@@ -158,13 +160,9 @@ export class Node implements AsyncDisposable {
     const { replicationLimits } = options;
     this.#upstreamChanges = new ChangesOfUpstreams({ runtime, transport: this.#transport, limits: replicationLimits });
     this.writers = new WriterWatch({ runtime, databases: this.open, timeoutMs: limits.writerStallTimeoutMs });
+    this.backupPeers = new BackupPeers({ runtime, upstreams: this.upstreams, groups: () => this.#groups });
     this.databases = new DatabaseCatalog(this.#services());
-    this.backupTester = new BackupTester({
-      ...{ runtime, databases: this.databases, seal: this.backups.seal, limits: options.databaseLimits },
-      schedule: options.backup?.backupTestSchedule,
-      recordPath: directory.backupTestsPath,
-      newWorkPath: () => directory.newWorkPath(),
-    });
+    this.backupTester = this.#newBackupTester();
     this.past = new PastStates({
       ...{ runtime, limits: options.databaseLimits },
       newWorkPath: () => directory.newWorkPath(),
@@ -214,6 +212,21 @@ export class Node implements AsyncDisposable {
     return problemsOf(this.databases.list(), { directory, minFreeBytes, freeBytes: this.#directory.freeBytes() });
   }
 
+  #newBackupTester(): BackupTester {
+    const { runtime, options } = this;
+    return new BackupTester({
+      runtime,
+      databases: this.databases,
+      nodeId: this.identity.nodeId,
+      peers: this.backupPeers,
+      seal: this.backups.seal,
+      limits: options.databaseLimits,
+      schedule: options.backup?.backupTestSchedule,
+      recordPath: this.#directory.backupTestsPath,
+      newWorkPath: () => this.#directory.newWorkPath(),
+    });
+  }
+
   #services(): NodeServices {
     const { runtime, options, identity, readers, threads, upstreams, writers, backups, open, waiting, copies } = this;
     return {
@@ -229,6 +242,7 @@ export class Node implements AsyncDisposable {
         this.changeStreams.end(reason, name).then(() => readers.release(filePath)),
       address: () => this.#address,
       find: (database) => this.databases.findAwake(database),
+      backupPeers: this.backupPeers,
       otherMembers: (database) => this.#groups?.commands.others(database) ?? [],
       httpUrl: () => this.httpUrl,
       groups: () => this.#groups,

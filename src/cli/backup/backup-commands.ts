@@ -68,6 +68,7 @@ export function addBackupCommands(program: Command, context: CommandContext): vo
   addLog(group, context);
   addVerify(group, context);
   addTest(group, context);
+  addSnapshot(group, context);
 }
 
 function addStatus(group: Command, context: CommandContext): void {
@@ -204,9 +205,36 @@ function addTest(group: Command, context: CommandContext): void {
     using stop = stopSignal();
     const report = (tested: TestBackupResponse) =>
       context.print(json, { database, ...tested }, () => {
-        return `${database}: the backup in ${tested.target} matches the database at transaction ${tested.txId}\n`;
+        const { target, txId, differsAtTxId } = tested;
+        const earlier =
+          differsAtTxId === 0
+            ? ''
+            : `; the difference at transaction ${differsAtTxId} is not repaired yet, see: quorate backup status ${database}`;
+        return `${database}: the backup in ${target} matches the database at transaction ${txId}${earlier}\n`;
       });
     await client.backups.test({ database }, report, stop.signal);
+  });
+}
+
+function addSnapshot(group: Command, context: CommandContext): void {
+  const command = group
+    .command('snapshot <database>')
+    .description(
+      'Add a complete snapshot from the primary to the backup, so that later states need no earlier transaction.',
+    );
+  onServer(context, command, {}, ['backup snapshot shop']).run(async ({ client, json }, database: string) => {
+    using stop = stopSignal();
+    const { snapshots } = await client.backups.snapshot({ database }, stop.signal);
+    if (snapshots.length === 0) {
+      throw new QuorateError('BACKUP_NOT_FOUND', `${database} has no backup on this server`, {
+        hint: 'Run the command on its primary. An empty database has none; for others, start the server with --backup-to.',
+      });
+    }
+    for (const { target, txId } of snapshots) {
+      context.print(json, { database, target, txId }, () => {
+        return `${database}: the backup in ${target} has a new snapshot at transaction ${txId}\n`;
+      });
+    }
   });
 }
 

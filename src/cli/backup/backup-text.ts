@@ -41,11 +41,11 @@ export function isBackedUp({ backups }: DatabaseStatus): boolean {
 /** The backups of one database, a line for each place. */
 export function backupLines({ backups }: DatabaseStatus): string[] {
   return backups.map((backup) => {
-    const { state, target, restorable, lastError } = backup;
+    const { state, target, restorable, lastError, lastTest } = backup;
     const problem = lastError === undefined ? '' : `; last error: ${lastError.message} (${lastError.code})`;
     const details =
       state === 'standby'
-        ? 'another node uploads'
+        ? `another node uploads${lastTest === undefined ? '' : `; test restore: ${testText(backup)}`}`
         : `not in the backup yet: ${exposureText(backup)}; restorable: ${rangeText(restorable)}; test restore: ${testText(backup)}`;
     return `backup         ${target} (${state}): ${details}${problem}`;
   });
@@ -59,9 +59,10 @@ export function backupStatusText(databases: readonly DatabaseStatus[]): string {
     .flatMap(({ database, backups }) => backups.map((backup) => ({ database, backup })))
     .toSorted((a, b) => b.backup.exposureMs - a.backup.exposureMs)
     .map(({ database, backup }) => {
-      const details = [exposureText(backup), rangeText(backup.restorable), testText(backup)];
-      const shown = backup.state === 'standby' ? details.map(() => '') : details;
-      return [database, backup.state, ...shown, backup.target];
+      const { state, restorable, lastTest, target } = backup;
+      return state === 'standby'
+        ? [database, state, '', '', lastTest === undefined ? '' : testText(backup), target]
+        : [database, state, exposureText(backup), rangeText(restorable), testText(backup), target];
     });
   const without = databases.filter(({ backups }) => backups.length === 0);
   const names = (isKnown: boolean) =>

@@ -31,6 +31,8 @@ test('a backup with a missing part fails its test, and passes the next one becau
   const managed = { name: 'shop', backup, ...opened } as unknown as ManagedDatabase;
   await using tester = new BackupTester({
     ...{ runtime, seal: {}, limits: defaultDatabaseLimits, schedule: undefined, recordPath: '' },
+    nodeId: 'one',
+    peers: { forward: async () => undefined },
     databases: { list: () => [managed], get: () => managed },
     newWorkPath: () => path.join(folder.path, 'work'),
   });
@@ -60,8 +62,9 @@ test('the result of a test does not count for a database that has replaced the t
   const backup = new DatabaseBackup({ specification, node, isStreaming: () => false, isNew: () => false });
   await using _end = { [Symbol.asyncDispose]: () => backup.close(false) };
   backup.update(current);
-  backup.noteTest(tested, target, { atMs: 1, txId: 1 });
+  const outcome = { atMs: 1, txId: 1, nodeId: 'one', verdict: { kind: 'matches', snapshotTxId: 1 } } as const;
+  await backup.noteTest(tested, target, outcome);
   assert.equal(backup.status()[0]?.lastTest, undefined);
-  backup.noteTest(current, target, { atMs: 1, txId: 1 });
+  await backup.noteTest(current, target, outcome);
   assert.equal(backup.status()[0]?.lastTest?.txId, 1);
 });

@@ -1,23 +1,26 @@
 import * as v from 'valibot';
-import type { BackupUploader, SealOptions } from '../../backup/interface.ts';
+import type { SealOptions } from '../../backup/interface.ts';
 import type { DatabaseLimits } from '../../config/interface.ts';
-import { type Database, failureOf } from '../../database/interface.ts';
-import { asQuorateError, type ErrorCode, QuorateError } from '../../errors/interface.ts';
+import type { Database } from '../../database/interface.ts';
+import { asQuorateError, type ErrorCode, isQuorateError, QuorateError } from '../../errors/interface.ts';
+import type { TestBackupResponse } from '../../proto/interface.ts';
 import { parseSchedule } from '../../replication/interface.ts';
 import { OptionalFile, type Runtime, Schedule } from '../../runtime/interface.ts';
+import type { LogicalDigest } from '../../sqlite/interface.ts';
 import type { ManagedDatabase } from '../databases/managed-database.ts';
 import { SerialQueue } from '../serial-queue.ts';
-import { restoreForTest } from './test-restore.ts';
+import type { BackupPeers } from './backup-peers.ts';
+import { type RestoredState, restoreForTest, type TestRestore } from './test-restore.ts';
+import type { TestVerdict } from './test-results.ts';
 
 /** Errors of a restore for which a new snapshot is the remedy. */
 const damageCodes: ReadonlySet<ErrorCode> = new Set(['BACKUP_CORRUPT', 'BACKUP_NOT_FOUND']);
 
-/** How long a test waits until the backup is complete, in milliseconds. */
-const uploadLimitMs = 60_000;
-
 export interface BackupTesterOptions {
   readonly runtime: Runtime;
   readonly databases: { list(): readonly ManagedDatabase[]; get(name: string): ManagedDatabase };
+  readonly nodeId: string;
+  readonly peers: Pick<BackupPeers, 'forward'>;
   readonly seal: SealOptions;
   readonly limits: DatabaseLimits;
   /** When all backups are tested, see `parseSchedule`; never if absent. */
@@ -28,15 +31,9 @@ export interface BackupTesterOptions {
   readonly newWorkPath: () => string;
 }
 
-/** A backup that has passed its test. */
-export interface TestedBackup {
-  readonly target: string;
-  readonly txId: number;
-}
-
 /**
- * Restores the backups that this node uploads, one at a time, and compares each with the live database at the same transaction. The
- * result is part of the status of the backup.
+ * Restores backups, one at a time, and compares each with the live database at the same transaction. In a group, the primary does so.
+ * The result is part of the status of the backup.
  */
 export class BackupTester implements AsyncDisposable {
   readonly #options: BackupTesterOptions;
@@ -74,15 +71,25 @@ export class BackupTester implements AsyncDisposable {
   async #testAll(): Promise<void> {
     const { databases, runtime } = this.#options;
     const beganMs = runtime.clock.nowMs();
-    for (const { name, backups } of databases.list()) {
-      if (!this.#schedule.hasEnded && backups.length > 0) {
+    for (const managed of databases.list()) {
+      if (!this.#schedule.hasEnded && managed.backups.length > 0) {
         // The log and the status have the reason if one fails.
-        await this.test(name, () => {}, this.#schedule.signal).catch(() => {});
+        await this.#testIfUploading(managed).catch(() => {});
       }
     }
     if (this.#times !== undefined && !this.#schedule.hasEnded) {
       this.#waitUntil(this.#times.next(this.#saveRun(beganMs), runtime.random));
     }
+  }
+
+  /** All members of a group have the schedule, so only the one that uploads starts the test. */
+  async #testIfUploading(managed: ManagedDatabase): Promise<void> {
+    await managed.use(async () => {
+      await managed.backup.opened();
+      if (managed.backup.uploads.size > 0) {
+        await this.test(managed.name, () => {}, this.#schedule.signal);
+      }
+    });
   }
 
   #saveRun(atMs: number): number {
@@ -92,22 +99,21 @@ export class BackupTester implements AsyncDisposable {
 
   /**
    * Tests the backups of a database now, after tests that are running. An idle database is opened for it.
-   * @throws QuorateError BACKUP_CORRUPT when one differs, and the errors of a restore; INVALID_ARGUMENT if this node uploads none
+   * @throws QuorateError BACKUP_CORRUPT when one differs, and the errors of a restore; INVALID_ARGUMENT if it has no backup
    */
-  async test(database: string, onTested: (backup: TestedBackup) => void, signal: AbortSignal): Promise<void> {
+  async test(database: string, onTested: (backup: TestBackupResponse) => void, given: AbortSignal): Promise<void> {
     const managed = this.#options.databases.get(database);
+    const signal = AbortSignal.any([given, this.#schedule.signal]);
     const failures: unknown[] = [];
     await managed.use(async () => {
+      const testedOnPrimary = await this.#forward(managed, onTested, signal);
       await managed.backup.opened();
-      const targets = testableTargets(managed);
-      if (targets.length === 0) {
-        throw notUploaded(database);
+      const targets = testableTargets(managed).filter((target) => !testedOnPrimary.includes(target));
+      if (targets.length + testedOnPrimary.length === 0) {
+        throw noBackup(database);
       }
       for (const target of targets) {
-        await this.#test(managed, target, AbortSignal.any([signal, this.#schedule.signal])).then(
-          (txId) => onTested({ target, txId }),
-          (error: unknown) => failures.push(error),
-        );
+        await this.#test(managed, target, signal).then(onTested, (error: unknown) => failures.push(error));
       }
     });
     if (failures.length > 0) {
@@ -115,16 +121,43 @@ export class BackupTester implements AsyncDisposable {
     }
   }
 
-  #test(managed: ManagedDatabase, target: string, signal: AbortSignal): Promise<number> {
+  /**
+   * Leaves the test to the primary of the group, because a replica has only what reached the log, just like the backup. Returns the
+   * targets that were tested there.
+   */
+  async #forward(
+    managed: ManagedDatabase,
+    onTested: (backup: TestBackupResponse) => void,
+    signal: AbortSignal,
+  ): Promise<readonly string[]> {
+    const targets: string[] = [];
+    const receive = (backup: TestBackupResponse) => {
+      targets.push(backup.target);
+      onTested(backup);
+    };
+    try {
+      await this.#options.peers.forward(managed, (backups) =>
+        backups.test({ database: managed.name }, receive, signal),
+      );
+    } catch (error) {
+      // A primary of an earlier version tests only what it uploads itself.
+      if (asQuorateError(error).code !== 'INVALID_ARGUMENT') {
+        throw error;
+      }
+    }
+    return targets;
+  }
+
+  #test(managed: ManagedDatabase, target: string, signal: AbortSignal): Promise<TestBackupResponse> {
     const { logger, clock } = this.#options.runtime;
     return this.#turns.run(async () => {
       const beganMs = clock.monotonicMs();
       const fields = { database: managed.name, target };
       try {
-        const txId = await this.#compare(managed, target, signal);
+        const tested = await this.#compare(managed, target, signal);
         const seconds = Math.round((clock.monotonicMs() - beganMs) / 1000);
-        logger.info({ ...fields, txId, seconds }, 'a test restore of the backup matches the database');
-        return txId;
+        logger.info({ ...fields, txId: tested.txId, seconds }, 'a test restore of the backup matches the database');
+        return tested;
       } catch (thrown) {
         const { code, message: error, retryable } = asQuorateError(thrown);
         const [level, message] = retryable
@@ -136,44 +169,39 @@ export class BackupTester implements AsyncDisposable {
     });
   }
 
-  async #compare(managed: ManagedDatabase, target: string, signal: AbortSignal): Promise<number> {
-    const { clock } = this.#options.runtime;
-    const uploader = managed.backup.uploads.get(target);
-    if (uploader === undefined) {
-      throw notUploaded(managed.name);
-    }
+  async #compare(managed: ManagedDatabase, target: string, signal: AbortSignal): Promise<TestBackupResponse> {
+    const { runtime, nodeId } = this.#options;
+    const { backup } = managed;
     const database = managed.require();
     const cutCount = database.source.cutCount();
-    const { txId, digest } = await uploadedDigest(database, uploader);
-    const note = (failure?: QuorateError) => {
-      const atMs = clock.nowMs();
-      managed.backup.noteTest(database, target, { atMs, txId, failure: failure && failureOf(failure, atMs) });
-    };
-    try {
-      const restored = await this.#restore(database, { target, txId }, signal).catch((error: unknown) => {
-        throw repaired(asQuorateError(error), database, uploader);
-      });
-      if (database.source.cutCount() !== cutCount) {
-        throw new QuorateError('UNAVAILABLE', `${managed.name} has lost transactions in a failover during the test`);
-      }
-      if (Buffer.compare(restored, digest) !== 0) {
-        throw differs(managed.name, txId);
-      }
-    } catch (thrown) {
-      const error = asQuorateError(thrown);
-      // A full disk or an interrupted connection shows nothing about the backup.
-      error.retryable || note(error);
-      throw error;
+    // A backup begins with a snapshot, and has no earlier transaction.
+    await backup.awaitUpload(target, signal);
+    const { txId, digest } = await database.verifications.digest();
+    await backup.awaitUpload(target, signal);
+    const restored = await this.#restore(database, { target, txId }, signal).catch(asQuorateError);
+    if (database.source.cutCount() !== cutCount) {
+      throw new QuorateError('UNAVAILABLE', `${managed.name} has lost transactions in a failover during the test`);
     }
-    note();
-    return txId;
+    // A full disk or an interrupted connection shows nothing about the backup.
+    if (isQuorateError(restored) && restored.retryable) {
+      throw restored;
+    }
+    const verdict = verdictOf(database.name, { txId, digest }, restored);
+    const noted = await backup.noteTest(database, target, { atMs: runtime.clock.nowMs(), txId, nodeId, verdict });
+    if (verdict.kind === 'failed' && damageCodes.has(verdict.error.code)) {
+      backup.replaceSnapshot(target);
+    }
+    if (verdict.kind !== 'matches') {
+      throw verdict.error;
+    }
+    return { target, txId, differsAtTxId: noted?.differsAtTxId ?? 0 };
   }
 
   async #restore(
     { name, databaseId = new Uint8Array() }: Database,
-    backup: TestedBackup,
+    backup: Pick<TestRestore, 'target' | 'txId'>,
     signal: AbortSignal,
-  ): Promise<Uint8Array> {
+  ): Promise<RestoredState> {
     const { runtime, seal, limits, newWorkPath } = this.#options;
     const directory = newWorkPath();
     runtime.files.makeDirectorySync(directory);
@@ -196,42 +224,37 @@ export class BackupTester implements AsyncDisposable {
 
 /** An empty database has no backup. */
 function testableTargets({ opened, backup }: ManagedDatabase): readonly string[] {
-  return opened === undefined || opened.positions().commit === 0 ? [] : [...backup.uploads.keys()];
-}
-
-/** The digest of a database at a transaction that its backup has. */
-async function uploadedDigest(database: Database, uploader: BackupUploader) {
-  // A backup begins with a snapshot, and has no earlier transaction.
-  await uploader.flush(uploadLimitMs);
-  const found = await database.verifications.digest();
-  await uploader.flush(uploadLimitMs);
-  return found;
-}
-
-/** Replaces the newest snapshot of a damaged backup, and says so. */
-function repaired(error: QuorateError, { name }: Database, uploader: BackupUploader): QuorateError {
-  if (!damageCodes.has(error.code)) {
-    return error;
+  if (opened === undefined || opened.positions().commit === 0) {
+    return [];
   }
-  uploader.replaceSnapshot();
-  return new QuorateError(error.code, error.message, {
-    cause: error,
-    hint: `The server uploads a new snapshot now. Then test the backup again: quorate backup test ${name}`,
-  });
+  return opened.settings.role === 'primary' ? backup.targets : [...backup.uploads.keys()];
 }
 
-function notUploaded(database: string): QuorateError {
+function verdictOf(database: string, live: LogicalDigest, restored: RestoredState | QuorateError): TestVerdict {
+  const hint = differenceHint(database);
+  if (!isQuorateError(restored)) {
+    const message = `the backup of ${database} differs from the database at transaction ${live.txId}`;
+    return Buffer.compare(restored.digest, live.digest) === 0
+      ? { kind: 'matches', snapshotTxId: restored.snapshotTxId }
+      : { kind: 'differs', error: new QuorateError('BACKUP_CORRUPT', message, { hint }) };
+  }
+  const { code, message, details } = restored;
+  if (details?.['failedTxId'] !== undefined) {
+    return { kind: 'differs', error: new QuorateError(code, message, { cause: restored, hint }) };
+  }
+  if (!damageCodes.has(code)) {
+    return { kind: 'failed', error: restored };
+  }
+  const again = `The server uploads a new snapshot now. Then test the backup again: quorate backup test ${database}`;
+  return { kind: 'failed', error: new QuorateError(code, message, { cause: restored, hint: again }) };
+}
+
+function differenceHint(database: string): string {
+  return `Either side may be right, so nothing is repaired automatically. If the primary has the right content: quorate backup snapshot ${database}`;
+}
+
+function noBackup(database: string): QuorateError {
   return new QuorateError('INVALID_ARGUMENT', `this server uploads no backup of ${database}`, {
-    hint: 'Test the backup on the server that uploads it; in a group, this can be any member. If there is none, start the server with --backup-to.',
+    hint: 'Test the backup on the primary of the database. If there is none, start the server with --backup-to.',
   });
-}
-
-function differs(database: string, txId: number): QuorateError {
-  return new QuorateError(
-    'BACKUP_CORRUPT',
-    `the backup of ${database} differs from the database at transaction ${txId}`,
-    {
-      hint: `Begin a new backup in another place with: quorate database update ${database} --backup-to URL. To find the difference, restore this transaction: quorate restore ${database} --to-tx ${txId}`,
-    },
-  );
 }

@@ -1,15 +1,23 @@
-import path from 'node:path';
-import * as v from 'valibot';
-import { type BackupStatus, BackupUploader, StandbyBackup } from '../../backup/interface.ts';
+import {
+  awaitUpload,
+  type BackupAccess,
+  type BackupStatus,
+  type BackupTest,
+  BackupUploader,
+  StandbyBackup,
+} from '../../backup/interface.ts';
 import type { Uploader, UploaderCandidate } from '../../cluster/interface.ts';
 import { type Database, type DatabaseFailure, failureOf } from '../../database/interface.ts';
-import { asQuorateError, errorCodes } from '../../errors/interface.ts';
-import { OptionalFile, type Runtime } from '../../runtime/interface.ts';
+import { asQuorateError, QuorateError } from '../../errors/interface.ts';
+import type { AddedSnapshot } from '../../proto/interface.ts';
 import type { DatabaseSpecification } from '../databases/specification.ts';
+import { BackupTasks } from './backup-tasks.ts';
+import { BaselineSnapshots } from './baseline-snapshots.ts';
 import type { NodeBackups } from './node-backups.ts';
+import { type TestOutcome, TestResults } from './test-results.ts';
 
 export interface TestedBackupStatus extends BackupStatus {
-  /** Undefined if this node has never tested the backup. */
+  /** Known to the primary and to the node that uploads. Undefined if the backup was never tested, or was repaired since. */
   readonly lastTest: BackupTest | undefined;
 }
 
@@ -20,7 +28,21 @@ interface DatabaseBackupOptions {
   readonly isStreaming: () => boolean;
   /** Whether its creation may still be undone. It has no backup then, which a later restore would take for the latest one. */
   readonly isNew: () => boolean;
+  /** Calls `reload` on the other members of its group that can be reached. */
+  readonly reloadOthers?: () => Promise<void>;
 }
+
+/** What exists while the database is open, whichever member uploads. */
+interface OpenState {
+  readonly database: Database;
+  readonly tasks: BackupTasks;
+  readonly tests: TestResults;
+  readonly baselines: BaselineSnapshots;
+}
+
+/** How long a test restore waits for the uploader of this node, and how long `reload` does, in milliseconds. */
+const uploadLimitMs = 60_000;
+const reloadLimitMs = 2_000;
 
 /** How long the uploads of a replica may fail before it leaves them to another member, and how long it then does so. */
 const patienceMs = 30_000;
@@ -34,8 +56,7 @@ export class DatabaseBackup implements UploaderCandidate {
   readonly #options: DatabaseBackupOptions;
   readonly #running = new Map<string, TargetBackup>();
   #ended: Promise<unknown> = Promise.resolve();
-  #database: Database | undefined;
-  #tests: BackupTests = new Map();
+  #open: OpenState | undefined;
   /** Whom the group has chosen. */
   #uploader: Uploader = 'none';
   /** End of a rest after failed uploads, by the monotonic clock. */
@@ -51,17 +72,16 @@ export class DatabaseBackup implements UploaderCandidate {
 
   /** Starts and ends backups as needed. Call this when the database was opened, and after each change of its role or settings. */
   update(database: Database): void {
-    const isOpened = this.#database !== database;
-    this.#database = database;
+    const isOpened = this.#open?.database !== database;
+    if (isOpened) {
+      this.#open = this.#openState(database);
+    }
     if (isOpened && this.#uploader === 'other') {
       // That member may have ended while the database was closed.
       this.#uploader = 'none';
     }
     const uploads = !this.#options.specification().isInGroup || this.#uploader === 'self';
     const targets = this.targets;
-    if (isOpened && targets.length > 0) {
-      this.#tests = readTests(this.#options.node.runtime, database);
-    }
     for (const [target, backup] of this.#running) {
       if (!targets.includes(target) || backup.uploads !== uploads) {
         this.#end(target);
@@ -71,6 +91,58 @@ export class DatabaseBackup implements UploaderCandidate {
       const { node } = this.#options;
       this.#running.set(target, new TargetBackup({ node, database, target, uploads, before: this.#ended }));
     }
+    this.#updateTasks(targets);
+  }
+
+  #openState(database: Database): OpenState {
+    const { node, reloadOthers = async () => {} } = this.#options;
+    const { runtime } = node;
+    const access = (target: string, signal: AbortSignal) => this.#access(database, target, signal);
+    const reloadUploaders = async () => {
+      await Promise.all([this.#reloadUploaders(), reloadOthers()]);
+    };
+    return {
+      database,
+      tasks: new BackupTasks(runtime, database.name),
+      tests: new TestResults({ runtime, database, access, onStored: reloadOthers }),
+      baselines: new BaselineSnapshots({ node, database, access, reloadUploaders }),
+    };
+  }
+
+  /** @throws QuorateError CANCELLED */
+  #require(): OpenState {
+    if (this.#open === undefined) {
+      throw new QuorateError('CANCELLED', `database ${this.name} was closed`);
+    }
+    return this.#open;
+  }
+
+  async #access(database: Database, target: string, signal: AbortSignal): Promise<BackupAccess> {
+    const { node } = this.#options;
+    return { ...node.uploaderOptions(database, await node.targets.open(target)), signal };
+  }
+
+  #updateTasks(targets: readonly string[]): void {
+    const { database, tasks, baselines } = this.#require();
+    const isPrimary = database.settings.role === 'primary';
+    tasks.cancelIf(({ kind, target }) => !targets.includes(target) || (kind === 'baseline snapshot' && !isPrimary));
+    for (const target of targets) {
+      this.#readTestResult(target);
+      if (isPrimary) {
+        tasks.start({ kind: 'baseline snapshot', target }, (signal) => baselines.takeIfMissing(target, signal));
+      }
+    }
+  }
+
+  #readTestResult(target: string): void {
+    if (this.#reportsTests(target)) {
+      const { tasks, tests } = this.#require();
+      tasks.start({ kind: 'test result', target }, (signal) => tests.synchronize(target, signal));
+    }
+  }
+
+  #reportsTests(target: string): boolean {
+    return this.#open?.database.settings.role === 'primary' || this.#running.get(target)?.uploads === true;
   }
 
   /** Where the database is backed up, according to its settings and those of the node. */
@@ -87,10 +159,10 @@ export class DatabaseBackup implements UploaderCandidate {
   }
 
   get uploaderRole(): UploaderCandidate['uploaderRole'] {
-    if (this.#database === undefined || this.targets.length === 0) {
+    if (this.#open === undefined || this.targets.length === 0) {
       return 'none';
     }
-    const { role } = this.#database.settings;
+    const { role } = this.#open.database.settings;
     const isResting = this.#options.node.runtime.clock.monotonicMs() < this.#restsUntilMs;
     return role === 'primary' ? role : this.#options.isStreaming() && !isResting ? 'replica' : 'none';
   }
@@ -101,7 +173,7 @@ export class DatabaseBackup implements UploaderCandidate {
     }
     if (uploader !== this.#uploader) {
       this.#uploader = uploader;
-      this.#database && this.update(this.#database);
+      this.#open && this.update(this.#open.database);
     }
   }
 
@@ -121,30 +193,94 @@ export class DatabaseBackup implements UploaderCandidate {
     return new Map([...this.#running].flatMap(([target, { uploader }]) => (uploader ? [[target, uploader]] : [])));
   }
 
-  /** Stores the result of a test restore, unless the database was replaced or this node no longer uploads that backup. */
-  noteTest(database: Database, target: string, test: BackupTest): void {
-    if (this.#database === database && this.#running.get(target)?.uploads) {
-      this.#tests = new Map([...this.#tests, [target, test]]);
-      writeTests(this.#options.node.runtime, database, this.#tests);
+  /**
+   * Waits until a backup has everything that is committed now, whichever member uploads it.
+   * @throws QuorateError BACKUP_UNAVAILABLE, BACKUP_CONFLICT, CANCELLED
+   */
+  async awaitUpload(target: string, signal: AbortSignal): Promise<void> {
+    const uploader = this.uploads.get(target);
+    if (uploader !== undefined) {
+      return await uploader.flush(uploadLimitMs);
     }
+    const { database, tasks } = this.#require();
+    const { commit } = database.positions();
+    await this.#options.reloadOthers?.();
+    await tasks.run(signal, async (ended) => await awaitUpload(await this.#access(database, target, ended), commit));
+  }
+
+  /**
+   * Adds a baseline snapshot to each backup, and ends the report of a failed test restore. An empty database has no backup.
+   * @throws QuorateError BACKUP_UNAVAILABLE, BACKUP_REFUSED, BACKUP_CONFLICT, CANCELLED, and the errors of a write
+   */
+  async takeSnapshot(signal: AbortSignal): Promise<AddedSnapshot[]> {
+    const { database, tasks, baselines, tests } = this.#require();
+    await this.opened();
+    const added: AddedSnapshot[] = [];
+    for (const target of database.positions().commit === 0 ? [] : this.targets) {
+      await tasks.run(signal, async (ended) => {
+        const txId = await baselines.take(target, ended);
+        await tests.noteRepair(target, txId, ended);
+        added.push({ target, txId });
+      });
+    }
+    return added;
+  }
+
+  /** Adds a baseline snapshot in the background, because parts of a backup are damaged or missing. The failed test stays reported. */
+  replaceSnapshot(target: string): void {
+    const { tasks, baselines } = this.#require();
+    tasks.start({ kind: 'replacement snapshot', target }, (signal) => baselines.takeInTurn(target, signal));
+  }
+
+  /** Call this when another member of the group has changed the backups, or waits for an upload. */
+  async reload(): Promise<void> {
+    const targets = [...this.#running.keys()].filter((target) => this.#reportsTests(target));
+    const reading = targets.map(async (target) => {
+      const { tasks, tests } = this.#require();
+      await tasks
+        .run(undefined, (signal) => tests.synchronize(target, signal))
+        .catch(() => this.#readTestResult(target));
+    });
+    await Promise.all([...reading, this.#reloadUploaders()]);
+  }
+
+  async #reloadUploaders(): Promise<void> {
+    // An uploader reports its own failures and retries.
+    await Promise.allSettled([...this.uploads.values()].map((uploader) => uploader.reload(reloadLimitMs)));
+  }
+
+  /** Stores the outcome of a test restore, unless the database was replaced. Returns what the status says from now on. */
+  async noteTest(database: Database, target: string, outcome: TestOutcome): Promise<BackupTest | undefined> {
+    if (this.#open?.database !== database) {
+      return undefined;
+    }
+    const { tasks, tests } = this.#open;
+    // If the result cannot be stored in the backup now, the task does so later.
+    await tasks
+      .run(undefined, (signal) => tests.noteTest(target, outcome, signal))
+      .catch(() => this.#readTestResult(target));
+    return tests.last(target);
   }
 
   /** One status for each target. */
   status(): TestedBackupStatus[] {
     return [...this.#running].map(([target, backup]) => {
-      return { ...backup.status(), lastTest: backup.uploads ? this.#tests.get(target) : undefined };
+      const status = backup.status();
+      const lastTest = this.#reportsTests(target) ? this.#open?.tests.last(target) : undefined;
+      const differs = status.state === 'current' && (lastTest?.differsAtTxId ?? 0) > 0;
+      return { ...status, state: differs ? 'differs' : status.state, lastTest };
     });
   }
 
   /**
-   * Whether the database must stay open for its backup: this node has to upload, nobody does yet, or the last test has failed, which
-   * only the metrics of open databases show.
+   * Whether the database must stay open for its backup: this node has to upload, nobody does yet, a baseline snapshot is on its way, or
+   * the last test has failed, which only the metrics of open databases show.
    */
   get needsDatabase(): boolean {
     const isLeftToOther = this.#uploader === 'other' && this.#options.specification().isInGroup;
     const needsWork = ({ state, exposureTransactions, lastTest }: TestedBackupStatus) =>
-      state !== 'current' || exposureTransactions > 0 || lastTest?.failure !== undefined;
-    return !isLeftToOther && this.status().some(needsWork);
+      lastTest?.failure !== undefined || (!isLeftToOther && (state !== 'current' || exposureTransactions > 0));
+    return this.#open?.baselines.needsDatabase === true || this.status().some(needsWork);
   }
 
   /**
@@ -155,8 +291,9 @@ export class DatabaseBackup implements UploaderCandidate {
     for (const target of this.#running.keys()) {
       this.#end(target, flushes);
     }
-    await this.#ended;
-    this.#database = undefined;
+    const tasks = this.#open?.tasks;
+    this.#open = undefined;
+    await Promise.all([this.#ended, tasks?.[Symbol.asyncDispose]()]);
   }
 }
 
@@ -237,60 +374,4 @@ class TargetBackup {
     const { code, message: error } = asQuorateError(thrown);
     node.runtime.logger.warn({ database: database.name, code, error }, 'closed before everything was in the backup');
   }
-}
-
-/** The last test restore of a backup. */
-interface BackupTest {
-  /** When it ended, in milliseconds since 1970. */
-  readonly atMs: number;
-  /** The transaction at which the restored database was compared with the live one. */
-  readonly txId: number;
-  /** Why the backup cannot be trusted; it remains until a later test succeeds. */
-  readonly failure?: DatabaseFailure | undefined;
-}
-
-/** By target. */
-type BackupTests = ReadonlyMap<string, BackupTest>;
-
-type Owner = Pick<Database, 'directory' | 'databaseId'>;
-
-const codes = Object.keys(errorCodes) as DatabaseFailure['code'][];
-
-const fileSchema = v.object({
-  /** Hexadecimal: results of a replaced database do not count. */
-  databaseId: v.string(),
-  tests: v.array(
-    v.tuple([
-      v.string(),
-      v.object({
-        atMs: v.number(),
-        txId: v.number(),
-        failure: v.optional(
-          v.object({ code: v.picklist(codes), message: v.string(), hint: v.string(), atMs: v.number() }),
-        ),
-      }),
-    ]),
-  ),
-});
-
-function fileOf({ directory }: Owner, runtime: Runtime): OptionalFile<v.InferOutput<typeof fileSchema>> {
-  const parse = (value: unknown) => v.parse(fileSchema, value);
-  return new OptionalFile({
-    ...{ runtime, parse, path: path.join(directory, 'backup-tests.json') },
-    subject: 'when backups were tested',
-  });
-}
-
-function idOf({ databaseId = new Uint8Array() }: Owner): string {
-  return Buffer.from(databaseId).toString('hex');
-}
-
-/** The last results for a database; none if they cannot be read. */
-function readTests(runtime: Runtime, database: Owner): BackupTests {
-  const stored = fileOf(database, runtime).read();
-  return new Map(stored?.databaseId === idOf(database) ? stored.tests : []);
-}
-
-function writeTests(runtime: Runtime, database: Owner, tests: BackupTests): void {
-  fileOf(database, runtime).write({ databaseId: idOf(database), tests: [...tests] });
 }

@@ -8,6 +8,11 @@ export function failedTest(backups: readonly BackupStatus[]): BackupStatus | und
   return backups.find(({ lastTest }) => lastTest?.failure !== undefined);
 }
 
+/** The first backup that differs from the database, according to a test restore. */
+export function differingBackup(backups: readonly BackupStatus[]): BackupStatus | undefined {
+  return backups.find(({ lastTest }) => (lastTest?.differsAtTxId ?? 0) > 0);
+}
+
 /** The first backup that is further behind than a limit in milliseconds, or that cannot continue. */
 export function lateBackup(backups: readonly BackupStatus[], limitMs = defaultLimitMs): BackupStatus | undefined {
   return backups.find(({ state, exposureMs }) => state === 'conflict' || exposureMs > limitMs);

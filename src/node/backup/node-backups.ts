@@ -26,6 +26,8 @@ export class NodeBackups implements AsyncDisposable {
   /** URL of the backups from which new replicas are copied. */
   readonly seedFrom: string | undefined;
   readonly seedings = new Budget(maxReplicasAtOnce);
+  /** Baseline snapshots that nobody waits for are uploaded one at a time, because an upgrade makes one due for every database. */
+  readonly baselineTurns = new Budget(1);
   readonly #users: () => Pick<Database, 'databaseId'> | undefined;
   readonly #settings: BackupSettings;
   readonly #retentionClock: RetentionClock;

@@ -4,9 +4,9 @@ import { BackupReader, openObjectStore, restoreDatabase } from '../../backup/int
 import { Database } from '../../database/interface.ts';
 import { createNodeRuntime, lowerThreadPriority } from '../../runtime/interface.ts';
 import { serveWork } from '../work-process.ts';
-import type { TestRestore } from './test-restore.ts';
+import type { RestoredState, TestRestore } from './test-restore.ts';
 
-async function restoredDigest(request: TestRestore): Promise<Uint8Array> {
+async function restoredDigest(request: TestRestore): Promise<RestoredState> {
   const { target, database: name, databaseId, key, txId, directory } = request;
   const runtime = createNodeRuntime();
   // Gives up before the live databases on the same disk refuse writes.
@@ -16,9 +16,15 @@ async function restoredDigest(request: TestRestore): Promise<Uint8Array> {
     const backup = await BackupReader.open(store, name, { key, databaseId });
     const context = { runtime, name, directory: path.join(directory, 'restored'), origin: 0n, limits };
     const workDirectory = path.join(directory, 'unfinished');
-    await restoreDatabase({ backup, point: { kind: 'transaction', txId }, context, workDirectory });
+    const { snapshot } = await restoreDatabase({
+      backup,
+      point: { kind: 'transaction', txId },
+      context,
+      workDirectory,
+    });
     await using restored = await Database.open(context);
-    return (await restored.digest()).digest;
+    const { digest } = await restored.digest();
+    return { digest, snapshotTxId: snapshot.position.txId };
   } finally {
     // Deleting a large file can take seconds, which the node must not wait for.
     runtime.files.removeSync(directory);

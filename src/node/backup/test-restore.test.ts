@@ -37,7 +37,7 @@ async function backedUp(folder: TestFolder): Promise<{ readonly request: TestRes
 test('a test restore has the content of the database, leaves no files, and keeps more space free than databases need', async () => {
   using folder = new TestFolder();
   const { request, digest } = await backedUp(folder);
-  assert.deepEqual(Buffer.from(await restoreForTest(request, signal)), Buffer.from(digest));
+  assert.deepEqual(Buffer.from((await restoreForTest(request, signal)).digest), Buffer.from(digest));
   assert.equal(existsSync(request.directory), false);
 
   const { bavail, bsize } = statfsSync(folder.path);

@@ -16,16 +16,23 @@ export interface TestRestore {
   readonly limits: DatabaseLimits;
 }
 
+export interface RestoredState {
+  /** SHA-256 of the content. */
+  readonly digest: Uint8Array;
+  /** Position of the snapshot from which the restore began. */
+  readonly snapshotTxId: number;
+}
+
 const entry = siblingModule('test-restore-main', import.meta.url);
 
 /**
  * Restores a backup into a folder, and returns the digest of its content. This runs in a process of its own, at low priority.
  * @throws QuorateError as `restoreDatabase` does
  */
-export async function restoreForTest(request: TestRestore, signal: AbortSignal): Promise<Uint8Array> {
-  const results = workResults<Uint8Array>(entry, request, signal);
+export async function restoreForTest(request: TestRestore, signal: AbortSignal): Promise<RestoredState> {
+  const results = workResults<RestoredState>(entry, request, signal);
   try {
-    return (await results.next()).value as Uint8Array;
+    return (await results.next()).value as RestoredState;
   } finally {
     await results.return();
   }

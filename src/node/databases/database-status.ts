@@ -74,7 +74,13 @@ export function databaseStatus(
       ...status,
       exposureMs: Math.round(status.exposureMs),
       lastError: errorInfo(status.lastError),
-      lastTest: status.lastTest && { ...status.lastTest, failure: errorInfo(status.lastTest.failure) },
+      lastTest: status.lastTest && {
+        atMs: status.lastTest.atMs,
+        txId: status.lastTest.txId,
+        failure: errorInfo(status.lastTest.failure),
+        // Absent for a database that an earlier version has left idle.
+        differsAtTxId: status.lastTest.differsAtTxId ?? 0,
+      },
     })),
   };
 }

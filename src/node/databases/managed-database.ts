@@ -77,6 +77,7 @@ export class ManagedDatabase {
       node: services.backups,
       isStreaming: () => this.replicatorStatus?.state === 'streaming',
       isNew: () => services.directory.creations.of(name) !== undefined,
+      reloadOthers: () => services.backupPeers.reloadOthers(name),
     });
   }
 

@@ -1,5 +1,6 @@
 import type { BackupStatus, DatabaseStatus, Finding, Group } from '../../proto/interface.ts';
 import { systemDatabaseName } from '../auth/permissions.ts';
+import { differingBackup } from '../backup/late-backup.ts';
 import { type Condition, severities, writesProblemOf } from './condition.ts';
 
 /** A database with its condition, and its group if it has one. */
@@ -110,6 +111,9 @@ function backupOutlook(rated: readonly Rated[]): Finding {
   const own = backups.filter(({ state }) => state !== 'standby');
   if (backups.length === 0) {
     return finding('note', 'there is no backup', 'Start the server with --backup-to: see docs/backups.md');
+  }
+  if (differingBackup(backups) !== undefined) {
+    return finding('at-risk', 'the backup differs from the database', 'quorate backup status');
   }
   if (own.length === 0) {
     return finding('fine', 'another node makes the backup');

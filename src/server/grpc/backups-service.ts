@@ -1,11 +1,11 @@
-import { compareRows, LocalArchive, LocalRestorer } from '../../node/interface.ts';
+import { compareRows, LocalArchive, LocalRestorer, snapshotOnPrimary } from '../../node/interface.ts';
 import type { BackupsServer } from '../../proto/interface.ts';
 import { createInGroup } from './grouped-databases.ts';
 import { type Methods, type RpcContext, sysadminOnly } from './rpc.ts';
 
 /** The Backups service: what can be restored, and restores. */
 export function backupsService(context: RpcContext): Methods<BackupsServer> {
-  const { backups, backupTester, databases } = context.node;
+  const { backups, backupTester, backupPeers, databases } = context.node;
   const archive = new LocalArchive(backups, { settingOf: (name) => databases.find(name)?.settings?.backupTo });
   const create = async (name: string, restore: () => Promise<void>) => {
     await context.node.groups?.checkNew(name);
@@ -18,6 +18,18 @@ export function backupsService(context: RpcContext): Methods<BackupsServer> {
     log: { may, stream: (request, send, { signal }) => archive.log(request, send, signal) },
     verify: { may, stream: (request, send, { signal }) => archive.verify(request, send, signal) },
     test: { may, stream: ({ database }, send, { signal }) => backupTester.test(database, send, signal) },
+    snapshot: {
+      may,
+      audit: 'backup.snapshot',
+      run: ({ database }, { signal }) => snapshotOnPrimary(databases.get(database), backupPeers, signal),
+    },
+    reload: {
+      may,
+      async run({ database }) {
+        await databases.get(database).backup.reload();
+        return {};
+      },
+    },
     restore: {
       may,
       audit: 'database.restore',

@@ -464,7 +464,7 @@ export interface MultiStatus {
 /** Continuous backup of a database to one place. */
 export interface BackupStatus {
   target: string;
-  /** "current", "uploading", "retrying", "standby" (another node uploads) or "conflict". */
+  /** "current", "differs" (see `BackupTest`), "uploading", "retrying", "standby" (another node uploads) or "conflict". */
   state: string;
   /** Age of the oldest committed transaction that is not in the backup, in milliseconds; 0 if there is none. */
   exposureMs: number;
@@ -479,7 +479,7 @@ export interface BackupStatus {
   lastError?:
     | ErrorInfo
     | undefined;
-  /** Absent if this node has never tested it. */
+  /** Known to the primary and to the node that uploads. Absent if the backup was never tested, or was repaired since. */
   lastTest?: BackupTest | undefined;
 }
 
@@ -489,8 +489,15 @@ export interface BackupTest {
   atMs: number;
   /** The transaction at which they were compared. */
   txId: number;
-  /** Why the backup cannot be trusted; remains until a later test succeeds. */
-  failure?: ErrorInfo | undefined;
+  /** Why the backup cannot be trusted; remains until a later test succeeds, or until `Backups.Snapshot`. */
+  failure?:
+    | ErrorInfo
+    | undefined;
+  /**
+   * The transaction at which a test first found that the backup differs from the primary, or has a record that cannot be applied; 0 if
+   * none has. A later test ends this only if it succeeds on the same node without the help of a newer snapshot.
+   */
+  differsAtTxId: number;
 }
 
 /** What can be restored from a backup. Times are in milliseconds since 1970. */
@@ -4710,7 +4717,7 @@ export const BackupStatus: MessageFns<BackupStatus> = {
 };
 
 function createBaseBackupTest(): BackupTest {
-  return { atMs: 0, txId: 0, failure: undefined };
+  return { atMs: 0, txId: 0, failure: undefined, differsAtTxId: 0 };
 }
 
 export const BackupTest: MessageFns<BackupTest> = {
@@ -4723,6 +4730,9 @@ export const BackupTest: MessageFns<BackupTest> = {
     }
     if (message.failure !== undefined) {
       ErrorInfo.encode(message.failure, writer.uint32(26).fork()).join();
+    }
+    if (message.differsAtTxId !== 0) {
+      writer.uint32(32).uint64(message.differsAtTxId);
     }
     return writer;
   },
@@ -4764,6 +4774,14 @@ export const BackupTest: MessageFns<BackupTest> = {
             message.failure = ErrorInfo.decode(reader, reader.uint32());
             continue;
           }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.differsAtTxId = longToNumber(reader.uint64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4789,6 +4807,11 @@ export const BackupTest: MessageFns<BackupTest> = {
         ? globalThis.Number(object.tx_id)
         : 0,
       failure: isSet(object.failure) ? ErrorInfo.fromJSON(object.failure) : undefined,
+      differsAtTxId: isSet(object.differsAtTxId)
+        ? globalThis.Number(object.differsAtTxId)
+        : isSet(object.differs_at_tx_id)
+        ? globalThis.Number(object.differs_at_tx_id)
+        : 0,
     };
   },
 };

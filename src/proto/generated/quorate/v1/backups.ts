@@ -118,6 +118,31 @@ export interface TestBackupResponse {
   target: string;
   /** The transaction at which it was compared. */
   txId: number;
+  /** See `BackupTest`: an earlier test has found a difference, which this one does not disprove. */
+  differsAtTxId: number;
+}
+
+export interface BackupSnapshotRequest {
+  database: string;
+}
+
+export interface BackupSnapshotResponse {
+  /** One for each place; none if the database has no backup. */
+  snapshots: AddedSnapshot[];
+}
+
+export interface AddedSnapshot {
+  /** URL of the backup. */
+  target: string;
+  /** The last transaction in the snapshot. */
+  txId: number;
+}
+
+export interface ReloadBackupRequest {
+  database: string;
+}
+
+export interface ReloadBackupResponse {
 }
 
 export interface RestoreRequest {
@@ -1227,7 +1252,7 @@ export const TestBackupRequest: MessageFns<TestBackupRequest> = {
 };
 
 function createBaseTestBackupResponse(): TestBackupResponse {
-  return { target: "", txId: 0 };
+  return { target: "", txId: 0, differsAtTxId: 0 };
 }
 
 export const TestBackupResponse: MessageFns<TestBackupResponse> = {
@@ -1237,6 +1262,9 @@ export const TestBackupResponse: MessageFns<TestBackupResponse> = {
     }
     if (message.txId !== 0) {
       writer.uint32(16).uint64(message.txId);
+    }
+    if (message.differsAtTxId !== 0) {
+      writer.uint32(24).uint64(message.differsAtTxId);
     }
     return writer;
   },
@@ -1270,6 +1298,14 @@ export const TestBackupResponse: MessageFns<TestBackupResponse> = {
             message.txId = longToNumber(reader.uint64());
             continue;
           }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.differsAtTxId = longToNumber(reader.uint64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1290,7 +1326,273 @@ export const TestBackupResponse: MessageFns<TestBackupResponse> = {
         : isSet(object.tx_id)
         ? globalThis.Number(object.tx_id)
         : 0,
+      differsAtTxId: isSet(object.differsAtTxId)
+        ? globalThis.Number(object.differsAtTxId)
+        : isSet(object.differs_at_tx_id)
+        ? globalThis.Number(object.differs_at_tx_id)
+        : 0,
     };
+  },
+};
+
+function createBaseBackupSnapshotRequest(): BackupSnapshotRequest {
+  return { database: "" };
+}
+
+export const BackupSnapshotRequest: MessageFns<BackupSnapshotRequest> = {
+  encode(message: BackupSnapshotRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.database !== "") {
+      writer.uint32(10).string(message.database);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): BackupSnapshotRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseBackupSnapshotRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.database = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): BackupSnapshotRequest {
+    return { database: isSet(object.database) ? globalThis.String(object.database) : "" };
+  },
+};
+
+function createBaseBackupSnapshotResponse(): BackupSnapshotResponse {
+  return { snapshots: [] };
+}
+
+export const BackupSnapshotResponse: MessageFns<BackupSnapshotResponse> = {
+  encode(message: BackupSnapshotResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.snapshots) {
+      AddedSnapshot.encode(v!, writer.uint32(10).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): BackupSnapshotResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseBackupSnapshotResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.snapshots.push(AddedSnapshot.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): BackupSnapshotResponse {
+    return {
+      snapshots: globalThis.Array.isArray(object?.snapshots)
+        ? object.snapshots.map((e: any) => AddedSnapshot.fromJSON(e))
+        : [],
+    };
+  },
+};
+
+function createBaseAddedSnapshot(): AddedSnapshot {
+  return { target: "", txId: 0 };
+}
+
+export const AddedSnapshot: MessageFns<AddedSnapshot> = {
+  encode(message: AddedSnapshot, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.target !== "") {
+      writer.uint32(10).string(message.target);
+    }
+    if (message.txId !== 0) {
+      writer.uint32(16).uint64(message.txId);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): AddedSnapshot {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseAddedSnapshot();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.target = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.txId = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): AddedSnapshot {
+    return {
+      target: isSet(object.target) ? globalThis.String(object.target) : "",
+      txId: isSet(object.txId)
+        ? globalThis.Number(object.txId)
+        : isSet(object.tx_id)
+        ? globalThis.Number(object.tx_id)
+        : 0,
+    };
+  },
+};
+
+function createBaseReloadBackupRequest(): ReloadBackupRequest {
+  return { database: "" };
+}
+
+export const ReloadBackupRequest: MessageFns<ReloadBackupRequest> = {
+  encode(message: ReloadBackupRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.database !== "") {
+      writer.uint32(10).string(message.database);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ReloadBackupRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseReloadBackupRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.database = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): ReloadBackupRequest {
+    return { database: isSet(object.database) ? globalThis.String(object.database) : "" };
+  },
+};
+
+function createBaseReloadBackupResponse(): ReloadBackupResponse {
+  return {};
+}
+
+export const ReloadBackupResponse: MessageFns<ReloadBackupResponse> = {
+  encode(_: ReloadBackupResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ReloadBackupResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseReloadBackupResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(_: any): ReloadBackupResponse {
+    return {};
   },
 };
 
@@ -2395,13 +2697,37 @@ export const BackupsDefinition = {
       responseStream: true,
       options: {},
     },
-    /** Restores the backups of a database that this node uploads, and compares them with it. One message for each that is equal. */
+    /**
+     * Restores the backups of a database, and compares them with it. One message for each that is equal. A member of a group forwards this
+     * to its primary.
+     */
     test: {
       name: "Test",
       requestType: TestBackupRequest as typeof TestBackupRequest,
       requestStream: false,
       responseType: TestBackupResponse as typeof TestBackupResponse,
       responseStream: true,
+      options: {},
+    },
+    /**
+     * Adds a complete snapshot to the backups of a database and waits for it. Later states then depend on no earlier record, and a failed
+     * test restore is no longer reported. A member of a group forwards this to its primary.
+     */
+    snapshot: {
+      name: "Snapshot",
+      requestType: BackupSnapshotRequest as typeof BackupSnapshotRequest,
+      requestStream: false,
+      responseType: BackupSnapshotResponse as typeof BackupSnapshotResponse,
+      responseStream: false,
+      options: {},
+    },
+    /** Tells a member of a group that another one has changed the backups of a database, or waits for an upload. */
+    reload: {
+      name: "Reload",
+      requestType: ReloadBackupRequest as typeof ReloadBackupRequest,
+      requestStream: false,
+      responseType: ReloadBackupResponse as typeof ReloadBackupResponse,
+      responseStream: false,
       options: {},
     },
     /** Creates a database from a backup, or replaces one. */
@@ -2462,7 +2788,10 @@ export const BackupsService = {
       Buffer.from(VerifyBackupResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): VerifyBackupResponse => VerifyBackupResponse.decode(value),
   },
-  /** Restores the backups of a database that this node uploads, and compares them with it. One message for each that is equal. */
+  /**
+   * Restores the backups of a database, and compares them with it. One message for each that is equal. A member of a group forwards this
+   * to its primary.
+   */
   test: {
     path: "/quorate.v1.Backups/Test" as const,
     requestStream: false as const,
@@ -2471,6 +2800,32 @@ export const BackupsService = {
     requestDeserialize: (value: Buffer): TestBackupRequest => TestBackupRequest.decode(value),
     responseSerialize: (value: TestBackupResponse): Buffer => Buffer.from(TestBackupResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): TestBackupResponse => TestBackupResponse.decode(value),
+  },
+  /**
+   * Adds a complete snapshot to the backups of a database and waits for it. Later states then depend on no earlier record, and a failed
+   * test restore is no longer reported. A member of a group forwards this to its primary.
+   */
+  snapshot: {
+    path: "/quorate.v1.Backups/Snapshot" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: BackupSnapshotRequest): Buffer =>
+      Buffer.from(BackupSnapshotRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): BackupSnapshotRequest => BackupSnapshotRequest.decode(value),
+    responseSerialize: (value: BackupSnapshotResponse): Buffer =>
+      Buffer.from(BackupSnapshotResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): BackupSnapshotResponse => BackupSnapshotResponse.decode(value),
+  },
+  /** Tells a member of a group that another one has changed the backups of a database, or waits for an upload. */
+  reload: {
+    path: "/quorate.v1.Backups/Reload" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: ReloadBackupRequest): Buffer => Buffer.from(ReloadBackupRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): ReloadBackupRequest => ReloadBackupRequest.decode(value),
+    responseSerialize: (value: ReloadBackupResponse): Buffer =>
+      Buffer.from(ReloadBackupResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): ReloadBackupResponse => ReloadBackupResponse.decode(value),
   },
   /** Creates a database from a backup, or replaces one. */
   restore: {
@@ -2501,8 +2856,18 @@ export interface BackupsServer extends UntypedServiceImplementation {
   log: handleServerStreamingCall<BackupLogRequest, BackupLogResponse>;
   /** Reads a whole backup and checks it. */
   verify: handleServerStreamingCall<VerifyBackupRequest, VerifyBackupResponse>;
-  /** Restores the backups of a database that this node uploads, and compares them with it. One message for each that is equal. */
+  /**
+   * Restores the backups of a database, and compares them with it. One message for each that is equal. A member of a group forwards this
+   * to its primary.
+   */
   test: handleServerStreamingCall<TestBackupRequest, TestBackupResponse>;
+  /**
+   * Adds a complete snapshot to the backups of a database and waits for it. Later states then depend on no earlier record, and a failed
+   * test restore is no longer reported. A member of a group forwards this to its primary.
+   */
+  snapshot: handleUnaryCall<BackupSnapshotRequest, BackupSnapshotResponse>;
+  /** Tells a member of a group that another one has changed the backups of a database, or waits for an upload. */
+  reload: handleUnaryCall<ReloadBackupRequest, ReloadBackupResponse>;
   /** Creates a database from a backup, or replaces one. */
   restore: handleServerStreamingCall<RestoreRequest, RestoreResponse>;
   /** Compares the rows of a database with those of a restored copy on the same node, and plans how to copy them back. */
@@ -2540,13 +2905,51 @@ export interface BackupsClient extends Client {
     metadata?: Metadata,
     options?: Partial<CallOptions>,
   ): ClientReadableStream<VerifyBackupResponse>;
-  /** Restores the backups of a database that this node uploads, and compares them with it. One message for each that is equal. */
+  /**
+   * Restores the backups of a database, and compares them with it. One message for each that is equal. A member of a group forwards this
+   * to its primary.
+   */
   test(request: TestBackupRequest, options?: Partial<CallOptions>): ClientReadableStream<TestBackupResponse>;
   test(
     request: TestBackupRequest,
     metadata?: Metadata,
     options?: Partial<CallOptions>,
   ): ClientReadableStream<TestBackupResponse>;
+  /**
+   * Adds a complete snapshot to the backups of a database and waits for it. Later states then depend on no earlier record, and a failed
+   * test restore is no longer reported. A member of a group forwards this to its primary.
+   */
+  snapshot(
+    request: BackupSnapshotRequest,
+    callback: (error: ServiceError | null, response: BackupSnapshotResponse) => void,
+  ): ClientUnaryCall;
+  snapshot(
+    request: BackupSnapshotRequest,
+    metadata: Metadata,
+    callback: (error: ServiceError | null, response: BackupSnapshotResponse) => void,
+  ): ClientUnaryCall;
+  snapshot(
+    request: BackupSnapshotRequest,
+    metadata: Metadata,
+    options: Partial<CallOptions>,
+    callback: (error: ServiceError | null, response: BackupSnapshotResponse) => void,
+  ): ClientUnaryCall;
+  /** Tells a member of a group that another one has changed the backups of a database, or waits for an upload. */
+  reload(
+    request: ReloadBackupRequest,
+    callback: (error: ServiceError | null, response: ReloadBackupResponse) => void,
+  ): ClientUnaryCall;
+  reload(
+    request: ReloadBackupRequest,
+    metadata: Metadata,
+    callback: (error: ServiceError | null, response: ReloadBackupResponse) => void,
+  ): ClientUnaryCall;
+  reload(
+    request: ReloadBackupRequest,
+    metadata: Metadata,
+    options: Partial<CallOptions>,
+    callback: (error: ServiceError | null, response: ReloadBackupResponse) => void,
+  ): ClientUnaryCall;
   /** Creates a database from a backup, or replaces one. */
   restore(request: RestoreRequest, options?: Partial<CallOptions>): ClientReadableStream<RestoreResponse>;
   restore(

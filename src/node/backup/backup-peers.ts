@@ -1,0 +1,94 @@
+import type { Database, Upstream } from '../../database/interface.ts';
+import type { RemoteBackups } from '../../grpc-client/interface.ts';
+import type { BackupSnapshotResponse } from '../../proto/interface.ts';
+import { answerInTime, holdsInTime, type Runtime } from '../../runtime/interface.ts';
+import type { DatabaseSpecification } from '../databases/specification.ts';
+import type { UpstreamClients } from '../following/upstream-clients.ts';
+import type { DatabaseBackup } from './database-backup.ts';
+
+/** How long a member may take to confirm that it has reloaded a backup, in milliseconds. */
+const reloadLimitMs = 2_000;
+
+/** How long a forwarded call waits until this copy has its role in the group. */
+const settling = { limitMs: 5_000, tickMs: 20 };
+
+interface BackupPeersOptions {
+  readonly runtime: Runtime;
+  readonly upstreams: UpstreamClients;
+  /** Undefined without a coordinator. */
+  readonly groups: () => MemberGroups | undefined;
+}
+
+interface MemberGroups {
+  readonly idle: { awaitPrimary(database: string): Promise<void> };
+  readonly commands: { others(database: string): readonly { readonly upstream: Upstream }[] };
+}
+
+/** The part of a `ManagedDatabase` that is needed here. */
+interface LocalCopy {
+  readonly name: string;
+  readonly specification: DatabaseSpecification;
+  readonly backup: DatabaseBackup;
+  require(): Database;
+  use<T>(request: () => Promise<T>): Promise<T>;
+}
+
+/** Calls to the other members of a group about its backups. */
+export class BackupPeers {
+  readonly #options: BackupPeersOptions;
+
+  constructor(options: BackupPeersOptions) {
+    this.#options = options;
+  }
+
+  /**
+   * Makes a call on the primary of an open database's group. Returns undefined without a call if this node is the primary, or if the
+   * database has no group.
+   * @throws QuorateError WRONG_ROLE or UNAVAILABLE while the group has no primary; the errors of the call
+   */
+  async forward<T>(managed: LocalCopy, call: (backups: RemoteBackups) => Promise<T>): Promise<T | undefined> {
+    const { groups, upstreams } = this.#options;
+    if (!managed.specification.isInGroup) {
+      return undefined;
+    }
+    await groups()?.idle.awaitPrimary(managed.name);
+    // The leader is known a moment before this copy follows it or leads.
+    const isSettled = () =>
+      managed.specification.upstream !== undefined || managed.specification.settings?.role === 'primary';
+    await holdsInTime(this.#options.runtime, settling, isSettled);
+    const database = managed.require();
+    return database.settings.role === 'primary'
+      ? undefined
+      : await upstreams.use(database, ({ backups }) => call(backups));
+  }
+
+  /**
+   * Asks the other members to read the backups of a database again. Never fails: a member that is away, or of an earlier version, reads
+   * them when it next opens the database or writes a manifest.
+   */
+  async reloadOthers(database: string): Promise<void> {
+    const { groups, runtime } = this.#options;
+    const late = new AbortController();
+    const calls = (groups()?.commands.others(database) ?? []).map(({ upstream }) =>
+      this.#reload(upstream, database, late.signal),
+    );
+    await answerInTime(runtime.timers, reloadLimitMs, 'reloading', Promise.allSettled(calls)).catch(() => late.abort());
+  }
+
+  async #reload(upstream: Upstream, database: string, signal: AbortSignal): Promise<void> {
+    using client = (await this.#options.upstreams.connectTo(upstream)).client;
+    await client.backups.reload({ database }, signal);
+  }
+}
+
+/** Adds a baseline snapshot to the backups of a database, on the primary if it has a group. @throws as `DatabaseBackup.takeSnapshot` does */
+export function snapshotOnPrimary(
+  managed: LocalCopy,
+  peers: BackupPeers,
+  signal: AbortSignal,
+): Promise<BackupSnapshotResponse> {
+  return managed.use(async () => {
+    const forwarded = await peers.forward(managed, (backups) => backups.snapshot({ database: managed.name }, signal));
+    return forwarded ?? { snapshots: await managed.backup.takeSnapshot(signal) };
+  });
+}

@@ -1,0 +1,89 @@
+import { asQuorateError } from '../../errors/interface.ts';
+import { createBackoff, type Runtime } from '../../runtime/interface.ts';
+
+const retryInitialMs = 1000;
+
+/** Longest pause between two attempts, in milliseconds. An attempt at a snapshot can upload the whole database. */
+const retryMaxMs = {
+  'test result': 30_000,
+  'baseline snapshot': 30 * 60_000,
+  'replacement snapshot': 30 * 60_000,
+} as const;
+
+interface TaskName {
+  readonly kind: keyof typeof retryMaxMs;
+  /** URL of the backup. */
+  readonly target: string;
+}
+
+interface Task extends TaskName {
+  readonly stop: AbortController;
+}
+
+type Work<Result> = (signal: AbortSignal) => Promise<Result>;
+
+/** The work on the backups of an open database beside its uploads. Disposing of it cancels the work and waits for its end. */
+export class BackupTasks implements AsyncDisposable {
+  readonly #runtime: Runtime;
+  readonly #database: string;
+  readonly #closed = new AbortController();
+  readonly #tasks = new Set<Task>();
+  readonly #running = new Set<Promise<unknown>>();
+
+  constructor(runtime: Runtime, database: string) {
+    this.#runtime = runtime;
+    this.#database = database;
+  }
+
+  /** Runs work once, for a caller that waits. */
+  async run<Result>(signal: AbortSignal | undefined, work: Work<Result>): Promise<Result> {
+    const running = work(signal === undefined ? this.#closed.signal : AbortSignal.any([signal, this.#closed.signal]));
+    this.#running.add(running);
+    try {
+      return await running;
+    } finally {
+      this.#running.delete(running);
+    }
+  }
+
+  /** Repeats work in the background until it succeeds. Does nothing while a task of this name is running. */
+  start(name: TaskName, work: Work<unknown>): void {
+    if (!this.#tasks.values().some(({ kind, target }) => kind === name.kind && target === name.target)) {
+      const task = { ...name, stop: new AbortController() };
+      this.#tasks.add(task);
+      void this.run(task.stop.signal, (signal) => this.#repeat(task, work, signal));
+    }
+  }
+
+  cancelIf(isObsolete: (task: TaskName) => boolean): void {
+    for (const task of this.#tasks.values().filter(isObsolete)) {
+      this.#tasks.delete(task);
+      task.stop.abort();
+    }
+  }
+
+  async #repeat(task: Task, work: Work<unknown>, signal: AbortSignal): Promise<void> {
+    const { random, timers, logger } = this.#runtime;
+    const backoff = createBackoff(random, retryInitialMs, retryMaxMs[task.kind]);
+    for (let loggedCode = ''; !signal.aborted; ) {
+      try {
+        await work(signal);
+        break;
+      } catch (error) {
+        const { code, message } = asQuorateError(error);
+        if (!signal.aborted && code !== loggedCode) {
+          const fields = { database: this.#database, target: task.target, code, error: message };
+          logger.warn(fields, `cannot update the ${task.kind} of the backup; retrying`);
+        }
+        loggedCode = code;
+        await timers.sleep(backoff.nextDelayMs(), signal).catch(() => {});
+      }
+    }
+    this.#tasks.delete(task);
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    this.#closed.abort();
+    await Promise.allSettled(this.#running);
+  }
+}

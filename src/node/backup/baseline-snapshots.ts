@@ -1,0 +1,159 @@
+import path from 'node:path';
+import * as v from 'valibot';
+import { addBaseline, type BackupAccess, Budget, baselineState } from '../../backup/interface.ts';
+import type { Database } from '../../database/interface.ts';
+import { QuorateError } from '../../errors/interface.ts';
+import { OptionalFile } from '../../runtime/interface.ts';
+import type { NodeBackups } from './node-backups.ts';
+
+/**
+ * Number of databases of a node that stay open only to wait for their turn. Others lose their place when they become idle, and get a
+ * new one when they are next opened.
+ */
+const maxHeldDatabases = 64;
+
+const fileSchema = v.object({
+  /** Hexadecimal: a database that has replaced this one has other backups. */
+  databaseId: v.string(),
+  targets: v.array(v.string()),
+});
+
+interface BaselineSnapshotsOptions {
+  readonly node: NodeBackups;
+  readonly database: Database;
+  readonly access: (target: string, signal: AbortSignal) => Promise<BackupAccess>;
+  /** Makes the uploader read the backup again and upload at once, on whichever member it runs. */
+  readonly reloadUploaders: () => Promise<void>;
+}
+
+/**
+ * Adds baseline snapshots (`src/backup/baseline.ts`) to the backups of an open database: on request, and once to each backup that an
+ * earlier version has begun, because those versions could commit changes that never reached the log.
+ */
+export class BaselineSnapshots {
+  readonly #options: BaselineSnapshotsOptions;
+  /** The targets that are known to have a baseline. The backup is what counts; this file only saves requests at each opening. */
+  readonly #file: OptionalFile<v.InferOutput<typeof fileSchema>>;
+  /** Two snapshots of the same database at the same time would make each other useless. */
+  readonly #turns = new Budget(1);
+  #holds = 0;
+
+  constructor(options: BaselineSnapshotsOptions) {
+    const { node, database } = options;
+    this.#options = options;
+    this.#file = new OptionalFile({
+      runtime: node.runtime,
+      path: path.join(database.directory, 'backup-baselines.json'),
+      subject: 'which backups have a baseline snapshot',
+      parse: (value) => v.parse(fileSchema, value),
+    });
+  }
+
+  /** Whether the database should not become idle now. */
+  get needsDatabase(): boolean {
+    return this.#holds > 0;
+  }
+
+  #hold(): Disposable {
+    this.#holds += 1;
+    return {
+      [Symbol.dispose]: () => {
+        this.#holds -= 1;
+      },
+    };
+  }
+
+  /** Adds a snapshot in its turn, if the backup has never had a baseline. */
+  async takeIfMissing(target: string, signal: AbortSignal): Promise<void> {
+    if (await this.#isMissing(target, signal)) {
+      using _turn = await this.#awaitTurn(signal);
+      // A requested snapshot may have been faster.
+      if (!this.#knownTargets().includes(target)) {
+        await this.take(target, signal);
+      }
+    }
+  }
+
+  async #isMissing(target: string, signal: AbortSignal): Promise<boolean> {
+    if (this.#knownTargets().includes(target)) {
+      return false;
+    }
+    using _hold = this.#hold();
+    const state = await baselineState(await this.#options.access(target, signal));
+    if (state === 'present') {
+      this.#remember(target);
+    }
+    return state === 'missing';
+  }
+
+  /** Adds a snapshot after the other databases of this node that wait for one. */
+  async takeInTurn(target: string, signal: AbortSignal): Promise<void> {
+    using _turn = await this.#awaitTurn(signal);
+    await this.take(target, signal);
+  }
+
+  async #awaitTurn(signal: AbortSignal): Promise<Disposable> {
+    const { baselineTurns } = this.#options.node;
+    using _hold = baselineTurns.waiting < maxHeldDatabases ? this.#hold() : undefined;
+    return await baselineTurns.take(1, signal);
+  }
+
+  /** Adds a snapshot now, and returns its last transaction. @throws QuorateError as `addBaseline` does */
+  async take(target: string, signal: AbortSignal): Promise<number> {
+    const { node, database, access, reloadUploaders } = this.#options;
+    using _hold = this.#hold();
+    using _turn = await this.#turns.take(1, signal);
+    const txId = await addBaseline({ ...(await access(target, signal)), prepare: () => this.#prepare(signal) });
+    this.#remember(target);
+    await reloadUploaders();
+    const message = `the backup has a new snapshot from the ${database.settings.role}`;
+    node.runtime.logger.info({ database: database.name, target, txId }, message);
+    return txId;
+  }
+
+  /**
+   * A primary logs a marker, so that the snapshot has a transaction of its own. At the position of an older snapshot, restores would
+   * never use that one again, although it may hold the only copy of some rows.
+   */
+  async #prepare(signal: AbortSignal): Promise<number> {
+    const { node, database, reloadUploaders } = this.#options;
+    let txId = database.positions().applied;
+    if (database.settings.role === 'primary') {
+      const marker = Buffer.from(node.runtime.random.bytes(16)).toString('hex');
+      txId = await unlessAborted(database.verifications.write(marker), signal);
+    } else {
+      // A repair changes the content of a replica without changing its position.
+      database.snapshots.discard();
+    }
+    await reloadUploaders();
+    return txId;
+  }
+
+  get #databaseId(): string {
+    return Buffer.from(this.#options.database.databaseId ?? []).toString('hex');
+  }
+
+  #knownTargets(): readonly string[] {
+    const stored = this.#file.read();
+    return stored?.databaseId === this.#databaseId ? stored.targets : [];
+  }
+
+  #remember(target: string): void {
+    this.#file.write({ databaseId: this.#databaseId, targets: [...new Set([...this.#knownTargets(), target])] });
+  }
+}
+
+/** A write can wait for acknowledgements or an open transaction, which closing the database must not. */
+async function unlessAborted<T>(work: Promise<T>, signal: AbortSignal): Promise<T> {
+  const aborted = Promise.withResolvers<never>();
+  const abort = () => aborted.reject(new QuorateError('CANCELLED', 'the snapshot was cancelled'));
+  signal.addEventListener('abort', abort, { once: true });
+  if (signal.aborted) {
+    abort();
+  }
+  try {
+    return await Promise.race([work, aborted.promise]);
+  } finally {
+    signal.removeEventListener('abort', abort);
+  }
+}

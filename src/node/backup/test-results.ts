@@ -1,0 +1,200 @@
+import path from 'node:path';
+import { isDeepStrictEqual } from 'node:util';
+import * as v from 'valibot';
+import {
+  addTestRecord,
+  type BackupAccess,
+  type BackupTest,
+  readTestRecord,
+  type TestRecord,
+  testRecordSchema,
+} from '../../backup/interface.ts';
+import { type Database, failureOf } from '../../database/interface.ts';
+import { type ErrorCode, QuorateError } from '../../errors/interface.ts';
+import { OptionalFile, type Runtime } from '../../runtime/interface.ts';
+import { SerialQueue } from '../serial-queue.ts';
+
+export type TestVerdict =
+  | { readonly kind: 'matches'; readonly snapshotTxId: number }
+  /** The backup has other content than the database, or a record that cannot be applied. */
+  | { readonly kind: 'differs'; readonly error: QuorateError }
+  /** The restore has failed for another reason, such as a damaged object. */
+  | { readonly kind: 'failed'; readonly error: QuorateError };
+
+/** What one test restore has found. */
+export interface TestOutcome {
+  /** When it ended, in milliseconds since 1970. */
+  readonly atMs: number;
+  readonly txId: number;
+  /** The node whose content was compared. */
+  readonly nodeId: string;
+  readonly verdict: TestVerdict;
+}
+
+/**
+ * What is known after a test. A difference outlasts later tests: one that begins with a newer snapshot, or compares another node after
+ * a switchover, can succeed although earlier states are still wrong and the former primary has the only copy of some rows.
+ */
+function afterTest(previous: BackupTest | undefined, { atMs, txId, nodeId, verdict }: TestOutcome): BackupTest {
+  if (previous === undefined || previous.differsAtTxId === 0) {
+    const failure = verdict.kind === 'matches' ? undefined : failureOf(verdict.error, atMs);
+    return verdict.kind === 'differs'
+      ? { atMs, txId, failure, differsAtTxId: txId, differsFromNodeId: nodeId }
+      : { atMs, txId, failure, differsAtTxId: 0 };
+  }
+  const isDisproved =
+    verdict.kind === 'matches' &&
+    nodeId === previous.differsFromNodeId &&
+    verdict.snapshotTxId <= previous.differsAtTxId;
+  return isDisproved ? { atMs, txId, differsAtTxId: 0 } : { ...previous, atMs, txId };
+}
+
+const fileSchema = v.object({
+  /** Hexadecimal: results of a replaced database do not count. */
+  databaseId: v.string(),
+  /** By target. Earlier versions read and write only this list. */
+  tests: v.array(v.tuple([v.string(), v.unwrap(testRecordSchema.entries.test)])),
+  /** The number of the record of each target. */
+  seqs: v.optional(v.array(v.tuple([v.string(), v.number()]))),
+});
+
+type StoredResults = v.InferOutput<typeof fileSchema>;
+
+interface TestResultsOptions {
+  readonly runtime: Runtime;
+  readonly database: Pick<Database, 'directory' | 'databaseId'>;
+  readonly access: (target: string, signal: AbortSignal) => Promise<BackupAccess>;
+  /** Called after a record was added to a backup. */
+  readonly onStored: () => Promise<void>;
+}
+
+/**
+ * The results of the test restores of an open database. Each is stored in its backup for the other nodes, and in the folder of the
+ * database, so that it is known at once after a restart and while the backup is unreachable. The record with the higher number counts.
+ */
+export class TestResults {
+  readonly #options: TestResultsOptions;
+  readonly #file: OptionalFile<StoredResults>;
+  readonly #turns = new SerialQueue();
+  /** By target. Tests of earlier transactions that were running during a repair are obsolete. */
+  readonly #repairedTxIds = new Map<string, number>();
+  #loaded: Map<string, TestRecord> | undefined;
+
+  constructor(options: TestResultsOptions) {
+    this.#options = options;
+    this.#file = new OptionalFile({
+      runtime: options.runtime,
+      path: path.join(options.database.directory, 'backup-tests.json'),
+      subject: 'when backups were tested',
+      parse: (value) => v.parse(fileSchema, value),
+    });
+  }
+
+  last(target: string): BackupTest | undefined {
+    return this.#records.get(target)?.test;
+  }
+
+  /** Adopts the record in the backup, or stores the one of this node there if it is newer. @throws the errors of the store */
+  synchronize(target: string, signal: AbortSignal): Promise<void> {
+    return this.#turns.run(async () => {
+      const access = await this.#options.access(target, signal);
+      const storedSeq = await this.#adopt(target, access);
+      const own = this.#records.get(target);
+      if (own !== undefined && own.seq > storedSeq) {
+        await this.#store(target, own, access);
+      }
+    });
+  }
+
+  /** @throws the errors of the store; the result is kept on this node, and `synchronize` stores it later */
+  noteTest(target: string, outcome: TestOutcome, signal: AbortSignal): Promise<void> {
+    const isObsolete = () => outcome.txId < (this.#repairedTxIds.get(target) ?? 0);
+    return this.#change(target, (previous) => (isObsolete() ? previous : afterTest(previous, outcome)), signal);
+  }
+
+  /** Ends the report of a failed test, because the backup has a requested snapshot at `txId`. @throws as `noteTest` does */
+  noteRepair(target: string, txId: number, signal: AbortSignal): Promise<void> {
+    this.#repairedTxIds.set(target, txId);
+    return this.#change(target, (previous) => (previous?.failure === undefined ? previous : undefined), signal);
+  }
+
+  #change(
+    target: string,
+    change: (previous: BackupTest | undefined) => BackupTest | undefined,
+    signal: AbortSignal,
+  ): Promise<void> {
+    return this.#turns.run(async () => {
+      const access = await this.#options.access(target, signal);
+      // The change must not be lost if the backup cannot be read. Storing it then fails, too, and reports the error.
+      const storedSeq = await this.#adopt(target, access).catch(() => 0);
+      const previous = this.#records.get(target);
+      const test = change(previous?.test);
+      if (test !== previous?.test) {
+        this.#set(target, { seq: Math.max(storedSeq, previous?.seq ?? 0) + 1, test });
+      }
+      const own = this.#records.get(target);
+      if (own !== undefined && own.seq > storedSeq) {
+        await this.#store(target, own, access);
+      }
+    });
+  }
+
+  /** Returns the highest number in the backup. */
+  async #adopt(target: string, access: BackupAccess): Promise<number> {
+    const { seq, record } = await readTestRecord(access);
+    const own = this.#records.get(target);
+    if (record !== undefined && seq >= (own?.seq ?? 0) && !isDeepStrictEqual(record, own)) {
+      this.#set(target, record);
+    }
+    return seq;
+  }
+
+  async #store(target: string, record: TestRecord, access: BackupAccess): Promise<void> {
+    if (!(await addTestRecord(access, record))) {
+      this.#set(target, { ...record, seq: record.seq + 1 });
+      throw new QuorateError('BACKUP_UNAVAILABLE', 'another node has stored the result of a test at the same time');
+    }
+    await this.#options.onStored();
+  }
+
+  get #databaseId(): string {
+    return Buffer.from(this.#options.database.databaseId ?? []).toString('hex');
+  }
+
+  get #records(): Map<string, TestRecord> {
+    if (this.#loaded === undefined) {
+      const stored = this.#file.read();
+      this.#loaded = stored?.databaseId === this.#databaseId ? recordsOf(stored) : new Map();
+    }
+    return this.#loaded;
+  }
+
+  #set(target: string, record: TestRecord): void {
+    const records = [...this.#records.set(target, record)];
+    this.#file.write({
+      databaseId: this.#databaseId,
+      tests: records.flatMap(([one, { test }]): StoredResults['tests'] => (test === undefined ? [] : [[one, test]])),
+      seqs: records.map(([one, { seq }]) => [one, seq]),
+    });
+  }
+}
+
+function recordsOf({ tests, seqs }: StoredResults): Map<string, TestRecord> {
+  if (seqs === undefined) {
+    return new Map(tests.map(([target, test]) => [target, earlierRecord(test)]));
+  }
+  const byTarget = new Map(tests);
+  return new Map(seqs.map(([target, seq]) => [target, { seq, test: byTarget.get(target) }]));
+}
+
+const recordFailures: ReadonlySet<ErrorCode> = new Set(['DIVERGED', 'SCHEMA_MISMATCH', 'PROTOCOL_ERROR']);
+
+/** The result of an earlier version, which only this node knows. A failure gets a number, so that it is stored in the backup. */
+function earlierRecord(test: BackupTest): TestRecord {
+  const { failure, txId } = test;
+  if (failure === undefined) {
+    return { seq: 0, test };
+  }
+  const differs = recordFailures.has(failure.code) || failure.message.includes('differs from the database');
+  return { seq: 1, test: differs ? { ...test, differsAtTxId: txId } : test };
+}
