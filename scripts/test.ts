@@ -1,10 +1,11 @@
 /** Runs the tests; CONTRIBUTING.md describes the flags. Ends with `N passed, N failed`. */
 import { parseArgs } from 'node:util';
 import { useProgram } from './program.ts';
+import { findAffected, findChangedFiles } from './testing/changed.ts';
 import { recordDurations } from './testing/durations.ts';
 import { repeatTransientFailures } from './testing/repeats.ts';
 import { runSideBySide } from './testing/schedule.ts';
-import { findQuickTestFiles, findTestFiles } from './testing/selection.ts';
+import { findQuickTestFiles, findTestFiles, root } from './testing/selection.ts';
 import { type FileOutcome, runFile, type TestCounts } from './testing/test-file.ts';
 
 /** The heading under which the reporter lists the failures of a file. */
@@ -46,14 +47,31 @@ function printFailures(outcomes: readonly FileOutcome[], unstable: readonly File
   }
 }
 
+function selectFiles(paths: readonly string[], flags: { all: boolean; changed: boolean; since?: string }): string[] {
+  const isForChanges = flags.changed || flags.since !== undefined;
+  if (paths.length === 0 && !flags.all && !isForChanges) {
+    return findQuickTestFiles();
+  }
+  const names = paths.length > 0 ? findTestFiles(paths) : findTestFiles();
+  if (!isForChanges) {
+    return names;
+  }
+  const changed = findChangedFiles(root, flags.since);
+  const affected = findAffected(root, names, changed);
+  console.log(`${changed.length} changed files can affect ${affected.length} of ${names.length} test files`);
+  if (affected.length === 0) {
+    process.exit(0);
+  }
+  return affected;
+}
+
 if (import.meta.main) {
   const flag = { type: 'boolean', default: false } as const;
   const { values, positionals } = parseArgs({
-    options: { all: flag, 'record-durations': flag },
+    options: { all: flag, changed: flag, since: { type: 'string' }, 'record-durations': flag },
     allowPositionals: true,
   });
-  const everything = values.all ? findTestFiles : findQuickTestFiles;
-  const names = positionals.length > 0 ? findTestFiles(positionals) : everything();
+  const names = selectFiles(positionals, values);
   const counts = await runTests(names, { repeat: values.all, recordDurations: values['record-durations'] });
   if (counts.passed + counts.failed === 0) {
     console.error('No tests found.');
