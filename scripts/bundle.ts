@@ -96,10 +96,26 @@ const shorter: BuildOptions = { minifyWhitespace: true, minifySyntax: true, line
 /** Packages that Quorate depends on are installed beside it. Its source maps give files and lines, not the text: that would double it. */
 const forPackage: BuildOptions = { ...shorter, packages: 'external', sourcemap: 'linked', sourcesContent: false };
 
-/** Starts faster than the package, because it contains its packages. */
+/**
+ * Hashing the password of the administrator is a fifth of the start of a server. Each hash stores its cost, so other builds accept these
+ * hashes. The tests of `src/node/auth`, of the package and of upgrades use the real cost.
+ */
+const cheapPasswordHashes: Plugin = {
+  name: 'cheap password hashes',
+  setup({ onLoad }) {
+    onLoad({ filter: /[\\/]auth[\\/]passwords\.ts$/ }, ({ path: file }) => {
+      const text = readFileSync(file, 'utf8');
+      const contents = text.replace(/^const cost = \{ log2N: \d+/m, 'const cost = { log2N: 10');
+      return contents === text ? { errors: [{ text: 'the cost of hashes was not found' }] } : { contents, loader: 'ts' };
+    });
+  },
+};
+
+/** Starts faster than the package, because it contains its packages and hashes passwords at a low cost. */
 export const forTests: BuildOptions = {
   ...shorter,
   packages: 'bundle',
+  plugins: [cheapPasswordHashes],
   // Bundled packages in CommonJS call `require`, which ES modules lack.
   banner: { js: "const require = process.getBuiltinModule('node:module').createRequire(import.meta.url);" },
 };
@@ -120,8 +136,8 @@ export async function bundle(folder: string, target: BuildOptions = forPackage):
       supported: { using: !('embedded' in entries) },
       logLevel: 'warning',
       metafile: true,
-      plugins: [builtInModules, generatedCode],
       ...target,
+      plugins: [builtInModules, generatedCode, ...(target.plugins ?? [])],
     }),
   );
   const [results] = await Promise.all([
