@@ -1,31 +1,65 @@
-/** Decides when each test file starts. */
+/**
+ * Decides when each test file starts. Tests with servers often wait, for a lease or a timer. They run first, and tests that only compute
+ * fill the processor time that they leave.
+ */
+import os from 'node:os';
 import { longestFirst } from './durations.ts';
 
-/** Number of test files that run at the same time. Tests with servers often wait, so two cores have time for a third file. */
-const concurrency = 3;
+/** So many files always run. */
+const minimumFiles = 3;
 
-/** Tests that never wait. One lane only takes others when none of these is left, so that the cores are always busy. */
+/** More would slow each other too much when all of them stop waiting at once. */
+const maximumFiles = 6;
+
+/** Another file starts when at least so many cores were idle during the last interval. */
+const minimumIdleCores = 0.4;
+
+const intervalMs = 500;
+
+/** Tests that never wait. */
 const busyTests = /^(src|test\/simulation)\//;
 
 /** Starts last: `.ci/run` builds its server while other tests run. */
 const lastTest = /^test\/backup\/s3-store/;
 
+/** Returns a function that tells how many cores were idle on average since its last call. */
+function measureIdleCores(): () => number {
+  const read = () => ({ atMs: performance.now(), idleMs: os.cpus().reduce((sum, { times }) => sum + times.idle, 0) });
+  let last = read();
+  return () => {
+    const before = last;
+    last = read();
+    return (last.idleMs - before.idleMs) / (last.atMs - before.atMs);
+  };
+}
+
 /** Runs each file once, several at a time. */
 export async function runSideBySide<Outcome>(
   names: readonly string[],
   run: (name: string) => Promise<Outcome>,
+  idleCores = measureIdleCores(),
 ): Promise<Outcome[]> {
-  const waiting = longestFirst(names).sort((a, b) => Number(lastTest.test(a)) - Number(lastTest.test(b)));
-  const next = (isBusy: boolean) => {
-    const index = waiting.findIndex((name) => busyTests.test(name) === isBusy);
-    return waiting.splice(Math.max(index, 0), 1)[0];
-  };
+  const waiting = longestFirst(names);
   const outcomes: Outcome[] = [];
-  const runLane = async (isBusy: boolean): Promise<void> => {
-    for (let name = next(isBusy); name !== undefined; name = next(isBusy)) {
-      outcomes.push(await run(name));
+  const runNext = async (preference: { isBusy: boolean }): Promise<void> => {
+    const rank = (name: string) => (lastTest.test(name) ? 2 : busyTests.test(name) === preference.isBusy ? 0 : 1);
+    const best = waiting.reduce((chosen, name) => (rank(name) < rank(chosen) ? name : chosen));
+    waiting.splice(waiting.indexOf(best), 1);
+    outcomes.push(await run(best));
+  };
+  const runLane = async (): Promise<void> => {
+    while (waiting.length > 0) {
+      await runNext({ isBusy: false });
     }
   };
-  await Promise.all(Array.from({ length: concurrency }, (_, index) => runLane(index === 0)));
+  const fillers = new Set<Promise<void>>();
+  const timer = setInterval(() => {
+    if (idleCores() >= minimumIdleCores && waiting.length > 0 && minimumFiles + fillers.size < maximumFiles) {
+      const filler: Promise<void> = runNext({ isBusy: true }).finally(() => fillers.delete(filler));
+      fillers.add(filler);
+    }
+  }, intervalMs);
+  await Promise.all(Array.from({ length: minimumFiles }, runLane)).finally(() => clearInterval(timer));
+  await Promise.all(fillers);
   return outcomes;
 }
