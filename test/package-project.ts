@@ -3,6 +3,7 @@ import { spawnSync } from 'node:child_process';
 import { cpSync, mkdirSync, readdirSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { builtOnce } from './built-once.ts';
 
 /** What bin/pinned-node.mjs exports; it is JavaScript, since it runs before there is anything else. */
 interface PinnedNode {
@@ -66,8 +67,18 @@ function install(place: Place, ...args: string[]): void {
   }
 }
 
-/** Builds and packs a copy, so that the clone is left as it is; returns the archive. */
-export function pack(directory: string): string {
+/** Returns the archive of the package. */
+export function pack(): string {
+  const directory = builtOnce('package', buildArchive);
+  const archive = readdirSync(directory).find((name) => name.endsWith('.tgz'));
+  if (archive === undefined) {
+    throw new Error('npm pack made no archive');
+  }
+  return path.join(directory, archive);
+}
+
+/** Builds and packs a copy, so that the clone is left as it is. */
+function buildArchive(directory: string): void {
   const staging = path.join(directory, 'staging');
   mkdirSync(staging);
   for (const name of ['package.json', 'bin', 'proto', 'docs', 'deploy', 'README.md', 'LICENSE']) {
@@ -80,11 +91,6 @@ export function pack(directory: string): string {
   }
   const scripts = ['--ignore-scripts', '--silent'];
   run({ ...here, directory: staging }, 'npm', 'pack', ...scripts, '--pack-destination', directory);
-  const archive = readdirSync(directory).find((name) => name.endsWith('.tgz'));
-  if (archive === undefined) {
-    throw new Error('npm pack made no archive');
-  }
-  return path.join(directory, archive);
 }
 
 /** The folder of the program of Node in the given version: the one of this clone, or one that is installed in the folder. */

@@ -15,7 +15,7 @@ const maxArchiveBytes = 2.25 * 1024 * 1024;
 let archive = '';
 
 before(() => {
-  archive = pack(temporary);
+  archive = pack();
 });
 after(() => rmSync(temporary, { recursive: true }));
 

@@ -10,8 +10,14 @@ type Condition = () => boolean | Promise<boolean>;
 /** What is waited for, or a function that describes it when the wait was in vain. */
 type Description = string | (() => string);
 
+/** How often a condition is checked, in milliseconds. */
+const pollMs = 10;
+
+/** `eventually` waits up to so much longer between two looks: each is a request that costs the test and a server processor time. */
+const maxBackoffMs = 40;
+
 async function comesTrue(condition: Condition, limitMs: number): Promise<boolean> {
-  for (const end = Date.now() + limitMs; !(await condition()); await sleep(10)) {
+  for (const end = Date.now() + limitMs; !(await condition()); await sleep(pollMs)) {
     if (Date.now() > end) {
       return false;
     }
@@ -68,7 +74,12 @@ export async function within<Result>(limitMs: number, work: Promise<Result>): Pr
 /** Looks until what is found is enough, and returns it. @param wait `untilState` if what is looked at is no data */
 export async function eventually<T>(look: () => Promise<T>, isEnough: (found: T) => boolean, wait = until): Promise<T> {
   let found: T | undefined;
+  const startMs = Date.now();
   const isFound = async () => {
+    const backoffMs = Math.min(maxBackoffMs, Math.floor((Date.now() - startMs) / 25));
+    if (backoffMs > 0) {
+      await sleep(backoffMs);
+    }
     found = await look();
     return isEnough(found);
   };

@@ -4,6 +4,7 @@ import os from 'node:os';
 import path from 'node:path';
 import { run } from 'node:test';
 import { spec, type TestEvent } from 'node:test/reporters';
+import { createBuildsFolder } from '../../test/built-once.ts';
 import { damagePrefix } from '../../test/failures.ts';
 import { isTransient } from './failure-kinds.ts';
 import { root } from './selection.ts';
@@ -11,6 +12,7 @@ import { root } from './selection.ts';
 /** Variables that the runner sets for all tests and the processes that they start. */
 const testEnvironment: Readonly<Record<string, string>> = {
   QUORATE_TEST_RUNNER: String(process.pid),
+  QUORATE_TEST_BUILDS: createBuildsFolder(),
 };
 
 const nodeFlags = [
@@ -129,6 +131,7 @@ class FileResults {
   readonly #levels: TestResult[][] = [[]];
   readonly #finalReasons = new Set<string>();
   #counts: TestCounts = { passed: 0, failed: 0 };
+  #hasReportedTests = false;
   #hasFailed = false;
   #hasFailedOutsideTests = false;
   #hasProcessFailed = false;
@@ -142,7 +145,7 @@ class FileResults {
   }
 
   get isEmpty(): boolean {
-    return !this.#hasFailed && this.#levels[0]?.length === 0;
+    return !this.#hasFailed && !this.#hasReportedTests;
   }
 
   /** Yields the events that people should see. Totals are left out, because only those of the whole run are printed. */
@@ -220,6 +223,7 @@ class FileResults {
     if (data.name === this.#file) {
       return;
     }
+    this.#hasReportedTests = true;
     const inSuite = children.map((child) => ({ ...child, name: `${data.name} ${child.name}` }));
     const siblings = this.#levels[data.nesting] ?? [];
     this.#levels[data.nesting] = [...siblings, ...(isSuite ? inSuite : [{ name: data.name, hasPassed }])];

@@ -13,7 +13,7 @@ import { adminPassword } from '../server-process.ts';
 const temporary = mkdtempSync(path.join(os.tmpdir(), 'quorate-published-'));
 const project = new PackageProject(path.join(temporary, 'project'), here.nodeFolder);
 
-before(() => project.installFolder(fileURLToPath(new URL('.', import.meta.url)), pack(temporary)));
+before(() => project.installFolder(fileURLToPath(new URL('.', import.meta.url)), pack()));
 after(() => rmSync(temporary, { recursive: true, force: true }));
 
 /** Starts the program with a database file, and the settings beside it. */

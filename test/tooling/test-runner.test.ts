@@ -62,7 +62,8 @@ function repeated({ lines }: RunnerResult): string[] {
 }
 
 test('passing files end with the sum of their tests and exit code 0', () => {
-  const { code, lines } = runFiles(passing, passing, skipping);
+  const skippedSuite = "import { describe } from 'node:test'; describe('needs a program', { skip: true }, () => {});";
+  const { code, lines } = runFiles(passing, passing, skipping, skippedSuite);
   assert.equal(lines.at(-1), '5 passed, 0 failed');
   assert.equal(code, 0);
 });

@@ -1,8 +1,9 @@
 /** Earlier versions of Quorate, from the history of this clone. */
 import { execFileSync, spawnSync } from 'node:child_process';
-import { mkdirSync, symlinkSync } from 'node:fs';
+import { existsSync, mkdirSync, symlinkSync } from 'node:fs';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { builtOnce } from '../built-once.ts';
 
 const root = fileURLToPath(new URL('../..', import.meta.url));
 
@@ -23,12 +24,34 @@ export const releaseMissing: string | false =
     ? false
     : 'this clone lacks the history; get it with: git fetch --unshallow';
 
-/** Unpacks the sources into a new folder, with the dependencies of this clone. Returns the command that runs them. */
+/**
+ * Makes a new folder a link to the sources of a released version, which tests must not change. Returns the command that runs its build,
+ * with the dependencies of this clone.
+ */
 export function unpackRelease(folder: string, commit: Release = oldest): readonly string[] {
-  unpackFiles(folder, commit, ['bin', 'src', 'proto', 'package.json']);
-  symlinkSync(path.join(root, 'node_modules'), path.join(folder, 'node_modules'));
+  const built = builtOnce(commit, (into) => buildRelease(into, commit));
+  symlinkSync(path.join(built, 'sources'), folder);
   // Otherwise its threads would run the program that was built for the tests.
-  return ['env', '-u', 'QUORATE_BUILT_PROGRAM', process.execPath, path.join(folder, 'bin', 'quorate')];
+  return ['env', '-u', 'QUORATE_BUILT_PROGRAM', process.execPath, path.join(built, 'program', 'bin', 'quorate')];
+}
+
+/** Builds a version as its package was built: from its sources, each process and thread takes seconds to start. */
+function buildRelease(folder: string, commit: Release): void {
+  const sources = path.join(folder, 'sources');
+  const program = path.join(folder, 'program');
+  unpackFiles(sources, commit, ['.']);
+  unpackFiles(program, commit, ['bin', 'proto', 'package.json']);
+  for (const place of [sources, program]) {
+    symlinkSync(path.join(root, 'node_modules'), path.join(place, 'node_modules'));
+  }
+  const dist = path.join(program, 'dist');
+  if (existsSync(path.join(sources, 'scripts', 'bundle.ts'))) {
+    execFileSync(process.execPath, ['scripts/bundle.ts', dist], { cwd: sources });
+  } else {
+    const compiler = path.join(root, 'node_modules', '.bin', 'tsc');
+    const flags = ['--noCheck', '--declaration', 'false', '--outDir', dist];
+    execFileSync(compiler, ['-p', 'tsconfig.build.json', ...flags], { cwd: sources });
+  }
 }
 
 /** Copies files and folders of a released version into a new folder. */
