@@ -1,5 +1,6 @@
 /** Runs all checks and tests for CI. Ends with `N passed, N failed`, the sum of both. */
 import { checks, runCheck } from './checks.ts';
+import { fillCompileCache, useProgram } from './program.ts';
 import { runTests } from './test.ts';
 import { findTestFiles } from './testing/selection.ts';
 
@@ -14,6 +15,8 @@ function runChecks(): string[] {
 }
 
 const failedChecks = runChecks();
+await useProgram();
+await fillCompileCache();
 const tests = await runTests(findTestFiles(), {
   repeat: true,
   recordDurations: process.argv.includes('--record-durations'),

@@ -1,6 +1,8 @@
-import { cpSync, globSync, mkdirSync, renameSync, rmSync, statSync } from 'node:fs';
+import { cpSync, globSync, mkdirSync, mkdtempSync, renameSync, rmSync, statSync } from 'node:fs';
+import os from 'node:os';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
+import type { ServerProcess } from '../test/server-process.ts';
 import { bundle, forTests } from './bundle.ts';
 
 const root = fileURLToPath(new URL('..', import.meta.url));
@@ -14,6 +16,28 @@ const keptProgramMs = 60 * 60_000;
  */
 export async function useProgram(): Promise<void> {
   process.env['QUORATE_BUILT_PROGRAM'] ??= await buildProgram();
+}
+
+/**
+ * Runs a server of the built program once. Node.js caches only the functions that the first process has compiled by its end. If that is a
+ * short command, each later server takes a tenth longer to start.
+ */
+export async function fillCompileCache(): Promise<void> {
+  // This module reads the path of the program when it is loaded.
+  const fixtures = await import('../test/server-process.ts');
+  const directory = mkdtempSync(path.join(os.tmpdir(), 'quorate-warm-up-'));
+  let server: ServerProcess | undefined;
+  try {
+    server = await fixtures.ServerProcess.start({ directory });
+    await server.execute('defaultdb', 'CREATE TABLE t (a)', 'INSERT INTO t VALUES (1)');
+    await server.query('defaultdb', 'SELECT count(*) FROM t');
+    await server.database('defaultdb');
+  } catch {
+    // The tests tell what is wrong with a server that does not work.
+  } finally {
+    await server?.stop();
+    rmSync(directory, { recursive: true });
+  }
 }
 
 /**

@@ -1,5 +1,7 @@
+import { generateKeyPair } from 'node:crypto';
 import { mkdirSync, renameSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
+import { promisify } from 'node:util';
 import {
   type CertificatePair,
   type ConnectionSecurity,
@@ -30,7 +32,15 @@ export class TestAuthority {
 
   static async create(folder: string): Promise<TestAuthority> {
     mkdirSync(folder, { recursive: true });
-    const authority = await createAuthority({ commonName: path.basename(folder), nowMs: Date.now(), ttlMs: day });
+    // A key of the usual size takes several times as long to make, and to sign with.
+    const keys = await promisify(generateKeyPair)('rsa', { modulusLength: 2048 });
+    const privateKey = keys.privateKey.export({ type: 'pkcs8', format: 'pem' }).toString();
+    const authority = await createAuthority({
+      commonName: path.basename(folder),
+      nowMs: Date.now(),
+      ttlMs: day,
+      privateKey,
+    });
     const made = new TestAuthority(folder, authority);
     writeFileSync(made.caPath, authority.certificate);
     return made;

@@ -1,6 +1,6 @@
 /** Chains, many replicas, loops, delays and changes of upstream with real servers. */
 import assert from 'node:assert/strict';
-import { test } from 'node:test';
+import { after, test } from 'node:test';
 import type { CreateDatabaseRequest, DatabaseStatus, UpdateDatabaseRequest } from '../src/proto/interface.ts';
 import { quorate } from './command-line.ts';
 import { loginToken } from './hrana-server.ts';
@@ -49,27 +49,30 @@ async function assertEqualAt(txId: number, expected: string, server: ServerProce
 
 const isRefused = ({ replicator }: DatabaseStatus) => replicator?.state === 'refused';
 
-test('ten replicas of one primary are equal to it, and each is followed on its own', async (t) => {
-  const fixture = new ServerFixture(t);
-  const primary = await fixture.start('primary');
-  const servers = await Promise.all([fixture.start('first'), fixture.start('second')]);
-  await primary.execute('defaultdb', createItems);
+/** For the tests that kill nothing. Each of them has databases of its own. */
+const shared = new ServerFixture({ after });
+const startShared = (name: string) => shared.start(name, `--node-name=${name}`, ...eager);
+const [a, b, c] = await Promise.all([startShared('a'), startShared('b'), startShared('c')]);
+
+test('ten replicas of one primary are equal to it, and each is followed on its own', async () => {
+  await create(a, { database: 'fanned', role: '' });
+  await a.execute('fanned', createItems);
   const replicas = Array.from({ length: 10 }, (_, index) => ({
-    server: servers[index % 2] as ServerProcess,
+    server: index % 2 === 0 ? b : c,
     database: `copy-${index}`,
   }));
   for (const { server, database } of replicas) {
-    await create(server, replicaOf(primary, database, 'defaultdb'));
+    await create(server, replicaOf(a, database, 'fanned'));
   }
   let txId = 0;
   for (let round = 0; round < 100; round += 1) {
-    txId = await primary.execute('defaultdb', insert);
+    txId = await a.execute('fanned', insert);
   }
-  const expected = await primary.digest('defaultdb');
+  const expected = await a.digest('fanned');
   for (const { server, database } of replicas) {
     await assertEqualAt(txId, expected, server, database);
   }
-  const { replicas: attached } = await primary.until('defaultdb', (status) =>
+  const { replicas: attached } = await a.until('fanned', (status) =>
     status.replicas.every(({ appliedTxId }) => appliedTxId === txId),
   );
   assert.equal(new Set(attached.map(({ replicaId }) => replicaId)).size, 10);
@@ -111,89 +114,74 @@ test('a chain of three survives the kill of its middle, and only direct replicas
   );
 });
 
-test('a replica changes its upstream live, at the top and at the foot of a chain, and goes on by position and hash', async (t) => {
-  const fixture = new ServerFixture(t);
-  const primary = await fixture.start('primary');
-  const middle = await fixture.start('middle', ...eager);
-  const leaf = await fixture.start('leaf', ...eager);
-  await create(primary, { database: 'shop', role: '' });
-  await create(middle, replicaOf(primary, 'shop'));
-  await create(leaf, replicaOf(middle, 'shop'));
-  let txId = await primary.execute('shop', createItems, insert);
-  await leaf.until('shop', ({ appliedTxId }) => appliedTxId >= txId);
-  const { databaseId } = await leaf.database('shop');
+test('a replica changes its upstream live, at the top and at the foot of a chain, and goes on by position and hash', async () => {
+  await create(a, { database: 'moved', role: '' });
+  await create(b, replicaOf(a, 'moved'));
+  await create(c, replicaOf(b, 'moved'));
+  let txId = await a.execute('moved', createItems, insert);
+  await c.until('moved', ({ appliedTxId }) => appliedTxId >= txId);
+  const { databaseId } = await c.database('moved');
 
-  await follow(leaf, 'shop', primary);
-  await follow(middle, 'shop', leaf);
-  txId = await primary.execute('shop', insert);
-  await assertEqualAt(txId, await primary.digest('shop'), middle, 'shop');
-  const moved = await middle.database('shop');
-  assert.equal(moved.replicator?.upstream, `127.0.0.1:${leaf.port}/shop`);
+  await follow(c, 'moved', a);
+  await follow(b, 'moved', c);
+  txId = await a.execute('moved', insert);
+  await assertEqualAt(txId, await a.digest('moved'), b, 'moved');
+  const moved = await b.database('moved');
+  assert.equal(moved.replicator?.upstream, `127.0.0.1:${c.port}/moved`);
   assert.deepEqual(moved.databaseId, databaseId);
   // All of the log is still there: nothing was copied anew.
   assert.equal(moved.tipTxId, txId);
 });
 
-test('a loop over two or three servers is refused with its path, and mends itself when it is opened', async (t) => {
-  const fixture = new ServerFixture(t);
-  const [a, b, c] = await Promise.all(
-    ['a', 'b', 'c'].map((name) => fixture.start(name, `--node-name=${name}`, ...eager)),
-  );
-  assert.ok(a && b && c);
-  await create(a, { database: 'shop', role: '' });
-  await create(b, replicaOf(a, 'shop'));
-  await create(c, replicaOf(b, 'shop'));
-  let txId = await a.execute('shop', createItems, insert);
-  await c.until('shop', ({ appliedTxId }) => appliedTxId >= txId);
+test('a loop over two or three servers is refused with its path, and mends itself when it is opened', async () => {
+  await create(a, { database: 'loop', role: '' });
+  await create(b, replicaOf(a, 'loop'));
+  await create(c, replicaOf(b, 'loop'));
+  let txId = await a.execute('loop', createItems, insert);
+  await c.until('loop', ({ appliedTxId }) => appliedTxId >= txId);
 
-  await follow(b, 'shop', c);
-  const refused = await b.until('shop', isRefused);
+  await follow(b, 'loop', c);
+  const refused = await b.until('loop', isRefused);
   assert.equal(refused.replicator?.lastError?.code, 'REPLICATION_LOOP');
-  assert.match(refused.replicator?.reason ?? '', new RegExp(`${c.ready.nodeId}/shop`));
-  assert.equal((await c.database('shop')).replicator?.state, 'streaming');
+  assert.match(refused.replicator?.reason ?? '', new RegExp(`${c.ready.nodeId}/loop`));
+  assert.equal((await c.database('loop')).replicator?.state, 'streaming');
 
   // The same over all three: what was the primary becomes a replica of the last.
-  await follow(b, 'shop', a);
-  await b.until('shop', streams);
-  await follow(a, 'shop', c);
-  await a.until('shop', isRefused);
+  await follow(b, 'loop', a);
+  await b.until('loop', streams);
+  await follow(a, 'loop', c);
+  await a.until('loop', isRefused);
 
-  await update(a, { database: 'shop', role: 'primary' });
-  await follow(b, 'shop', a);
-  await b.until('shop', streams);
-  await follow(c, 'shop', b);
-  txId = await a.execute('shop', insert);
-  await assertEqualAt(txId, await a.digest('shop'), c, 'shop');
+  await update(a, { database: 'loop', role: 'primary' });
+  await follow(b, 'loop', a);
+  await b.until('loop', streams);
+  await follow(c, 'loop', b);
+  txId = await a.execute('loop', insert);
+  await assertEqualAt(txId, await a.digest('loop'), c, 'loop');
 });
 
-test('two new replicas that follow each other are refused although neither has anything', async (t) => {
-  const fixture = new ServerFixture(t);
-  const [a, b] = await Promise.all(['a', 'b'].map((name) => fixture.start(name, ...eager)));
-  assert.ok(a && b);
-  await create(a, replicaOf(b, 'shop'));
-  await create(b, replicaOf(a, 'shop'));
-  const states = async () => [await a.database('shop'), await b.database('shop')];
+test('two new replicas that follow each other are refused although neither has anything', async () => {
+  await create(a, replicaOf(b, 'empty'));
+  await create(b, replicaOf(a, 'empty'));
+  const states = async () => [await a.database('empty'), await b.database('empty')];
   for (let found = await states(); !found.some(isRefused); ) {
     found = await states();
   }
 });
 
-test('databases of one server that would follow each other are refused when they are made or changed', async (t) => {
-  const fixture = new ServerFixture(t);
-  const server = await fixture.start('server');
-  await create(server, replicaOf(server, 'one', 'two'));
-  await assert.rejects(create(server, replicaOf(server, 'two', 'one')), { code: 'REPLICATION_LOOP' });
-  await create(server, { database: 'two', role: '' });
-  await create(server, replicaOf(server, 'three', 'one'));
-  await assert.rejects(
-    update(server, { database: 'two', replicationEnabled: true, ...upstreamFields(server, 'three') }),
-    { code: 'REPLICATION_LOOP' },
-  );
-  assert.equal((await server.database('two')).role, 'primary');
+test('databases of one server that would follow each other are refused when they are made or changed', async () => {
+  await create(a, replicaOf(a, 'one', 'two'));
+  await assert.rejects(create(a, replicaOf(a, 'two', 'one')), { code: 'REPLICATION_LOOP' });
+  await create(a, { database: 'two', role: '' });
+  await create(a, replicaOf(a, 'three', 'one'));
+  await assert.rejects(update(a, { database: 'two', replicationEnabled: true, ...upstreamFields(a, 'three') }), {
+    code: 'REPLICATION_LOOP',
+  });
+  assert.equal((await a.database('two')).role, 'primary');
   const { stderr, exitCode } = await quorate(
     ['database', 'update', 'two', '--replication-enabled', '--replication-primary-database', 'one'].concat(
       ['--replication-primary-username=admin', `--replication-primary-password=${adminPassword}`],
-      ['--port', String(server.port), '--token', await loginToken(server)],
+      ['--port', String(a.port), '--token', await loginToken(a)],
     ),
   );
   assert.match(stderr, /REPLICATION_LOOP/);
@@ -237,25 +225,24 @@ test('a delayed replica acknowledges at once, shows late, keeps its delay over a
   assert.deepEqual(await again.query('shop', 'SELECT count(*) FROM items'), [[1n]]);
 });
 
-test('a delay is changed live: a short one shows what is old enough, none shows everything', async (t) => {
-  const fixture = new ServerFixture(t);
-  const server = await fixture.start('server');
-  const request = replicaOf(server, 'late', 'defaultdb');
+test('a delay is changed live: a short one shows what is old enough, none shows everything', async () => {
+  await create(a, { database: 'early', role: '' });
+  const request = replicaOf(a, 'late', 'early');
   assert.ok(request.replication);
-  await create(server, { ...request, replication: { ...request.replication, delayMs: hour } });
-  const txId = await server.execute('defaultdb', createItems);
-  await server.until('late', ({ durableTxId }) => durableTxId >= txId);
-  assert.equal((await server.database('late')).appliedTxId, 0);
-  await update(server, { database: 'late', replicationDelayMs: 1_000 });
-  await server.until('late', ({ appliedTxId }) => appliedTxId === txId);
+  await create(a, { ...request, replication: { ...request.replication, delayMs: hour } });
+  const txId = await a.execute('early', createItems);
+  await a.until('late', ({ durableTxId }) => durableTxId >= txId);
+  assert.equal((await a.database('late')).appliedTxId, 0);
+  await update(a, { database: 'late', replicationDelayMs: 1_000 });
+  await a.until('late', ({ appliedTxId }) => appliedTxId === txId);
   const at = Date.now();
-  const second = await server.execute('defaultdb', insert);
-  await server.until('late', ({ appliedTxId }) => appliedTxId === second);
+  const second = await a.execute('early', insert);
+  await a.until('late', ({ appliedTxId }) => appliedTxId === second);
   assert.ok(Date.now() - at >= 1_000, 'the delay was kept');
-  await update(server, { database: 'late', replicationDelayMs: hour });
-  const third = await server.execute('defaultdb', insert);
-  await server.until('late', ({ durableTxId }) => durableTxId >= third);
-  assert.equal((await server.database('late')).appliedTxId, second);
-  await update(server, { database: 'late', replicationDelayMs: 0 });
-  await server.until('late', ({ appliedTxId }) => appliedTxId === third);
+  await update(a, { database: 'late', replicationDelayMs: hour });
+  const third = await a.execute('early', insert);
+  await a.until('late', ({ durableTxId }) => durableTxId >= third);
+  assert.equal((await a.database('late')).appliedTxId, second);
+  await update(a, { database: 'late', replicationDelayMs: 0 });
+  await a.until('late', ({ appliedTxId }) => appliedTxId === third);
 });

@@ -14,7 +14,9 @@ const program = path.join(directory, 'check');
 
 /** Builds the program once; a reason when this machine cannot, because it has no Go or no modules. */
 function build(): string | undefined {
-  const { status, stderr, error } = spawnSync('go', ['build', '-o', program], { cwd: source, encoding: 'utf8' });
+  // Without optimizations it is built sooner, and shares the compiled standard library with the S3 server of `.ci/run`.
+  const args = ['build', '-gcflags=all=-N -l', '-o', program];
+  const { status, stderr, error } = spawnSync('go', args, { cwd: source, encoding: 'utf8' });
   if (error !== undefined) {
     return `Go is not installed: ${error.message}`;
   }
