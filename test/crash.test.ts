@@ -10,7 +10,7 @@ import { NodeClient } from '../src/grpc-client/interface.ts';
 import { createSeededRandom, type Random } from '../src/runtime/interface.ts';
 import { program } from './program.ts';
 import { adminPassword, follow, ServerFixture, type ServerProcess } from './server-process.ts';
-import { until } from './until.ts';
+import { untilState } from './until.ts';
 import { loadSchema, WriteLoad } from './write-load.ts';
 
 const database = 'defaultdb';
@@ -73,7 +73,7 @@ test(`a primary under load that is killed ${killsUnderLoad + killsWhileStarting}
     const running = load.run(client, 12);
     await sleep(between(random, 0, 350));
     // On a slow machine, clients may still have nothing to lose.
-    await until('writes are acknowledged', () => load.acknowledged.size > kill * 5);
+    await untilState('writes are acknowledged', () => load.acknowledged.size > kill * 5);
     const victim = kill % 7 === 3 ? kill % 2 : undefined;
     await Promise.all([primary.stop('SIGKILL'), victim === undefined ? undefined : replicas[victim]?.stop('SIGKILL')]);
     await running;

@@ -34,6 +34,13 @@ export function mentionsDamage(text: string): boolean {
   return damage.test(text);
 }
 
+/** For tests that try again by themselves: throws an error that tells of damage, which another attempt must not hide. */
+export function rethrowDamage(error: { readonly code?: unknown; readonly message?: string }): void {
+  if (mentionsDamage(`${String(error.code)} ${error.message}`)) {
+    throw error;
+  }
+}
+
 /** Begins the lines of standard error with which a test process passes such log lines of its servers to the runner. */
 export const damagePrefix = '[damage] ';
 

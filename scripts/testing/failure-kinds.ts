@@ -53,8 +53,18 @@ export function isTransient(thrown: unknown): boolean {
   if (error.code === 'ERR_ASSERTION') {
     return hasMetUnavailability(error);
   }
-  const isLocked = error.code === 'ERR_SQLITE_ERROR' && error.message === 'database is locked';
-  return error.name === 'TransientError' || transientCodes.has(error.code) || isLocked;
+  return error.name === 'TransientError' || transientCodes.has(error.code) || isTransientElsewhere(error);
+}
+
+/** Errors of SQLite, child processes and the browser that have no code of their own. */
+function isTransientElsewhere({ name, code, message = '' }: ReportedError): boolean {
+  return (
+    (code === 'ERR_SQLITE_ERROR' && message === 'database is locked') ||
+    (message.startsWith('Command failed: ') && printsOnlyTransientCodes(message)) ||
+    // Not the waits for what a page shows, which may be data.
+    (name === 'TimeoutError' &&
+      /^(browserType\.launch|page\.(goto|reload)|locator\.(click|fill|press)): /.test(message))
+  );
 }
 
 function asReported(thrown: unknown): ReportedError {
@@ -68,16 +78,38 @@ function tellsOfDamage({ code, message, cause }: ReportedError): boolean {
   return cause !== undefined && (asReported(cause).code === 'ERR_ASSERTION' || tellsOfDamage(asReported(cause)));
 }
 
-/**
- * Whether an assertion has only found that a request was not served: a command that should have succeeded, or a request that should
- * have been refused for another reason.
- */
+/** Whether an assertion has only found that requests were not served. */
 function hasMetUnavailability({ actual, expected, operator, message = '' }: ReportedError): boolean {
-  if (operator === 'strictEqual' && expected === 0 && typeof actual === 'number') {
-    return transientCodes.has(/^error: .* \(([A-Z_]+)\)$/m.exec(message)?.[1]);
+  // Where the outcome of a write is unknown, an answer that denies the write is a wrong result.
+  if (expected === 'COMMIT_IN_DOUBT' || asReported(expected).code === 'COMMIT_IN_DOUBT') {
+    return false;
   }
-  // The code of `actual` is lost on the way, but the message shows it.
-  const code = operator === 'rejects' || operator === 'throws' ? /^\+ +code: '(\w+)'/m.exec(message)?.[1] : undefined;
-  // Where the outcome is unknown, an answer that denies the write is a wrong result. So is doubt about a write that must be refused.
-  return transientCodes.has(code) && !message.includes('COMMIT_IN_DOUBT');
+  switch (operator) {
+    case 'strictEqual':
+      // An exit code with the output as its message, or the code of an error.
+      return expected === 0 && typeof actual === 'number'
+        ? printsOnlyTransientCodes(message)
+        : transientCodes.has(actual);
+    case 'deepStrictEqual':
+      return Array.isArray(expected) && expected.flat().length === 0 && listsOnlyTransientCodes(actual);
+    case 'rejects':
+    case 'throws':
+      // The code of `actual` is lost on the way, but the message shows it.
+      return transientCodes.has(/^\+ +code: '(\w+)'/m.exec(message)?.[1]);
+    default:
+      return false;
+  }
+}
+
+/** Looks at the output of a process that has failed: the errors of the command line, and uncaught errors of a program. */
+function printsOnlyTransientCodes(output: string): boolean {
+  const found = [...output.matchAll(/^error: .* \((\w+)\)$|\bcode"?: ?['"](\w+)['"]/gm)];
+  return found.length > 0 && found.every((match) => transientCodes.has(match[1] ?? match[2]));
+}
+
+/** Looks at the failures of writers that should have had none: codes, each perhaps followed by its count. */
+function listsOnlyTransientCodes(failures: unknown): boolean {
+  const items: unknown[] = Array.isArray(failures) ? failures.flat(2) : [];
+  const isCount = (item: unknown, index: number) => typeof item === 'number' && transientCodes.has(items[index - 1]);
+  return items.length > 0 && items.every((item, index) => transientCodes.has(item) || isCount(item, index));
 }

@@ -38,7 +38,8 @@ async function repeat(first: FileOutcome): Promise<FileOutcome> {
   }
   // A name with a port or a seed in it selects nothing the second time.
   const hasRunAll = names.every((name) => second.tests.some((test) => test.name === name));
-  if (!hasRunAll && second.tests.every((test) => test.hasPassed) && !second.hasFailedOutsideTests) {
+  const hasRunNothing = second.tests.length === 0 && !second.hasFailedOutsideTests;
+  if (!hasRunAll && (second.failed === 0 || hasRunNothing)) {
     return await runAgain(first.name, undefined);
   }
   return { ...second, passed: Math.max(first.passed, first.passed + first.failed - second.failed) };

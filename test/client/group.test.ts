@@ -6,7 +6,7 @@ import { type TestContext, test } from 'node:test';
 import { type ConnectOptions, connect, isQuorateError, type MemberView } from 'quorate/client';
 import { createItems, database, formGroup, GroupFixture, patient, untilLeader } from '../failover/group-fixture.ts';
 import { adminPassword, type ServerProcess } from '../server-process.ts';
-import { until } from '../until.ts';
+import { untilState } from '../until.ts';
 
 const password = { user: 'admin', password: adminPassword };
 
@@ -30,7 +30,7 @@ function writersOf(db: Awaited<ReturnType<typeof follow>>, count: number) {
   return {
     more: async (n: number) => {
       const before = acknowledged.length;
-      await until('writes are answered', () => acknowledged.length >= before + n);
+      await untilState('writes are answered', () => acknowledged.length >= before + n);
     },
     stop: async () => {
       goesOn = false;
@@ -79,7 +79,7 @@ test('writes and change streams go on through a switchover and a killed primary,
     await tx.run("INSERT INTO items (name) VALUES ('whole')");
   });
   await assert.rejects(open, (error) => isQuorateError(error) && error.retryable);
-  await until('the new primary is known', () => db.topology.primary === two.ready.nodeId);
+  await untilState('the new primary is known', () => db.topology.primary === two.ready.nodeId);
   const fromSecond = streamedNames(t, three, 'end');
   await writers.more(100);
   const unchanged = { remove: '', clearMaxLag: false, acks: undefined, maxLag: undefined };
@@ -93,7 +93,7 @@ test('writes and change streams go on through a switchover and a killed primary,
     const missing = acknowledged.filter((name) => !names.has(name));
     assert.deepEqual(missing, [], 'a change stream has skipped a write');
   }
-  await until('the leader is known', async () => {
+  await untilState('the leader is known', async () => {
     const leader = await untilLeader([one, three]);
     return db.topology.primary === leader.ready.nodeId;
   });
@@ -105,7 +105,7 @@ test('a primary that stood still answers no linearizable read with what was over
   const db = await follow(t, one);
   await db.run("INSERT INTO items (name) VALUES ('before')");
   const { token } = await (await one.client()).login('admin', adminPassword);
-  await until('all members are known', () => db.topology.members.every(({ httpUrl }) => httpUrl !== null));
+  await untilState('all members are known', () => db.topology.members.every(({ httpUrl }) => httpUrl !== null));
   await one.suspend();
   await untilLeader([two, three], (server) => server !== one);
   await db.run("INSERT INTO items (name) VALUES ('after')", [], { timeoutMs: 60_000 });
@@ -137,7 +137,7 @@ test('reads go to the own zone, and elsewhere when nobody is left there', async 
   await formGroup(servers, database, [], patient.leaseMs);
   const db = await follow(t, two, { zone: 'b', consistency: 'any' });
   const isReady = ({ state }: MemberView) => state === 'open' || state === 'streaming';
-  await until('all members are ready', () => {
+  await untilState('all members are ready', () => {
     const known = db.status().nodes.filter(({ nodeId }) => nodeId !== undefined);
     return known.length === 3 && db.topology.members.every(isReady);
   });

@@ -11,7 +11,7 @@ import { checkAcknowledged, type NamedWrite } from '../histories/durability.ts';
 import { assertNoViolations } from '../histories/recorder.ts';
 import { RandomSource } from '../random-source.ts';
 import { adminPassword, ServerFixture, type ServerProcess } from '../server-process.ts';
-import { until } from '../until.ts';
+import { untilState } from '../until.ts';
 
 /** Writes by their keys, with what the program was told last about each. */
 class KeyedWrites {
@@ -93,7 +93,7 @@ test('a program that repeats its writes through crashes, full disks and refusals
       await close();
       await server.suspend();
       sent = keys.map(send);
-      await until('answers are missing', () => db.status().doubts > doubts);
+      await untilState('answers are missing', () => db.status().doubts > doubts);
     } else {
       // Some are committed and lose only their answers.
       sent = keys.map(send);
@@ -125,7 +125,7 @@ test('a write whose acknowledgements are missing is not reported as refused by i
     for (const replica of replicas) {
       replica.resume();
     }
-    await until('the group writes again', () =>
+    await untilState('the group writes again', () =>
       primary.execute(database, 'DELETE FROM items').then(Boolean, () => false),
     );
     writes.check(await stored(primary, database));

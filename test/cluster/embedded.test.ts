@@ -4,6 +4,7 @@ import { existsSync, rmSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { test } from 'node:test';
 import { etcdMissing } from '../coordinators/etcd-cluster.ts';
+import { rethrowDamage } from '../failures.ts';
 import { eventually } from '../until.ts';
 import { type MachineName, Machines } from './machines.ts';
 
@@ -22,7 +23,10 @@ test('an application stays primary while it computes, and applications and serve
       () =>
         action().then(
           () => true,
-          (error: Error) => error.message,
+          (error: Error) => {
+            rethrowDamage(error);
+            return error.message;
+          },
         ),
       (outcome) => outcome === true || /is already primary/.test(String(outcome)),
     );

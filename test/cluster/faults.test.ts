@@ -41,7 +41,9 @@ class Shop {
     const insert = `INSERT OR IGNORE INTO orders VALUES (${this.#written + 1})`;
     await this.machines.query(name, insert).catch(async (error: { code?: string }) => {
       // The primary has ended in the middle of it.
-      assert.equal(error.code, 'COMMIT_IN_DOUBT', String(error));
+      if (error.code !== 'COMMIT_IN_DOUBT') {
+        throw error;
+      }
       await this.machines.query(name, insert);
     });
     this.#written += 1;

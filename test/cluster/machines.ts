@@ -9,7 +9,7 @@ import { findFreePorts } from '../../demo/free-port.ts';
 import { SmallDisk } from '../exhaustion/small-disk.ts';
 import type { NetworkNamespaces } from '../faults/namespaces.ts';
 import { serverCommand, type TestScope } from '../server-process.ts';
-import { eventually, patienceMs } from '../until.ts';
+import { eventually, patienceMs, untilState } from '../until.ts';
 
 const application = fileURLToPath(new URL('application.ts', import.meta.url));
 const applicationFlags = process.execArgv.filter((flag) => flag.startsWith('--conditions'));
@@ -236,6 +236,7 @@ export class Machines {
       ({ etcd = [], nodes: found }) =>
         etcd.filter(({ healthy, role }) => healthy && role !== 'learner').length === nodes &&
         found.filter(({ reachable }) => reachable).length === nodes,
+      untilState,
     );
   }
 

@@ -11,6 +11,7 @@ import {
   openCoordinator,
 } from '../../src/cluster/interface.ts';
 import { createNodeRuntime } from '../../src/runtime/interface.ts';
+import { assertInTime } from '../failures.ts';
 import { eventually, until } from '../until.ts';
 import { CoordinatorProcess } from './process-handle.ts';
 
@@ -88,7 +89,7 @@ export function testContract({ name, settings, ttlMs, removalMs }: ContractSubje
     const stoppedAtMs = performance.now();
     await until('the key is gone', () => watcher.seen.at(-1)?.length === 0);
     const lastedMs = performance.now() - stoppedAtMs;
-    assert.ok(lastedMs < ttlMs + removalMs + seenMs, `it was there for ${lastedMs} ms`);
+    assertInTime(lastedMs < ttlMs + removalMs + seenMs, `it was there for ${lastedMs} ms`);
     await watcher.ask({ kind: 'put', key: `${prefix}primary`, value: 'watcher', leased: false });
     holder.resume();
     assert.equal(await holder.ask({ kind: 'renew' }), 'LEASE_LOST');
@@ -292,7 +293,7 @@ export function testSemantics(subject: SemanticsSubject): void {
     });
     assert.ok(nowMs() - beforeMs > lease.ttlMs - 50, `it had ended after ${nowMs() - beforeMs} ms`);
     // On a busy machine, the end is seen later than it comes.
-    assert.ok(lastSeenMs - afterMs < lease.ttlMs + removalMs, `it was there after ${lastSeenMs - afterMs} ms`);
+    assertInTime(lastSeenMs - afterMs < lease.ttlMs + removalMs, `it was there after ${lastSeenMs - afterMs} ms`);
     assert.ok((await coordinator.list(prefix)).revision > revision);
     assert.deepEqual(
       (await coordinator.list(prefix)).entries.map(({ value }) => value),

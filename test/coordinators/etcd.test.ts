@@ -8,7 +8,8 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { Coordinator, CoordinatorLease, CoordinatorSettings } from '../../src/cluster/interface.ts';
 import { isQuorateError } from '../../src/errors/interface.ts';
 import { TestAuthority } from '../certificates.ts';
-import { until, within } from '../until.ts';
+import { assertInTime } from '../failures.ts';
+import { until, untilState, within } from '../until.ts';
 import { freshPrefix, opened, testContract } from './contract.ts';
 import { EtcdCluster, etcdMissing } from './etcd-cluster.ts';
 import { coordinatorSettings } from './settings.ts';
@@ -21,7 +22,7 @@ function settingsOf(cluster: EtcdCluster, more: Partial<CoordinatorSettings> = {
 /** Does something until the coordinator answers. */
 async function patiently<Result>(call: () => Promise<Result>): Promise<Result> {
   let result: { value: Result } | undefined;
-  await until('an answer of the coordinator', async () => {
+  await untilState('an answer of the coordinator', async () => {
     try {
       result = { value: await call() };
       return true;
@@ -123,7 +124,7 @@ describe('etcd', { skip: etcdMissing }, () => {
     }
     await renewal.stop();
     assert.equal((await patiently(() => coordinator.get(`${prefix}leased`)))?.leaseId, lease.id);
-    assert.ok(renewal.longestGapMs < 10_000, `${renewal.longestGapMs} ms between two renewals`);
+    assertInTime(renewal.longestGapMs < 10_000, `${renewal.longestGapMs} ms between two renewals`);
   });
 
   test('without a majority every call fails in its time and names the members; afterwards all goes on', async (t) => {

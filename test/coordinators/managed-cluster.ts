@@ -15,7 +15,7 @@ import {
 import { createNodeRuntime } from '../../src/runtime/interface.ts';
 import { TestAuthority } from '../certificates.ts';
 import type { TestScope } from '../server-process.ts';
-import { eventually } from '../until.ts';
+import { eventually, untilState } from '../until.ts';
 import { coordinatorSettings } from './settings.ts';
 
 const runtime = createNodeRuntime();
@@ -124,6 +124,7 @@ export class ManagedCluster {
       () => from.members(),
       (members) =>
         members.every(({ healthy }) => healthy) && `${members.map(({ role }) => role).sort()}` === `${roles}`,
+      untilState,
     );
   }
 }

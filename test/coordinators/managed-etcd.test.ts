@@ -14,7 +14,7 @@ import {
 import { createNodeRuntime } from '../../src/runtime/interface.ts';
 import { quorate } from '../command-line.ts';
 import { SmallDisk } from '../exhaustion/small-disk.ts';
-import { eventually, until } from '../until.ts';
+import { eventually, until, untilState } from '../until.ts';
 import { etcdMissing } from './etcd-cluster.ts';
 import { ManagedCluster } from './managed-cluster.ts';
 import { coordinatorSettings } from './settings.ts';
@@ -76,7 +76,7 @@ describe('managed etcd', { skip: etcdMissing }, () => {
     assert.equal(four.processId, undefined);
     await cluster.stop('three');
     await one.removeMember('three');
-    await until('the fourth node runs a member', () => four.processId !== undefined);
+    await untilState('the fourth node runs a member', () => four.processId !== undefined);
     await cluster.untilRoles(one, ['leader', 'voter', 'voter']);
   });
 
@@ -109,10 +109,10 @@ describe('managed etcd', { skip: etcdMissing }, () => {
     process.kill(before, 'SIGSTOP');
     await cluster.stop('three');
     await cluster.change('three', { host: '127.0.0.2' });
-    await until('another process runs', () => two.processId !== undefined && two.processId !== before);
+    await untilState('another process runs', () => two.processId !== undefined && two.processId !== before);
     await cluster.start('three');
     await cluster.untilRoles(one, ['leader', 'voter', 'voter']);
-    await until('the new address is known', () => one.endpoints().some((url) => url.includes('127.0.0.2')));
+    await untilState('the new address is known', () => one.endpoints().some((url) => url.includes('127.0.0.2')));
   });
 
   test('etcd ends with its node, also if that was killed, and leaves nothing in the way of the next start', async (t) => {
@@ -144,12 +144,12 @@ describe('managed etcd', { skip: etcdMissing }, () => {
         () => true,
         () => false,
       );
-    await until('a write', writes);
+    await untilState('a write', writes);
     disk.fill();
-    await until('a write fails', async () => !(await writes()));
+    await untilState('a write fails', async () => !(await writes()));
     const before = written;
     disk.free();
-    await until('a write', writes);
+    await untilState('a write', writes);
     assert.equal((await coordinator.keys('')).length, before + 1);
   });
 
@@ -182,7 +182,7 @@ describe('managed etcd', { skip: etcdMissing }, () => {
       },
       { message: /space exceeded/ },
     );
-    await until('it takes writes again', () =>
+    await untilState('it takes writes again', () =>
       write().then(
         () => true,
         () => false,
@@ -207,7 +207,10 @@ describe('managed etcd', { skip: etcdMissing }, () => {
     // Together they would be a majority of the former members.
     const returned = await Promise.all([cluster.start('two'), cluster.start('three')]);
     for (const member of returned) {
-      await until('it only uses the others', () => member.processId === undefined && member.endpoints().length === 1);
+      await untilState(
+        'it only uses the others',
+        () => member.processId === undefined && member.endpoints().length === 1,
+      );
       assert.deepEqual(member.endpoints(), again.endpoints());
       assert.deepEqual(await (await coordinatorOf(t, member)).keys(''), ['after', 'before']);
     }

@@ -11,7 +11,7 @@ import { processorSeconds } from '../../bench/nodes/process-memory.ts';
 import { NodeClient, RemoteTransaction } from '../../src/grpc-client/interface.ts';
 import { QueryService } from '../../src/proto/interface.ts';
 import { ServerFixture, type ServerProcess, sqliteFile } from '../server-process.ts';
-import { until } from '../until.ts';
+import { untilState } from '../until.ts';
 import { peakMemoryBytes, treeMemoryBytes } from './process-memory.ts';
 
 const mebibyte = 1024 * 1024;
@@ -71,7 +71,7 @@ describe('a user who only reads', () => {
       }),
     );
     const outcomes = Promise.allSettled(flood);
-    await until(
+    await untilState(
       'the endless queries have all their processes',
       async () => (await metric(server, 'reader_running')) >= 2,
     );

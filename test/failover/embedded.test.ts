@@ -6,7 +6,7 @@ import path from 'node:path';
 import { test } from 'node:test';
 import { Quorate } from 'quorate';
 import { adminPassword } from '../server-process.ts';
-import { until } from '../until.ts';
+import { untilState } from '../until.ts';
 import { assertKept, database, GroupFixture, patientWrites, SteadyWriter, untilLeader } from './group-fixture.ts';
 
 test('writes of an embedded replica continue on the next primary, each once', async (t) => {
@@ -65,7 +65,7 @@ test('a program with better-sqlite3 goes on when the server that it follows is k
   const acknowledged = () => printed.split('\n').slice(0, -1).map(Number);
   const more = async (count: number) => {
     const wanted = acknowledged().length + count;
-    await until('the program writes', () => acknowledged().length >= wanted);
+    await untilState('the program writes', () => acknowledged().length >= wanted);
   };
   await more(20);
   await one.stop('SIGKILL');

@@ -3,7 +3,7 @@ import { after, before, describe, test } from 'node:test';
 import { isQuorateError } from '../../src/errors/interface.ts';
 import { EtcdCluster, etcdMissing } from '../coordinators/etcd-cluster.ts';
 import type { ServerProcess } from '../server-process.ts';
-import { until } from '../until.ts';
+import { untilState } from '../until.ts';
 import { assertKept, database, GroupFixture, SteadyWriter, untilEqual, untilLeader } from './group-fixture.ts';
 
 describe('groups that agree in etcd', { skip: etcdMissing }, () => {
@@ -61,7 +61,7 @@ describe('groups that agree in etcd', { skip: etcdMissing }, () => {
 });
 
 async function untilLogged(server: ServerProcess, text: string): Promise<void> {
-  await until(
+  await untilState(
     () => `${text} is logged\n${server.log}`,
     () => server.log.includes(text),
   );
@@ -79,5 +79,5 @@ async function untilRefused(server: ServerProcess, wanted: string): Promise<void
     }
     return seen.at(-1) === wanted;
   };
-  await until(() => `writes are refused with ${wanted}: ${seen}`, refused);
+  await untilState(() => `writes are refused with ${wanted}: ${seen}`, refused);
 }

@@ -5,8 +5,9 @@ import { NodeClient } from '../../src/grpc-client/interface.ts';
 import { loggedIn } from '../command-line.ts';
 import { CoordinatorProcess } from '../coordinators/process-handle.ts';
 import { coordinatorSettings } from '../coordinators/settings.ts';
+import { assertInTime } from '../failures.ts';
 import { adminPassword, type ServerProcess } from '../server-process.ts';
-import { eventually, until } from '../until.ts';
+import { eventually, untilState } from '../until.ts';
 import {
   assertKept,
   database,
@@ -82,7 +83,7 @@ test('a primary that was stopped and wakes up after another was elected takes no
   await late.more(5);
   await Promise.all([writer, late].map((one) => one.stop()));
   // What had been sent on to the primary is given up before its connection is found to be dead.
-  assert.ok(writer.longestPauseMs < 20_000, `writes at another member stood still for ${writer.longestPauseMs} ms`);
+  assertInTime(writer.longestPauseMs < 20_000, `writes at another member stood still for ${writer.longestPauseMs} ms`);
   assert.equal((await untilLeader([one, two, three])).ready.nodeId, leader.ready.nodeId);
   await untilEqual([one, two, three]);
   await assertKept(one, writer, late);
@@ -95,7 +96,7 @@ test('a primary is replaced also when a process was stopped that holds the lock 
   const holder = new CoordinatorProcess(t, coordinatorSettings({ coordinator: 'local', coordinatorDir }));
   await holder.ask({ kind: 'stop-in-next-change' });
   const change = holder.ask({ kind: 'put', key: 'anything', value: '', leased: false });
-  await until('the lock is held', () => holder.isStopped);
+  await untilState('the lock is held', () => holder.isStopped);
   process.kill(one.processId, 'SIGSTOP');
   const writer = new SteadyWriter(t, two, 0);
   await writer.more(20);

@@ -5,7 +5,7 @@ import { etcdMissing } from '../coordinators/etcd-cluster.ts';
 import { NetworkNamespaces } from '../faults/namespaces.ts';
 import { assertNoViolations, type HistoryRecorder, withHistory } from '../histories/recorder.ts';
 import type { ServerProcess } from '../server-process.ts';
-import { until } from '../until.ts';
+import { untilState } from '../until.ts';
 import { type GroupServers, startClusterNetwork } from './cluster-network.ts';
 import { GroupFixture, untilEqual, untilLeader } from './group-fixture.ts';
 import { HistoryWorkload, judgeHistory, prepareHistory } from './history-workload.ts';
@@ -79,7 +79,7 @@ class Trial {
 
   async judge(): Promise<void> {
     const answered = () => this.#recorder.events.filter(({ type }) => type === 'ok').length;
-    await until('there is enough to judge', () => answered() > 200);
+    await untilState('there is enough to judge', () => answered() > 200);
     await this.workload.stop();
     await untilEqual([...this.#servers.values()]);
     assertNoViolations(await judgeHistory(this.#recorder, this.server('one')));

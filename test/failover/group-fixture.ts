@@ -16,7 +16,7 @@ import {
   type StartOptions,
   type TestScope,
 } from '../server-process.ts';
-import { eventually, until } from '../until.ts';
+import { eventually, untilState } from '../until.ts';
 
 export const database = 'shop';
 
@@ -136,6 +136,7 @@ export async function untilGroup(
   const [group] = await eventually(
     () => client.groups.list(name).catch(unknownYet),
     ([one]) => one !== undefined && condition(one),
+    untilState,
   );
   return group as Group;
 }
@@ -198,7 +199,7 @@ export class SteadyWriter {
   /** Waits until so many more writes were acknowledged. */
   async more(count: number): Promise<void> {
     const wanted = this.acknowledged.length + count;
-    await until(
+    await untilState(
       () => `writes are acknowledged: ${JSON.stringify([...this.failures])}`,
       () => this.acknowledged.length >= wanted,
     );

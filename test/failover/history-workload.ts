@@ -8,7 +8,7 @@ import { type Call, type Key, operationsOf, type Step, type Value, type Violatio
 import type { Answer, HistoryRecorder, RecordingClient } from '../histories/recorder.ts';
 import { RandomSource } from '../random-source.ts';
 import type { ServerProcess } from '../server-process.ts';
-import { until } from '../until.ts';
+import { untilState } from '../until.ts';
 import { database } from './group-fixture.ts';
 
 const keys = 3;
@@ -63,7 +63,7 @@ export class HistoryWorkload {
   /** Waits until clients of each of these members have got so many more answers. */
   async more(count: number, names: readonly string[]): Promise<void> {
     const wanted = names.map((name) => [name, this.#count(name) + count] as const);
-    await until(
+    await untilState(
       () => `clients get answers: ${JSON.stringify([...this.#answered])}`,
       () => wanted.every(([name, least]) => this.#count(name) >= least),
     );

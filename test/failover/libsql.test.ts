@@ -12,7 +12,7 @@ import { TestAuthority, type TestCertificate } from '../certificates.ts';
 import { RawSocket } from '../hrana/raw-client.ts';
 import { loginToken } from '../hrana-server.ts';
 import { follow, type ServerProcess } from '../server-process.ts';
-import { until } from '../until.ts';
+import { untilState } from '../until.ts';
 import { createItems, database, formGroup, GroupFixture, untilEqual, untilLeader } from './group-fixture.ts';
 
 /** Three members of a group, which share their users through another. */
@@ -59,7 +59,7 @@ class LibsqlWriter {
 
   async more(count: number): Promise<void> {
     const wanted = this.acknowledged.length + count;
-    await until(
+    await untilState(
       () => `writes are acknowledged: ${this.lastError}`,
       () => this.acknowledged.length >= wanted,
     );

@@ -7,6 +7,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { pathToFileURL } from 'node:url';
 import { findFreePorts } from '../../demo/free-port.ts';
 import { NodeClient } from '../../src/grpc-client/interface.ts';
+import { rethrowDamage } from '../failures.ts';
 import { adminPassword, ServerFixture, type ServerProcess, type TestScope } from '../server-process.ts';
 import { eventually, until } from '../until.ts';
 import { GroupFixture, patientWrites, untilGroup } from './group-fixture.ts';
@@ -35,8 +36,8 @@ async function create(server: ServerProcess, database: string): Promise<string> 
 /** Repeats a statement, because a member that returns can interrupt it. */
 async function insist(server: ServerProcess, name: string, sql: string): Promise<void> {
   await eventually(
-    () => server.execute(name, sql).then(Number, () => 0),
-    (txId) => txId > 0,
+    () => server.execute(name, sql).catch(rethrowDamage),
+    (txId) => typeof txId === 'number' && txId > 0,
   );
 }
 

@@ -30,6 +30,8 @@ test('time-outs and unavailability may be repeated', async () => {
     'a write in doubt': () => coded('COMMIT_IN_DOUBT', coded('LEASE_LOST')),
     'the same with a seed': () => new FailureContext('seed 1', coded('COMMIT_IN_DOUBT')),
     'the same in a command': () => assert.equal(7, 0, 'error: the lease has ended (COMMIT_IN_DOUBT)\nhint: Check it.'),
+    'the same among the failures of writers': () => assert.deepEqual([[], [['COMMIT_IN_DOUBT', 1]]], [[], []]),
+    'a busy program': () => assert.equal(1, 0, "SqliteError: database is locked {\n  code: 'SQLITE_BUSY'\n}"),
     'a busy client': () => foreign('SQLITE_BUSY'),
     'a busy file': () => foreign('ERR_SQLITE_ERROR', 'database is locked'),
     'a port that is taken': () => foreign('EADDRINUSE'),
@@ -48,6 +50,12 @@ test('wrong results, what may hide one, and unknown errors are final', async () 
     'an assertion that quotes a code': () => assert.deepEqual([1], [], 'error: no (UNAVAILABLE)'),
     'a count that should be 0': () => assert.equal(3, 0, 'writes are lost; failures: UNAVAILABLE'),
     'a command that finds a difference': () => assert.equal(14, 0, 'error: they differ (DIVERGED)'),
+    'a writer with another failure, too': () => assert.deepEqual(['UNAVAILABLE', 'CONSTRAINT_VIOLATION'], []),
+    'lost rows beside failures': () => assert.deepEqual([[7], [['UNAVAILABLE', 1]]], [[], []]),
+    'a program whose assertion has failed': () =>
+      new Error("Command failed: x\ncode: 'UNAVAILABLE'\ncode: 'ERR_ASSERTION'"),
+    'a page that does not show a row': () =>
+      Object.assign(new Error('locator.waitFor: Timeout'), { name: 'TimeoutError' }),
     'an unknown error': () => new Error('timeout'),
     'no error at all': () => 'UNAVAILABLE',
     'a row that does not come': () => until('the row', () => false, 0),

@@ -15,6 +15,7 @@ import {
   untilEqual,
   untilGroup,
 } from '../failover/group-fixture.ts';
+import { assertInTime } from '../failures.ts';
 import { follow, ServerFixture, type ServerProcess, streams, type TestScope } from '../server-process.ts';
 import { eventually } from '../until.ts';
 import { type Release, releaseMissing, releases, unpackRelease } from './released-version.ts';
@@ -157,7 +158,7 @@ for (const release of releases) {
     await untilEqual(cluster.all);
     await assertKept(cluster.get('one'), writer);
     const limitMs = failoverLeases * leaseMs;
-    assert.ok(writer.longestPauseMs < limitMs, `writes paused for ${writer.longestPauseMs} ms`);
+    assertInTime(writer.longestPauseMs < limitMs, `writes paused for ${writer.longestPauseMs} ms`);
   });
 }
 

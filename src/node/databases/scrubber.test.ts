@@ -1,6 +1,6 @@
-import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { assertInTime } from '../../../test/failures.ts';
 import { patienceMs } from '../../../test/until.ts';
 import type { ComparedNode } from '../../grpc-client/interface.ts';
 import { createNodeRuntime } from '../../runtime/interface.ts';
@@ -36,7 +36,7 @@ test('a new round begins at once when it is asked for, however long the interval
   for (const rounds of [1, 2]) {
     scrubber.beginAgain();
     for (const end = Date.now() + patienceMs; scrubber.status().rounds < rounds; await sleep(5)) {
-      assert.ok(Date.now() < end, `round ${rounds} does not begin`);
+      assertInTime(Date.now() < end, `round ${rounds} does not begin`);
     }
   }
 });
