@@ -1,7 +1,7 @@
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { assertInvariant } from '../errors/interface.ts';
-import type { CaptureStrategy, WriteSet } from './capture/capture-strategy.ts';
-import { type ChangeCapture, type Comparison, MispredictedRowid, type WriteResult } from './capture/change-capture.ts';
+import type { CaptureStrategy, ScanOrder, WriteSet } from './capture/capture-strategy.ts';
+import { AmbiguousRowid, type ChangeCapture, type WriteResult } from './capture/change-capture.ts';
 import { unkeyedParent } from './capture/foreign-keys.ts';
 import { reorderedByTrigger } from './capture/update-order.ts';
 import type { ClientTransaction } from './client-transaction.ts';
@@ -12,9 +12,9 @@ import type { SavepointStack } from './savepoint-stack.ts';
 import { refuseSchema, refuseStrings } from './schema/schema-rules.ts';
 import { legacyAlterText } from './schema/schema-statements.ts';
 import type { SchemaSnapshot, TableCatalogue } from './schema/table-catalogue.ts';
+import type { TableShape } from './schema/table-shape.ts';
 import { parseSavepoint, requireSavepointRoom } from './sql/statement-text.ts';
 import { mapSqliteError, requireTransaction } from './sqlite-errors.ts';
-import { withSelectedValues } from './statements/rewritten-statement.ts';
 import type { ClientStatement, StatementPreparer } from './statements/statement-preparer.ts';
 import type { BoundParameters } from './statements/value-binding.ts';
 import type { Statement, StatementDescription, StatementResult } from './types.ts';
@@ -31,12 +31,8 @@ interface ExecutorParts {
   readonly options: PrimaryOptions;
 }
 
-type ScanOrder = Extract<CaptureStrategy, { readonly kind: 'scan-order' }>;
-
 /** A client's statement with its parameters. It can run several times, if a first attempt is undone. */
 interface Execution {
-  /** As the client has sent it. */
-  readonly text: string;
   readonly statement: ClientStatement;
   readonly execute: () => StatementResult;
 }
@@ -90,13 +86,10 @@ export class ClientExecutor {
     }
   }
 
-  /** Continues after errors that need other triggers or another text before the statement is prepared. */
+  /** Continues after errors that need other triggers before the statement is prepared. */
   #prepareAgain(error: unknown, client: ClientTransaction, request: Statement, bigint: boolean): StatementResult {
-    if (error instanceof MispredictedRowid) {
-      // The net effect is right for the rowid -1, and a SELECT for a rowid that SQLite has evaluated twice.
-      const sql = this.#preparer.captureNetEffect(error.table) ? request.sql : withSelectedValues(request.sql);
-      assertInvariant(sql !== undefined, 'all rows are compared if nothing else helps');
-      return this.run(client, { ...request, sql }, bigint);
+    if (error instanceof AmbiguousRowid && this.#preparer.captureNetEffect(error.table)) {
+      return this.run(client, request, bigint);
     }
     const parent = unkeyedParent(error, request.sql, this.#catalogue.current);
     if (parent !== undefined) {
@@ -117,7 +110,7 @@ export class ClientExecutor {
       client.mayChange(this.#db, finalState);
     }
     const execute = () => (statement.returnsRows ? this.#fetch(statement, bound, bigint) : statement.execute(bound));
-    const result = this.#runBy(statement.strategy, client, { text: request.sql, statement, execute });
+    const result = this.#runBy(statement.strategy, client, { statement, execute });
     client.usesTemp ||= effects.createsTemp;
     return result;
   }
@@ -129,7 +122,7 @@ export class ClientExecutor {
       case 'savepoint':
         return this.#runSavepoint(client, execution.statement);
       case 'rows':
-        return strategy.writes.virtual
+        return strategy.writes.virtual !== undefined
           ? this.#writeVirtual(strategy.writes, client, execution)
           : this.#writeRows(strategy.writes, execution);
       case 'scan-order':
@@ -152,7 +145,8 @@ export class ClientExecutor {
 
   /** Runs one statement that changes rows, captured and audited. It is undone if it fails. Merges and imports use this, too. */
   write<Result extends WriteResult>(writes: WriteSet, statement: () => Result): Result {
-    if (writes.virtual) {
+    if (writes.virtual !== undefined) {
+      this.#capture.automaticMerges.written(writes.virtual);
       this.#capture.shadow.open();
     }
     const captured = () => this.#capture.run(writes, statement);
@@ -176,28 +170,22 @@ export class ClientExecutor {
     if (spillable.length > 0) {
       return this.#savepoints.atomically(() => capture.throughDisk(spillable, again));
     }
-    const comparison = this.#comparisonAfter(error, execution);
-    if (comparison !== undefined) {
-      return this.#savepoints.atomically(() => capture.comparingAllRows(comparison, again));
+    const reordered = this.#reorderedTable(error, execution);
+    if (reordered !== undefined) {
+      return this.#savepoints.atomically(() => capture.comparingAllRows(reordered, again));
     }
     throw error;
   }
 
-  /** The table whose rows must all be compared, if triggers cannot capture its changes. */
-  #comparisonAfter(error: unknown, { text, statement, execute }: Execution): Comparison | undefined {
-    if (error instanceof MispredictedRowid) {
-      // What `#prepareAgain` tries is cheaper than a comparison.
-      const isLastResort =
-        this.#catalogue.current.netTables.has(error.table.name) && withSelectedValues(text) === undefined;
-      return isLastResort ? { table: error.table, reason: 'replace' } : undefined;
-    }
+  /** The table whose capture triggers have caused an error by changing the order of an UPDATE inside a trigger. */
+  #reorderedTable(error: unknown, { statement, execute }: Execution): TableShape | undefined {
     const table = reorderedByTrigger(error, statement.effects, this.#catalogue.current);
     if (table === undefined || this.#capture.compares(table)) {
       return undefined;
     }
     const savepoint = this.#savepoints.push();
     try {
-      return this.#capture.succeedsWithout(table, execute) ? { table, reason: 'order' } : undefined;
+      return this.#capture.succeedsWithout(table, execute) ? table : undefined;
     } finally {
       this.#savepoints.undo(savepoint);
     }
@@ -239,7 +227,7 @@ export class ClientExecutor {
    * first runs like any other statement.
    */
   #updateInScanOrder(strategy: ScanOrder, execution: Execution): StatementResult {
-    const { writes, table, resolvesConflicts } = strategy;
+    const { writes, resolvesConflicts } = strategy;
     return this.#savepoints.atomically(() => {
       const start = this.#savepoints.top;
       if (!resolvesConflicts) {
@@ -249,7 +237,7 @@ export class ClientExecutor {
         }
         this.#savepoints.rollbackTo(start);
       }
-      const result = this.#capture.inScanOrder(table, execution.execute);
+      const result = this.#capture.inScanOrder(strategy, execution.execute);
       if (result !== undefined) {
         return result;
       }
@@ -286,7 +274,7 @@ export class ClientExecutor {
     const { sql, effects } = execution.statement;
     const before = this.#catalogue.current;
     this.#capture.triggers.release(sql, effects.alteredTables);
-    if (writes.virtual) {
+    if (writes.virtual !== undefined) {
       this.#capture.shadow.openFor(writes.tables);
     }
     this.#writeRows(writes, execution);

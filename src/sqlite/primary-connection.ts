@@ -174,7 +174,7 @@ export class PrimaryConnection extends WritingConnection {
   /** Commits the group, which makes its changes visible to readers. */
   commit(): void {
     assertInvariant(this.#client === undefined, 'a group commits only changes that were returned for the log');
-    translated(() => this.#savepoints.commit());
+    translated(() => this.#capture.automaticMerges.suppressedIn(() => this.#savepoints.commit()));
     this.#compacted = false;
     this.#freeRoom();
     this.#replay?.committed();

@@ -140,6 +140,22 @@ test('imported rows of a table that refers to itself are logged in their own tra
   assert.deepEqual(pair.queryReplica('SELECT count(*) AS folders FROM folder'), [{ folders: 4 }]);
 });
 
+test('an update that changes nothing raises no alarm in a table that has only a key', () => {
+  using pair = new ReplicatedPair();
+  pair.run('CREATE TABLE t (id INTEGER PRIMARY KEY)', 'INSERT INTO t VALUES (1)');
+  assert.equal(pair.run('UPDATE OR REPLACE t SET id = id').changes, 1);
+  pair.assertEqual();
+});
+
+test('a row -1 is imported into a table that replaces rows', () => {
+  using pair = new ReplicatedPair();
+  importAll(
+    pair,
+    'CREATE TABLE t (id INTEGER PRIMARY KEY, a UNIQUE ON CONFLICT REPLACE); INSERT INTO t VALUES (-1, 1)',
+  );
+  assert.deepEqual(pair.queryReplica('SELECT id FROM t'), [{ id: -1 }]);
+});
+
 test('a record with an operation that was only partly written cannot be committed', () => {
   const large = new Uint8Array(20_000);
   const failingWrites: ((buffer: CaptureBuffer, table: TableShape) => void)[] = [

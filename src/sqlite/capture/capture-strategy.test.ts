@@ -108,8 +108,66 @@ test('REPLACE logs the deleted row if the id is computed differently each time',
 test('REPLACE with a computed id does not read a large table', () => {
   using pair = new ReplicatedPair({ maxTransactionBytes: 10_000 });
   pair.run('CREATE TABLE t (id INTEGER PRIMARY KEY, a)');
+  pair.run("CREATE TABLE invoice (id INTEGER PRIMARY KEY, a, number AS ('INV-' || id) UNIQUE)");
   for (let round = 0; round < 10; round++) {
+    pair.run(['INSERT OR REPLACE INTO invoice (a) VALUES (?)', ['x'.repeat(4000)]]);
     pair.run(['INSERT OR REPLACE INTO t VALUES (abs(random()), ?) RETURNING a', ['x'.repeat(4000)]]);
   }
+  pair.assertEqual();
+});
+
+test('REPLACE logs the deleted row whatever else hides its rowid', () => {
+  const cases = [
+    { insert: 'REPLACE INTO t VALUES (iif(random() > 0, NULL, 1), ?, 0)' },
+    { insert: 'REPLACE INTO t VALUES (next_id(), ?, 0)' },
+    {
+      insert: 'REPLACE INTO t VALUES (next_id(), ?, 0)',
+      trigger: 'CREATE TRIGGER noting BEFORE INSERT ON t BEGIN INSERT INTO other VALUES (new.a); END',
+    },
+    { insert: 'INSERT INTO t VALUES (next_id(), ?, 0)', key: 'ON CONFLICT REPLACE' },
+  ];
+  for (const { insert, trigger, key = '' } of cases) {
+    using pair = new ReplicatedPair();
+    let calls = 0;
+    pair.primary.define([(db) => db.function('next_id', () => calls++ % 5)]);
+    pair.run(
+      `CREATE TABLE t (id INTEGER PRIMARY KEY ${key}, a, same REAL, twice AS (a * 2))`,
+      'CREATE TABLE other (a)',
+    );
+    pair.run(trigger ?? 'SELECT 1');
+    for (let round = 0; round < 20; round++) {
+      pair.run([insert, [round]]);
+    }
+    pair.assertEqual(insert);
+  }
+});
+
+test('REPLACE logs the deleted row if a unique value is computed from the id that one of several primaries assigns', () => {
+  using pair = new ReplicatedPair({ multi: { kind: 'hub', slot: 0 } });
+  pair.run('CREATE TABLE t (id INTEGER PRIMARY KEY, slot AS (id % 3) UNIQUE, a)');
+  for (let round = 0; round < 8; round++) {
+    pair.run(['INSERT OR REPLACE INTO t (a) VALUES (?)', [round]]);
+  }
+  pair.assertEqual();
+});
+
+test('an UPDATE of a unique column is logged although it finds other rows each time that it runs', () => {
+  using pair = new ReplicatedPair();
+  let batch = 0;
+  pair.primary.define([(db) => db.function('next_batch', () => batch++)]);
+  pair.run(
+    'CREATE TABLE job (id INTEGER PRIMARY KEY, batch INTEGER, token UNIQUE)',
+    'CREATE INDEX by_batch ON job (batch)',
+    'WITH RECURSIVE n (i) AS (SELECT 0 UNION ALL SELECT i + 1 FROM n LIMIT 20) INSERT INTO job SELECT i, i / 2, NULL FROM n',
+  );
+  assert.equal(pair.run('UPDATE job SET token = id WHERE batch = (SELECT next_batch())').changes, 2);
+  pair.assertEqual();
+});
+
+test('an UPDATE that sets the current time still moves unique values in the order of its index', () => {
+  using pair = new ReplicatedPair();
+  pair.run('CREATE TABLE item (id INTEGER PRIMARY KEY, rank, position INTEGER UNIQUE, updated)');
+  pair.run('CREATE INDEX by_rank ON item (rank)', 'INSERT INTO item (rank, position) VALUES (4, 4), (3, 3), (2, 2)');
+  pair.run("UPDATE item SET position = position - 1, updated = datetime('now') WHERE rank > 1");
   pair.assertEqual();
 });

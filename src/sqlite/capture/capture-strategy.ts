@@ -5,19 +5,23 @@ import type { SchemaSnapshot } from '../schema/table-catalogue.ts';
 import type { TableShape } from '../schema/table-shape.ts';
 import { parsePragma } from '../sql/pragmas.ts';
 import { firstKeyword, foldCase, keywordsOf } from '../sql/tokenizer.ts';
+import { stabilityOf } from '../statements/built-in-functions.ts';
 import type { StatementEffects } from '../statements/statement-authorizer.ts';
 import type { StatementKind } from '../types.ts';
 import type { ChangeCounter } from './capture-audit.ts';
+import { computesUniqueFromRowid } from './conflict-triggers.ts';
 import { reorderedTable } from './update-order.ts';
 
 /** The rows that a statement may change, also through triggers and foreign keys. */
 export interface WriteSet {
   /** The ordinary tables, which need capture triggers. The statement's own table is the first. */
   readonly tables: readonly string[];
-  /** Whether it may write to a virtual table, which needs a session. */
-  readonly virtual: boolean;
+  /** The virtual tables, which need a session; undefined if it writes to none. It is empty for `optimize()` and for direct writes to shadow tables. */
+  readonly virtual: readonly string[] | undefined;
   /** Whether it may replace rows, which fires no delete triggers. */
   readonly replaces: boolean;
+  /** The tables in which triggers cannot predict the replaced rows; see `ReplacedRows`. */
+  readonly unpredictable: readonly TableShape[];
   /** Who undoes it after an error. SQLite keeps some changes after `OR FAIL`, and all of them if an error follows the statement. */
   readonly undoneBy: 'sqlite' | 'savepoint';
   readonly counter: ChangeCounter;
@@ -39,9 +43,13 @@ export type CaptureStrategy =
       readonly writes: WriteSet;
       readonly table: TableShape;
       readonly resolvesConflicts: boolean;
+      /** Whether it is certain to find the same rows when it runs again. */
+      readonly isRepeatable: boolean;
     }
   /** Its text is logged, after the rows that it changes: DROP TABLE runs the actions of foreign keys, and these fire triggers. */
   | { readonly kind: 'schema'; readonly writes: WriteSet };
+
+export type ScanOrder = Extract<CaptureStrategy, { readonly kind: 'scan-order' }>;
 
 /** State that has no triggers. If a statement may change it, its value is logged at the end of the transaction. */
 export interface FinalState {
@@ -71,7 +79,7 @@ export function captureStrategy(db: DatabaseSync, schema: SchemaSnapshot, facts:
     return { kind: 'none' };
   }
   const words = keywordsOf(kind === 'write' ? sql : '');
-  const writes = writeSet(schema, facts, words);
+  const writes = writeSet(db, schema, facts, words);
   if (kind === 'schema') {
     return { kind: 'schema', writes };
   }
@@ -81,7 +89,13 @@ export function captureStrategy(db: DatabaseSync, schema: SchemaSnapshot, facts:
   }
   const resolvesConflicts =
     ['IGNORE', 'FAIL', 'ROLLBACK'].some((word) => words.has(word)) || table.fails || table.ignores;
-  return { kind: 'scan-order', writes, table, resolvesConflicts };
+  return {
+    kind: 'scan-order',
+    writes,
+    table,
+    resolvesConflicts,
+    isRepeatable: stabilityOf(effects.functions) === 'always',
+  };
 }
 
 /** The tables that exist after a statement and whose rows it may change. */
@@ -92,7 +106,12 @@ export function writtenTables(
   return [...writtenTables].flatMap((name) => (alteredTables.has(name) ? [] : (tables.get(name) ?? [])));
 }
 
-function writeSet(schema: SchemaSnapshot, facts: PreparedFacts, words: ReadonlySet<string>): WriteSet {
+function writeSet(
+  db: DatabaseSync,
+  schema: SchemaSnapshot,
+  facts: PreparedFacts,
+  words: ReadonlySet<string>,
+): WriteSet {
   const { kind, effects, returnsRows } = facts;
   const tables = writtenTables(schema, effects);
   const keepsChanges =
@@ -102,13 +121,25 @@ function writeSet(schema: SchemaSnapshot, facts: PreparedFacts, words: ReadonlyS
     tables.some((table) => table.fails || schema.netTables.has(table.name));
   // A schema statement that names a virtual table creates, renames or drops it, and replicas repeat that.
   const mayWriteVirtual = kind !== 'schema' || effects.firesTriggers;
+  const writesVirtual = effects.optimizes || (mayWriteVirtual && tables.some((table) => table.kind !== 'ordinary'));
+  const namesOf = (wanted: TableShape['kind']) =>
+    tables.filter((table) => table.kind === wanted).map(({ name }) => name);
+  const replaces = words.has('REPLACE') || (schema.triggersReplace && effects.firesTriggers);
+  const replaced = tables.filter((table) => (replaces || table.replaces) && schema.netTables.has(table.name));
   return {
-    tables: tables.filter((table) => table.kind === 'ordinary').map(({ name }) => name),
-    virtual: effects.optimizes || (mayWriteVirtual && tables.some((table) => table.kind !== 'ordinary')),
-    replaces: words.has('REPLACE') || (schema.triggersReplace && effects.firesTriggers),
+    tables: namesOf('ordinary'),
+    virtual: writesVirtual ? namesOf('virtual') : undefined,
+    replaces,
+    unpredictable: effects.inserts ? replaced.filter((table) => isUnpredictable(db, table, effects)) : [],
     undoneBy: keepsChanges ? 'savepoint' : 'sqlite',
     counter: kind === 'schema' ? schemaCounter(schema, facts) : rowCounter(schema, effects),
   };
+}
+
+/** A session only records tables with a primary key. */
+function isUnpredictable(db: DatabaseSync, table: TableShape, effects: StatementEffects): boolean {
+  const isRowidKey = !table.keyedByPrimaryKey && table.primaryKey[0] === table.keyColumns[0]?.name;
+  return isRowidKey && (stabilityOf(effects.functions) === 'call' || computesUniqueFromRowid(db, table));
 }
 
 function rowCounter(schema: SchemaSnapshot, effects: StatementEffects): ChangeCounter {
@@ -152,8 +183,9 @@ export function directWrite(schema: SchemaSnapshot, table: TableShape, dependent
   const ownOrTotal = dependents.length > 0 ? 'total' : 'own';
   return {
     tables,
-    virtual: !isOrdinary,
+    virtual: isOrdinary ? undefined : [],
     replaces: false,
+    unpredictable: [],
     undoneBy: tables.some((name) => schema.netTables.has(name)) ? 'savepoint' : 'sqlite',
     counter: isOrdinary ? ownOrTotal : 'none',
   };

@@ -14,10 +14,7 @@ export const capturePartFunction = '_quorate_capture_part';
 /** Completes a change whose values were passed as parts; the further arguments are the results of those calls. */
 export const capturePartsFunction = '_quorate_capture_parts';
 
-/**
- * Whether the running statement may replace rows of a table. Before an INSERT, a second argument has the rowid that the search for
- * replaced rows assumes; see `expectedRowid`.
- */
+/** Whether the running statement may replace rows. */
 export const replacingFunction = '_quorate_replacing';
 
 /** SQLite calls this while it counts violations of deferred foreign keys; see `DeferredForeignKeys`. */

@@ -5,8 +5,8 @@
  * of changes. So TEMP triggers pass each changed row to a function of this file, and a session records only the shadow tables of virtual
  * tables. `DESIGN.md` explains the cases in which triggers are not enough.
  *
- * Every statement that changes rows goes through `run`, whether a client, a merge or an import has sent it. `run` completes the capture
- * and audits it; after a shortfall, `take` refuses the record, so that the transaction cannot commit (invariant I4).
+ * Every statement that changes rows goes through `run` or `inScanOrder`, whether a client, a merge or an import has sent it. Both audit what
+ * they have captured. After a shortfall in `run`, `take` refuses the record, so that the transaction cannot commit (invariant I4).
  */
 import type { DatabaseSync } from 'node:sqlite';
 import { asQuorateError, assertInvariant, QuorateError } from '../../errors/interface.ts';
@@ -19,10 +19,11 @@ import { quoteIdentifier } from '../sql/tokenizer.ts';
 import { requireTransaction } from '../sqlite-errors.ts';
 import { stepped } from '../statements/sqlite-statement.ts';
 import type { SqlValue, StatementResult } from '../types.ts';
+import { AutomaticMerges } from './automatic-merges.ts';
 import { CaptureAudit, type ChangeCounter } from './capture-audit.ts';
 import { CaptureBuffer, type CaptureMark, RowEncoder } from './capture-buffer.ts';
 import { CaptureSpill } from './capture-spill.ts';
-import { directWrite, type WriteSet } from './capture-strategy.ts';
+import { directWrite, type ScanOrder, type WriteSet } from './capture-strategy.ts';
 import {
   captureAllRowsSql,
   captureFunction,
@@ -35,6 +36,7 @@ import {
   spillWidth,
 } from './capture-triggers.ts';
 import { NetCapture } from './net-capture.ts';
+import { ReplacedRows } from './replaced-rows.ts';
 import { ShadowCapture } from './shadow-capture.ts';
 import { TriggerInstaller } from './trigger-installer.ts';
 
@@ -54,19 +56,15 @@ export interface CaptureState {
 /** What the capture needs to know of a statement's result. */
 export type WriteResult = Pick<StatementResult, 'changes' | 'lastInsertRowid'>;
 
-/** A table whose rows are all read before and after a statement, because triggers cannot capture its changes. */
-export interface Comparison {
-  readonly table: TableShape;
-  /** `order`: triggers would change the order of an UPDATE. `replace`: they cannot predict the replaced rows. */
-  readonly reason: 'order' | 'replace';
-}
-
-/** Ends an INSERT whose new row has another rowid than the search for its replaced rows assumed. */
-export class MispredictedRowid extends Error {
+/**
+ * Ends a REPLACE with the explicit rowid -1, which `replacedRowsTrigger` has taken for an automatic one. Its net effect must be captured
+ * instead.
+ */
+export class AmbiguousRowid extends Error {
   readonly table: TableShape;
 
   constructor(table: TableShape) {
-    super(`the rows that a new row of ${table.name} replaces are unknown`);
+    super(`the row that the row -1 of ${table.name} replaces is unknown`);
     this.table = table;
   }
 }
@@ -76,6 +74,7 @@ export class ChangeCapture {
   readonly buffer: CaptureBuffer;
   readonly triggers: TriggerInstaller;
   readonly shadow: ShadowCapture;
+  readonly automaticMerges: AutomaticMerges;
   /** Only if the database has several primaries. */
   readonly keys: KeyBlocks | undefined;
   readonly #db: DatabaseSync;
@@ -90,12 +89,10 @@ export class ChangeCapture {
   #failure: QuorateError | undefined;
   /** Whether the running statement may replace rows. */
   #replaces = false;
-  /** The row that the running statement is about to insert, as the search for replaced rows has seen it. */
-  #expected: { readonly table: TableShape; readonly rowid: bigint } | undefined;
   /** See `inScanOrder`. */
   #scannedTable: TableShape | undefined;
   /** See `comparingAllRows`. */
-  readonly #comparisons = new Map<TableShape, Comparison>();
+  readonly #comparedTables = new Set<TableShape>();
   /** See `readingBack`. */
   #readBackTable: TableShape | undefined;
   /** Memory held by trigger arguments since the statement started; SQLite releases it when the statement ends. */
@@ -115,6 +112,7 @@ export class ChangeCapture {
     this.#net = new NetCapture(db, catalogue, limitBytes);
     this.triggers = new TriggerInstaller(db, catalogue);
     this.shadow = new ShadowCapture(db, catalogue, this.buffer);
+    this.automaticMerges = new AutomaticMerges(db, catalogue);
     this.#spill = new CaptureSpill(db, this.triggers, limitBytes);
     this.#audit = new CaptureAudit(db);
     const traits = { useBigIntArguments: true, varargs: true };
@@ -122,7 +120,7 @@ export class ChangeCapture {
     db.function(captureRawFunction, traits, (...values) => this.#captureHeld(values as SqlValue[], true));
     db.function(capturePartFunction, traits, (...values) => this.#keepPart(values as SqlValue[]));
     db.function(capturePartsFunction, traits, (...values) => this.#captureParts(values as SqlValue[]));
-    db.function(replacingFunction, traits, (table, rowid) => this.#beforeReplacing(table as number, rowid));
+    db.function(replacingFunction, (table) => Number(this.#mayReplace(catalogue.shape(table as number))));
   }
 
   /**
@@ -133,6 +131,7 @@ export class ChangeCapture {
   run<Result extends WriteResult>(writes: WriteSet, statement: () => Result): Result {
     this.#beginStatement();
     this.#replaces = writes.replaces;
+    const replaced = writes.unpredictable.length > 0 ? new ReplacedRows(this.#db, writes.unpredictable) : undefined;
     try {
       this.#readComparedRows(rowItems.delete);
       this.#audit.begin(this.#usableCounter(writes.counter), writes.tables);
@@ -141,7 +140,7 @@ export class ChangeCapture {
       this.#audit.rowsSpilled(this.#spill.drain((values) => this.#capture(values, true)));
       this.#readBack(result);
       this.#readComparedRows(rowItems.insert);
-      this.#net.settle(this.buffer);
+      this.#net.settle(this.buffer, replaced?.read());
       this.#refuseIf(this.#audit.checkRows());
       return result;
     } catch (error) {
@@ -150,18 +149,19 @@ export class ChangeCapture {
         this.#audit.tableCaptured(name);
       }
       throw error;
+    } finally {
+      replaced?.close();
     }
   }
 
   #beginStatement(): void {
     this.#heldBytes = 0;
-    this.#expected = undefined;
     this.keys?.begin();
   }
 
   /** See `CaptureAudit`. A comparison of all rows does not depend on triggers, and reports a row that changes often only once. */
   #usableCounter(counter: ChangeCounter): ChangeCounter {
-    if (this.#comparisons.size > 0) {
+    if (this.#comparedTables.size > 0) {
       return 'none';
     }
     if (this.shadow.recording === undefined) {
@@ -193,11 +193,11 @@ export class ChangeCapture {
   }
 
   #readComparedRows(item: number): void {
-    for (const comparison of this.#comparisons.values()) {
+    for (const table of this.#comparedTables) {
       try {
-        this.#readAllRows(comparison.table, item);
+        this.#readAllRows(table, item);
       } catch (error) {
-        throw asQuorateError(error).code === 'TRANSACTION_TOO_LARGE' ? comparisonTooLarge(comparison, error) : error;
+        throw asQuorateError(error).code === 'TRANSACTION_TOO_LARGE' ? comparisonTooLarge(table, error) : error;
       }
     }
   }
@@ -301,9 +301,12 @@ export class ChangeCapture {
    * Runs an UPDATE of one table without the triggers that would change the order in which SQLite finds and changes rows. It runs
    * twice: first only to report the rows that it finds. Call this in a savepoint.
    *
-   * @returns undefined when it changed rows that were not reported; the caller must then undo it
+   * This is its audit: the second run must not change more rows than were reported. If it can find other rows than the first one, each row
+   * that it has changed must be among the reported rows that differ now.
+   *
+   * @returns undefined when it may have changed rows that were not reported; the caller must then undo it
    */
-  inScanOrder(table: TableShape, update: () => StatementResult): StatementResult | undefined {
+  inScanOrder({ table, isRepeatable }: ScanOrder, update: () => StatementResult): StatementResult | undefined {
     this.#beginStatement();
     this.#scannedTable = table;
     try {
@@ -314,8 +317,8 @@ export class ChangeCapture {
       if (!isComplete || result.changes > reportedRows) {
         return undefined;
       }
-      this.#net.settle(this.buffer);
-      return result;
+      const differingRows = this.#net.settle(this.buffer);
+      return isRepeatable || differingRows === result.changes ? result : undefined;
     } finally {
       this.#scannedTable = undefined;
     }
@@ -341,19 +344,18 @@ export class ChangeCapture {
    * Runs a statement without the capture triggers of a table. All rows of the table are read before and after it instead. Call this in a
    * savepoint.
    */
-  comparingAllRows<Result>(comparison: Comparison, statement: () => Result): Result {
-    const { table } = comparison;
-    this.#comparisons.set(table, comparison);
+  comparingAllRows<Result>(table: TableShape, statement: () => Result): Result {
+    this.#comparedTables.add(table);
     try {
       return this.triggers.exchange(table, [], statement);
     } finally {
-      this.#comparisons.delete(table);
+      this.#comparedTables.delete(table);
     }
   }
 
   /** Whether this runs inside `comparingAllRows` for a table. */
   compares(table: TableShape): boolean {
-    return this.#comparisons.size > 0 && this.#comparisons.has(table);
+    return this.#comparedTables.size > 0 && this.#comparedTables.has(table);
   }
 
   #captureHeld(values: readonly SqlValue[], raw: boolean): 0 | 1 {
@@ -395,14 +397,14 @@ export class ChangeCapture {
   #capture(values: readonly SqlValue[], raw: boolean): 0 | 1 {
     const table = this.#catalogue.shape(values[0] as number);
     const item = values[1] as number;
-    if (item === rowItems.insert && !table.keyedByPrimaryKey && (this.#replaces || table.replaces)) {
-      this.#checkRowid(table, values[2] as bigint);
-    }
     if (this.keys !== undefined && item !== rowItems.delete && !table.keyedByPrimaryKey) {
       // An update has the old key first.
       this.keys.used(table.number, values[item === rowItems.update ? 3 : 2] as bigint);
     }
     const isNet = this.#isNet(table);
+    if (this.#replaces && !isNet && item === rowItems.insert && !table.keyedByPrimaryKey && values[2] === -1n) {
+      throw new AmbiguousRowid(table);
+    }
     this.#heldBytes += isNet ? heldNetRowBytes : 0;
     const encoded = isNet
       ? this.#net.report(table, item, values, raw)
@@ -421,30 +423,6 @@ export class ChangeCapture {
     return table === this.#scannedTable || this.#catalogue.current.netTables.has(table.name) || this.compares(table);
   }
 
-  /** Called before a trigger searches for the rows that a change replaces. Returns whether it must. */
-  #beforeReplacing(tableNumber: number, rowid: unknown): 0 | 1 {
-    const table = this.#catalogue.shape(tableNumber);
-    if (!this.#mayReplace(table)) {
-      return 0;
-    }
-    if (rowid !== undefined && (this.#replaces || table.replaces)) {
-      this.#expected = typeof rowid === 'bigint' && !this.#spill.isOpen ? { table, rowid } : undefined;
-    }
-    return 1;
-  }
-
-  /** @throws MispredictedRowid if the search for replaced rows has assumed another rowid than the one that was stored */
-  #checkRowid(table: TableShape, stored: bigint): void {
-    const expected = this.#expected?.table === table ? this.#expected.rowid : stored;
-    this.#expected = undefined;
-    // SQLite asks `KeyBlocks` twice, too. But its keys are new, so they replace no row.
-    const isOther = stored !== expected && Number(stored) !== this.keys?.lastAssigned;
-    // `replacedRowsTrigger` takes -1 for an automatic rowid.
-    if (isOther || (stored === -1n && !this.#isNet(table))) {
-      throw new MispredictedRowid(table);
-    }
-  }
-
   #flags(table: TableShape, item: number): number {
     return item !== rowItems.delete && this.#mayReplace(table) ? changeFlags.replace : 0;
   }
@@ -454,20 +432,11 @@ export class ChangeCapture {
   }
 }
 
-function comparisonTooLarge({ table: { name }, reason }: Comparison, cause: unknown): QuorateError {
-  const { what, hint } = {
-    order: {
-      what: `a trigger moves unique values between rows of ${name}`,
-      hint: 'Update these rows with a statement of its own instead of a trigger.',
-    },
-    replace: {
-      what: `the rows of ${name} that REPLACE deletes depend on an id that is only known afterwards`,
-      hint: 'Pass the id of the new row as a value, or use INSERT … ON CONFLICT DO UPDATE.',
-    },
-  }[reason];
-  return new QuorateError('TRANSACTION_TOO_LARGE', `${what}, and the table is too large to find all changed rows`, {
+function comparisonTooLarge({ name }: TableShape, cause: unknown): QuorateError {
+  const message = `a trigger moves unique values between rows of ${name}, and the table is too large to find all changed rows`;
+  return new QuorateError('TRANSACTION_TOO_LARGE', message, {
     cause,
-    hint,
+    hint: 'Update these rows with a statement of its own instead of a trigger.',
     details: { table: name },
   });
 }

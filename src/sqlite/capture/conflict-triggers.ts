@@ -3,7 +3,7 @@
  *
  * REPLACE deletes conflicting rows without firing triggers, so these triggers predict them from the values of the new row. One value
  * is not reliable in a BEFORE trigger: the rowid is -1 if SQLite will choose it, and SQLite evaluates an explicit one a second time
- * afterwards. `ChangeCapture` therefore checks the rowid that the prediction has assumed against the one that was stored.
+ * afterwards. Where conflicts depend on that, `ReplacedRows` asks SQLite for the deleted rows.
  */
 import type { DatabaseSync } from 'node:sqlite';
 import { rowItems } from '../operations/operation-format.ts';
@@ -47,9 +47,7 @@ export function netTriggers(db: DatabaseSync, table: TableShape): CaptureTrigger
   const gated = `(SELECT 1 WHERE ${replacingFunction}(${table.number}.0)) CROSS JOIN ${source}`;
   const clashes = clashConditions(db, table, { defaults, newRow }).map(({ condition }) => condition);
   // A row that already has the new key may stay if the statement ignores conflicts.
-  const beforeInsert = isKeyed
-    ? [rowsWith(sameKey), captureSql(table, rowItems.insert, [after.image], after)]
-    : [`SELECT ${mayReplaceSql(db, table)}`];
+  const beforeInsert = isKeyed ? [rowsWith(sameKey), captureSql(table, rowItems.insert, [after.image], after)] : [];
   const other = `AND NOT (${isSelf.join(' AND ')})`;
   // An AFTER trigger may see converted keys, which other rows can have. It is needed where the key is known only then.
   const isKeyComputed = isKeyed && table.keyColumns.some(({ name }) => defaults.get(name)?.isComputed);
@@ -95,32 +93,15 @@ export function replacedRowsTrigger(
     const others = conditions.slice(0, i).map((other) => `NOT (${other})`);
     return capture({ source, condition: [condition, ...others].join(' AND ') });
   });
-  return { name: 'before_insert', event: 'BEFORE INSERT', when: mayReplaceSql(db, table), statements };
+  return { name: 'before_insert', event: 'BEFORE INSERT', when: `${replacingFunction}(${table.number}.0)`, statements };
 }
 
 function rowidOf({ keyColumns }: TableShape): string {
   return quoteIdentifier(keyColumns[0]?.name ?? '');
 }
 
-/** For a BEFORE INSERT trigger: whether the statement may replace rows. It also announces the expected rowid. */
-function mayReplaceSql(db: DatabaseSync, table: TableShape): string {
-  return `${replacingFunction}(${table.number}.0, ${expectedRowid(db, table)})`;
-}
-
-/**
- * The rowid that the new row must get for the search to be right; NULL if it does not matter. An automatic rowid is new, so it causes no
- * conflict, unless a unique value is computed from it.
- */
-function expectedRowid(db: DatabaseSync, table: TableShape): string {
-  if (table.keyedByPrimaryKey) {
-    return 'NULL';
-  }
-  const rowid = `new.${rowidOf(table)}`;
-  return computesUniqueFromRowid(db, table) ? rowid : `nullif(${rowid}, -1)`;
-}
-
 /** Whether a unique index has an expression or a generated column that depends on the rowid. */
-function computesUniqueFromRowid(db: DatabaseSync, table: TableShape): boolean {
+export function computesUniqueFromRowid(db: DatabaseSync, table: TableShape): boolean {
   const stored = new Set([...table.keyColumns, ...table.valueColumns].map(({ name }) => foldCase(name)));
   const generated = parseDefinition(table.sql).parts.filter(
     ({ column }) => column !== undefined && !stored.has(column),

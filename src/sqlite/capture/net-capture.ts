@@ -9,6 +9,7 @@ import { type TableShape, uniqueColumns } from '../schema/table-shape.ts';
 import type { SqlValue } from '../types.ts';
 import { CaptureBuffer, RowEncoder } from './capture-buffer.ts';
 import { MissingParents } from './foreign-keys.ts';
+import type { EarlierRow } from './replaced-rows.ts';
 
 /** A row that the running statement may have changed. */
 interface TouchedRow {
@@ -55,12 +56,22 @@ export class NetCapture {
     return this.#reportedRows;
   }
 
-  /** Writes the net effect of the last statement to `target`. */
-  settle(target: CaptureBuffer): void {
+  /**
+   * Writes the net effect of the last statement to `target`, and returns the number of rows that differ.
+   * @param earlierRows rows that triggers may have missed, or taken for new ones
+   */
+  settle(target: CaptureBuffer, earlierRows: Iterable<EarlierRow> = []): number {
     if (this.#reported.length === 0) {
-      return;
+      // An update of a table without value columns is counted, but not stored, if it keeps the key.
+      this.#reportedRows = 0;
+      return 0;
     }
-    for (const [table, rows] of this.#touchedRows()) {
+    const touched = this.#touchedRows();
+    for (const row of earlierRows) {
+      this.#addEarlier(touched, row);
+    }
+    let differingRows = 0;
+    for (const [table, rows] of touched) {
       const { reader, uniqueColumns: unique, missingParents } = this.#table(table);
       const differences = differencesOf(reader, rows.values());
       for (const { key, before, after, changes } of differences) {
@@ -69,8 +80,22 @@ export class NetCapture {
         }
       }
       writeDifferences(target, table, unique, differences);
+      differingRows += differences.length;
     }
     this.forget();
+    return differingRows;
+  }
+
+  #addEarlier(touched: Map<TableShape, Map<string, TouchedRow>>, { table, key, values }: EarlierRow): void {
+    const rows = touched.get(table) ?? new Map<string, TouchedRow>();
+    touched.set(table, rows);
+    if (rows.get(idOf(key))?.before === undefined) {
+      const now = this.#table(table).reader.read(key)?.values;
+      rows.set(idOf(key), {
+        key,
+        before: values.map((value, i) => (value === undefined ? (now?.[i] ?? null) : value)),
+      });
+    }
   }
 
   /** Clears the reported rows after a failed statement. */
@@ -93,7 +118,7 @@ export class NetCapture {
       const rows = tables.get(table) ?? new Map<string, TouchedRow>();
       tables.set(table, rows);
       const add = (key: readonly StoredValue[], before: readonly StoredValue[] | undefined) => {
-        const id = encodeValues(key).toString('latin1');
+        const id = idOf(key);
         if (!rows.has(id)) {
           rows.set(id, { key: [...key], before: before === undefined ? undefined : [...before] });
         }
@@ -136,6 +161,10 @@ interface NetTable {
   /** Positions of the value columns that a unique index may depend on. */
   readonly uniqueColumns: ReadonlySet<number>;
   readonly missingParents: MissingParents;
+}
+
+function idOf(key: readonly StoredValue[]): string {
+  return encodeValues(key).toString('latin1');
 }
 
 function differencesOf(reader: RowReader, rows: Iterable<TouchedRow>): RowDifference[] {

@@ -49,7 +49,6 @@ export class KeyBlocks {
   /** By the number of the table, which changes with its declaration. */
   readonly #tables = new Map<number, FreeKeys>();
   #statement = 0;
-  #lastAssigned: number | undefined;
 
   constructor(db: DatabaseSync, catalogue: TableCatalogue, slot: number) {
     this.#db = db;
@@ -57,11 +56,6 @@ export class KeyBlocks {
     this.#slot = slot;
     db.function(keyFunction, (table) => this.#take(table as number));
     db.function(keyAboveFunction, (table, above) => this.#take(table as number, above as number | null));
-  }
-
-  /** The key that was assigned last, in any table. */
-  get lastAssigned(): number | undefined {
-    return this.#lastAssigned;
   }
 
   /** See `withKeys`. */
@@ -130,8 +124,7 @@ export class KeyBlocks {
       keys = this.#free(this.#catalogue.shape(table), keys.next);
       this.#tables.set(table, keys);
     }
-    this.#lastAssigned = keys.next++;
-    return this.#lastAssigned;
+    return keys.next++;
   }
 
   /** The next free numbers from here on. If a later row has a number in that block, they start after all rows. */

@@ -24,6 +24,8 @@ class Recording {
   readonly updatedByTriggers = new Map<string, string>();
   /** Columns that it reads, in any table. */
   readonly readColumns = new Set<string>();
+  /** Names of the functions that it calls, including those of its triggers. */
+  readonly functions = new Set<string>();
   /** It contains a SELECT. */
   selects = false;
   /** How often it mentions columns and functions, including those of its triggers. */
@@ -205,6 +207,7 @@ export class StatementAuthorizer {
     } else if (code === sqlite.SQLITE_READ) {
       recording.readColumns.add(second as string);
     } else if (code === sqlite.SQLITE_FUNCTION) {
+      recording.functions.add(second as string);
       recording.isVolatile ||= volatileFunctions.has(second as string);
       recording.optimizes ||= second?.toLowerCase() === 'optimize';
     }

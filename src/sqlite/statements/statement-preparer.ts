@@ -16,8 +16,9 @@ import { pragmaToRun } from '../sql/pragmas.ts';
 import { classify, singleStatement } from '../sql/statement-splitter.ts';
 import { firstKeyword, keywordsOf, tokenize } from '../sql/tokenizer.ts';
 import type { SqlValue, Statement, StatementKind, StatementResult } from '../types.ts';
+import { stabilityOf } from './built-in-functions.ts';
 import { type Limited, ValueBudget } from './resource-limits.ts';
-import { withCopiedColumns, withVisibleSchema, withVisibleSource } from './rewritten-statement.ts';
+import { withCopiedColumns, withSelectedValues, withVisibleSchema, withVisibleSource } from './rewritten-statement.ts';
 import { collectRows, type ResultLimits, StatementCache } from './sqlite-statement.ts';
 import {
   refuseHiddenFunctions,
@@ -84,7 +85,7 @@ export class StatementPreparer {
     if (kind === 'schema') {
       refuseHiddenFunctions(single);
     }
-    const { sql, statement, effects } = this.#compile(this.#rewritten(single, kind), kind, runs);
+    const { sql, statement, effects } = this.#compileOnce(this.#rewritten(single, kind), kind, runs);
     if (kind === 'write' || (kind === 'schema' && effects.firesTriggers)) {
       this.#captureReplaced(sql, effects);
     }
@@ -111,6 +112,14 @@ export class StatementPreparer {
           suspendedTriggers: false,
         });
     }
+  }
+
+  /** The search for replaced rows needs the final rowid, so an INSERT must not evaluate a function such as `random()` twice. */
+  #compileOnce(sql: string, kind: StatementKind, runs: boolean) {
+    const compiled = this.#compile(sql, kind, runs);
+    const mayDiffer = kind === 'write' && /replace/i.test(sql) && stabilityOf(compiled.effects.functions) === 'call';
+    const selected = mayDiffer && keywordsOf(sql).has('REPLACE') ? withSelectedValues(sql) : undefined;
+    return selected === undefined ? compiled : this.#compile(selected, kind, runs);
   }
 
   /** In a database with several primaries, a write assigns its own keys. */

@@ -1,0 +1,78 @@
+/**
+ * Keeps FTS3 and FTS4 from writing during COMMIT.
+ *
+ * After `automerge=N`, these modules merge segments of their index when SQLite commits. The record is in the log by then, so replicas would
+ * lack the merge (invariant I4). The setting stays in the file, but it is switched off in memory before each commit. The index is then merged
+ * inside statements, as without the setting.
+ *
+ * That does not reach an instance of the table that a schema change has replaced during the transaction. So the commit also runs in read-only
+ * mode: a merge then fails it, and the primary recovers the transaction from its log.
+ */
+import type { DatabaseSync } from 'node:sqlite';
+import type { TableCatalogue } from '../schema/table-catalogue.ts';
+import type { TableShape } from '../schema/table-shape.ts';
+import { quoteIdentifier } from '../sql/tokenizer.ts';
+
+/** The row of the `…_stat` table that stores the setting: https://www.sqlite.org/fts3.html#shadow_tables */
+const settingId = 2;
+
+/** The virtual tables that the open transaction has written to. */
+export class AutomaticMerges {
+  readonly #db: DatabaseSync;
+  readonly #catalogue: TableCatalogue;
+  readonly #written = new Set<string>();
+
+  constructor(db: DatabaseSync, catalogue: TableCatalogue) {
+    this.#db = db;
+    this.#catalogue = catalogue;
+  }
+
+  /** Call this before a write. A rollback to a savepoint does not make the table forget that it should merge. */
+  written(virtualTables: readonly string[]): void {
+    for (const name of virtualTables) {
+      this.#written.add(name);
+    }
+  }
+
+  /** Commits without merges. */
+  suppressedIn(commit: () => void): void {
+    if (this.#written.size === 0 || !this.#switchOffAll()) {
+      return commit();
+    }
+    this.#db.exec('PRAGMA query_only = ON');
+    try {
+      commit();
+    } finally {
+      this.#db.exec('PRAGMA query_only = OFF');
+    }
+  }
+
+  /** Returns whether an instance that was not reached may still merge. */
+  #switchOffAll(): boolean {
+    const { tables } = this.#catalogue.current;
+    const names = [...this.#written];
+    this.#written.clear();
+    let mayMerge = false;
+    for (const name of names) {
+      const settings = tables.get(`${name}_stat`);
+      const isSet = settings?.kind === 'shadow' && this.#switchOff(name, settings);
+      // A table that is missing may have been renamed.
+      mayMerge ||= isSet || !tables.has(name);
+    }
+    return mayMerge;
+  }
+
+  /** Returns whether the file has the setting. The command stores its own value, which is replaced by the earlier one. */
+  #switchOff(name: string, settings: TableShape): boolean {
+    const table = quoteIdentifier(name);
+    const place = `main.${quoteIdentifier(settings.name)}`;
+    const stored = this.#db.prepare(`SELECT value FROM ${place} WHERE id = ${settingId}`).get()?.value;
+    this.#db.exec(
+      `INSERT INTO main.${table} (${table}) VALUES ('automerge=0'); DELETE FROM ${place} WHERE id = ${settingId}`,
+    );
+    if (stored !== undefined) {
+      this.#db.prepare(`INSERT INTO ${place} VALUES (${settingId}, ?)`).run(stored);
+    }
+    return Boolean(stored);
+  }
+}

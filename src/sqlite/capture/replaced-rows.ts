@@ -1,0 +1,46 @@
+/**
+ * Finds the rows that REPLACE has deleted where triggers cannot predict them.
+ *
+ * A BEFORE trigger does not see the final rowid: it is -1 if SQLite will choose one, and SQLite evaluates an expression such as `random()`
+ * again afterwards. If conflicts depend on that rowid, the trigger searches for the wrong rows. SQLite tells a session about every deleted
+ * row, so one runs beside such statements. It is too slow for all of them.
+ */
+import type { DatabaseSync, Session } from 'node:sqlite';
+import type { StoredValue } from '../operations/byte-reader.ts';
+import type { TableShape } from '../schema/table-shape.ts';
+import { ChangesetReader } from './changeset-reader.ts';
+
+/** A row that existed before a statement, and that it has changed or deleted. */
+export interface EarlierRow {
+  readonly table: TableShape;
+  readonly key: readonly StoredValue[];
+  /** Its value columns before the statement; undefined for those that are still the same. */
+  readonly values: readonly (StoredValue | undefined)[];
+}
+
+/** Records one statement. */
+export class ReplacedRows {
+  readonly #sessions: readonly { readonly table: TableShape; readonly session: Session }[];
+
+  /** @param tables each with an INTEGER PRIMARY KEY */
+  constructor(db: DatabaseSync, tables: readonly TableShape[]) {
+    this.#sessions = tables.map((table) => ({ table, session: db.createSession({ db: 'main', table: table.name }) }));
+  }
+
+  *read(): Generator<EarlierRow> {
+    for (const { table, session } of this.#sessions) {
+      for (const { operation, keyPlaces, before } of new ChangesetReader(session.changeset()).changes()) {
+        if (operation !== 'insert') {
+          const key = before.filter((_, i) => keyPlaces[i] !== 0) as StoredValue[];
+          yield { table, key, values: before.filter((_, i) => keyPlaces[i] === 0) };
+        }
+      }
+    }
+  }
+
+  close(): void {
+    for (const { session } of this.#sessions) {
+      session.close();
+    }
+  }
+}

@@ -1,0 +1,31 @@
+import { DatabaseSync } from 'node:sqlite';
+import { isInternalName } from '../schema/internal-schema.ts';
+
+/** How long a function returns the same result for the same arguments. */
+export type Stability = 'always' | 'statement' | 'call';
+
+const perCall = new Set(['random', 'randomblob', 'changes', 'total_changes', 'last_insert_rowid']);
+
+/** They can read the clock, which SQLite stops during a statement: https://www.sqlite.org/lang_datefunc.html */
+const perStatement = /^(date|time|datetime|julianday|unixepoch|strftime|timediff|current_(date|time|timestamp))$/;
+
+let builtIn: ReadonlySet<unknown> | undefined;
+
+function builtInNames(): ReadonlySet<unknown> {
+  using db = new DatabaseSync(':memory:');
+  const rows = db.prepare('SELECT name FROM pragma_function_list').all();
+  return new Set(rows.map(({ name }) => name));
+}
+
+/** The least stability among these functions. One of the program can return anything. */
+export function stabilityOf(functions: Iterable<string>): Stability {
+  const names = [...functions].map((name) => name.toLowerCase()).filter((name) => !isInternalName(name));
+  if (names.length === 0) {
+    return 'always';
+  }
+  builtIn ??= builtInNames();
+  if (names.some((name) => perCall.has(name) || !builtIn?.has(name))) {
+    return 'call';
+  }
+  return names.some((name) => perStatement.test(name)) ? 'statement' : 'always';
+}
