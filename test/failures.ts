@@ -22,6 +22,11 @@ export function assertInTime(isInTime: boolean, message: string): void {
   }
 }
 
+/** Whether `spawnSync` has ended a program at its time limit. */
+export function hasTimedOut({ error }: { readonly error?: NodeJS.ErrnoException | undefined }): boolean {
+  return error?.code === 'ETIMEDOUT';
+}
+
 /** DATA_LOSS, see https://grpc.io/docs/guides/status-codes/ */
 const dataLossStatus = 15;
 

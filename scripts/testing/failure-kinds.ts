@@ -39,6 +39,8 @@ interface ReportedError {
   readonly actual?: unknown;
   readonly expected?: unknown;
   readonly operator?: string;
+  /** Whether `execFile` has ended the program at its time limit. */
+  readonly killed?: boolean;
 }
 
 /** Whether an error is only a time-out or unavailability, and neither it nor one of its causes tells of a wrong result. */
@@ -57,10 +59,11 @@ export function isTransient(thrown: unknown): boolean {
 }
 
 /** Errors of SQLite, child processes and the browser that have no code of their own. */
-function isTransientElsewhere({ name, code, message = '' }: ReportedError): boolean {
+function isTransientElsewhere({ name, code, killed, message = '' }: ReportedError): boolean {
+  const hasRunOutOfTime = killed === true && !message.includes('ERR_ASSERTION');
   return (
     (code === 'ERR_SQLITE_ERROR' && message === 'database is locked') ||
-    (message.startsWith('Command failed: ') && printsOnlyTransientCodes(message)) ||
+    (message.startsWith('Command failed: ') && (hasRunOutOfTime || printsOnlyTransientCodes(message))) ||
     // Not the waits for what a page shows, which may be data.
     (name === 'TimeoutError' &&
       /^(browserType\.launch|page\.(goto|reload)|locator\.(click|fill|press)): /.test(message))

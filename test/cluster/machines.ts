@@ -204,7 +204,8 @@ export class Machines {
     try {
       return (await promisify(execFile)(program, [...before, ...args, '--json'], options)).stdout;
     } catch (error) {
-      throw failureOf((error as { stderr: string }).stderr);
+      const { killed, stderr } = error as { killed: boolean; stderr: string };
+      throw killed ? error : failureOf(stderr);
     }
   }
 

@@ -1,5 +1,7 @@
 import assert from 'node:assert/strict';
+import { execFile } from 'node:child_process';
 import { test } from 'node:test';
+import { promisify } from 'node:util';
 import { isTransient } from '../../scripts/testing/failure-kinds.ts';
 import { type ErrorCode, QuorateError } from '../../src/errors/interface.ts';
 import { assertInTime, FailureContext, TransientError } from '../failures.ts';
@@ -38,6 +40,7 @@ test('time-outs and unavailability may be repeated', async () => {
     'a lost connection': () => new TypeError('fetch failed', { cause: foreign('ECONNRESET') }),
     'a refusal for another reason': () => assert.rejects(refusal('UNAVAILABLE'), { code: 'SQL_ERROR' }),
     'a state that does not come': () => untilState('a leader', () => false, 0),
+    'a slow program': () => promisify(execFile)('sleep', ['60'], { timeout: 1 }),
     'slow work': () => within(0, new Promise(() => {})),
     'a long pause': () => assertInTime(false, 'too long'),
   };
