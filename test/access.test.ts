@@ -116,6 +116,9 @@ const methods: Readonly<Record<string, Expected>> = {
   '/quorate.v1.Verification/SetRepairPhase': onGhost(owners, { phase: 'given-up' }),
   '/quorate.v1.Verification/Positions': onGhost(owners),
   '/quorate.v1.Verification/Rejoin': onGhost(owners),
+  '/quorate.v1.Verification/Report': onGhost(['owner', 'replica', 'root'], { replicaId: 'one' }),
+  '/quorate.v1.Verification/CheckIntegrity': onGhost(owners),
+  '/quorate.v1.Verification/RepairCopies': onGhost(owners, { step: 'begin' }),
   // This server has no coordinator.
   '/quorate.v1.Groups/Create': { allowed: owners, answer: noGroup },
   '/quorate.v1.Groups/Join': { allowed: owners, answer: noGroup },

@@ -22,6 +22,7 @@ import { CommandContext } from './command-context.ts';
 import { addCompletionCommand } from './completion-command.ts';
 import { addDashboardCommand } from './dashboard-command.ts';
 import { addDatabaseCommands } from './databases/database-commands.ts';
+import { addRepairCommand } from './databases/repair-command.ts';
 import { addReplicateCommand } from './databases/replicate-command.ts';
 import { addVerifyCommand } from './databases/verify-command.ts';
 import { addFailoverCommands } from './groups/failover-commands.ts';
@@ -107,6 +108,7 @@ const commands: Readonly<Record<string, (program: Command, context: CommandConte
   outcome: addOutcomeCommand,
   replicate: addReplicateCommand,
   verify: addVerifyCommand,
+  repair: addRepairCommand,
 };
 
 /** Adds the command that is used, or all of them for help, completions and errors: that takes 30 ms. */

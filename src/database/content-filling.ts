@@ -41,7 +41,14 @@ export function adoptContent(
   files.renameSync(contentPath(from, content), contentPath(directory, next));
   files.syncDirectorySync(directory);
   const { term } = settings;
-  writeSettings(files, directory, { ...stored, settings: { ...stored.settings, term }, promise, content: next });
+  // A repair belongs to the history that is replaced.
+  writeSettings(files, directory, {
+    ...stored,
+    settings: { ...stored.settings, term },
+    promise,
+    repair: undefined,
+    content: next,
+  });
 }
 
 /** Size of a file, in bytes, from which it becomes the content itself. The log of a smaller one has its rows, for consumers of changes. */

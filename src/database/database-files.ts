@@ -5,7 +5,7 @@ import { type LogPosition, type Term, TransactionLog } from '../log/interface.ts
 import { type FileSystem, latestVersion, type StoredFormat, upgradeStored } from '../runtime/interface.ts';
 import type { DatabaseContext } from './database-context.ts';
 import { savedFolder } from './replica/repair.ts';
-import type { DatabaseSettings, Upstream } from './types.ts';
+import type { DatabaseSettings, RepairPoint, Upstream } from './types.ts';
 import type { RoleSettings } from './writer/writer-messages.ts';
 
 /** How long replaced content is kept, in milliseconds. */
@@ -24,14 +24,9 @@ export function databaseExists({ runtime, directory }: Place): boolean {
  * @throws QuorateError IO_ERROR, DATABASE_CORRUPT when the settings cannot be read
  */
 export function setContentAside({ runtime, directory }: Place): string {
-  const { files, clock } = runtime;
+  const { files } = runtime;
   const { settings, content, promise } = readSettings(files, directory);
-  const saved = savedFolder(files, directory);
-  const target = path.join(saved, `${contentName(content)}-${Math.floor(clock.nowMs())}`);
-  if (files.existsSync(contentPath(directory, content))) {
-    files.renameSync(contentPath(directory, content), target);
-    files.syncDirectorySync(saved);
-  }
+  const target = moveToSaved({ runtime, directory }, content);
   files.makeDirectorySync(contentPath(directory, content + 1));
   files.syncDirectorySync(directory);
   const isMember = settings.group !== undefined;
@@ -115,6 +110,8 @@ export class DatabaseFiles {
   #replaceThrough: number | undefined;
   #promise: TermPromise | undefined;
   #promotedFrom: StoredSettings['promotedFrom'];
+  #repair: RepairPoint | undefined;
+  #awaitedRepair: number | undefined;
   /**
    * It last ran as a primary that waited for no replicas, and nothing was saved since: everything durable in its log is
    * committed.
@@ -133,6 +130,8 @@ export class DatabaseFiles {
     this.#hasCommittedAll = this.#settings.role === 'replica' && isAsyncPrimary(settings);
     this.#promise = promise;
     this.#promotedFrom = stored.promotedFrom;
+    this.#repair = stored.repair;
+    this.#awaitedRepair = stored.awaitedRepair;
     this.#content = content;
     this.#sqlitePath = sqlitePath(this.contentDirectory);
     this.#replaceThrough = replaceThrough;
@@ -158,6 +157,16 @@ export class DatabaseFiles {
   /** Set while the replica accepts only a snapshot; see `StoredSettings`. */
   get replaceThrough(): number | undefined {
     return this.#replaceThrough;
+  }
+
+  /** The last repair that the content includes. */
+  get repair(): RepairPoint | undefined {
+    return this.#repair;
+  }
+
+  /** See `StoredSettings`. */
+  get awaitedRepair(): number | undefined {
+    return this.#awaitedRepair;
   }
 
   /** The highest term that this database has promised. */
@@ -222,14 +231,30 @@ export class DatabaseFiles {
     }
   }
 
-  /** Durably switches to the content in this folder. */
-  switchTo(content: number): void {
-    this.#write({ settings: this.#settings, content, promise: this.#promise });
+  /** Durably switches to the content in this folder, which is a snapshot at `txId`. */
+  switchTo(content: number, txId: number): void {
+    const generation = this.#awaitedRepair;
+    const repair = generation === undefined ? this.#repair : { generation, txId };
+    this.#write({ settings: this.#settings, content, promise: this.#promise, repair });
   }
 
-  /** Durably restricts the replica to taking a snapshot, which may lack transactions up to this one. */
-  requireSnapshot(replaceThrough: number): void {
-    this.#write({ settings: this.#settings, content: this.#content, replaceThrough, promise: this.#promise });
+  /** Durably marks the current content, so that it is moved to `saved` instead of being deleted when a snapshot has replaced it. */
+  keepContent(): void {
+    this.#context.runtime.files.writeFileAtomicSync(path.join(this.contentDirectory, keepFileName), new Uint8Array(0));
+  }
+
+  /** Durably declares the content to be the result of a repair. */
+  setRepair(repair: RepairPoint): void {
+    this.#write({ settings: this.#settings, content: this.#content, promise: this.#promise, repair });
+  }
+
+  /**
+   * Durably restricts the replica to taking a snapshot, which may lack transactions up to this one.
+   * @param awaitedRepair see `StoredSettings`
+   */
+  requireSnapshot(replaceThrough: number, awaitedRepair?: number): void {
+    const promise = this.#promise;
+    this.#write({ settings: this.#settings, content: this.#content, replaceThrough, awaitedRepair, promise });
   }
 
   /** Durably allows the replica to follow a lower term than it has promised. */
@@ -260,7 +285,7 @@ export class DatabaseFiles {
   }
 
   #removeOld(): void {
-    removeOtherContents(this.#context.runtime.files, this.#context.directory, this.#content);
+    removeOtherContents(this.#context, this.#content);
   }
 
   #formerUpstream({ role }: DatabaseSettings): StoredSettings['promotedFrom'] {
@@ -275,8 +300,14 @@ export class DatabaseFiles {
 
   #write(stored: StoredSettings): void {
     const promotedFrom = this.#formerUpstream(stored.settings);
-    writeSettings(this.#context.runtime.files, this.#context.directory, { ...stored, promotedFrom });
+    const repair = stored.repair ?? this.#repair;
+    const awaitedRepair =
+      stored.replaceThrough === undefined ? undefined : (stored.awaitedRepair ?? this.#awaitedRepair);
+    const { runtime, directory } = this.#context;
+    writeSettings(runtime.files, directory, { ...stored, promotedFrom, repair, awaitedRepair });
     this.#promotedFrom = promotedFrom;
+    this.#repair = repair;
+    this.#awaitedRepair = awaitedRepair;
     this.#settings = stored.settings;
     this.#hasCommittedAll = false;
     this.#content = stored.content;
@@ -332,13 +363,33 @@ export function logPath(contentDirectory: string): string {
   return path.join(contentDirectory, 'log');
 }
 
-/** Removes unused content folders: unfinished ones, and those that a snapshot has replaced. */
-function removeOtherContents(files: FileSystem, databaseDirectory: string, content: number): void {
-  for (const name of files.listSync(databaseDirectory)) {
+/** An empty file in a content folder that may have the only copy of some rows. */
+const keepFileName = 'keep';
+
+/** Removes unused content folders: unfinished ones, and those that a snapshot has replaced. Those to keep are moved to `saved`. */
+function removeOtherContents(place: Place, content: number): void {
+  const { files } = place.runtime;
+  for (const name of files.listSync(place.directory)) {
     if (isContentName(name) && contentNumber(name) !== content) {
-      files.removeSync(path.join(databaseDirectory, name));
+      const folder = path.join(place.directory, name);
+      if (files.existsSync(path.join(folder, keepFileName))) {
+        moveToSaved(place, contentNumber(name));
+      } else {
+        files.removeSync(folder);
+      }
     }
   }
+}
+
+/** Moves a content folder to `saved`, if it exists. Returns its new path. */
+function moveToSaved({ runtime: { files, clock }, directory }: Place, content: number): string {
+  const saved = savedFolder(files, directory);
+  const target = path.join(saved, `${contentName(content)}-${Math.floor(clock.nowMs())}`);
+  if (files.existsSync(contentPath(directory, content))) {
+    files.renameSync(contentPath(directory, content), target);
+    files.syncDirectorySync(saved);
+  }
+  return target;
 }
 
 const fileName = 'settings.json';
@@ -385,6 +436,8 @@ const settingsSchema = v.object({
   promisedTerm: v.optional(term),
   promisedTo: v.optional(v.string()),
   promotedFrom: v.optional(v.pick(upstreamSchema, ['host', 'port'])),
+  repair: v.optional(v.object({ generation: count, txId: v.pipe(v.number(), v.integer(), v.minValue(0)) })),
+  awaitedRepair: v.optional(count),
   backupTo: v.optional(v.array(v.string())),
   acks: v.optional(ackSchema),
   replication: v.object({
@@ -407,6 +460,9 @@ interface StoredSettings {
    * that only this replica had are saved.
    */
   readonly replaceThrough?: number | undefined;
+  readonly repair?: RepairPoint | undefined;
+  /** Only with `replaceThrough`: the generation of the repair that the snapshot will bring. */
+  readonly awaitedRepair?: number | undefined;
   readonly promise?: TermPromise | undefined;
   /** Upstream of a primary before its promotion. */
   readonly promotedFrom?: Pick<Upstream, 'host' | 'port'> | undefined;
@@ -436,10 +492,12 @@ export function readSettings(files: FileSystem, directory: string): StoredSettin
       promisedTerm,
       promisedTo = '',
       promotedFrom,
+      repair,
+      awaitedRepair,
       ...settings
     } = v.parse(settingsSchema, stored);
     const promise = promisedTerm === undefined ? undefined : { term: promisedTerm, candidate: promisedTo };
-    return { settings, content: contentNumber(name), replaceThrough, promise, promotedFrom };
+    return { settings, content: contentNumber(name), replaceThrough, promise, promotedFrom, repair, awaitedRepair };
   } catch (cause) {
     if (isQuorateError(cause)) {
       throw cause;
@@ -456,7 +514,7 @@ export function readSettings(files: FileSystem, directory: string): StoredSettin
  * file is not written again: a replica gets its flags at each start, also on a full disk.
  */
 export function writeSettings(files: FileSystem, directory: string, stored: StoredSettings): void {
-  const { settings, content, replaceThrough, promise, promotedFrom } = stored;
+  const { settings, content, replaceThrough, promise, promotedFrom, repair, awaitedRepair } = stored;
   const state = {
     format: latestVersion(settingsFormat),
     content: contentName(content),
@@ -464,6 +522,8 @@ export function writeSettings(files: FileSystem, directory: string, stored: Stor
     promisedTerm: promise?.term,
     promisedTo: promise?.candidate,
     promotedFrom,
+    repair,
+    awaitedRepair,
   };
   const text = Buffer.from(`${JSON.stringify({ ...state, ...settings }, null, 2)}\n`);
   const file = path.join(directory, fileName);

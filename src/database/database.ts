@@ -14,6 +14,7 @@ import { DatabaseMerging } from './merge/merging.ts';
 import { AckRelay, type AckReport } from './primary/ack-relay.ts';
 import { AppliedWaiters, outcomeOf, type TransactionOutcome } from './replica/applied-waiters.ts';
 import { DatabaseSink, Feeds } from './replica/feed.ts';
+import { isUnappliableRecord } from './replica/repair.ts';
 import { FileInbox, SnapshotInstaller } from './snapshots/snapshot-inbox.ts';
 import { SnapshotStore } from './snapshots/snapshot-store.ts';
 import type { SnapshotInbox } from './snapshots/types.ts';
@@ -25,12 +26,14 @@ import type {
   RejoinReport,
   RejoinRequest,
   RepairPhase,
+  RepairPoint,
   RepairReport,
   RepairRequest,
   ReplicationSink,
   ReplicationSource,
   Writer,
 } from './types.ts';
+import { DifferenceReports } from './verify/difference-reports.ts';
 import { Verifications } from './verify/verifications.ts';
 import type { DataThreadStart } from './writer/data-thread-messages.ts';
 import { DataThreads } from './writer/data-threads.ts';
@@ -40,6 +43,9 @@ import { WalLimit } from './writer/wal-checkpoints.ts';
 import type { WriterClient } from './writer/writer-client.ts';
 import type { WriterCall, WriterCalls, WriterEvent } from './writer/writer-messages.ts';
 import { WriterPulse } from './writer/writer-pulse.ts';
+
+/** How long a repair of a primary waits for running writes, in milliseconds. */
+const repairPauseMs = 10_000;
 
 /** One database on this node: its writer, its log for replicas, and its role. */
 export class Database implements AsyncDisposable {
@@ -55,6 +61,7 @@ export class Database implements AsyncDisposable {
   readonly #walLimit: WalLimit;
   /** Comparisons with the same database on other nodes. */
   readonly verifications: Verifications;
+  readonly differences: DifferenceReports;
   /** Whether this database may write, in which term, and until when. */
   readonly leadership: Leadership;
   readonly gauges: DatabaseGauges;
@@ -140,7 +147,7 @@ export class Database implements AsyncDisposable {
       files: this.#files,
       sink: this.#sink,
       saveRecords: () => client().call('saveRecords'),
-      changeContent: (content) => this.#changeContent(content),
+      changeContent: (content, txId) => this.#changeContent(content, txId),
     });
     this.#inbox = new FileInbox(context, installer);
     this.leadership = this.#newLeadership();
@@ -150,6 +157,7 @@ export class Database implements AsyncDisposable {
       client,
       failure: () => this.#failure,
     });
+    this.differences = new DifferenceReports({ ...context, isPrimary: () => this.settings.role === 'primary' });
     this.gauges = new DatabaseGauges(this.#parts());
     this.#walLimit = new WalLimit(context, this.#parts());
   }
@@ -238,10 +246,7 @@ export class Database implements AsyncDisposable {
       case 'traced':
         return tracing()?.add(event[1]);
       case 'failure':
-        this.#failure = event[1];
-        this.#sink.setFailure(event[1]);
-        this.#sink.moved();
-        return this.verifications.checkFailure();
+        return this.#setFailure(event[1]);
       case 'resolver-failure':
         return this.merging.setFailure(event[1]);
       case 'ended':
@@ -262,6 +267,16 @@ export class Database implements AsyncDisposable {
         this.#waiters.moved();
         return this.#walLimit.check(event[3]);
     }
+  }
+
+  #setFailure(failure: DatabaseFailure | undefined): void {
+    this.#failure = failure;
+    if (failure !== undefined && this.settings.role === 'replica' && isUnappliableRecord(failure.code)) {
+      this.differences.setOwn(`has stopped after transaction ${this.#positions.get('applied')}: ${failure.message}`);
+    }
+    this.#sink.setFailure(failure);
+    this.#sink.moved();
+    this.verifications.checkFailure();
   }
 
   #noteFirstTxId(): void {
@@ -330,17 +345,22 @@ export class Database implements AsyncDisposable {
     return this.#inbox;
   }
 
-  async #changeContent(content: number): Promise<void> {
+  async #changeContent(content: number, txId: number): Promise<void> {
     const oldPath = this.filePath;
+    const mayHaveOwnRows = this.differences.own !== undefined || this.#files.awaitedRepair !== undefined;
+    if (mayHaveOwnRows && this.#positions.get('applied') > 0) {
+      this.#files.keepContent();
+    }
     // Until the writer has opened the new file, nobody may take a part for a whole database.
     this.#positions.set('partial', 1);
-    this.#files.switchTo(content);
+    this.#files.switchTo(content, txId);
     const { contentDirectory: directory, role } = this.#files;
     await this.#client.call('setContent', { directory, content, role });
     this.#source.reopen();
     this.#holds.truncated(this.#positions.get('tip'));
     this.#snapshots.discard();
     this.#forget();
+    this.differences.clearOwn();
     this.#context.onFileReplaced?.(oldPath, this.filePath);
     this.#files.removeOldLater(() => this.#isOpen);
   }
@@ -469,6 +489,44 @@ export class Database implements AsyncDisposable {
     return this.#client.call('repair', request);
   }
 
+  /**
+   * Overwrites rows of this primary with those of a trusted replica, without logging them. Writes that arrive meanwhile fail with
+   * STEPPED_DOWN. Afterwards, all replicas and the backup differ until they get a snapshot.
+   * @throws QuorateError WRONG_ROLE, QUORUM_UNAVAILABLE …
+   */
+  async repairPrimary(request: RepairRequest): Promise<RepairReport> {
+    // Records that still wait for acknowledgements were captured with the old rows.
+    await this.leadership.pauseWrites(repairPauseMs);
+    try {
+      return await this.#client.call('repairPrimary', request);
+    } finally {
+      this.#snapshots.discard();
+      await this.leadership.reopen();
+    }
+  }
+
+  /** The last repair that the content includes. */
+  get lastRepair(): RepairPoint | undefined {
+    return this.#files.repair;
+  }
+
+  /** Declares the content of this primary to be the right one: see `RepairPoint`. @throws QuorateError IO_ERROR, DISK_FULL */
+  beginRepairGeneration(): void {
+    const nowMs = Math.floor(this.#context.runtime.clock.nowMs());
+    const generation = Math.max(nowMs, (this.lastRepair?.generation ?? 0) + 1);
+    this.#files.setRepair({ generation, txId: this.#positions.get('applied') });
+  }
+
+  /** Makes this replica accept only a snapshot, which brings a repair. Its content is saved then. @throws QuorateError IO_ERROR … */
+  awaitRepair(generation: number): void {
+    this.#files.requireSnapshot(this.#positions.get('tip'), generation);
+  }
+
+  /** The generation of the repair that this replica has, or will get with the snapshot that it waits for; 0 for none. */
+  get announcedRepair(): number {
+    return this.#files.awaitedRepair ?? this.lastRepair?.generation ?? 0;
+  }
+
   setRepairPhase(phase: RepairPhase): Promise<void> {
     return this.#client.call('setRepairPhase', phase);
   }
@@ -492,6 +550,11 @@ export class Database implements AsyncDisposable {
   /** SHA-256 of the logical content, and its position. */
   digest(): Promise<{ txId: number; digest: Uint8Array }> {
     return workOnFile(this, (file) => runMaintenance({ task: 'digest', file }));
+  }
+
+  /** Runs SQLite's integrity check on the file. @throws QuorateError DATABASE_CORRUPT */
+  checkIntegrity(): Promise<void> {
+    return workOnFile(this, (file) => runMaintenance({ task: 'integrity', file }));
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

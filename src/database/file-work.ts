@@ -149,6 +149,7 @@ export type ThreadTask =
   | { readonly task: 'export'; readonly file: string; readonly target: string }
   | ({ readonly task: 'adopt' } & AdoptedFile)
   | { readonly task: 'check'; readonly file: string; readonly sizeBytes?: number }
+  | { readonly task: 'integrity'; readonly file: string }
   | { readonly task: 'compact'; readonly file: string }
   | { readonly task: 'checkpoint'; readonly file: string }
   | { readonly task: 'replay'; readonly file: string; readonly records: ReadableStream<Uint8Array> };

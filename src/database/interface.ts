@@ -72,6 +72,7 @@ export type {
   RejoinReport,
   RejoinRequest,
   RepairPhase,
+  RepairPoint,
   RepairReport,
   RepairRequest,
   ReplicationSink,
@@ -84,6 +85,7 @@ export type {
   Writer,
 } from './types.ts';
 export { type KnownReplica, nodeIdOf, type ReplicaHold, type ReplicaUser, replicaIdOf } from './types.ts';
+export type { DifferenceReport } from './verify/difference-reports.ts';
 export type { SnapshotCall, SnapshotCalls } from './verify/verifications.ts';
 export { maxVerifications, Verifications } from './verify/verifications.ts';
 export { type BlockingChannel, BlockingPort } from './writer/blocking-port.ts';

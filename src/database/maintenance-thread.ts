@@ -4,6 +4,7 @@ import { asQuorateError, type ErrorCode, QuorateError } from '../errors/interfac
 import { decodeRecords, type TxId } from '../log/interface.ts';
 import {
   adoptFile,
+  checkIntegrity,
   checkpointFile,
   checkSnapshot,
   compactSnapshot,
@@ -27,6 +28,8 @@ async function run(task: ThreadTask): Promise<unknown> {
       return await adoptFile(task);
     case 'check':
       return checkSnapshot(task.file);
+    case 'integrity':
+      return checkIntegrity(task.file);
     case 'compact':
       return compactSnapshot(task.file);
     case 'checkpoint':

@@ -426,3 +426,14 @@ export interface ReplicaHold extends KnownReplica {
   /** Whether the log no longer has its next record, so that it needs a snapshot. */
   readonly lost: boolean;
 }
+
+/**
+ * A repair has declared one content of a database to be the right one. The log before it may not lead to that content, so a replica
+ * of an earlier generation must copy a snapshot, whatever its position is.
+ */
+export interface RepairPoint {
+  /** Grows with each repair: its time in milliseconds since 1970, unless that is not higher than the generation before. */
+  readonly generation: number;
+  /** The last transaction of this copy when it got the repaired content. */
+  readonly txId: number;
+}

@@ -2,8 +2,11 @@ import type { SnapshotCall, SnapshotCalls } from '../database/interface.ts';
 
 /** One side of a comparison: a database on a node. Markers are 16 bytes, in hexadecimal. */
 export interface ComparedNode {
-  /** Makes the node pin a snapshot when the marker arrives. Returns the id of its database. */
-  prepare(marker: string): Promise<Uint8Array>;
+  /**
+   * Makes the node pin a snapshot when the marker arrives. Returns the id of its database.
+   * @param options `acceptsStopped`: `pin` follows, so a replica that has stopped can take part
+   */
+  prepare(marker: string, options?: { readonly acceptsStopped: boolean }): Promise<Uint8Array>;
   /** Writes the marker into the log of the primary. Returns its transaction. */
   writeMarker(marker: string): Promise<number>;
   /** Pins a snapshot immediately, without a marker in the log. Returns its last transaction. */

@@ -70,6 +70,8 @@ export interface ComparisonOptions {
    * compared, without the counters of automatic keys.
    */
   readonly ownHistories?: boolean | undefined;
+  /** Only with `ownHistories`: a replica that has stopped is compared as it is. */
+  readonly acceptsStopped?: boolean | undefined;
   /** 16 random bytes in hexadecimal. */
   readonly marker: string;
   /** Maximum number of differing rows to list. */
@@ -94,10 +96,18 @@ const maxListedBytes = 64 * 1024 * 1024;
  * @throws QuorateError WRONG_DATABASE, WAIT_TIMEOUT; DIVERGED if a node cannot reach the marker; UNAVAILABLE …
  */
 export async function compareNodes(options: ComparisonOptions): Promise<Comparison> {
-  const { here, reference, writer, marker, ownHistories = false, still = ownHistories } = options;
+  const {
+    here,
+    reference,
+    writer,
+    marker,
+    ownHistories = false,
+    still = ownHistories,
+    acceptsStopped = false,
+  } = options;
   const nodes = [here, reference];
   try {
-    const [id, otherId] = await Promise.all(nodes.map((node) => node.prepare(marker)));
+    const [id, otherId] = await Promise.all(nodes.map((node) => node.prepare(marker, { acceptsStopped })));
     if (!ownHistories && Buffer.compare(id ?? new Uint8Array(0), otherId ?? new Uint8Array(0)) !== 0) {
       throw new QuorateError('WRONG_DATABASE', 'the two databases are not copies of each other', {
         hint: 'Compare a replica with its primary, or with another replica of the same primary.',
@@ -109,6 +119,11 @@ export async function compareNodes(options: ComparisonOptions): Promise<Comparis
     // A snapshot that cannot be released now expires when it is no longer queried.
     await Promise.allSettled(nodes.map((node) => node.end(marker)));
   }
+}
+
+/** The names of the tables that differ, and `schema` or `state` for other differences. */
+export function differingParts(differences: readonly Difference[]): string {
+  return [...new Set(differences.map((one) => ('table' in one ? one.table : one.kind)))].join(', ');
 }
 
 /** Compares two pinned snapshots. */

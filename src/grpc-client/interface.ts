@@ -9,6 +9,7 @@ export {
   compareNodes,
   type Difference,
   type DifferentRange,
+  differingParts,
   type RowDifference,
 } from './comparison.ts';
 export { forwardedUserHeader, NodeClient, type NodeClientOptions } from './node-client.ts';

@@ -7,8 +7,11 @@ import type {
   PrepareResponse,
   RangesResponse,
   RejoinResponse,
+  RepairCopiesResponse,
   RepairRequest,
   RepairResponse,
+  ReportRequest,
+  ReportResponse,
   RowsResponse,
   VerificationClient,
   WriteMarkerResponse,
@@ -54,6 +57,20 @@ export class RemoteVerification {
     return unary((callback) => this.#client.rejoin({ database, snapshot }, this.#metadata, callback));
   }
 
+  report(request: ReportRequest): Promise<ReportResponse> {
+    return unary((callback) => this.#client.report(request, this.#metadata, this.#shortCall(), callback));
+  }
+
+  /** @throws QuorateError DATABASE_CORRUPT */
+  async checkIntegrity(database: string): Promise<void> {
+    await unary((callback) => this.#client.checkIntegrity({ database }, this.#metadata, callback));
+  }
+
+  /** Runs one step of RepairCopies. @param replicaId only for `copy` */
+  repairCopies(database: string, step: 'begin' | 'copy' | 'end', replicaId = ''): Promise<RepairCopiesResponse> {
+    return unary((callback) => this.#client.repairCopies({ database, step, replicaId }, this.#metadata, callback));
+  }
+
   close(): void {
     this.#client.close();
   }
@@ -74,9 +91,9 @@ class RemoteDatabase implements ComparedNode {
     return { database: this.#database, marker: Buffer.from(marker, 'hex') };
   }
 
-  async prepare(marker: string): Promise<Uint8Array> {
+  async prepare(marker: string, options?: { readonly acceptsStopped: boolean }): Promise<Uint8Array> {
     const { databaseId } = await unary<PrepareResponse>((callback) =>
-      this.#client.prepare(this.#at(marker), this.#metadata, callback),
+      this.#client.prepare({ ...this.#at(marker), ...options }, this.#metadata, callback),
     );
     return databaseId;
   }
@@ -125,7 +142,13 @@ class RemoteDatabase implements ComparedNode {
       return rangesOf(await unary((callback) => this.#client.measure(request, this.#metadata, callback)));
     },
     rows: async (marker, { table, range, limits }) => {
-      const request = { ...this.#at(marker), table, range: wireRange(range), content: limits.content };
+      const request = {
+        ...this.#at(marker),
+        table,
+        range: wireRange(range),
+        content: limits.content,
+        callerReports: true,
+      };
       const { rows, done } = await unary<RowsResponse>((callback) =>
         this.#client.rows(request, this.#metadata, callback),
       );

@@ -20,6 +20,7 @@ export { copyRowsBack } from './backup/row-writer.ts';
 export type { ChangeSubscription } from './changes/change-subscriptions.ts';
 export { openChanges, type SubscriptionRequest, storeProcessed } from './changes/open-changes.ts';
 export { addressText, type ConnectionEnds } from './connections.ts';
+export { multiPrimaryRefusal } from './databases/copy-repair.ts';
 export type { ReadConsistency } from './databases/database-access.ts';
 export {
   DatabaseAccess,
@@ -72,7 +73,14 @@ export {
 export { agreementProblem, spareVoters } from './overview/agreement.ts';
 export { type Condition, conditionOf, severities } from './overview/condition.ts';
 export { type NodeView, nodeViews } from './overview/node-views.ts';
-export { bytesText, copiedText, copyingText, exposureText, roleText } from './overview/status-words.ts';
+export {
+  bytesText,
+  copiedText,
+  copyingText,
+  differingCopyName,
+  exposureText,
+  roleText,
+} from './overview/status-words.ts';
 export { Summaries } from './overview/summary.ts';
 export { versionProblems } from './overview/version-problems.ts';
 export { CollectionAdministration, PublicationAdministration } from './publications/publication-administration.ts';

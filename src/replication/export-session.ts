@@ -4,6 +4,7 @@ import {
   checkedVersions,
   type DirectAddress,
   type RecordRun,
+  type RepairPoint,
   type ReplicationSource,
   type ReplicaUser,
 } from '../database/interface.ts';
@@ -25,7 +26,7 @@ import { counts } from './acknowledgements.ts';
 import { commonPosition, genesisPosition } from './common-position.ts';
 import { compressedLogShare, compressRecords } from './compression.ts';
 import { DirectPath } from './direct/direct-path.ts';
-import { checkPromised, checkReadable, commonVersion, latestOperationOf } from './handshake.ts';
+import { checkPromised, checkReadable, checkRepaired, commonVersion, latestOperationOf } from './handshake.ts';
 import { commitNoticeMs, lingerMs, maxMessageTraces } from './limits.ts';
 import { preferSnapshot } from './snapshot-export.ts';
 import type { AttachedReplica, ChannelListener, MessageChannel } from './types.ts';
@@ -52,6 +53,8 @@ export interface ExportSessionOptions {
   readonly directAddress?: (() => DirectAddress) | undefined;
   /** See ExporterOptions. */
   readonly onHigherTerm?: ((term: number) => void) | undefined;
+  /** See ExporterOptions. */
+  readonly lastRepair?: (() => RepairPoint | undefined) | undefined;
   /** Called when the replica has made progress; throws if its identity belongs to another user. */
   readonly onProgress: () => void;
 }
@@ -299,6 +302,7 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
       });
     }
     checkPromised(start, this.#options);
+    checkRepaired(start, this.#options.lastRepair?.());
     if (start.durable === undefined || start.committed === undefined) {
       throw new QuorateError('PROTOCOL_ERROR', 'the start message lacks the durable or the committed position');
     }

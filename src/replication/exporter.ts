@@ -1,5 +1,11 @@
 import type { ReplicationLimits } from '../config/interface.ts';
-import type { DirectAddress, ReplicationSource, ReplicaUser, SnapshotSource } from '../database/interface.ts';
+import type {
+  DirectAddress,
+  RepairPoint,
+  ReplicationSource,
+  ReplicaUser,
+  SnapshotSource,
+} from '../database/interface.ts';
 import { QuorateError } from '../errors/interface.ts';
 import type { ExportSnapshotRequest, ExportTxRequest, ExportTxResponse, NodeVersions } from '../proto/interface.ts';
 import type { Runtime } from '../runtime/interface.ts';
@@ -29,6 +35,10 @@ export interface ExporterOptions {
   readonly known?: (() => readonly NamedReplica[]) | undefined;
   /** Called when a replica has promised a higher term than this database's: another node is primary or is becoming primary. */
   readonly onHigherTerm?: ((term: number) => void) | undefined;
+  /** The last repair that the content includes. Replicas without it must copy a snapshot. */
+  readonly lastRepair?: (() => RepairPoint | undefined) | undefined;
+  /** Called when a replica has got all of a snapshot of this database. */
+  readonly onSnapshotSent?: ((replicaId: string) => void) | undefined;
 }
 
 type SendSnapshotPart = SnapshotExportOptions['send'];
@@ -39,7 +49,8 @@ export class Exporter {
   readonly #sessions = new Set<ExportSession>();
   /** Sessions that have agreed on a position and receive records. */
   readonly #connected = new Set<ExportSession>();
-  readonly #sending = new Set<AbortController>();
+  /** The snapshots that are being sent, with the ids of their replicas. */
+  readonly #sending = new Map<AbortController, string>();
   #acknowledgements = new Acknowledgements();
   /** `cutCount` of the source when `#acknowledgements` was created. */
   #cutCount = 0;
@@ -118,27 +129,37 @@ export class Exporter {
       throw new QuorateError('NOT_IMPLEMENTED', 'this node does not provide snapshots');
     }
     const closing = new AbortController();
-    this.#sending.add(closing);
+    this.#sending.set(closing, request.replicaId);
     try {
       const either = AbortSignal.any([signal, closing.signal]);
-      const counted = this.#counted(send);
-      await exportSnapshot(request, {
-        source,
-        user,
-        snapshots,
-        limits,
-        runtime,
-        onHigherTerm,
-        send: counted,
-        signal: either,
-      });
+      const counted = this.#counted(request.replicaId, send);
+      // Snapshots in the backup from before a repair have the wrong content.
+      const repair = this.#options.lastRepair?.();
+      const backups = request.backups.filter(({ txId }) => repair === undefined || txId > repair.txId);
+      await exportSnapshot(
+        { ...request, backups },
+        {
+          source,
+          user,
+          snapshots,
+          limits,
+          runtime,
+          onHigherTerm,
+          needsNewest: repair !== undefined && user.isNode,
+          send: counted,
+          signal: either,
+        },
+      );
     } finally {
       this.#sending.delete(closing);
     }
   }
 
-  #counted(send: SendSnapshotPart): SendSnapshotPart {
+  #counted(replicaId: string, send: SendSnapshotPart): SendSnapshotPart {
     return (part) => {
+      if (part.$case === 'end') {
+        this.#options.onSnapshotSent?.(replicaId);
+      }
       const isContent = part.$case === 'chunk' || part.$case === 'compressedChunk';
       this.#snapshotBytes += isContent ? part.value.content.length : 0;
       return send(part);
@@ -235,12 +256,26 @@ export class Exporter {
     return [...this.#sessions].flatMap((session) => session.status() ?? []);
   }
 
+  /** Whether a replica is receiving a snapshot. */
+  isCopying(replicaId: string): boolean {
+    return [...this.#sending.values()].includes(replicaId);
+  }
+
+  /** Ends the sessions of one replica and sends it the reason. */
+  disconnect(replicaId: string, reason: QuorateError): void {
+    for (const session of this.#sessions) {
+      if (session.status()?.replicaId === replicaId) {
+        session.close(reason);
+      }
+    }
+  }
+
   /** Ends all sessions and sends the replicas the reason. */
   close(reason: QuorateError): void {
     for (const session of this.#sessions) {
       session.close(reason);
     }
-    for (const sending of this.#sending) {
+    for (const sending of this.#sending.keys()) {
       sending.abort(reason);
     }
   }

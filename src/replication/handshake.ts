@@ -1,4 +1,4 @@
-import type { ReplicationSink, ReplicationSource } from '../database/interface.ts';
+import type { RepairPoint, ReplicationSink, ReplicationSource } from '../database/interface.ts';
 import { QuorateError } from '../errors/interface.ts';
 import { decodeRecords, type Term } from '../log/interface.ts';
 import type { ExportStart } from '../proto/interface.ts';
@@ -79,6 +79,23 @@ export function checkPromised(
       `this upstream is at term ${term}, but the replica already follows term ${promisedTerm}`,
       { hint: 'This node is a former primary. Change the upstream of the replica to the current primary.' },
     );
+  }
+}
+
+/**
+ * Refuses a replica whose content is from before the last repair of its upstream. Its position cannot tell, because the log is the
+ * same on right and wrong copies. A replica that sends no generation is only refused if it would read the log before the repair.
+ * @throws QuorateError SNAPSHOT_REQUIRED
+ */
+export function checkRepaired({ repairGeneration, durable }: ExportStart, repair: RepairPoint | undefined): void {
+  if (repair === undefined) {
+    return;
+  }
+  if (repairGeneration === undefined ? (durable?.txId ?? 0) < repair.txId : repairGeneration < repair.generation) {
+    throw new QuorateError('SNAPSHOT_REQUIRED', `the database was repaired at transaction ${repair.txId}`, {
+      hint: 'A replica that runs its own replicator now copies a snapshot automatically.',
+      details: { repairGeneration: repair.generation },
+    });
   }
 }
 

@@ -65,6 +65,8 @@ export interface ReplicaSessionOptions {
   readonly latestOperation?: number | undefined;
   /** Its own replicas with another or an unknown version of SQLite. Default: none. */
   readonly indirectReplicas?: readonly IndirectReplica[] | undefined;
+  /** See `ExportStart`. Absent if the replica cannot take part in repairs. */
+  readonly repairGeneration?: number | undefined;
   /** Connects to the writer of the upstream. Absent if that is impossible. */
   readonly openDirect?: ((offer: DirectOffer, listener: FrameListener) => FrameChannel) | undefined;
   /** Called with the replica ids of the upstream and of its upstreams, and with its versions; with none when it is refused as a loop. */
@@ -148,6 +150,7 @@ export class ReplicaSession implements ChannelListener<ExportTxResponse> {
         latestOperation: this.#options.latestOperation ?? latestOperation,
         versions: identity.versions,
         indirectReplicas: [...(this.#options.indirectReplicas ?? [])],
+        repairGeneration: this.#options.repairGeneration,
         acceptsDirect: this.#options.openDirect !== undefined,
       };
       this.#send({ $case: 'start', value: start });

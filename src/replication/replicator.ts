@@ -50,6 +50,8 @@ export interface ReplicatorOptions {
   readonly latestOperation?: (() => number) | undefined;
   /** See ReplicaSessionOptions. Call `reportReplicas` when they may have changed. */
   readonly indirectReplicas?: (() => readonly IndirectReplica[]) | undefined;
+  /** Without it, the replica is treated like one of an earlier version when its upstream was repaired. */
+  readonly repairs?: RepairOptions | undefined;
   /** Only for the refresh of a replica with a schedule. */
   readonly refresh?: RefreshOptions | undefined;
 }
@@ -59,6 +61,15 @@ interface SnapshotOptions {
   readonly transport: SnapshotTransport;
   /** Limits how many replicas of this node copy a snapshot at the same time. */
   readonly copies?: Slots | undefined;
+}
+
+interface RepairOptions {
+  /** The generation of the last repair that the replica has or waits for; 0 for none. */
+  readonly generation: () => number;
+  /** Called when the upstream has a later one. From then on, the replica must accept only a snapshot. */
+  readonly onRequired: (generation: number) => void;
+  /** Called when a snapshot was installed. */
+  readonly onInstalled: () => void;
 }
 
 interface RefreshOptions {
@@ -190,7 +201,7 @@ export class Replicator implements AsyncDisposable {
   /** Runs one session, and copies a snapshot if that is required. */
   async #attempt(): Promise<QuorateError> {
     const error = await this.#follow();
-    const { snapshots, refresh } = this.#options;
+    const { snapshots, refresh, repairs } = this.#options;
     if (error.code !== 'SNAPSHOT_REQUIRED' || snapshots === undefined || this.#schedule.hasEnded) {
       return error;
     }
@@ -200,7 +211,12 @@ export class Replicator implements AsyncDisposable {
       refresh.transfer.logRefused(error);
     }
     try {
+      const repairGeneration = error.details?.['repairGeneration'];
+      if (typeof repairGeneration === 'number') {
+        repairs?.onRequired(repairGeneration);
+      }
       await this.#seed(snapshots);
+      repairs?.onInstalled();
       this.#backoff.reset();
       // An installation is completed even if the replicator is stopped meanwhile.
       return this.#schedule.hasEnded ? error : await this.#follow();
@@ -264,6 +280,7 @@ export class Replicator implements AsyncDisposable {
       maxLogBytes: refresh?.transfer.maxLogBytes,
       awaitsChanges: this.#options.changes !== undefined,
       latestOperation: this.#options.latestOperation?.(),
+      repairGeneration: this.#options.repairs?.generation(),
     };
     const listener: SessionListener = {
       onUpstreamPath: (path, versions) => {

@@ -122,10 +122,19 @@ export function feedSession(options: FeedSessionOptions, listener: SessionListen
 }
 
 function openFeed({ feeds, ...options }: FeedSessionOptions, token: string, owner: FeedOwner): RunningFeed {
-  const { upstream, identity, indirectReplicas, limits, security } = options;
+  const { upstream, identity, indirectReplicas, limits, repairGeneration, security } = options;
   const { acceptsSnapshot, wantsSnapshot, discardsLog, maxLogBytes, awaitsChanges, latestOperation } = options;
   const wishes = { acceptsSnapshot, wantsSnapshot, discardsLog, maxLogBytes, awaitsChanges, latestOperation };
-  const start: FeedStart = { upstream, identity, indirectReplicas, limits, ...wishes, security, token };
+  const start: FeedStart = {
+    upstream,
+    identity,
+    indirectReplicas,
+    limits,
+    ...wishes,
+    repairGeneration,
+    security,
+    token,
+  };
   return feeds.open(start, owner);
 }
 
@@ -163,6 +172,8 @@ interface SessionSettings {
   readonly latestOperation: number | undefined;
   /** See ReplicaSessionOptions. */
   readonly indirectReplicas: readonly IndirectReplica[];
+  /** See ReplicaSessionOptions. */
+  readonly repairGeneration?: number | undefined;
   /** TLS settings for a session on another thread; a local one uses its transport. */
   readonly security?: ConnectionSecurity | undefined;
 }

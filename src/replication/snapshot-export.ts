@@ -36,6 +36,8 @@ export interface SnapshotExportOptions {
   readonly runtime: Runtime;
   /** See ExporterOptions. */
   readonly onHigherTerm?: ((term: number) => void) | undefined;
+  /** Whether the replica may discard transactions that it has acknowledged, so that an earlier snapshot must not be shared with it. */
+  readonly needsNewest?: boolean | undefined;
   /** Sends a message; resolves when its buffer can be reused and the receiver accepts more. */
   readonly send: (message: NonNullable<ExportSnapshotResponse['message']>) => Promise<void>;
   /** Cancels the transfer. */
@@ -65,7 +67,8 @@ export async function exportSnapshot(request: ExportSnapshotRequest, options: Sn
     await send({ $case: 'backup', value: backup });
     return;
   }
-  using lease = await snapshots.acquire(request.snapshotId, refresh && refresh.committedTxId + 1);
+  const newestTxId = options.needsNewest && request.snapshotId === '' ? source.positions().applied : 0;
+  using lease = await snapshots.acquire(request.snapshotId, refresh ? refresh.committedTxId + 1 : newestTxId);
   const { header } = lease;
   const durableTxId = header.position.txId;
   source.hold({ replicaId, replicaName, durableTxId, refreshes: refresh !== undefined }, user);

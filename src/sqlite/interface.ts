@@ -35,7 +35,14 @@ export {
   type SnapshotTable,
 } from './files/pinned-snapshot.ts';
 export { type Durability, FileLock, SharedFile } from './files/shared-file.ts';
-export { checkSnapshot, compactSnapshot, copySnapshot, exportDatabase, FrozenFile } from './files/snapshot.ts';
+export {
+  checkIntegrity,
+  checkSnapshot,
+  compactSnapshot,
+  copySnapshot,
+  exportDatabase,
+  FrozenFile,
+} from './files/snapshot.ts';
 export {
   checkKey,
   idempotencyWindowMs,

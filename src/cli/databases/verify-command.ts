@@ -1,47 +1,33 @@
 import type { Command } from 'commander';
-import { defineOptions, option } from '../../config/interface.ts';
+import { replicaIdOf } from '../../database/interface.ts';
 import { isQuorateError, QuorateError } from '../../errors/interface.ts';
-import {
-  type Comparison,
-  type ComparisonOptions,
-  compareNodes,
-  type Difference,
-  type DifferentRange,
-  type NodeClient,
-  type RowDifference,
-} from '../../grpc-client/interface.ts';
-import type { DatabaseStatus, RowRepair } from '../../proto/interface.ts';
+import { type Comparison, compareNodes, type Difference, differingParts } from '../../grpc-client/interface.ts';
+import type { DatabaseStatus, DifferenceReport } from '../../proto/interface.ts';
 import { type CommandContext, type Given, onServer } from '../command-context.ts';
+import { type Copy, copyAt } from './database-copies.ts';
 import { type DatabaseAddress, parseDatabaseAddress } from './database-options.ts';
-import { untilStreaming } from './replica-wait.ts';
-
-const withOptions = defineOptions('Verification', {
-  withUsername: option.string({ default: 'admin' }, 'User on the server of --with.'),
-  withPassword: option.string({ secret: true }, 'Password of that user (default: the token saved by "quorate login").'),
-  maxDifferences: option.integer({ default: 1000, min: 1, max: 100_000 }, 'Maximum number of differing rows to list.'),
-});
-
-/** Maximum number of comparisons in a repair. Concurrent writes can make several necessary. */
-const maxRounds = 20;
+import {
+  compare,
+  comparisonJson,
+  comparisonOptions,
+  comparisonText,
+  isGenerated,
+  maxRounds,
+  repairRows,
+  repairText,
+  type Sides,
+  tolerate,
+} from './row-repair.ts';
 
 /** How often a member is compared with its hub, and the time between, in milliseconds: rows on their way differ for a moment. */
 const hubRounds = 10;
 const hubPauseMs = 200;
 
-type Values = Given<typeof withOptions>;
+type Values = Given<typeof comparisonOptions>;
 
 interface Flags {
   readonly with?: string;
   readonly repair?: true;
-}
-
-interface Sides {
-  readonly database: string;
-  readonly here: NodeClient;
-  readonly other: NodeClient;
-  readonly otherDatabase: string;
-  /** As the user wrote it. */
-  readonly otherName: string;
 }
 
 export function addVerifyCommand(program: Command, context: CommandContext): void {
@@ -53,7 +39,7 @@ export function addVerifyCommand(program: Command, context: CommandContext): voi
       'The other node (default: what the database is copied from); /database is optional.',
     )
     .option('--repair', 'Overwrite differing rows of this replica with those of the other node.');
-  onServer(context, command, withOptions, [
+  onServer(context, command, comparisonOptions, [
     'verify shop --with 10.0.0.5:3322',
     'verify shop --with 10.0.0.5:3322/shop --with-password-file ./password.txt --json',
     'verify shop --with 10.0.0.5:3322 --repair',
@@ -68,7 +54,7 @@ export function addVerifyCommand(program: Command, context: CommandContext): voi
     }
     const address = otherAddress(otherName, upstream, database);
     using other = await context.connectAs(address, values, values.withUsername, values.withPassword);
-    const sides = { database, here, other, otherDatabase: address.database, otherName };
+    const sides = { database, here, other, otherDatabase: address.database };
     const show = (comparison: Comparison) => printComparison(context, json, database, otherName, comparison);
     const comparing = flags.repair
       ? repairAll(context, sides, { maxDifferences, json, show })
@@ -79,6 +65,7 @@ export function addVerifyCommand(program: Command, context: CommandContext): voi
     if (!flags.repair) {
       show(left);
     }
+    await reportResult(sides, left);
     refuseDifferences(database, otherName, left.differences);
   });
 }
@@ -198,7 +185,9 @@ interface RepairOptions {
  */
 async function repairAll(context: CommandContext, sides: Sides, options: RepairOptions): Promise<Comparison> {
   const { maxDifferences, json, show } = options;
-  const stopped = await continued(context, sides.here, sides.database);
+  const { databases } = await sides.here.status(sides.database);
+  const hasStopped = databases[0]?.replicator?.state === 'diverged';
+  const stopped = hasStopped ? await tolerate(context, sides.here, sides.database) : undefined;
   let before: readonly Difference[] = [];
   try {
     for (let round = 1; ; round += 1) {
@@ -209,17 +198,13 @@ async function repairAll(context: CommandContext, sides: Sides, options: RepairO
         return comparison;
       }
       before = comparison.differences;
-      const summary = await repairReplica(sides.here, sides.database, comparison);
+      const summary = await repairRows({ client: sides.here, database: sides.database }, comparison);
       context.print(json, { database: sides.database, ...summary }, () => repairText(summary));
     }
   } catch (error) {
     await stopped?.end(false);
     throw error;
   }
-}
-
-function isGenerated(difference: Difference): boolean {
-  return difference.kind === 'row' && difference.what === 'generated';
 }
 
 /** A repair computes generated columns again. If they still differ afterwards, another round cannot help. */
@@ -234,22 +219,39 @@ function otherAddress(text: string, upstream: string | undefined, database: stri
   return parseDatabaseAddress('--with', upstream?.startsWith(`${text}/`) ? upstream : sameName);
 }
 
-/** If one of the two nodes is the primary, it writes the marker. Otherwise this replica asks its upstream to write it. */
-async function compare(
-  context: CommandContext,
-  sides: Sides,
-  wanted: Pick<ComparisonOptions, 'maxDifferences' | 'content' | 'mayGoOn'>,
-): Promise<Comparison> {
-  const here = sides.here.verification.database(sides.database);
-  const reference = sides.other.verification.database(sides.otherDatabase);
-  const { databases } = await sides.other.status(sides.otherDatabase);
-  return await compareNodes({
-    here,
-    reference,
-    writer: databases[0]?.role === 'primary' ? reference : here,
-    marker: Buffer.from(context.runtime.random.bytes(16)).toString('hex'),
-    ...wanted,
-  });
+/**
+ * Records the result on the replica, which passes it on to the primary. For a replica of an earlier version, it goes to the other node.
+ * That two replicas are equal says nothing about the primary.
+ */
+async function reportResult(sides: Sides, { differences }: Comparison): Promise<void> {
+  const here = await copyAt(sides.here, sides.database);
+  const other = await copyAt(sides.other, sides.otherDatabase);
+  const [replica, reference] = here.status.role === 'primary' ? ([other, here] as const) : ([here, other] as const);
+  if (differences.length === 0 && reference.status.role !== 'primary') {
+    return;
+  }
+  const message = `differs from ${reference.name} in ${differingParts(differences)}`;
+  const reports = differences.length === 0 ? [] : [{ nodeName: replica.name, message, atMs: Date.now() }];
+  if (!(await sendReport(replica, '', reports))) {
+    await sendReport(reference, replicaIdOf(replica.nodeId, replica.database), reports);
+  }
+}
+
+/** Returns false if the node runs an earlier version, or does not let this user speak for that replica. */
+async function sendReport(
+  { client, database }: Copy,
+  replicaId: string,
+  reports: DifferenceReport[],
+): Promise<boolean> {
+  try {
+    await client.verification.report({ database, replicaId, reports });
+    return true;
+  } catch (error) {
+    if (isQuorateError(error) && (error.code === 'NOT_IMPLEMENTED' || error.code === 'PERMISSION_DENIED')) {
+      return false;
+    }
+    throw error;
+  }
 }
 
 /** Only rows can be repaired; other differences need a new copy. */
@@ -257,9 +259,10 @@ function hintFor(database: string, other: string, differences: readonly Differen
   if (differences.every(isGenerated)) {
     return `Versions of SQLite compute some generated columns differently. Run both nodes with the same version of Node.js, then repair the replica: quorate verify ${database} --with ${other} --repair`;
   }
+  const repair = `Either copy may be the right one. On the primary: quorate repair ${database} --trust NODE.`;
   return differences.every(({ kind }) => kind === 'row')
-    ? `If ${database} here is a replica, repair it: quorate verify ${database} --with ${other} --repair`
-    : `Not only rows differ. If ${database} here is a replica, copy it again: quorate database rejoin ${database} --snapshot`;
+    ? `${repair} If only this replica is wrong: quorate verify ${database} --with ${other} --repair`
+    : `${repair} Not only rows differ; if only this replica is wrong, copy it again: quorate database rejoin ${database} --snapshot`;
 }
 
 function refuseDifferences(database: string, other: string, differences: readonly Difference[]): void {
@@ -279,150 +282,4 @@ function printComparison(
   comparison: Comparison,
 ): void {
   context.print(json, comparisonJson(database, other, comparison), () => comparisonText(database, other, comparison));
-}
-
-/** What `quorate verify --json` prints. */
-function comparisonJson(database: string, other: string, comparison: Comparison): Record<string, unknown> {
-  const { txId, tables, rows, sizeBytes, ranges, more } = comparison;
-  return {
-    database,
-    with: other,
-    equal: comparison.differences.length === 0,
-    txId,
-    tables,
-    rows,
-    sizeBytes,
-    ranges,
-    differences: comparison.differences.map(differenceJson),
-    more,
-  };
-}
-
-function differenceJson(difference: Difference): Record<string, unknown> {
-  if (difference.kind !== 'row') {
-    return { ...difference };
-  }
-  const { kind, table, what, readableKey } = difference;
-  return { kind, table, what, key: readableKey };
-}
-
-/** The same as text. */
-function comparisonText(database: string, other: string, comparison: Comparison): string {
-  const { txId, tables, rows, differences, ranges, more } = comparison;
-  const compared = `${tables} tables and ${rows} rows at transaction ${txId}`;
-  if (differences.length === 0) {
-    return `${database} matches ${other}: ${compared}\n`;
-  }
-  const lines = [
-    `${database} differs from ${other}: ${compared}`,
-    ...ranges.map(rangeText),
-    ...differences.map(differenceText),
-    ...(more ? ['there are more differences; to list them, raise --max-differences'] : []),
-  ];
-  return `${lines.join('\n')}\n`;
-}
-
-function rangeText({ table, first, last, rowsHere, rowsThere }: DifferentRange): string {
-  const from = first === undefined ? 'the start' : JSON.stringify(first);
-  const to = last === undefined ? 'the end' : JSON.stringify(last);
-  return `  ${table}, from ${from} to ${to}: ${rowsHere} rows here, ${rowsThere} there`;
-}
-
-function differenceText(difference: Difference): string {
-  switch (difference.kind) {
-    case 'schema':
-      return '  indexes, views or triggers differ';
-    case 'state':
-      return '  sqlite_sequence, user_version or application_id differs';
-    case 'table':
-      return `  table ${difference.table}: ${difference.what === 'definition' ? 'different definition' : difference.what}`;
-    case 'row':
-      return `  ${difference.table} ${JSON.stringify(difference.readableKey)}: ${isGenerated(difference) ? 'different generated column' : difference.what}`;
-  }
-}
-
-/** A summary of a repair. */
-function repairText({ repaired, skipped, files }: RepairSummary): string {
-  const left = skipped === 0 ? '' : `; skipped ${skipped} that had changed in the meantime`;
-  return `repaired ${repaired} rows${left}; old and new rows are saved in ${files.join(', ')}\n`;
-}
-
-/** Limits of one request. It is large because unique values can only move between rows of the same request. */
-const maxRows = 10_000;
-const maxBytes = 8 * 1024 * 1024;
-
-interface RepairSummary {
-  readonly repaired: number;
-  readonly skipped: number;
-  /** Files with the old and new rows, on the replica's machine. */
-  readonly files: readonly string[];
-}
-
-/** Overwrites the differing rows of a replica with those of the reference. */
-async function repairReplica(
-  client: NodeClient,
-  database: string,
-  { txId, differences }: Comparison,
-): Promise<RepairSummary> {
-  let repaired = 0;
-  let skipped = 0;
-  const files = new Set<string>();
-  for (const batch of batchesOf(differences.filter((difference) => difference.kind === 'row'))) {
-    const rows = batch.map(rowRepair);
-    const answer = await client.verification.repair({ database, txId, table: batch[0]?.table ?? '', rows });
-    repaired += answer.repaired;
-    skipped += answer.skipped;
-    files.add(answer.file);
-  }
-  return { repaired, skipped, files: [...files] };
-}
-
-function* batchesOf(rows: readonly RowDifference[]): Generator<readonly RowDifference[]> {
-  let batch: RowDifference[] = [];
-  let sizeBytes = 0;
-  for (const row of rows) {
-    if (batch.length >= maxRows || sizeBytes >= maxBytes || (batch[0] !== undefined && batch[0].table !== row.table)) {
-      yield batch;
-      batch = [];
-      sizeBytes = 0;
-    }
-    batch.push(row);
-    sizeBytes += row.key.length + row.found.length + row.row.length;
-  }
-  if (batch.length > 0) {
-    yield batch;
-  }
-}
-
-function rowRepair({ key, found, row }: RowDifference): RowRepair {
-  return { key: Buffer.from(key), found: Buffer.from(found), row: Buffer.from(row) };
-}
-
-/** How often the repair is renewed, in milliseconds. The replica aborts a repair that is not renewed. */
-const renewalIntervalMs = 10_000;
-
-/**
- * Makes a replica that stopped at a wrong row continue past such rows while it is repaired; undefined if it has not stopped.
- * @throws QuorateError why it stops again, if wrong rows are not the reason
- */
-async function continued(context: CommandContext, client: NodeClient, database: string) {
-  const { databases } = await client.status(database);
-  if (databases[0]?.replicator?.state !== 'diverged') {
-    return undefined;
-  }
-  let renewedAtMs = Number.NEGATIVE_INFINITY;
-  /** Tells the replica that the repair is still running. */
-  const renew = async (): Promise<true> => {
-    const nowMs = context.runtime.clock.monotonicMs();
-    if (nowMs - renewedAtMs >= renewalIntervalMs) {
-      renewedAtMs = nowMs;
-      await client.verification.setRepairPhase(database, 'goes-on');
-    }
-    return true;
-  };
-  await renew();
-  await untilStreaming({ context, client, database });
-  /** @param isEqual whether a comparison found no differences; if not, the replica stops again */
-  const end = (isEqual: boolean) => client.verification.setRepairPhase(database, isEqual ? 'equal' : 'given-up');
-  return { renew, end };
 }

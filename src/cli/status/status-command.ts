@@ -158,11 +158,13 @@ async function watchStatus(
 /** Lets scripts detect a diverged replica by the exit code. */
 function refuseDivergence(databases: readonly DatabaseStatus[]): void {
   const diverged = databases.filter(
-    ({ lastError, replicator }) => lastError?.code === 'DIVERGED' || replicator?.state === 'diverged',
+    ({ lastError, replicator, differences }) =>
+      lastError?.code === 'DIVERGED' || replicator?.state === 'diverged' || differences !== undefined,
   );
   if (diverged.length > 0) {
     const names = diverged.map(({ database }) => database).join(', ');
-    throw new QuorateError('DIVERGED', `diverged: ${names}`, { hint: 'To repair it, see docs/divergence.md.' });
+    const hint = diverged[0]?.differences?.hint ?? 'To repair it, see docs/divergence.md.';
+    throw new QuorateError('DIVERGED', `diverged: ${names}`, { hint });
   }
 }
 

@@ -1,5 +1,5 @@
 import { formatDuration } from '../../config/interface.ts';
-import { bytesText, copiedText, databaseStatusJson, roleText } from '../../node/interface.ts';
+import { bytesText, copiedText, databaseStatusJson, differingCopyName, roleText } from '../../node/interface.ts';
 import type {
   AttachedReplica,
   DatabaseStatus,
@@ -179,6 +179,7 @@ export function detailText(status: DatabaseStatus): string {
   const lines = [
     `position       term ${term}: last in log ${tipTxId}, on disk ${durableTxId}, committed ${commitTxId}, applied ${appliedTxId}`,
     ...splitLines(status),
+    ...differenceLines(status),
     ...(quorum === undefined ? [] : [`writes         ${quorumText(quorum)}`]),
     ...(loss === undefined
       ? []
@@ -194,6 +195,17 @@ export function detailText(status: DatabaseStatus): string {
     ...(status.changeStreams > 0 ? [`change streams ${status.changeStreams}`] : []),
   ];
   return lines.map((line) => `${line}\n`).join('');
+}
+
+/** The copies that are known to differ, and how to repair them. */
+function differenceLines({ differences }: DatabaseStatus): string[] {
+  if (differences === undefined) {
+    return [];
+  }
+  const lines = differences.copies.map(
+    (copy) => `COPIES DIFFER  ${differingCopyName(copy)} ${copy.message} (since ${isoTime(copy.atMs)})`,
+  );
+  return [...lines, `               ${differences.hint}`];
 }
 
 /** How to end that two servers accept writes to the same database. */

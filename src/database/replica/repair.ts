@@ -1,11 +1,11 @@
 import path from 'node:path';
-import { errorCodes, isQuorateError, QuorateError } from '../../errors/interface.ts';
+import { type ErrorCode, errorCodes, isQuorateError, QuorateError } from '../../errors/interface.ts';
 import { genesisHash, type LogPosition, type LogRecord, type TransactionLog } from '../../log/interface.ts';
 import { type Clock, type FileHandle, type FileSystem, isoTime } from '../../runtime/interface.ts';
 import type { RecordDescriber, ReplicaConnection, ToleratedRow } from '../../sqlite/interface.ts';
 import type { LogEnds, RejoinReport, RejoinRequest, RepairReport, RepairRequest } from '../types.ts';
 
-interface RepairOptions {
+export interface RepairOptions {
   readonly connection: ReplicaConnection;
   readonly files: FileSystem;
   readonly clock: Clock;
@@ -39,6 +39,14 @@ export function repair({ connection, files, clock, directory, request }: RepairO
     connection.rollback();
     throw error;
   }
+}
+
+/**
+ * Whether an error of applying shows that a record does not fit the content of a replica, or cannot be read. Either may be the fault of
+ * the primary that has logged it, unlike a damaged file.
+ */
+export function isUnappliableRecord(code: ErrorCode): boolean {
+  return code === 'PROTOCOL_ERROR' || (errorCodes[code].replica === 'diverged' && code !== 'DATABASE_CORRUPT');
 }
 
 /** Number of log records in memory at once while they are undone. */

@@ -296,7 +296,7 @@ interface SnapshotInstallerOptions {
   /** Saves all records of the log in a readable form. */
   readonly saveRecords: () => Promise<SavedRecords>;
   /** Switches to a complete new content with one atomic write. */
-  readonly changeContent: (content: number) => Promise<void>;
+  readonly changeContent: (content: number, txId: number) => Promise<void>;
 }
 
 /** Replaces the content of a replica with a received snapshot. */
@@ -358,7 +358,7 @@ export class SnapshotInstaller implements SnapshotTarget {
     const content = this.#options.files.content + 1;
     buildContent(this.#options.context, content, { ...header, filePath });
     mayInstall();
-    await this.#options.changeContent(content);
+    await this.#options.changeContent(content, header.position.txId);
   }
 
   /**

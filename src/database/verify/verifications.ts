@@ -39,6 +39,8 @@ interface Verification {
   readonly pinned: PromiseWithResolvers<void>;
   /** Time limits: `pin`, `idle` and `total`. */
   readonly schedule: Schedule;
+  /** Whether the snapshot is pinned at a marker, which a database that has stopped does not reach. */
+  needsMarker: boolean;
 }
 
 /**
@@ -97,7 +99,7 @@ export class Verifications implements AsyncDisposable {
     schedule.after(pinTimeoutMs, () => pinned.reject(this.#notArrived()), 'pin');
     schedule.after(pinTimeoutMs + idleTimeoutMs, () => this.#expire(marker, 'it was idle for too long'), 'idle');
     schedule.after(totalTimeoutMs, () => this.#expire(marker, 'it took too long'), 'total');
-    return { thread, pinned, schedule };
+    return { thread, pinned, schedule, needsMarker: true };
   }
 
   #notArrived(): QuorateError {
@@ -160,6 +162,7 @@ export class Verifications implements AsyncDisposable {
   /** Pins the snapshot now, without waiting for the marker; returns its last transaction. */
   async pin(marker: string): Promise<number> {
     const verification = this.#require(marker);
+    verification.needsMarker = false;
     verification.schedule.cancel('pin');
     const txId = await verification.thread.pin();
     verification.pinned.resolve();
@@ -206,7 +209,9 @@ export class Verifications implements AsyncDisposable {
 
   async #read<T>(marker: string, read: (thread: SnapshotThread) => Promise<T>): Promise<T> {
     const verification = this.#require(marker);
-    this.#refuseFailed();
+    if (verification.needsMarker) {
+      this.#refuseFailed();
+    }
     await verification.pinned.promise;
     verification.schedule.cancel('idle');
     try {

@@ -11,7 +11,8 @@ import {
   ReplicaConnection,
 } from '../../sqlite/interface.ts';
 import { requireFreeBytes } from '../disk-floor.ts';
-import type { Tolerance } from '../replica/repair.ts';
+import { type RepairOptions, repair, type Tolerance } from '../replica/repair.ts';
+import type { RepairReport } from '../types.ts';
 import { duringLongWork } from './writer-pulse.ts';
 import type { WriterServices } from './writer-role.ts';
 
@@ -142,6 +143,15 @@ function checkedPosition(connection: PrimaryConnection, log: TransactionLog): nu
     connection.close();
     throw error;
   }
+}
+
+/** Overwrites rows in the file of a primary, whose own connection is closed meanwhile; see `repair`. */
+export function repairFile(file: string, options: Omit<RepairOptions, 'connection'>): RepairReport {
+  using connection = ReplicaConnection.open(file);
+  const report = repair({ ...options, connection });
+  // Recovery could not bring these rows back from the log.
+  syncContent(options.files, file);
+  return report;
 }
 
 /** How much is written again at once, in bytes. */

@@ -1,3 +1,4 @@
+import path from 'node:path';
 import { asQuorateError, type QuorateError } from '../../errors/interface.ts';
 import type { TransactionLog } from '../../log/interface.ts';
 import { type Runtime, Schedule } from '../../runtime/interface.ts';
@@ -13,9 +14,10 @@ import { failureOf } from '../primary/write-errors.ts';
 import { DatabaseSink, type FeedRunner, type SinkClient, WriterFeeds } from '../replica/feed.ts';
 import { ReplicaRole } from '../replica/replica-role.ts';
 import { FileFreeze } from '../snapshots/file-freeze.ts';
-import type { DatabaseFailure } from '../types.ts';
+import type { DatabaseFailure, RepairReport, RepairRequest } from '../types.ts';
 import { MarkerWatch } from '../verify/marker-watch.ts';
 import { HybridClock } from './hybrid-clock.ts';
+import { repairFile } from './recovery.ts';
 import { SharedPositions } from './shared-positions.ts';
 import { maxBlockedMs } from './thread-signals.ts';
 import { WalCheckpoints } from './wal-checkpoints.ts';
@@ -126,6 +128,7 @@ export class WriterCore {
       );
     },
     pauseWrites: (limits) => (call) => this.#as(PrimaryRole).pauseWrites(limits, call),
+    repairPrimary: (request) => this.#repairPrimary(request),
     resumeWrites: () => this.#as(PrimaryRole).resumeWrites(),
     merge: (request) => (call) => this.#as(PrimaryRole).merging.merge(request, call),
     take: (hub) => (call) => this.#as(PrimaryRole).merging.take(hub, call),
@@ -358,6 +361,18 @@ export class WriterCore {
     } else {
       this.#role = new ReplicaRole(this.#services, this.#log, settings);
     }
+  }
+
+  /** Leaves the database without a role; `setRole` opens it again, which also restores its triggers. */
+  #repairPrimary(request: RepairRequest): RepairReport {
+    const { runtime, start, file } = this.#services;
+    const role = this.#as(PrimaryRole);
+    this.#checkpoints.end();
+    this.#direct.close();
+    role.close(steppedDown());
+    this.#role = undefined;
+    const directory = path.dirname(start.directory);
+    return repairFile(file(), { files: runtime.files, clock: runtime.clock, directory, request });
   }
 
   /** Answers another client. */

@@ -113,6 +113,8 @@ export interface WriterCalls {
   offerDirect(request: DirectRequest): Promise<DirectInvitation>;
   /** Pauses new writes; answers with the end of the log when all of it has reached the state `until`. */
   pauseWrites(limits: PauseLimits): Promise<LogPosition>;
+  /** Closes the paused primary and overwrites rows in its file; `setRole` must follow. */
+  repairPrimary(request: RepairRequest): RepairReport;
   resumeWrites(): void;
   /** Merges transactions of a member into this hub. */
   merge(request: MergeRequest): Promise<Position>;

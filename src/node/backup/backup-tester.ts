@@ -250,7 +250,7 @@ function verdictOf(database: string, live: LogicalDigest, restored: RestoredStat
 }
 
 function differenceHint(database: string): string {
-  return `Either side may be right, so nothing is repaired automatically. If the primary has the right content: quorate backup snapshot ${database}`;
+  return `Either side may be right, so nothing is repaired automatically. Choose the right copy: quorate repair ${database} --trust NODE. If only the backup is wrong: quorate backup snapshot ${database}`;
 }
 
 function noBackup(database: string): QuorateError {

@@ -22,6 +22,7 @@ import { type NodeAddress, replicaQuorum, resolveUpstream, wireAcks } from '../f
 import { withoutFolder } from '../node-directory.ts';
 import type { NodeOptions } from '../node-options.ts';
 import type { PublicationState } from '../publications/publication-link.ts';
+import { differenceStatus } from './difference-status.ts';
 import type { ManagedDatabase } from './managed-database.ts';
 import type { ScrubStatus } from './scrubber.ts';
 import type { DatabaseSpecification } from './specification.ts';
@@ -45,6 +46,7 @@ export function databaseStatus(
   const positions = opened?.positions() ?? idle?.positions ?? nothing;
   const { replicatorStatus } = managed;
   const storage = storageStatus(managed, options.databaseLimits);
+  const differences = differenceStatus(managed);
   return {
     database: managed.name,
     role: settings?.role ?? '',
@@ -70,8 +72,11 @@ export function databaseStatus(
     replication: settings && replicationSettings(settings, own),
     publication: publicationStatus(managed, specification, errorInfo, nowMs),
     multi: multiStatus(managed, specification, errorInfo, nowMs),
+    differences,
     backups: managed.backups.map((status) => ({
       ...status,
+      // The backup has the same log as the replicas.
+      state: status.state === 'current' && differences !== undefined ? 'differs' : status.state,
       exposureMs: Math.round(status.exposureMs),
       lastError: errorInfo(status.lastError),
       lastTest: status.lastTest && {

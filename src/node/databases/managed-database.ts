@@ -23,6 +23,7 @@ import { lacksSource } from '../publications/source-check.ts';
 import { SerialQueue } from '../serial-queue.ts';
 import { retryOnDisk } from '../storage-retry.ts';
 import { versions } from '../version.ts';
+import { CopyRepair } from './copy-repair.ts';
 import { builtInDatabases } from './database-names.ts';
 import { type DatabaseState, notOpen } from './database-state.ts';
 import type { Scrubber } from './scrubber.ts';
@@ -46,6 +47,7 @@ export class ManagedDatabase {
   readonly name: string;
   readonly backup: DatabaseBackup;
   readonly following: Following;
+  readonly copyRepair: CopyRepair;
   readonly writerRestarts: WriterRestarts;
   /** Changes of what a publication contains take turns, because each builds on the definition before it. */
   readonly definitions = new SerialQueue();
@@ -70,8 +72,16 @@ export class ManagedDatabase {
     this.#idle = idle;
     this.#use = new DatabaseUse(services.runtime.clock);
     this.writerRestarts = new WriterRestarts(services.runtime);
-    const onPathChanged = () => this.#opened?.exporter.pathChanged();
-    this.following = new Following({ name, services, upstreamPath: idle?.upstreamPath, onPathChanged });
+    this.following = new Following({
+      name,
+      services,
+      upstreamPath: idle?.upstreamPath,
+      onPathChanged: () => this.#opened?.exporter.pathChanged(),
+      // If this fails, the next report is answered in the same way.
+      onRepairOffered: () => void this.reconfigure(async () => {}).catch(() => {}),
+      onRepaired: () => this.#opened?.exporter.close(new QuorateError('UNAVAILABLE', 'this upstream was repaired')),
+    });
+    this.copyRepair = new CopyRepair(this, services.runtime);
     this.backup = new DatabaseBackup({
       specification: () => this.specification,
       node: services.backups,
@@ -160,6 +170,11 @@ export class ManagedDatabase {
 
   get attachedReplicas(): readonly AttachedReplica[] {
     return [...(this.#opened?.exporter.status() ?? []), ...this.#services.waiting.of(this.name)];
+  }
+
+  /** Whether a replica is receiving a snapshot of this database. */
+  isCopyingTo(replicaId: string): boolean {
+    return this.#opened?.exporter.isCopying(replicaId) === true;
   }
 
   /** Usage of the streams to replicas; undefined while the database is not open. */
@@ -330,7 +345,7 @@ export class ManagedDatabase {
     await this.#openAfter('opening', () => {
       file = setContentAside(this.#context());
     });
-    this.require();
+    this.require().differences.clearOwn();
     return { commonTxId: 0, transactions: 0, file, snapshot: true };
   }
 
@@ -386,10 +401,12 @@ export class ManagedDatabase {
     if (this.opened === undefined || builtInDatabases.has(this.name) || this.specification.isAlwaysActive) {
       return true;
     }
-    const { gauges } = this.opened;
+    const { gauges, differences } = this.opened;
     const { tip, applied } = this.opened.positions();
     const isWorking = gauges.consumers.length > 0 || gauges.isBusy || applied < tip;
-    return isWorking || this.failure !== undefined || this.backup.needsDatabase;
+    const hasReports =
+      !differences.isEmpty || (differences.isKnownUpstream && this.specification.upstream !== undefined);
+    return isWorking || hasReports || this.failure !== undefined || this.backup.needsDatabase;
   }
 
   /** When it was last used, by the monotonic clock; undefined if that was after `latestMs`, and while it must stay open. */
@@ -650,6 +667,8 @@ function newExporter(database: Database, services: NodeServices, path: () => rea
     maxReplicas: options.limits.maxReplicas,
     path,
     versions,
+    lastRepair: () => database.lastRepair,
+    onSnapshotSent: (replicaId) => database.differences.receive(replicaId, '', []),
     waiting: () => services.waiting.of(database.name),
     known: () => [...services.groupReplicas(database.name), ...database.gauges.knownReplicas()],
   });

@@ -93,6 +93,8 @@ test('the scrub reads what is due in ten seconds at once, and no more than its r
     standsAt: () => undefined,
     openedAt: 0,
     databaseBytes: () => sizeBytes,
+    onDifference: () => {},
+    onEqual: () => {},
     intervalMs: () => 1,
     bytesPerSecond,
   });

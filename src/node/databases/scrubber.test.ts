@@ -29,6 +29,8 @@ test('a new round begins at once when it is asked for, however long the interval
     standsAt: () => undefined,
     openedAt: 0,
     databaseBytes: () => 0,
+    onDifference: () => {},
+    onEqual: () => {},
     intervalMs: () => 3_600_000,
     bytesPerSecond: 1024,
   });

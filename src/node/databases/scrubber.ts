@@ -5,6 +5,7 @@ import {
   type Comparison,
   type ComparisonCursor,
   compareNodes,
+  differingParts,
 } from '../../grpc-client/interface.ts';
 import type { ReplicatorStatus } from '../../replication/interface.ts';
 import type { Runtime } from '../../runtime/interface.ts';
@@ -47,6 +48,10 @@ interface ScrubberOptions {
   /** Current number of milliseconds between two scrubs. */
   readonly intervalMs: () => number;
   readonly bytesPerSecond: number;
+  /** Called with what a step has found. */
+  readonly onDifference: (message: string) => void;
+  /** Called when a whole scrub has found no difference. */
+  readonly onEqual: () => void;
 }
 
 /** Result of scrubbing a replica. */
@@ -263,10 +268,12 @@ export class Scrubber implements AsyncDisposable {
       this.#alarm = alarmOf(database, comparison);
       this.#alarmAtMs = runtime.clock.nowMs();
       runtime.logger.error({ database, ...this.#alarm.details }, this.#alarm.message);
+      this.#options.onDifference(`differs from its upstream in ${differingParts(comparison.differences)}`);
     }
     if (comparison.next === undefined) {
       if (this.#found === 0) {
         this.#alarm = undefined;
+        this.#options.onEqual();
       }
       this.#foundBefore = this.#found;
       this.#found = 0;
@@ -284,9 +291,9 @@ export class Scrubber implements AsyncDisposable {
 }
 
 function alarmOf(database: string, { txId, differences, ranges }: Comparison): QuorateError {
-  const tables = [...new Set(differences.map((one) => ('table' in one ? one.table : one.kind)))].join(', ');
+  const tables = differingParts(differences);
   return new QuorateError('DIVERGED', `${database} differs from its upstream at transaction ${txId}: ${tables}`, {
-    hint: `Find the rows and repair them: quorate verify ${database} --with UPSTREAM --repair`,
+    hint: `Find the rows: quorate verify ${database}. Either copy may be the right one. On the primary: quorate repair ${database} --trust NODE`,
     details: { txId, differences: differences.length, ranges: ranges.length },
   });
 }
@@ -311,13 +318,13 @@ export class LocalNode implements ComparedNode {
     this.#refresh = refresh;
   }
 
-  async prepare(marker: string): Promise<Uint8Array> {
+  async prepare(marker: string, { acceptsStopped = false } = {}): Promise<Uint8Array> {
     const { databaseId, name } = this.#database;
     if (databaseId === undefined) {
       throw new QuorateError('UNAVAILABLE', `replica ${name} has not connected to its upstream yet`);
     }
     const { state, reason, lastError } = this.#replication() ?? { state: 'streaming', reason: '' };
-    if (state === 'diverged' || state === 'refused') {
+    if (!acceptsStopped && (state === 'diverged' || state === 'refused')) {
       throw new QuorateError(
         state === 'diverged' ? 'DIVERGED' : 'UNAVAILABLE',
         `replica ${name} is ${state}: ${reason}`,

@@ -77,6 +77,11 @@ export class DatabaseSpecification {
     return ['primary', 'hub', 'member'].includes(this.kind);
   }
 
+  /** Whether all its copies can be repaired from one of them. Rows that the log of a hub or a member lacks are also missing elsewhere. */
+  get mayRepairCopies(): boolean {
+    return this.kind !== 'hub' && this.kind !== 'member';
+  }
+
   /** Whether it has work even while nobody uses it, so that it must stay open. */
   get isAlwaysActive(): boolean {
     const isExchanging = this.kind === 'hub' || this.sources.length > 0;

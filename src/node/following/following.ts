@@ -34,6 +34,7 @@ import { HubSharing } from '../multi-primary/hub-sharing.ts';
 import type { NodeServices } from '../node-services.ts';
 import { collectionState, PublicationLink, type PublicationState } from '../publications/publication-link.ts';
 import { versions } from '../version.ts';
+import { DifferenceReporter } from './difference-reporter.ts';
 import { resolveUpstream } from './follow-settings.ts';
 import { explainDivergence } from './rejoining.ts';
 
@@ -58,6 +59,10 @@ interface FollowingOptions {
   readonly upstreamPath: readonly string[] | undefined;
   /** Called when these have changed. */
   readonly onPathChanged: () => void;
+  /** Called when a replica that has stopped must connect again, because its upstream was repaired. */
+  readonly onRepairOffered: () => void;
+  /** Called when the replica has installed the snapshot of a repair. */
+  readonly onRepaired: () => void;
 }
 
 /** An idle replica, whose upstream opens it when there is something new. */
@@ -75,13 +80,14 @@ interface WaitingReplica {
 export class Following {
   readonly #name: string;
   readonly #services: NodeServices;
-  readonly #onPathChanged: () => void;
+  readonly #listeners: Pick<FollowingOptions, 'onPathChanged' | 'onRepairOffered' | 'onRepaired'>;
   #upstreamPath: readonly string[];
   #upstreamVersions: NodeVersions | undefined;
   /** From an external replicator; at most one at a time. */
   #inbound: InboundStream | undefined;
   #replicator: Replicator | ScheduledReplicator | undefined;
   #scrubber: Scrubber | undefined;
+  #reporter: DifferenceReporter | undefined;
   #upstreamWatch: Schedule | undefined;
   #member: HubLink | undefined;
   /** One, or one for each source. */
@@ -91,11 +97,11 @@ export class Following {
   #changes: UpstreamChanges | undefined;
   #waiting: WaitingReplica | undefined;
 
-  constructor({ name, services, upstreamPath = [], onPathChanged }: FollowingOptions) {
+  constructor({ name, services, upstreamPath = [], ...listeners }: FollowingOptions) {
     this.#name = name;
     this.#services = services;
     this.#upstreamPath = upstreamPath;
-    this.#onPathChanged = onPathChanged;
+    this.#listeners = listeners;
   }
 
   get status(): ReplicatorStatus | undefined {
@@ -133,7 +139,7 @@ export class Following {
     this.#upstreamVersions = upstreamVersions;
     if (path.join() !== this.#upstreamPath.join()) {
       this.#upstreamPath = path;
-      this.#onPathChanged();
+      this.#listeners.onPathChanged();
     }
   }
 
@@ -191,6 +197,7 @@ export class Following {
     if (upstream !== undefined) {
       const resolved = resolveUpstream(upstream, this.#services.address());
       this.#replicate(database, resolved, { isInGroup, isCurrent });
+      this.#reportDifferences(database);
       if (this.#services.options.followsGroups === true && !isInGroup) {
         this.#watchUpstream(database);
       }
@@ -202,6 +209,28 @@ export class Following {
       this.#isCollection = names !== undefined;
       this.#publications = sources.map((source, i) => this.#newPublication(database, source, names?.[i]));
     }
+  }
+
+  #reportDifferences(database: Database): void {
+    const { runtime, upstreams } = this.#services;
+    // Other replicas learn of the repair when they connect. Those that are connected wait for their turn.
+    const onRepair = () => this.status?.state === 'diverged' && this.#listeners.onRepairOffered();
+    this.#reporter = new DifferenceReporter({ runtime, database, identity: this.identity, upstreams, onRepair });
+    this.#reporter.start();
+  }
+
+  #repairOptions(database: Database): ReplicatorOptions['repairs'] {
+    let installed = database.lastRepair;
+    return {
+      generation: () => database.announcedRepair,
+      onRequired: (generation) => database.awaitRepair(generation),
+      onInstalled: () => {
+        if (database.lastRepair !== installed) {
+          installed = database.lastRepair;
+          this.#listeners.onRepaired();
+        }
+      },
+    };
   }
 
   /** The upstream may belong to a group whose other members have the same database. */
@@ -289,6 +318,7 @@ export class Following {
       },
       isNews: (reason) => changes.isNews(reason),
       isCurrent,
+      repairs: this.#repairOptions(database),
       latestOperation: () => {
         const known = database.gauges.knownReplicas();
         return Math.min(latestOperation, ...known.map((replica) => replica.latestOperation ?? latestOperation));
@@ -351,6 +381,8 @@ export class Following {
       databaseBytes: () => database.source.databaseBytes(),
       intervalMs: () => scrubIntervalMs * Math.max(1, scrubbers.size / scrubsPerInterval),
       bytesPerSecond,
+      onDifference: (message) => database.differences.setOwn(message),
+      onEqual: () => database.failure() === undefined && database.differences.clearOwn(),
     });
     scrubbers.add(scrubber);
     return scrubber;
@@ -360,6 +392,8 @@ export class Following {
   async stop(reason: string, isIdle = false): Promise<void> {
     this.#upstreamWatch?.[Symbol.dispose]();
     this.#upstreamWatch = undefined;
+    this.#reporter?.[Symbol.dispose]();
+    this.#reporter = undefined;
     const upstreamPath = isIdle ? this.#upstreamPath : [];
     await this.#inbound?.stop(new QuorateError('CANCELLED', reason));
     const replicator = this.#replicator;

@@ -109,7 +109,7 @@ export async function explainDivergence(
   const { tip } = database.positions();
   const rejoin = `quorate database rejoin ${database.name}`;
   if (commonTxId >= tip && parting.certain) {
-    const hint = `Repair it: quorate verify ${database.name} --with UPSTREAM --repair. Or copy it again: ${rejoin}`;
+    const hint = `Either copy may be the right one. On the primary: quorate repair ${database.name} --trust NODE. If only this replica is wrong: quorate verify ${database.name} --with UPSTREAM --repair. Or copy it again: ${rejoin}`;
     return new QuorateError(error.code, error.message, { cause: error, hint, details: error.details });
   }
   return new QuorateError('DIVERGED', `the replica has diverged from its upstream: ${forkPointText(parting, tip)}`, {

@@ -165,7 +165,9 @@ export class LocalMember implements MemberDatabase {
   }
 
   get hasDiverged(): boolean {
-    return this.#managed.replicatorStatus?.state === 'diverged';
+    const { replicatorStatus, opened } = this.#managed;
+    // A member whose content differs may have the only copy of some rows, so it waits for `quorate repair`.
+    return replicatorStatus?.state === 'diverged' && opened?.differences.own === undefined;
   }
 
   get #isRefused(): boolean {

@@ -1,8 +1,10 @@
 import { diskSpaceFailure } from '../../database/interface.ts';
+import { differenceStatus } from '../databases/difference-status.ts';
 import type { ManagedDatabase } from '../databases/managed-database.ts';
 import { replicaQuorum } from '../following/follow-settings.ts';
 import { withoutFolder } from '../node-directory.ts';
 import { stuck } from '../overview/condition.ts';
+import { differingCopyName } from '../overview/status-words.ts';
 import type { Problem } from './lasting-problems.ts';
 
 interface Place {
@@ -38,6 +40,12 @@ export function* problemsOf(databases: Iterable<ManagedDatabase>, place: Place):
         hint,
         database,
       };
+    }
+    const differences = opened && differenceStatus(managed);
+    if (differences !== undefined) {
+      const names = [...new Set(differences.copies.map(differingCopyName))].join(', ');
+      const over = 'no copy is known to differ any more';
+      yield { id: 'differences', text: `copies differ: ${names}`, hint: differences.hint, over, database };
     }
     for (const name of replicaQuorum(opened?.settings, opened?.ackReport().connected)?.missing ?? []) {
       yield {

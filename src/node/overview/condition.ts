@@ -1,6 +1,6 @@
 import type { ConsumerHold, DatabaseStatus, ErrorInfo, Group, ReplicatorStatus } from '../../proto/interface.ts';
 import { countedAbsence } from '../group/group-health.ts';
-import { backupProblem, bytesText, copiedText, copyingText } from './status-words.ts';
+import { backupProblem, bytesText, copiedText, copyingText, differingCopyName } from './status-words.ts';
 
 /** Databases with a higher severity are listed first. */
 export const severities = { broken: 3, atRisk: 2, busy: 1, fine: 0 } as const;
@@ -61,7 +61,7 @@ export function writesProblemOf({ role, state, lastError, quorum, acks }: Databa
 }
 
 function breakageOf(status: DatabaseStatus, group: Group | undefined): Trouble | undefined {
-  const { database, otherPrimary, lastError, replicator, multi } = status;
+  const { database, otherPrimary, lastError, replicator, multi, differences } = status;
   if (lastError !== undefined) {
     return troubleOf(lastError);
   }
@@ -74,6 +74,10 @@ function breakageOf(status: DatabaseStatus, group: Group | undefined): Trouble |
   }
   if (replicator !== undefined && stuck.has(replicator.state)) {
     return replicator.lastError === undefined ? { text: replicator.state, hint: '' } : troubleOf(replicator.lastError);
+  }
+  if (differences !== undefined) {
+    const names = [...new Set(differences.copies.map(differingCopyName))].join(', ');
+    return { text: `COPIES DIFFER: ${names}; see: quorate status ${database}`, hint: differences.hint };
   }
   const problem = writesProblemOf(status, group);
   if (problem !== '') {

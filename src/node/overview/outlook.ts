@@ -87,6 +87,9 @@ function isBackedUp({ backups }: DatabaseStatus): boolean {
 }
 
 function lossOutlook(rated: readonly Rated[]): Finding {
+  if (rated.some(({ status }) => status.differences !== undefined)) {
+    return finding('at-risk', 'rows that only one copy has would be lost');
+  }
   const lone = rated.filter(({ status, group }) => {
     const isPrimary = status.role === 'primary';
     return isPrimary && group === undefined && status.replicas.length === 0 && status.commitTxId > 0;
@@ -114,6 +117,9 @@ function backupOutlook(rated: readonly Rated[]): Finding {
   }
   if (differingBackup(backups) !== undefined) {
     return finding('at-risk', 'the backup differs from the database', 'quorate backup status');
+  }
+  if (rated.some(({ status }) => status.differences !== undefined && status.backups.length > 0)) {
+    return finding('at-risk', 'the backup may differ from the database');
   }
   if (own.length === 0) {
     return finding('fine', 'another node makes the backup');

@@ -1,4 +1,10 @@
-import type { BackupStatus, CopyProgress, DatabaseStatus, ReplicatorStatus } from '../../proto/interface.ts';
+import type {
+  BackupStatus,
+  CopyProgress,
+  DatabaseStatus,
+  DifferingCopy,
+  ReplicatorStatus,
+} from '../../proto/interface.ts';
 import { failedTest, lateBackup } from '../backup/late-backup.ts';
 
 const units = ['B', 'KiB', 'MiB', 'GiB', 'TiB'] as const;
@@ -22,6 +28,11 @@ export function copiedText({ rows, percent }: CopyProgress): string {
 /** What a replica does with a snapshot, and where that comes from unless it is the upstream. */
 export function copyingText({ state, snapshot }: ReplicatorStatus): string {
   return `${state} a snapshot${snapshot?.source ? ` from ${snapshot.source}` : ''}`;
+}
+
+/** The node that has a differing copy, or `the backup`. */
+export function differingCopyName({ kind, nodeName }: DifferingCopy): string {
+  return kind === 'backup' ? 'the backup' : nodeName;
 }
 
 /** Why a database could lose more than usual with its disks; empty if everything is fine. */

@@ -92,11 +92,12 @@ export function adminService(context: RpcContext): AdminMethods {
         identity.require(database, successor === '' ? 'admin' : 'replication'),
       audit: 'database.forget-replica',
       async run({ database, replica, successor }, { identity }) {
-        const { knownReplicas } = await databases.wake(database);
+        const { knownReplicas, differences } = await databases.wake(database);
+        const hadReports = successor === '' && differences.forget(replica);
         const user = () => replicaUser(context, identity, { database, replicaId: replica });
         const isKnown =
           successor === '' ? knownReplicas.forget(replica) : knownReplicas.handOver(replica, user(), successor);
-        if (!isKnown) {
+        if (!isKnown && !hadReports) {
           throw new QuorateError('INVALID_ARGUMENT', `database ${database} has no replica ${JSON.stringify(replica)}`, {
             hint: `List its replicas with: quorate status ${database}`,
           });

@@ -13,6 +13,7 @@ import type {
 } from '../../proto/interface.ts';
 import type * as stored from '../../sqlite/interface.ts';
 import { markerIdBytes } from '../../sqlite/interface.ts';
+import { replicaUser } from './replication-service.ts';
 import { type Methods, onDatabase, type RpcContext } from './rpc.ts';
 
 /** Maximum size of a response with range digests, in bytes of the rows that they cover. */
@@ -24,7 +25,13 @@ const maxPositions = 1000;
 const repairPhases: readonly RepairPhase[] = ['goes-on', 'equal', 'given-up'];
 
 /** The Verification service: compares databases of this node with those of others. */
-export function verificationService({ node }: RpcContext): Methods<VerificationServer> {
+export function verificationService(context: RpcContext): Methods<VerificationServer> {
+  return { ...comparisonMethods(context.node), ...repairMethods(context.node), ...copyMethods(context) };
+}
+
+type ComparisonMethods = Omit<Methods<VerificationServer>, keyof RepairMethods | keyof CopyMethods>;
+
+function comparisonMethods(node: Node): ComparisonMethods {
   const { databases } = node;
   // Comparisons pin snapshots, write markers and return rows.
   const may = onDatabase('admin');
@@ -40,7 +47,10 @@ export function verificationService({ node }: RpcContext): Methods<VerificationS
   return {
     prepare: {
       may,
-      run: async (request) => ({ databaseId: Buffer.from(await (await local(request)).prepare(markerOf(request))) }),
+      async run(request) {
+        const options = { acceptsStopped: request.acceptsStopped === true };
+        return { databaseId: Buffer.from(await (await local(request)).prepare(markerOf(request), options)) };
+      },
     },
     writeMarker: {
       may,
@@ -80,10 +90,13 @@ export function verificationService({ node }: RpcContext): Methods<VerificationS
     },
     rows: {
       may,
-      async run(request) {
-        const { table, range, content } = request;
+      async run(request, { identity, address }) {
+        const { database, table, range, content, callerReports } = request;
         const wanted = { table, range: rangeOf(range), limits: { ...pageLimits, content } };
         const { rows, done } = await (await local(request)).ask(markerOf(request), 'rows', wanted);
+        if (callerReports !== true) {
+          databases.get(database).copyRepair.noteEarlierCaller(`${identity.user}@${address}`, table);
+        }
         return { rows: rows.map(wireRow), done };
       },
     },
@@ -94,7 +107,6 @@ export function verificationService({ node }: RpcContext): Methods<VerificationS
         return {};
       },
     },
-    ...repairMethods(node),
   };
 }
 
@@ -106,8 +118,11 @@ function repairMethods({ databases }: Node): RepairMethods {
     repair: {
       may,
       audit: 'database.repair',
-      run: ({ database, txId, table, rows }) =>
-        databases.get(database).repair({ txId, table, rows: rows.map(ownBytes) }),
+      run({ database, txId, table, rows, onPrimary }) {
+        const managed = databases.get(database);
+        const request = { txId, table, rows: rows.map(ownBytes) };
+        return onPrimary ? managed.copyRepair.overwriteRows(request) : managed.repair(request);
+      },
     },
     setRepairPhase: {
       may,
@@ -122,6 +137,45 @@ function repairMethods({ databases }: Node): RepairMethods {
       may,
       audit: 'database.rejoin',
       run: ({ database, snapshot }) => databases.get(database).rejoin(snapshot),
+    },
+  };
+}
+
+type CopyMethods = Pick<Methods<VerificationServer>, 'report' | 'checkIntegrity' | 'repairCopies'>;
+
+function copyMethods(context: RpcContext): CopyMethods {
+  const { databases } = context.node;
+  const may = onDatabase('admin');
+  return {
+    report: {
+      may: (identity, { database, replicaId }) =>
+        identity.require(database, replicaId === '' ? 'admin' : 'replication'),
+      async run(request, { identity }) {
+        const { copyRepair } = databases.get(request.database);
+        return { repairGeneration: await copyRepair.receive(request, replicaUser(context, identity, request)) };
+      },
+    },
+    checkIntegrity: {
+      may,
+      async run({ database }) {
+        await databases.get(database).use((opened) => opened.checkIntegrity());
+        return {};
+      },
+    },
+    repairCopies: {
+      may,
+      audit: 'database.repair-copies',
+      async run({ database, step, replicaId }, { signal }) {
+        const { copyRepair } = databases.get(database);
+        if (step === 'end') {
+          return { backups: await copyRepair.end(signal) };
+        }
+        if (step !== 'begin' && step !== 'copy') {
+          throw new QuorateError('INVALID_ARGUMENT', `invalid repair step: ${JSON.stringify(step)}`);
+        }
+        await (step === 'begin' ? copyRepair.begin() : copyRepair.copyTo(replicaId));
+        return { backups: 0 };
+      },
     },
   };
 }

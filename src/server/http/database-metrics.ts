@@ -36,6 +36,10 @@ function stateMetrics(metrics: MetricsText, status: DatabaseStatus): void {
     const help = 'The followed server is a primary of this database, too; always 1.';
     metrics.gauge('quorate_two_primaries', help, 1, { database });
   }
+  if (status.differences !== undefined) {
+    const help = 'Copies of the database, including its backup, that are known to differ; absent if there are none.';
+    metrics.gauge('quorate_differing_copies', help, status.differences.copies.length, { database });
+  }
   for (const backup of status.backups) {
     backupMetrics(metrics, database, backup);
   }

@@ -61,6 +61,17 @@ export function checkSnapshot(filePath: string): AppliedPosition {
   });
 }
 
+/** Checks a database that may be in use, with its indexes. @throws QuorateError DATABASE_CORRUPT, IO_ERROR */
+export function checkIntegrity(filePath: string): void {
+  translated(() => {
+    using db = openDatabaseFile(filePath, { readOnly: true, timeout: defaultBusyTimeoutMs });
+    const damage = findDamage(db, 'integrity');
+    if (damage !== undefined) {
+      throw new QuorateError('DATABASE_CORRUPT', `the integrity check has failed: ${damage}`);
+    }
+  });
+}
+
 /**
  * A read transaction that freezes a database file, byte by byte, while others write.
  *

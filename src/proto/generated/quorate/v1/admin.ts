@@ -411,7 +411,31 @@ export interface DatabaseStatus {
     | UpgradeStatus
     | undefined;
   /** Only on a server that follows another one: the address of that one, while both are primaries of this database. */
-  otherPrimary?: string | undefined;
+  otherPrimary?:
+    | string
+    | undefined;
+  /** Only while copies of the database are known to differ. The primary knows of all of them. */
+  differences?: DifferenceStatus | undefined;
+}
+
+export interface DifferenceStatus {
+  copies: DifferingCopy[];
+  /** The command that repairs them. */
+  hint: string;
+}
+
+export interface DifferingCopy {
+  /** "node" or "backup". */
+  kind: string;
+  /** Name of the node; empty for a backup. */
+  nodeName: string;
+  message: string;
+  /** When it was found, in milliseconds since 1970. */
+  atMs: number;
+  /** The replica of this node that has reported it; empty if this node has found it. */
+  replicaId: string;
+  /** Whether that replica is receiving a snapshot. */
+  copying: boolean;
 }
 
 export interface UpgradeStatus {
@@ -3721,6 +3745,7 @@ function createBaseDatabaseStatus(): DatabaseStatus {
     publication: undefined,
     upgrade: undefined,
     otherPrimary: undefined,
+    differences: undefined,
   };
 }
 
@@ -3806,6 +3831,9 @@ export const DatabaseStatus: MessageFns<DatabaseStatus> = {
     }
     if (message.otherPrimary !== undefined) {
       writer.uint32(234).string(message.otherPrimary);
+    }
+    if (message.differences !== undefined) {
+      DifferenceStatus.encode(message.differences, writer.uint32(322).fork()).join();
     }
     return writer;
   },
@@ -4039,6 +4067,14 @@ export const DatabaseStatus: MessageFns<DatabaseStatus> = {
             message.otherPrimary = reader.string();
             continue;
           }
+          case 40: {
+            if (tag !== 322) {
+              break;
+            }
+
+            message.differences = DifferenceStatus.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4124,6 +4160,195 @@ export const DatabaseStatus: MessageFns<DatabaseStatus> = {
         : isSet(object.other_primary)
         ? globalThis.String(object.other_primary)
         : undefined,
+      differences: isSet(object.differences) ? DifferenceStatus.fromJSON(object.differences) : undefined,
+    };
+  },
+};
+
+function createBaseDifferenceStatus(): DifferenceStatus {
+  return { copies: [], hint: "" };
+}
+
+export const DifferenceStatus: MessageFns<DifferenceStatus> = {
+  encode(message: DifferenceStatus, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.copies) {
+      DifferingCopy.encode(v!, writer.uint32(10).fork()).join();
+    }
+    if (message.hint !== "") {
+      writer.uint32(18).string(message.hint);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): DifferenceStatus {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseDifferenceStatus();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.copies.push(DifferingCopy.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.hint = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): DifferenceStatus {
+    return {
+      copies: globalThis.Array.isArray(object?.copies) ? object.copies.map((e: any) => DifferingCopy.fromJSON(e)) : [],
+      hint: isSet(object.hint) ? globalThis.String(object.hint) : "",
+    };
+  },
+};
+
+function createBaseDifferingCopy(): DifferingCopy {
+  return { kind: "", nodeName: "", message: "", atMs: 0, replicaId: "", copying: false };
+}
+
+export const DifferingCopy: MessageFns<DifferingCopy> = {
+  encode(message: DifferingCopy, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.kind !== "") {
+      writer.uint32(10).string(message.kind);
+    }
+    if (message.nodeName !== "") {
+      writer.uint32(18).string(message.nodeName);
+    }
+    if (message.message !== "") {
+      writer.uint32(26).string(message.message);
+    }
+    if (message.atMs !== 0) {
+      writer.uint32(32).uint64(message.atMs);
+    }
+    if (message.replicaId !== "") {
+      writer.uint32(42).string(message.replicaId);
+    }
+    if (message.copying !== false) {
+      writer.uint32(48).bool(message.copying);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): DifferingCopy {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseDifferingCopy();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.kind = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.nodeName = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.message = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.atMs = longToNumber(reader.uint64());
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.replicaId = reader.string();
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.copying = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): DifferingCopy {
+    return {
+      kind: isSet(object.kind) ? globalThis.String(object.kind) : "",
+      nodeName: isSet(object.nodeName)
+        ? globalThis.String(object.nodeName)
+        : isSet(object.node_name)
+        ? globalThis.String(object.node_name)
+        : "",
+      message: isSet(object.message) ? globalThis.String(object.message) : "",
+      atMs: isSet(object.atMs)
+        ? globalThis.Number(object.atMs)
+        : isSet(object.at_ms)
+        ? globalThis.Number(object.at_ms)
+        : 0,
+      replicaId: isSet(object.replicaId)
+        ? globalThis.String(object.replicaId)
+        : isSet(object.replica_id)
+        ? globalThis.String(object.replica_id)
+        : "",
+      copying: isSet(object.copying) ? globalThis.Boolean(object.copying) : false,
     };
   },
 };

@@ -142,6 +142,11 @@ export interface ExportStart {
     | undefined;
   /** Those of its own replicas, and of theirs, whose SQLite is unknown or has another version than its own; at most 32. */
   indirectReplicas: IndirectReplica[];
+  /**
+   * The last repair of the database that the content of the replica includes; 0 for none. An upstream with a later one answers
+   * SNAPSHOT_REQUIRED with the detail `repairGeneration`. Earlier versions and external replicators do not send it.
+   */
+  repairGeneration?: number | undefined;
 }
 
 /** Progress of the replica; both numbers only grow within a stream. */
@@ -1044,6 +1049,7 @@ function createBaseExportStart(): ExportStart {
     acceptsDirect: undefined,
     versions: undefined,
     indirectReplicas: [],
+    repairGeneration: undefined,
   };
 }
 
@@ -1102,6 +1108,9 @@ export const ExportStart: MessageFns<ExportStart> = {
     }
     for (const v of message.indirectReplicas) {
       IndirectReplica.encode(v!, writer.uint32(146).fork()).join();
+    }
+    if (message.repairGeneration !== undefined) {
+      writer.uint32(160).uint64(message.repairGeneration);
     }
     return writer;
   },
@@ -1263,6 +1272,14 @@ export const ExportStart: MessageFns<ExportStart> = {
             message.indirectReplicas.push(IndirectReplica.decode(reader, reader.uint32()));
             continue;
           }
+          case 20: {
+            if (tag !== 160) {
+              break;
+            }
+
+            message.repairGeneration = longToNumber(reader.uint64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1343,6 +1360,11 @@ export const ExportStart: MessageFns<ExportStart> = {
         : globalThis.Array.isArray(object?.indirect_replicas)
         ? object.indirect_replicas.map((e: any) => IndirectReplica.fromJSON(e))
         : [],
+      repairGeneration: isSet(object.repairGeneration)
+        ? globalThis.Number(object.repairGeneration)
+        : isSet(object.repair_generation)
+        ? globalThis.Number(object.repair_generation)
+        : undefined,
     };
   },
 };

@@ -29,6 +29,8 @@ export interface MarkerRequest {
   database: string;
   /** 16 bytes. */
   marker: Buffer;
+  /** For Prepare: the snapshot will be pinned with Pin, so a replica that has stopped can take part. */
+  acceptsStopped?: boolean | undefined;
 }
 
 export interface PrepareResponse {
@@ -106,6 +108,11 @@ export interface RowsRequest {
     | undefined;
   /** Whether to include the rows themselves. */
   content: boolean;
+  /**
+   * Whether the caller reports the differences that it finds. Earlier versions do not. They ask for rows only where digests differ, so
+   * the node takes their request as a report.
+   */
+  callerReports?: boolean | undefined;
 }
 
 export interface SnapshotRow {
@@ -142,6 +149,8 @@ export interface RepairRequest {
   txId: number;
   table: string;
   rows: RowRepair[];
+  /** The database is a primary, and the rows are those of a trusted replica. RepairCopies must follow, because they are not logged. */
+  onPrimary?: boolean | undefined;
 }
 
 export interface RepairResponse {
@@ -192,8 +201,55 @@ export interface RejoinResponse {
   snapshot: boolean;
 }
 
+/** A copy of a database that was found to differ from another one. */
+export interface DifferenceReport {
+  /** Name of the node that has the copy. */
+  nodeName: string;
+  message: string;
+  /** When it was found, in milliseconds since 1970. */
+  atMs: number;
+}
+
+export interface ReportRequest {
+  database: string;
+  /** The replica that reports; empty for the database of the called node itself. */
+  replicaId: string;
+  /** About the replica and its own replicas, at most 20. They replace its earlier ones. */
+  reports: DifferenceReport[];
+  /** See ExportStart. Reports about content from before the last repair are ignored. */
+  repairGeneration?: number | undefined;
+}
+
+export interface ReportResponse {
+  /** The last repair of the database on the called node; 0 for none. */
+  repairGeneration: number;
+}
+
+export interface CheckIntegrityRequest {
+  database: string;
+}
+
+export interface CheckIntegrityResponse {
+}
+
+export interface RepairCopiesRequest {
+  database: string;
+  /**
+   * "begin": from now on, each replica copies a snapshot when it connects. "copy": disconnects one replica, so that it does.
+   * "end": the backup gets a new snapshot.
+   */
+  step: string;
+  /** Only for "copy". */
+  replicaId: string;
+}
+
+export interface RepairCopiesResponse {
+  /** After "end": the number of places whose backup has a new snapshot. */
+  backups: number;
+}
+
 function createBaseMarkerRequest(): MarkerRequest {
-  return { database: "", marker: Buffer.alloc(0) };
+  return { database: "", marker: Buffer.alloc(0), acceptsStopped: undefined };
 }
 
 export const MarkerRequest: MessageFns<MarkerRequest> = {
@@ -203,6 +259,9 @@ export const MarkerRequest: MessageFns<MarkerRequest> = {
     }
     if (message.marker.length !== 0) {
       writer.uint32(18).bytes(message.marker);
+    }
+    if (message.acceptsStopped !== undefined) {
+      writer.uint32(24).bool(message.acceptsStopped);
     }
     return writer;
   },
@@ -236,6 +295,14 @@ export const MarkerRequest: MessageFns<MarkerRequest> = {
             message.marker = Buffer.from(reader.bytes());
             continue;
           }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.acceptsStopped = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -252,6 +319,11 @@ export const MarkerRequest: MessageFns<MarkerRequest> = {
     return {
       database: isSet(object.database) ? globalThis.String(object.database) : "",
       marker: isSet(object.marker) ? Buffer.from(bytesFromBase64(object.marker)) : Buffer.alloc(0),
+      acceptsStopped: isSet(object.acceptsStopped)
+        ? globalThis.Boolean(object.acceptsStopped)
+        : isSet(object.accepts_stopped)
+        ? globalThis.Boolean(object.accepts_stopped)
+        : undefined,
     };
   },
 };
@@ -1009,7 +1081,14 @@ export const MeasureRequest: MessageFns<MeasureRequest> = {
 };
 
 function createBaseRowsRequest(): RowsRequest {
-  return { database: "", marker: Buffer.alloc(0), table: "", range: undefined, content: false };
+  return {
+    database: "",
+    marker: Buffer.alloc(0),
+    table: "",
+    range: undefined,
+    content: false,
+    callerReports: undefined,
+  };
 }
 
 export const RowsRequest: MessageFns<RowsRequest> = {
@@ -1028,6 +1107,9 @@ export const RowsRequest: MessageFns<RowsRequest> = {
     }
     if (message.content !== false) {
       writer.uint32(40).bool(message.content);
+    }
+    if (message.callerReports !== undefined) {
+      writer.uint32(48).bool(message.callerReports);
     }
     return writer;
   },
@@ -1085,6 +1167,14 @@ export const RowsRequest: MessageFns<RowsRequest> = {
             message.content = reader.bool();
             continue;
           }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.callerReports = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1104,6 +1194,11 @@ export const RowsRequest: MessageFns<RowsRequest> = {
       table: isSet(object.table) ? globalThis.String(object.table) : "",
       range: isSet(object.range) ? KeyRange.fromJSON(object.range) : undefined,
       content: isSet(object.content) ? globalThis.Boolean(object.content) : false,
+      callerReports: isSet(object.callerReports)
+        ? globalThis.Boolean(object.callerReports)
+        : isSet(object.caller_reports)
+        ? globalThis.Boolean(object.caller_reports)
+        : undefined,
     };
   },
 };
@@ -1402,7 +1497,7 @@ export const RowRepair: MessageFns<RowRepair> = {
 };
 
 function createBaseRepairRequest(): RepairRequest {
-  return { database: "", txId: 0, table: "", rows: [] };
+  return { database: "", txId: 0, table: "", rows: [], onPrimary: undefined };
 }
 
 export const RepairRequest: MessageFns<RepairRequest> = {
@@ -1418,6 +1513,9 @@ export const RepairRequest: MessageFns<RepairRequest> = {
     }
     for (const v of message.rows) {
       RowRepair.encode(v!, writer.uint32(34).fork()).join();
+    }
+    if (message.onPrimary !== undefined) {
+      writer.uint32(40).bool(message.onPrimary);
     }
     return writer;
   },
@@ -1467,6 +1565,14 @@ export const RepairRequest: MessageFns<RepairRequest> = {
             message.rows.push(RowRepair.decode(reader, reader.uint32()));
             continue;
           }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.onPrimary = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1489,6 +1595,11 @@ export const RepairRequest: MessageFns<RepairRequest> = {
         : 0,
       table: isSet(object.table) ? globalThis.String(object.table) : "",
       rows: globalThis.Array.isArray(object?.rows) ? object.rows.map((e: any) => RowRepair.fromJSON(e)) : [],
+      onPrimary: isSet(object.onPrimary)
+        ? globalThis.Boolean(object.onPrimary)
+        : isSet(object.on_primary)
+        ? globalThis.Boolean(object.on_primary)
+        : undefined,
     };
   },
 };
@@ -1996,6 +2107,463 @@ export const RejoinResponse: MessageFns<RejoinResponse> = {
   },
 };
 
+function createBaseDifferenceReport(): DifferenceReport {
+  return { nodeName: "", message: "", atMs: 0 };
+}
+
+export const DifferenceReport: MessageFns<DifferenceReport> = {
+  encode(message: DifferenceReport, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.nodeName !== "") {
+      writer.uint32(10).string(message.nodeName);
+    }
+    if (message.message !== "") {
+      writer.uint32(18).string(message.message);
+    }
+    if (message.atMs !== 0) {
+      writer.uint32(24).uint64(message.atMs);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): DifferenceReport {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseDifferenceReport();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.nodeName = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.message = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.atMs = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): DifferenceReport {
+    return {
+      nodeName: isSet(object.nodeName)
+        ? globalThis.String(object.nodeName)
+        : isSet(object.node_name)
+        ? globalThis.String(object.node_name)
+        : "",
+      message: isSet(object.message) ? globalThis.String(object.message) : "",
+      atMs: isSet(object.atMs)
+        ? globalThis.Number(object.atMs)
+        : isSet(object.at_ms)
+        ? globalThis.Number(object.at_ms)
+        : 0,
+    };
+  },
+};
+
+function createBaseReportRequest(): ReportRequest {
+  return { database: "", replicaId: "", reports: [], repairGeneration: undefined };
+}
+
+export const ReportRequest: MessageFns<ReportRequest> = {
+  encode(message: ReportRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.database !== "") {
+      writer.uint32(10).string(message.database);
+    }
+    if (message.replicaId !== "") {
+      writer.uint32(18).string(message.replicaId);
+    }
+    for (const v of message.reports) {
+      DifferenceReport.encode(v!, writer.uint32(26).fork()).join();
+    }
+    if (message.repairGeneration !== undefined) {
+      writer.uint32(32).uint64(message.repairGeneration);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ReportRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseReportRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.database = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.replicaId = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.reports.push(DifferenceReport.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.repairGeneration = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): ReportRequest {
+    return {
+      database: isSet(object.database) ? globalThis.String(object.database) : "",
+      replicaId: isSet(object.replicaId)
+        ? globalThis.String(object.replicaId)
+        : isSet(object.replica_id)
+        ? globalThis.String(object.replica_id)
+        : "",
+      reports: globalThis.Array.isArray(object?.reports)
+        ? object.reports.map((e: any) => DifferenceReport.fromJSON(e))
+        : [],
+      repairGeneration: isSet(object.repairGeneration)
+        ? globalThis.Number(object.repairGeneration)
+        : isSet(object.repair_generation)
+        ? globalThis.Number(object.repair_generation)
+        : undefined,
+    };
+  },
+};
+
+function createBaseReportResponse(): ReportResponse {
+  return { repairGeneration: 0 };
+}
+
+export const ReportResponse: MessageFns<ReportResponse> = {
+  encode(message: ReportResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.repairGeneration !== 0) {
+      writer.uint32(8).uint64(message.repairGeneration);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ReportResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseReportResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.repairGeneration = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): ReportResponse {
+    return {
+      repairGeneration: isSet(object.repairGeneration)
+        ? globalThis.Number(object.repairGeneration)
+        : isSet(object.repair_generation)
+        ? globalThis.Number(object.repair_generation)
+        : 0,
+    };
+  },
+};
+
+function createBaseCheckIntegrityRequest(): CheckIntegrityRequest {
+  return { database: "" };
+}
+
+export const CheckIntegrityRequest: MessageFns<CheckIntegrityRequest> = {
+  encode(message: CheckIntegrityRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.database !== "") {
+      writer.uint32(10).string(message.database);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): CheckIntegrityRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseCheckIntegrityRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.database = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): CheckIntegrityRequest {
+    return { database: isSet(object.database) ? globalThis.String(object.database) : "" };
+  },
+};
+
+function createBaseCheckIntegrityResponse(): CheckIntegrityResponse {
+  return {};
+}
+
+export const CheckIntegrityResponse: MessageFns<CheckIntegrityResponse> = {
+  encode(_: CheckIntegrityResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): CheckIntegrityResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseCheckIntegrityResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(_: any): CheckIntegrityResponse {
+    return {};
+  },
+};
+
+function createBaseRepairCopiesRequest(): RepairCopiesRequest {
+  return { database: "", step: "", replicaId: "" };
+}
+
+export const RepairCopiesRequest: MessageFns<RepairCopiesRequest> = {
+  encode(message: RepairCopiesRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.database !== "") {
+      writer.uint32(10).string(message.database);
+    }
+    if (message.step !== "") {
+      writer.uint32(18).string(message.step);
+    }
+    if (message.replicaId !== "") {
+      writer.uint32(26).string(message.replicaId);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RepairCopiesRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRepairCopiesRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.database = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.step = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.replicaId = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): RepairCopiesRequest {
+    return {
+      database: isSet(object.database) ? globalThis.String(object.database) : "",
+      step: isSet(object.step) ? globalThis.String(object.step) : "",
+      replicaId: isSet(object.replicaId)
+        ? globalThis.String(object.replicaId)
+        : isSet(object.replica_id)
+        ? globalThis.String(object.replica_id)
+        : "",
+    };
+  },
+};
+
+function createBaseRepairCopiesResponse(): RepairCopiesResponse {
+  return { backups: 0 };
+}
+
+export const RepairCopiesResponse: MessageFns<RepairCopiesResponse> = {
+  encode(message: RepairCopiesResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.backups !== 0) {
+      writer.uint32(8).uint32(message.backups);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RepairCopiesResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRepairCopiesResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.backups = reader.uint32();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): RepairCopiesResponse {
+    return { backups: isSet(object.backups) ? globalThis.Number(object.backups) : 0 };
+  },
+};
+
 /**
  * All calls need the metadata entry `authorization: Bearer TOKEN` of a user with admin permission. To compare two nodes, call
  * `Prepare` on both with a marker, which is 16 random bytes. `WriteMarker` then writes it into the log of the primary. Each
@@ -2113,6 +2681,36 @@ export const VerificationDefinition = {
       requestType: RejoinRequest as typeof RejoinRequest,
       requestStream: false,
       responseType: RejoinResponse as typeof RejoinResponse,
+      responseStream: false,
+      options: {},
+    },
+    /**
+     * Tells a node which differences were found on a replica of it, or on the node itself. The permission `replication` is enough for a
+     * replica's own reports.
+     */
+    report: {
+      name: "Report",
+      requestType: ReportRequest as typeof ReportRequest,
+      requestStream: false,
+      responseType: ReportResponse as typeof ReportResponse,
+      responseStream: false,
+      options: {},
+    },
+    /** Runs SQLite's integrity check on the file of this node. Fails with DATABASE_CORRUPT if it is damaged. */
+    checkIntegrity: {
+      name: "CheckIntegrity",
+      requestType: CheckIntegrityRequest as typeof CheckIntegrityRequest,
+      requestStream: false,
+      responseType: CheckIntegrityResponse as typeof CheckIntegrityResponse,
+      responseStream: false,
+      options: {},
+    },
+    /** Replaces the replicas and the backup of a primary with its content, step by step. */
+    repairCopies: {
+      name: "RepairCopies",
+      requestType: RepairCopiesRequest as typeof RepairCopiesRequest,
+      requestStream: false,
+      responseType: RepairCopiesResponse as typeof RepairCopiesResponse,
       responseStream: false,
       options: {},
     },
@@ -2250,6 +2848,42 @@ export const VerificationService = {
     responseSerialize: (value: RejoinResponse): Buffer => Buffer.from(RejoinResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): RejoinResponse => RejoinResponse.decode(value),
   },
+  /**
+   * Tells a node which differences were found on a replica of it, or on the node itself. The permission `replication` is enough for a
+   * replica's own reports.
+   */
+  report: {
+    path: "/quorate.v1.Verification/Report" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: ReportRequest): Buffer => Buffer.from(ReportRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): ReportRequest => ReportRequest.decode(value),
+    responseSerialize: (value: ReportResponse): Buffer => Buffer.from(ReportResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): ReportResponse => ReportResponse.decode(value),
+  },
+  /** Runs SQLite's integrity check on the file of this node. Fails with DATABASE_CORRUPT if it is damaged. */
+  checkIntegrity: {
+    path: "/quorate.v1.Verification/CheckIntegrity" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: CheckIntegrityRequest): Buffer =>
+      Buffer.from(CheckIntegrityRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): CheckIntegrityRequest => CheckIntegrityRequest.decode(value),
+    responseSerialize: (value: CheckIntegrityResponse): Buffer =>
+      Buffer.from(CheckIntegrityResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): CheckIntegrityResponse => CheckIntegrityResponse.decode(value),
+  },
+  /** Replaces the replicas and the backup of a primary with its content, step by step. */
+  repairCopies: {
+    path: "/quorate.v1.Verification/RepairCopies" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: RepairCopiesRequest): Buffer => Buffer.from(RepairCopiesRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): RepairCopiesRequest => RepairCopiesRequest.decode(value),
+    responseSerialize: (value: RepairCopiesResponse): Buffer =>
+      Buffer.from(RepairCopiesResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): RepairCopiesResponse => RepairCopiesResponse.decode(value),
+  },
 } as const;
 
 export interface VerificationServer extends UntypedServiceImplementation {
@@ -2278,6 +2912,15 @@ export interface VerificationServer extends UntypedServiceImplementation {
    * status shows the progress.
    */
   rejoin: handleUnaryCall<RejoinRequest, RejoinResponse>;
+  /**
+   * Tells a node which differences were found on a replica of it, or on the node itself. The permission `replication` is enough for a
+   * replica's own reports.
+   */
+  report: handleUnaryCall<ReportRequest, ReportResponse>;
+  /** Runs SQLite's integrity check on the file of this node. Fails with DATABASE_CORRUPT if it is damaged. */
+  checkIntegrity: handleUnaryCall<CheckIntegrityRequest, CheckIntegrityResponse>;
+  /** Replaces the replicas and the backup of a primary with its content, step by step. */
+  repairCopies: handleUnaryCall<RepairCopiesRequest, RepairCopiesResponse>;
 }
 
 export interface VerificationClient extends Client {
@@ -2464,6 +3107,57 @@ export interface VerificationClient extends Client {
     metadata: Metadata,
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: RejoinResponse) => void,
+  ): ClientUnaryCall;
+  /**
+   * Tells a node which differences were found on a replica of it, or on the node itself. The permission `replication` is enough for a
+   * replica's own reports.
+   */
+  report(
+    request: ReportRequest,
+    callback: (error: ServiceError | null, response: ReportResponse) => void,
+  ): ClientUnaryCall;
+  report(
+    request: ReportRequest,
+    metadata: Metadata,
+    callback: (error: ServiceError | null, response: ReportResponse) => void,
+  ): ClientUnaryCall;
+  report(
+    request: ReportRequest,
+    metadata: Metadata,
+    options: Partial<CallOptions>,
+    callback: (error: ServiceError | null, response: ReportResponse) => void,
+  ): ClientUnaryCall;
+  /** Runs SQLite's integrity check on the file of this node. Fails with DATABASE_CORRUPT if it is damaged. */
+  checkIntegrity(
+    request: CheckIntegrityRequest,
+    callback: (error: ServiceError | null, response: CheckIntegrityResponse) => void,
+  ): ClientUnaryCall;
+  checkIntegrity(
+    request: CheckIntegrityRequest,
+    metadata: Metadata,
+    callback: (error: ServiceError | null, response: CheckIntegrityResponse) => void,
+  ): ClientUnaryCall;
+  checkIntegrity(
+    request: CheckIntegrityRequest,
+    metadata: Metadata,
+    options: Partial<CallOptions>,
+    callback: (error: ServiceError | null, response: CheckIntegrityResponse) => void,
+  ): ClientUnaryCall;
+  /** Replaces the replicas and the backup of a primary with its content, step by step. */
+  repairCopies(
+    request: RepairCopiesRequest,
+    callback: (error: ServiceError | null, response: RepairCopiesResponse) => void,
+  ): ClientUnaryCall;
+  repairCopies(
+    request: RepairCopiesRequest,
+    metadata: Metadata,
+    callback: (error: ServiceError | null, response: RepairCopiesResponse) => void,
+  ): ClientUnaryCall;
+  repairCopies(
+    request: RepairCopiesRequest,
+    metadata: Metadata,
+    options: Partial<CallOptions>,
+    callback: (error: ServiceError | null, response: RepairCopiesResponse) => void,
   ): ClientUnaryCall;
 }
 

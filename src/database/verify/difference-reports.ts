@@ -1,0 +1,154 @@
+import path from 'node:path';
+import * as v from 'valibot';
+import { OptionalFile, type Runtime } from '../../runtime/interface.ts';
+import { Listeners } from '../listeners.ts';
+
+const fileName = 'differences.json';
+
+/** Maximum number of reports from one replica and its own replicas, and from all replicas together. One is enough for an alarm. */
+const maxReportsPerReplica = 20;
+const maxReports = 1000;
+
+/** Maximum length of the texts of a report, in characters. */
+const maxTextLength = 300;
+
+/** Says that a copy of a database was found to differ from another one. */
+export interface DifferenceReport {
+  /** Name of the node that has the copy. */
+  readonly nodeName: string;
+  readonly message: string;
+  /** When it was found, in milliseconds since 1970. */
+  readonly atMs: number;
+}
+
+/** A report that has come from a replica of this database. It is about that replica, or about one that follows it. */
+export interface ReceivedReport extends DifferenceReport {
+  readonly replicaId: string;
+  /** The user who has sent it; empty if this node has made it. */
+  readonly user: string;
+}
+
+/** What this copy has found out about itself. */
+type OwnReport = Omit<DifferenceReport, 'nodeName'>;
+
+const ownSchema = v.object({ message: v.string(), atMs: v.number() });
+
+const fileSchema = v.object({
+  own: v.optional(ownSchema),
+  received: v.array(v.object({ ...ownSchema.entries, nodeName: v.string(), replicaId: v.string(), user: v.string() })),
+  receivedAsPrimary: v.boolean(),
+  isKnownUpstream: v.boolean(),
+});
+
+type Stored = v.InferOutput<typeof fileSchema>;
+
+interface DifferenceReportsOptions {
+  readonly runtime: Runtime;
+  /** Folder of the database. */
+  readonly directory: string;
+  readonly name: string;
+  readonly isPrimary: () => boolean;
+}
+
+/**
+ * The differences that are known about this copy of a database and about the replicas that follow it. Replicas pass them on to their
+ * upstreams, so the primary has all of them. They are kept on disk until they are repaired.
+ */
+export class DifferenceReports {
+  readonly #options: DifferenceReportsOptions;
+  readonly #file: OptionalFile<Stored>;
+  readonly #listeners = new Listeners();
+  #stored: Stored;
+
+  constructor(options: DifferenceReportsOptions) {
+    const { runtime, directory, name } = options;
+    this.#options = options;
+    this.#file = new OptionalFile({
+      runtime,
+      path: path.join(directory, fileName),
+      database: name,
+      subject: 'the known differences between copies',
+      parse: (value) => v.parse(fileSchema, value),
+    });
+    this.#stored = this.#file.read() ?? { received: [], receivedAsPrimary: false, isKnownUpstream: false };
+  }
+
+  get own(): OwnReport | undefined {
+    return this.#stored.own;
+  }
+
+  get received(): readonly ReceivedReport[] {
+    return this.#stored.received;
+  }
+
+  get isEmpty(): boolean {
+    return this.own === undefined && this.received.length === 0;
+  }
+
+  /** Whether the upstream may have reports of this copy, so that it must be told when they have ended. */
+  get isKnownUpstream(): boolean {
+    return this.#stored.isKnownUpstream;
+  }
+
+  set isKnownUpstream(isKnownUpstream: boolean) {
+    if (isKnownUpstream !== this.isKnownUpstream) {
+      this.#stored = { ...this.#stored, isKnownUpstream };
+      this.#file.write(this.#stored);
+    }
+  }
+
+  /** Calls `listener` after each change of the reports, until the returned function is called. */
+  subscribe(listener: () => void): () => void {
+    return this.#listeners.subscribe(listener);
+  }
+
+  /** Records that this copy differs. The time stays that of the first finding. */
+  setOwn(message: string): void {
+    const atMs = this.own?.atMs ?? Math.floor(this.#options.runtime.clock.nowMs());
+    this.#change({ own: { message: message.slice(0, maxTextLength), atMs } });
+  }
+
+  clearOwn(): void {
+    this.#change({ own: undefined });
+  }
+
+  /** Replaces the reports that have come from a replica. */
+  receive(replicaId: string, user: string, reports: readonly DifferenceReport[]): void {
+    const added = reports.slice(0, maxReportsPerReplica).map(({ nodeName, message, atMs }) => ({
+      nodeName: nodeName.slice(0, maxTextLength),
+      message: message.slice(0, maxTextLength),
+      atMs,
+      replicaId: replicaId.slice(0, maxTextLength),
+      user,
+    }));
+    const others = this.received.filter((report) => report.replicaId !== replicaId);
+    const received = [...others, ...added].slice(0, maxReports).sort((a, b) => a.replicaId.localeCompare(b.replicaId));
+    if (received.length > 0 || this.received.length > 0) {
+      this.#change({ received, receivedAsPrimary: this.#options.isPrimary() });
+    }
+  }
+
+  /** Forgets the reports that have come from the replica with this id, or are about the node with this name. False if there are none. */
+  forget(replica: string): boolean {
+    const received = this.received.filter(({ replicaId, nodeName }) => replicaId !== replica && nodeName !== replica);
+    const isKnown = received.length < this.received.length;
+    this.#change({ received });
+    return isKnown;
+  }
+
+  /** Call this when a former primary follows another node. Its replicas now report to that one, and would never end their reports here. */
+  dropReportsToPrimary(): void {
+    if (this.#stored.receivedAsPrimary) {
+      this.#change({ received: [], receivedAsPrimary: false });
+    }
+  }
+
+  #change(changes: Partial<Stored>): void {
+    const stored = { ...this.#stored, ...changes };
+    if (JSON.stringify(stored) !== JSON.stringify(this.#stored)) {
+      this.#stored = stored;
+      this.#file.write(stored);
+      this.#listeners.notify();
+    }
+  }
+}

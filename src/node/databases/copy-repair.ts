@@ -1,0 +1,166 @@
+import type { Database, RepairReport, RepairRequest, ReplicaUser } from '../../database/interface.ts';
+import { QuorateError } from '../../errors/interface.ts';
+import type { ReportRequest } from '../../proto/interface.ts';
+import type { AttachedReplica, Exporter } from '../../replication/interface.ts';
+import { answerInTime, type Runtime } from '../../runtime/interface.ts';
+import { markerIdBytes } from '../../sqlite/interface.ts';
+import type { DatabaseBackup } from '../backup/database-backup.ts';
+import type { DatabaseSpecification } from './specification.ts';
+
+/** How long the start of a repair waits for its marker, in milliseconds. Writes can be blocked by the very replicas that it repairs. */
+const markerWaitMs = 2_000;
+
+/** The user of reports that this node makes about its replicas. */
+const thisNode = '';
+
+const unfinishedRepair = 'has begun a repair that is not finished';
+
+/** The part of a `ManagedDatabase` that a repair uses. */
+interface RepairedDatabase {
+  readonly opened: Database | undefined;
+  readonly specification: DatabaseSpecification;
+  readonly attachedReplicas: readonly AttachedReplica[];
+  readonly backup: Pick<DatabaseBackup, 'takeSnapshot'>;
+  requireExporter(): Exporter;
+  use<T>(request: (database: Database) => Promise<T> | T): Promise<T>;
+  reconfigure<T>(action: (database: Database) => Promise<T>): Promise<T>;
+}
+
+/**
+ * The upstream's part in finding and repairing differences: it takes the reports of replicas and, as the primary, makes them and the
+ * backup take its content. docs/divergence.md describes the procedure.
+ *
+ * Replicas fetch the repair themselves, because the primary cannot reach all of them: they may be embedded, down, or follow another
+ * replica. `begin` starts a new generation (see `RepairPoint`), and each replica copies a snapshot when it next connects.
+ */
+export class CopyRepair {
+  readonly #managed: RepairedDatabase;
+  readonly #runtime: Runtime;
+
+  constructor(managed: RepairedDatabase, runtime: Runtime) {
+    this.#managed = managed;
+    this.#runtime = runtime;
+  }
+
+  /**
+   * Takes the reports of a replica, or the result of `quorate verify` for this copy. Returns the generation of the last repair here.
+   * @throws QuorateError PERMISSION_DENIED if the earlier reports of this replica are from another user
+   */
+  receive({ replicaId, reports, repairGeneration }: ReportRequest, user: ReplicaUser): Promise<number> {
+    return this.#managed.use(({ differences, lastRepair }) => {
+      const generation = lastRepair?.generation ?? 0;
+      if (replicaId === '') {
+        const [own] = reports;
+        own === undefined ? differences.clearOwn() : differences.setOwn(own.message);
+        return generation;
+      }
+      const owner = differences.received.find((report) => report.replicaId === replicaId)?.user ?? user.name;
+      if (owner !== user.name && !user.mayReplace(owner)) {
+        throw new QuorateError('PERMISSION_DENIED', `the replica id ${replicaId} belongs to another user`);
+      }
+      if ((repairGeneration ?? generation) >= generation) {
+        differences.receive(replicaId, user.name, reports);
+      }
+      return generation;
+    });
+  }
+
+  /**
+   * Records that a node or a command line of an earlier version has asked for the rows of a table, which it does only if they differ.
+   * A hub and its members differ all the time, by the rows that are on their way.
+   */
+  noteEarlierCaller(caller: string, table: string): void {
+    const { opened, specification } = this.#managed;
+    const differences = opened?.differences;
+    const isKnown = differences?.received.some(({ replicaId }) => replicaId === caller);
+    if (specification.settings?.role === 'primary' && specification.mayRepairCopies && isKnown === false) {
+      const message = `runs an earlier version, and has found other rows in table ${table}`;
+      differences?.receive(caller, thisNode, [{ nodeName: caller, message, atMs: this.#nowMs }]);
+    }
+  }
+
+  get #nowMs(): number {
+    return Math.floor(this.#runtime.clock.nowMs());
+  }
+
+  /** Overwrites rows of the primary with those of a trusted replica. @throws QuorateError WRONG_ROLE, QUORUM_UNAVAILABLE … */
+  overwriteRows(request: RepairRequest): Promise<RepairReport> {
+    return this.#managed.reconfigure((database) => {
+      this.#requirePrimary();
+      if (this.#managed.specification.kind !== 'primary') {
+        throw new QuorateError('WRONG_ROLE', `${database.name} takes its rows from another database`, {
+          hint: `Trust this node. To correct its own rows: quorate verify ${database.name}`,
+        });
+      }
+      database.differences.setOwn(unfinishedRepair);
+      return database.repairPrimary(request);
+    });
+  }
+
+  /** Declares the content of the primary to be right. Connected replicas continue until `copyTo`. @throws QuorateError WRONG_ROLE … */
+  begin(): Promise<void> {
+    return this.#managed.use(async (database) => {
+      this.#requirePrimary();
+      const { differences } = database;
+      differences.setOwn(unfinishedRepair);
+      // The marker wakes idle replicas, and moves the log past the position of those that are away.
+      const marker = Buffer.from(this.#runtime.random.bytes(markerIdBytes)).toString('hex');
+      const written = database.verifications.write(marker);
+      await answerInTime(this.#runtime.timers, markerWaitMs, 'the marker', written).catch(() => {});
+      this.#requirePrimary();
+      database.beginRepairGeneration();
+      database.snapshots.discard();
+      for (const { replicaId } of differences.received.filter(({ user }) => user === thisNode)) {
+        differences.forget(replicaId);
+      }
+      for (const { replicaId, replicaName: nodeName } of this.#managed.attachedReplicas) {
+        const message = 'has not been copied again since the repair';
+        differences.receive(replicaId, thisNode, [{ nodeName, message, atMs: this.#nowMs }]);
+      }
+    });
+  }
+
+  /** Disconnects a replica, which then reconnects and finds that it needs a snapshot. @throws QuorateError WRONG_ROLE */
+  copyTo(replicaId: string): Promise<void> {
+    return this.#managed.use(() => {
+      this.#requirePrimary();
+      const reason = new QuorateError('UNAVAILABLE', 'the database was repaired, so this replica copies it again');
+      this.#managed.requireExporter().disconnect(replicaId, reason);
+    });
+  }
+
+  /** Gives the backup a snapshot of the primary. Returns the number of its places. @throws QuorateError WRONG_ROLE … */
+  end(signal: AbortSignal): Promise<number> {
+    return this.#managed.use(async ({ differences }) => {
+      this.#requirePrimary();
+      const snapshots = await this.#managed.backup.takeSnapshot(signal);
+      if (differences.own?.message === unfinishedRepair) {
+        differences.clearOwn();
+      }
+      return snapshots.length;
+    });
+  }
+
+  #requirePrimary(): void {
+    const { name, settings, mayRepairCopies } = this.#managed.specification;
+    if (settings?.role !== 'primary') {
+      throw new QuorateError('WRONG_ROLE', `this node is not the primary of ${name}`, {
+        hint: `Run the repair again on the primary: quorate repair ${name} --trust NODE`,
+      });
+    }
+    if (!mayRepairCopies) {
+      throw multiPrimaryRefusal(name);
+    }
+  }
+}
+
+/** Why a hub or a member cannot be repaired from one copy: rows that are missing in its log are also missing on the other primaries. */
+export function multiPrimaryRefusal(database: string): QuorateError {
+  return new QuorateError(
+    'WRONG_ROLE',
+    `${database} exchanges rows with other primaries, so no single copy can be trusted`,
+    {
+      hint: `On each member, list the rows that differ from the hub, and write them again: quorate verify ${database}. Then, on each replica that differs: quorate database rejoin ${database} --snapshot. For the backup: quorate backup snapshot ${database}`,
+    },
+  );
+}

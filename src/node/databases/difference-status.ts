@@ -1,0 +1,41 @@
+import type { DifferenceStatus, DifferingCopy } from '../../proto/interface.ts';
+import { differingBackup } from '../backup/late-backup.ts';
+import { multiPrimaryRefusal } from './copy-repair.ts';
+import type { ManagedDatabase } from './managed-database.ts';
+
+/** The copies of a database that are known to differ: this one, replicas that follow it, and its backup. Undefined if there are none. */
+export function differenceStatus(managed: ManagedDatabase): DifferenceStatus | undefined {
+  const copies = [...differingNodes(managed), ...differingBackups(managed)];
+  if (copies.length === 0) {
+    return undefined;
+  }
+  const { name, mayRepairCopies } = managed.specification;
+  const hint = mayRepairCopies
+    ? `Either copy may be the right one. On the primary, compare and repair them: quorate repair ${name} --trust NODE`
+    : (multiPrimaryRefusal(name).hint ?? '');
+  return { copies, hint };
+}
+
+function differingNodes(managed: ManagedDatabase): DifferingCopy[] {
+  const { own, received = [] } = managed.opened?.differences ?? {};
+  const replicas = received.map(({ user, ...report }) => ({
+    ...report,
+    kind: 'node',
+    copying: managed.isCopyingTo(report.replicaId),
+  }));
+  if (own === undefined) {
+    return replicas;
+  }
+  const nodeName = managed.following.identity.replicaName;
+  return [{ ...own, kind: 'node', nodeName, replicaId: '', copying: false }, ...replicas];
+}
+
+/** The failure of the test restore is left out, because it can name the place of the backup. */
+function differingBackups({ backups }: ManagedDatabase): DifferingCopy[] {
+  const { differsAtTxId, atMs = 0 } = differingBackup(backups)?.lastTest ?? {};
+  if (differsAtTxId === undefined) {
+    return [];
+  }
+  const message = `does not restore the content of the primary at transaction ${differsAtTxId}`;
+  return [{ kind: 'backup', nodeName: '', message, atMs: Math.floor(atMs), replicaId: '', copying: false }];
+}
