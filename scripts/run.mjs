@@ -22,6 +22,7 @@ const tasks = {
   start: { file: 'demo/start.ts' },
   test: { file: 'scripts/test.ts' },
   simulate: { file: 'test/simulation/main.ts' },
+  'random-sql': { file: 'test/random-sessions/main.ts' },
   bench: { file: 'bench/main.ts' },
   lint: { file: 'scripts/checks.ts', argumentList: ['lint', 'layers'] },
   format: { file: 'scripts/checks.ts', argumentList: ['--fix', 'format'] },

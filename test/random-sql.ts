@@ -73,6 +73,12 @@ export class RandomSql {
     }
   }
 
+  /** Returns a function that makes the generator forget the schema changes from now on, after a rollback to this point. */
+  checkpoint(): () => void {
+    const saved = this.#model.save();
+    return () => this.#model.restore(saved);
+  }
+
   #statements(): RandomStatement[] {
     const dice = this.#source.next();
     if (dice < 0.05) {

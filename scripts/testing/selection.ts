@@ -20,6 +20,7 @@ const quickTests = [
   'test/acks.test.ts',
   'test/docs-links.test.ts',
   'test/log-format.test.ts',
+  'test/random-sessions/first-seeds.test.ts',
   'test/replication.test.ts',
   'test/server.test.ts',
   'test/clients/libsql-client.test.ts',
@@ -40,8 +41,6 @@ const slowTests = [
   'src/log/log-crash.test.ts',
   'src/node/backup/backup-seeding.test.ts',
   'src/sqlite/merge/convergence-seeds.test.ts',
-  'src/sqlite/random-relations.test.ts',
-  'src/sqlite/random-sql.test.ts',
   'test/hrana/fuzz.test.ts',
 ];
 

@@ -1,5 +1,5 @@
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
-import { assertInvariant } from '../errors/interface.ts';
+import { assertInvariant, QuorateError } from '../errors/interface.ts';
 import type { CaptureStrategy, ScanOrder, WriteSet } from './capture/capture-strategy.ts';
 import { AmbiguousRowid, type ChangeCapture, type WriteResult } from './capture/change-capture.ts';
 import { unkeyedParent } from './capture/foreign-keys.ts';
@@ -227,7 +227,7 @@ export class ClientExecutor {
    * first runs like any other statement.
    */
   #updateInScanOrder(strategy: ScanOrder, execution: Execution): StatementResult {
-    const { writes, resolvesConflicts } = strategy;
+    const { writes, table, resolvesConflicts } = strategy;
     return this.#savepoints.atomically(() => {
       const start = this.#savepoints.top;
       if (!resolvesConflicts) {
@@ -241,8 +241,11 @@ export class ClientExecutor {
       if (result !== undefined) {
         return result;
       }
+      const { holdsTooMuch } = this.#capture;
       this.#savepoints.rollbackTo(start);
-      return this.#writeRows(writes, execution);
+      const inRowidOrder = () => this.#writeRows(writes, execution);
+      // The statement has just succeeded in SQLite's own order, so a violation now would be false.
+      return holdsTooMuch ? (this.#unlessViolated(inRowidOrder) ?? refuseLargeUpdate(table.name)) : inRowidOrder();
     });
   }
 
@@ -330,4 +333,15 @@ export class ClientExecutor {
     }
     return emptyResult;
   }
+}
+
+function refuseLargeUpdate(table: string): never {
+  throw new QuorateError(
+    'TRANSACTION_TOO_LARGE',
+    `the statement moves unique values between too many rows of ${table}`,
+    {
+      hint: 'Split it into several statements, each with fewer rows.',
+      details: { table },
+    },
+  );
 }

@@ -403,6 +403,17 @@ test('a new row without a parent is refused, also where SQLite would take it for
   comparison.runAndCompare("INSERT INTO t VALUES ('01', 1)", "UPDATE t SET e = NULL WHERE a = '01'");
 });
 
+test('a parent can be dropped although its action changes a table whose keys SQLite converts', () => {
+  using comparison = new SqliteComparison();
+  comparison.runAndCompare(
+    'CREATE TABLE parent (id INTEGER PRIMARY KEY)',
+    'CREATE TABLE child (k REAL PRIMARY KEY, own NUMERIC REFERENCES child, p TEXT REFERENCES parent ON DELETE SET NULL)',
+    'INSERT INTO parent VALUES (2)',
+    "INSERT INTO child VALUES (4, 4, '2')",
+  );
+  comparison.runAndCompare('DROP TABLE parent');
+});
+
 test('without foreign keys, a table may refer to a key of its own that does not exist', () => {
   for (const key of ['t', 't (missing)']) {
     using pair = new ReplicatedPair();

@@ -223,3 +223,23 @@ for (const [sql, module] of [
     checkIndex(pair.replicaFile, 'f');
   });
 }
+
+test('the statement after ANALYZE finds its table, also if its trigger connects a full-text table', () => {
+  using pair = new ReplicatedPair();
+  pair.run(
+    'CREATE VIRTUAL TABLE search USING fts5(body)',
+    'CREATE TABLE item (id INTEGER PRIMARY KEY, parent REFERENCES item ON DELETE CASCADE)',
+    'CREATE TRIGGER gone AFTER DELETE ON item BEGIN DELETE FROM search WHERE rowid = old.id; END',
+  );
+  const { primary } = pair;
+  primary.begin();
+  primary.beginClient();
+  // The rollback of a schema change disconnects the full-text table.
+  for (const sql of ['ANALYZE', 'SAVEPOINT s', 'CREATE TABLE other (a)', 'ROLLBACK TO s']) {
+    primary.run({ sql });
+  }
+  primary.endClient();
+  primary.beginClient();
+  assert.equal(primary.run({ sql: 'DELETE FROM item WHERE id = 1' }).changes, 0);
+  primary.rollback();
+});

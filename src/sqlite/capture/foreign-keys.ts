@@ -1,6 +1,7 @@
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { bound } from '../digest/stored-rows.ts';
 import type { StoredValue } from '../operations/byte-reader.ts';
+import { hasTable } from '../schema/internal-schema.ts';
 import type { SchemaSnapshot } from '../schema/table-catalogue.ts';
 import type { ForeignKeyShape, TableShape } from '../schema/table-shape.ts';
 import { verbOf } from '../sql/statement-splitter.ts';
@@ -84,14 +85,14 @@ export class MissingParents {
     const isConverted = all.some((child) =>
       child.foreignKeys.some((key) => foldCase(key.parent) === table.foldedName && converts(child, key, table)),
     );
-    this.#keys = (isConverted && !table.deferredForeignKeys ? table.foreignKeys : []).map((key) => ({
-      columns: key.columns.map(foldCase),
-      orphanSql: orphanSql(
-        table,
-        key,
-        all.find(({ foldedName }) => foldedName === foldCase(key.parent)),
-      ),
-    }));
+    this.#keys = (isConverted && !table.deferredForeignKeys ? table.foreignKeys : []).map((key) => {
+      const parent = all.find(({ foldedName }) => foldedName === foldCase(key.parent));
+      return {
+        parent: parent?.name ?? key.parent,
+        columns: key.columns.map(foldCase),
+        orphanSql: orphanSql(table, key, parent),
+      };
+    });
   }
 
   /**
@@ -107,9 +108,21 @@ export class MissingParents {
     if (affected.length === 0 || this.#statement(enforcedSql).get() === undefined) {
       return;
     }
-    const { condition, parameters } = bound(this.#table.keyColumns, '=', key);
-    if (affected.some((each) => this.#statement(`${each.orphanSql} AND ${condition}`).get(...parameters))) {
+    if (affected.some((foreignKey) => this.#isOrphan(foreignKey, key))) {
       throw violatedForeignKey();
+    }
+  }
+
+  #isOrphan(foreignKey: CheckedKey, key: readonly StoredValue[]): boolean {
+    const { condition, parameters } = bound(this.#table.keyColumns, '=', key);
+    try {
+      return this.#statement(`${foreignKey.orphanSql} AND ${condition}`).get(...parameters) !== undefined;
+    } catch (error) {
+      if (hasTable(this.#db, foreignKey.parent)) {
+        throw error;
+      }
+      // The statement was DROP TABLE of the parent, whose foreign-key actions have changed this row. SQLite has checked those.
+      return false;
     }
   }
 
@@ -121,6 +134,7 @@ export class MissingParents {
 }
 
 interface CheckedKey {
+  readonly parent: string;
   /** In lower case. */
   readonly columns: readonly string[];
   /** Selects the rows without a parent. */

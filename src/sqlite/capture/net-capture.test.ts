@@ -292,3 +292,11 @@ test('collecting statistics and compacting change nothing about how rows are cap
   pair.run('UPDATE OR IGNORE t SET a = 4');
   pair.assertEqual();
 });
+
+test('an update that is too large to capture in the order of its index reports that, and no violation', () => {
+  using comparison = new SqliteComparison({ limits: { maxHeldBytes: 600 } });
+  comparison.runAndCompare('CREATE TABLE t (k BLOB PRIMARY KEY, next TEXT UNIQUE)');
+  comparison.runAndCompare('INSERT INTO t VALUES (1, 1)', "INSERT INTO t VALUES ('1', -1)");
+  assert.throws(() => comparison.pair.run('UPDATE t SET k = next WHERE next < 2'), { code: 'TRANSACTION_TOO_LARGE' });
+  comparison.assertEqual();
+});

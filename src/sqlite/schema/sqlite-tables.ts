@@ -60,4 +60,6 @@ export function isStatisticsSql(sql: string): boolean {
 export function renewSchemaVersion(db: DatabaseSync): void {
   const version = Number(db.prepare('PRAGMA main.schema_version').get()?.schema_version);
   db.exec(`PRAGMA main.schema_version = ${(version + 1) % 2 ** 31}`);
+  // This connection reads it now. Otherwise a full-text table could do so while a statement is prepared, which fails with "no such table".
+  db.exec('SELECT 1 FROM main.sqlite_schema LIMIT 0');
 }

@@ -32,9 +32,10 @@ export class ReplicatedPair implements Disposable {
   #primaryFile: string;
   #replicaFile: string;
 
-  constructor(options: PrimaryOptions = {}) {
+  /** @param parent the folder in which the pair gets its own */
+  constructor(options: PrimaryOptions = {}, parent = os.tmpdir()) {
     this.#options = options;
-    this.directory = fs.mkdtempSync(path.join(os.tmpdir(), 'quorate-sqlite-'));
+    this.directory = fs.mkdtempSync(path.join(parent, 'quorate-sqlite-'));
     this.#primaryFile = path.join(this.directory, 'one.sqlite');
     this.#replicaFile = path.join(this.directory, 'two.sqlite');
     this.primary = PrimaryConnection.open(this.#primaryFile, options);

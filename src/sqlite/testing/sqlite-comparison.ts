@@ -1,94 +1,90 @@
 import assert from 'node:assert/strict';
 import path from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
-import type { QuorateError } from '../../errors/interface.ts';
+import { inspect, isDeepStrictEqual } from 'node:util';
+import { type ErrorCode, isQuorateError, type QuorateError } from '../../errors/interface.ts';
 import { findDamage } from '../files/database-file.ts';
-import { logicalDigest } from '../files/pinned-snapshot.ts';
-import { quoteIdentifier } from '../sql/tokenizer.ts';
-import { mapSqliteError } from '../sqlite-errors.ts';
-import type { CapturedTransaction } from '../types.ts';
+import type { PrimaryOptions } from '../primary-options.ts';
+import type { CapturedTransaction, Statement, TransactionPragmas } from '../types.ts';
+import { assertLoggedValues } from './logged-values.ts';
+import { contentOf, noChanges, type Outcome, PlainSqlite, violatedKey } from './plain-sqlite.ts';
 import { ReplicatedPair } from './replicated-pair.ts';
 
-/** What a statement did: rows that it changed, or why it failed. */
-type Outcome = number | string;
+/** What was compared when a difference was found. */
+export type Check = 'primary' | 'outcome' | 'content' | 'logged values' | 'replay' | 'replica' | 'restore';
 
-const violatedKey = 'FOREIGN KEY constraint failed';
+export class Difference extends Error {
+  readonly check: Check;
 
-/** A primary, its replica and a database of SQLite alone, which are given the same statements and must do the same. */
+  constructor(check: Check, cause: unknown) {
+    super(`${check}: ${String(cause)}`, { cause });
+    this.check = check;
+  }
+}
+
+export interface ComparisonOptions {
+  readonly limits?: PrimaryOptions;
+  /** The folder in which the databases get their own. */
+  readonly parent?: string | undefined;
+}
+
+export interface ClientOptions {
+  /** `foreignKeys` counts only for the first client of a commit batch. */
+  readonly pragmas?: TransactionPragmas;
+  /** The first client of a commit batch runs without a savepoint, so that aborting it rolls back the batch. */
+  readonly undoesBatch?: boolean;
+}
+
+/** Errors that SQLite alone has, too. */
+const sqliteErrors: readonly ErrorCode[] = ['SQL_ERROR', 'CONSTRAINT_VIOLATION', 'DISK_FULL'];
+
+const limitErrors: Partial<Record<keyof PrimaryOptions, ErrorCode>> = {
+  maxTransactionBytes: 'TRANSACTION_TOO_LARGE',
+  maxHeldBytes: 'TRANSACTION_TOO_LARGE',
+  maxResultBytes: 'RESULT_TOO_LARGE',
+  maxDatabaseBytes: 'DATABASE_FULL',
+};
+
+/**
+ * A primary, its replica and a database of SQLite alone, which are given the same statements and must do the same. The methods can be
+ * called in any order: they begin the client transaction and the commit batch that they need. They throw a `Difference`.
+ */
 export class SqliteComparison implements Disposable {
-  readonly pair = new ReplicatedPair();
-  /** All statements so far, with what they did. */
-  readonly statements: string[] = [];
-  readonly #plain: DatabaseSync | undefined;
-  readonly #plainFile: string;
-  #isMisled = false;
+  readonly pair: ReplicatedPair;
+  /** Errors with which the primary may refuse what SQLite alone would do. */
+  readonly #refusals: ReadonlySet<ErrorCode | undefined>;
+  #plain: PlainSqlite | undefined;
+  /** The records of the open commit batch. */
+  #batch: CapturedTransaction[] = [];
+  #foreignKeys = true;
+  #inClient = false;
+  #replayDifference: QuorateError | undefined;
 
-  /** @param withPlain false: only the primary and its replica are compared */
-  constructor(withPlain = true) {
-    this.#plainFile = path.join(this.pair.directory, 'plain.sqlite');
-    this.#plain = withPlain ? new DatabaseSync(this.#plainFile, { enableDoubleQuotedStringLiterals: true }) : undefined;
-    this.#plain?.exec('PRAGMA journal_mode = WAL; PRAGMA synchronous = OFF');
+  constructor({ limits = {}, parent }: ComparisonOptions = {}) {
+    const onDifference = (difference: QuorateError) => {
+      this.#replayDifference ??= difference;
+    };
+    this.pair = new ReplicatedPair({ ...limits, replay: { onDifference } }, parent);
+    this.#plain = new PlainSqlite(path.join(this.pair.directory, 'plain.sqlite'));
+    const reachable = Object.keys(limits).map((limit) => limitErrors[limit as keyof PrimaryOptions]);
+    this.#refusals = new Set(['UNSUPPORTED_STATEMENT', ...reachable]);
   }
 
-  /**
-   * What follows a defect of SQLite cannot be compared: it accepts a violated foreign key for some REPLACE in tables that refer to each
-   * other, and damages its file when a trigger deletes the row that an upsert is about to update.
-   */
-  get isMisled(): boolean {
-    return this.#isMisled || this.#isDamaged() || this.#plain?.prepare('PRAGMA foreign_key_check').get() !== undefined;
+  get inBatch(): boolean {
+    return this.pair.primary.inTransaction;
   }
 
-  /**
-   * Runs one transaction on all. Statements that fail are left out, as in an interactive transaction, until one ends it.
-   * @returns what each statement did, and the end of the transaction: rows that it changed, or why it failed
-   */
-  run(transaction: readonly string[]): Outcome[] {
-    const { primary } = this.pair;
-    primary.begin();
-    primary.beginClient();
-    this.#plain?.exec('BEGIN');
-    const outcomes: Outcome[] = [];
-    for (const sql of transaction) {
-      outcomes.push(this.#runBoth(sql));
-      if (!primary.inTransaction) {
-        this.statements.push('-- end: the statement rolled back the transaction');
-        return outcomes;
-      }
-    }
-    let captured: CapturedTransaction | undefined;
-    const ended = outcomeOf(() => {
-      captured = primary.endClient();
-      return 0;
-    });
-    if (captured === undefined) {
-      primary.abortClient();
-      primary.rollback();
-    } else {
-      // It would be in the log by now, so nothing may refuse it any more.
-      primary.commit();
-      this.pair.apply(captured);
-    }
-    this.statements.push(`-- end: ${ended}`);
-    // Later the damage may be gone, with rows that only one of the databases has.
-    this.#isMisled ||= transaction.some((sql) => sql.includes('DO UPDATE')) && this.#isDamaged();
-    if (this.#plain !== undefined) {
-      const setOwnNull = setsOwnNull(this.#plain);
-      const endedAlone = commit(this.#plain);
-      // For a deferred key, SQLite says only at the end that it has miscounted (see `runPlain`).
-      this.#isMisled ||= setOwnNull && ended !== endedAlone && [ended, endedAlone].includes(violatedKey);
-      assert.equal(ended, endedAlone, 'the end of the transaction');
-    }
-    return [...outcomes, ended];
+  get inClient(): boolean {
+    return this.#inClient;
   }
 
-  /** Collects statistics, rewrites the files of the pair, or opens them again with their roles swapped. */
-  maintain(action: 'analyze' | 'compact' | 'swap' | undefined): void {
-    if (action === 'analyze') {
-      this.run(['ANALYZE']);
-    } else if (action !== undefined) {
-      this.statements.push(`-- ${action}`);
-      action === 'compact' ? this.pair.compact() : this.pair.swapRoles();
-    }
+  get comparesPlain(): boolean {
+    return this.#plain !== undefined;
+  }
+
+  /** SQLite damages its file when a trigger deletes the row that an upsert is about to update. Nothing can be compared after that. */
+  get isDamaged(): boolean {
+    return findDamage(this.pair.primary.merging.db, 'integrity') !== undefined;
   }
 
   /** Runs one transaction in which nothing may fail, and compares. */
@@ -98,119 +94,190 @@ export class SqliteComparison implements Disposable {
     this.assertEqual();
   }
 
-  assertEqual(): void {
-    this.pair.assertEqual();
-    if (this.#plain === undefined) {
+  /**
+   * Runs and commits one transaction. Statements that fail are left out, as in an interactive transaction, until one ends it.
+   * @returns for each statement, and for the end of the transaction, the number of changed rows or the message of the error
+   */
+  run(transaction: readonly string[]): (number | string)[] {
+    const outcomes: Outcome[] = [];
+    this.beginClient();
+    for (const sql of transaction) {
+      if (this.#inClient) {
+        outcomes.push(this.execute({ sql }));
+      }
+    }
+    if (this.#inClient) {
+      outcomes.push(this.endClient());
+    }
+    this.commit();
+    assert.ok(this.comparesPlain, 'SQLite alone has done the same');
+    return outcomes.map((outcome) => (typeof outcome === 'string' ? outcome : outcome.changes));
+  }
+
+  beginClient({ pragmas = {}, undoesBatch = false }: ClientOptions = {}): void {
+    if (this.#inClient) {
       return;
     }
-    const [plain, primary] = [this.#plainFile, this.pair.primaryFile].map((file) =>
-      Buffer.from(logicalDigest(file).digest).toString('hex'),
-    );
-    assert.equal(primary, plain, 'the primary holds what SQLite alone holds');
+    const { primary } = this.pair;
+    const isFirst = !this.inBatch;
+    if (isFirst) {
+      this.#foreignKeys = pragmas.foreignKeys ?? true;
+      primary.begin({ foreignKeys: this.#foreignKeys });
+    }
+    primary.beginClient(pragmas, isFirst && undoesBatch);
+    this.#plain?.begin({ ...pragmas, foreignKeys: this.#foreignKeys });
+    this.#inClient = true;
+  }
+
+  execute(statement: Statement): Outcome {
+    this.beginClient();
+    const result = this.#attempt(() => this.pair.primary.run(statement, { bigint: true }));
+    const outcome = isQuorateError(result) ? result.message : result;
+    if (this.#plain !== undefined && !this.#isRefusal(result)) {
+      this.#compare(this.#plain, outcome, this.#plain.run(statement, outcome));
+      expectEqual(
+        'outcome',
+        { inTransaction: this.inBatch },
+        { inTransaction: this.#plain?.inTransaction ?? this.inBatch },
+      );
+    }
+    if (!this.inBatch) {
+      this.rollback();
+    }
+    return outcome;
+  }
+
+  /** Prepares a statement without running it, as drivers do to learn its columns. */
+  describe(sql: string): void {
+    this.#attempt(() => this.pair.primary.describe(sql));
+  }
+
+  /** Completes the client transaction, or aborts it if the primary refuses that. */
+  endClient(): Outcome {
+    if (!this.#inClient) {
+      return noChanges;
+    }
+    const result = this.#attempt(() => this.pair.primary.endClient());
+    const outcome = isQuorateError(result) ? result.message : noChanges;
+    if (this.#plain !== undefined && !this.#isRefusal(result)) {
+      this.#compare(this.#plain, outcome, this.#plain.commit());
+    }
+    if (isQuorateError(result)) {
+      this.abortClient();
+    } else {
+      this.#inClient = false;
+      this.#batch.push(result);
+      checking('logged values', () => assertLoggedValues(this.pair.primary, result.operations));
+    }
+    return outcome;
+  }
+
+  abortClient(): void {
+    this.pair.primary.abortClient();
+    this.#plain?.rollback();
+    this.#inClient = false;
+    if (!this.inBatch) {
+      this.rollback();
+    }
+  }
+
+  /** Commits the batch, and applies it to the replica. Its records would be in the log by now, so nothing may refuse it any more. */
+  commit(): void {
+    this.endClient();
+    if (this.inBatch) {
+      checking('primary', () => this.pair.primary.commit());
+      this.#plain?.keepBatch();
+      for (const captured of this.#batch.splice(0).filter(({ operations }) => operations.length > 0)) {
+        this.pair.captured.push(captured);
+        checking('replica', () => this.pair.apply(captured));
+      }
+    }
+    if (this.#replayDifference !== undefined) {
+      throw new Difference('replay', this.#replayDifference);
+    }
+  }
+
+  /** Rolls back the batch with its completed client transactions, as after a failed write to the log. */
+  rollback(): void {
+    this.pair.primary.rollback();
+    this.#plain?.undoBatch();
+    this.#batch = [];
+    this.#inClient = false;
+  }
+
+  /** From now on, only the primary and its replica are compared. */
+  dropPlain(): void {
+    this.#plain?.[Symbol.dispose]();
+    this.#plain = undefined;
+  }
+
+  /** Commits, and compares the contents. */
+  assertEqual(): void {
+    this.commit();
+    if (this.#plain !== undefined) {
+      using primary = new DatabaseSync(this.pair.primaryFile, { readOnly: true });
+      const content = contentOf(primary);
+      for (const [name, rows] of Object.entries(this.#plain.content())) {
+        expectEqual('content', { [name]: content[name] }, { [name]: rows });
+      }
+    }
+    checking('replica', () => this.pair.assertEqual());
   }
 
   [Symbol.dispose](): void {
-    this.#plain?.close();
+    this.dropPlain();
     this.pair[Symbol.dispose]();
   }
 
-  #runBoth(sql: string): Outcome {
-    let refused = false;
-    const replicated = outcomeOf(
-      () => this.pair.primary.run({ sql }).changes,
-      (error) => {
-        refused = error.code === 'UNSUPPORTED_STATEMENT';
-      },
-    );
-    this.statements.push(`${sql} -- ${replicated}`);
-    if (!refused && this.#plain !== undefined) {
-      const alone = runPlain(this.#plain, sql, replicated === violatedKey);
-      this.#isMisled ||= replicated === violatedKey && alone !== replicated && setsOwnNull(this.#plain);
-      assert.equal(replicated, alone, sql);
-      assert.equal(this.pair.primary.inTransaction, this.#plain.isTransaction, `${sql}: the transaction is open`);
+  /** Returns the errors that a client can cause. Any other, such as INTERNAL, is a fault of the primary. */
+  #attempt<Result>(action: () => Result): Result | QuorateError {
+    try {
+      return action();
+    } catch (error) {
+      if (isQuorateError(error) && (sqliteErrors.includes(error.code) || this.#isRefusal(error))) {
+        return error;
+      }
+      throw new Difference('primary', error);
     }
-    return replicated;
   }
 
-  #isDamaged(): boolean {
-    using primary = new DatabaseSync(this.pair.primaryFile, { readOnly: true });
-    return findDamage(primary, 'integrity') !== undefined;
+  #isRefusal(result: unknown): boolean {
+    return isQuorateError(result) && this.#refusals.has(result.code);
+  }
+
+  #compare(plain: PlainSqlite, onPrimary: Outcome, alone: Outcome): void {
+    if (plain.choosesRandomRowids) {
+      return this.dropPlain();
+    }
+    if ((onPrimary === violatedKey) !== (alone === violatedKey) && (plain.setsOwnNull || plain.hasOrphans)) {
+      // SQLite has miscounted the rows without a parent (see `PlainSqlite.run`), so it is no model any more.
+      return this.dropPlain();
+    }
+    if (typeof onPrimary === 'string' && onPrimary.startsWith('cannot store') && onPrimary !== alone) {
+      // A BEFORE trigger of capture makes SQLite check the types of a STRICT table before the other constraints (DESIGN.md).
+      const hasFailedAlike = typeof alone === 'string' && plain.inTransaction;
+      return hasFailedAlike ? undefined : this.dropPlain();
+    }
+    if (typeof onPrimary === 'string' || typeof alone === 'string') {
+      return expectEqual('outcome', onPrimary, alone);
+    }
+    const { changes, rows, lastInsertRowid } = onPrimary;
+    expectEqual('outcome', { changes, rows }, { changes: alone.changes, rows: alone.rows });
+    expectEqual('outcome', { lastInsertRowid }, { lastInsertRowid: alone.lastInsertRowid ?? lastInsertRowid });
   }
 }
 
-/**
- * A statement that fails leaves no trace, which SQLite alone does not give for OR FAIL.
- *
- * @param isKeyViolated according to the primary. With ON DELETE SET NULL in a table that refers to itself, SQLite miscounts the missing
- * parents of rows that a REPLACE writes, unless the table has a trigger for updates. What it says with such a trigger counts then.
- */
-function runPlain(db: DatabaseSync, sql: string, isKeyViolated: boolean): Outcome {
-  if (/^(SAVEPOINT|RELEASE|ROLLBACK)/.test(sql)) {
-    return outcomeOf(() => {
-      db.exec(sql);
-      return 0;
-    });
+function expectEqual(check: Check, onPrimary: unknown, alone: unknown): void {
+  if (!isDeepStrictEqual(onPrimary, alone)) {
+    const show = (value: unknown) => inspect(value, { depth: 4, breakLength: 160, maxStringLength: 200 });
+    throw new Difference(check, `the primary has ${show(onPrimary)}, but SQLite alone has ${show(alone)}`);
   }
-  db.exec('SAVEPOINT one');
-  let outcome = outcomeOf(() => changesOf(db, sql));
-  if (!db.isTransaction) {
-    return outcome;
-  }
-  if (isKeyViolated !== (outcome === violatedKey)) {
-    db.exec('ROLLBACK TO one');
-    outcome = withUpdateTriggers(db, () => outcomeOf(() => changesOf(db, sql)));
-  }
-  db.exec(typeof outcome === 'string' ? 'ROLLBACK TO one; RELEASE one' : 'RELEASE one');
-  return outcome;
 }
 
-function changesOf(db: DatabaseSync, sql: string): number {
-  const statement = db.prepare(sql);
-  if (statement.columns().length === 0) {
-    const { changes } = statement.run();
-    return /^(INSERT|REPLACE|UPDATE|DELETE)/.test(sql) ? Number(changes) : 0;
-  }
-  statement.all();
-  return Number(db.prepare('SELECT changes() AS n').get()?.n);
-}
-
-/** Whether a table refers to itself with ON DELETE or ON UPDATE SET NULL: SQLite may then forget to look for parents. */
-function setsOwnNull(db: DatabaseSync): boolean {
-  const sql = `SELECT 1 FROM sqlite_schema AS s, pragma_foreign_key_list(s.name) AS key
-    WHERE s.type = 'table' AND key."table" = s.name COLLATE NOCASE AND 'SET NULL' IN (key.on_update, key.on_delete)`;
-  return db.prepare(sql).get() !== undefined;
-}
-
-/** Runs something while all tables have triggers without effect. */
-function withUpdateTriggers(db: DatabaseSync, run: () => Outcome): Outcome {
-  const tables = db.prepare("SELECT name FROM sqlite_schema WHERE type = 'table' AND name NOT LIKE 'sqlite_%'").all();
-  for (const [i, { name }] of tables.entries()) {
-    db.exec(`CREATE TRIGGER idle${i} AFTER UPDATE ON ${quoteIdentifier(String(name))} BEGIN SELECT 1; END`);
-  }
-  const outcome = run();
-  for (const i of tables.keys()) {
-    db.exec(`DROP TRIGGER IF EXISTS idle${i}`);
-  }
-  return outcome;
-}
-
-function commit(db: DatabaseSync): Outcome {
-  const outcome = outcomeOf(() => {
-    db.exec('COMMIT');
-    return 0;
-  });
-  if (outcome !== 0) {
-    db.exec('ROLLBACK');
-  }
-  return outcome;
-}
-
-function outcomeOf(action: () => number, refused: (error: QuorateError) => void = () => {}): Outcome {
+function checking(check: Check, action: () => void): void {
   try {
-    return action();
+    action();
   } catch (error) {
-    const mapped = mapSqliteError(error);
-    refused(mapped);
-    return mapped.message;
+    throw new Difference(check, error);
   }
 }
