@@ -9,7 +9,7 @@ import type { PrivateSchema } from './merge/private-schema.ts';
 import { operationKinds } from './operations/operation-format.ts';
 import type { PrimaryOptions } from './primary-options.ts';
 import type { SavepointStack } from './savepoint-stack.ts';
-import { refuseSchema, refuseStrings } from './schema/schema-rules.ts';
+import { refuseSchema, requireSchemaReaders } from './schema/schema-rules.ts';
 import { legacyAlterText } from './schema/schema-statements.ts';
 import type { SchemaSnapshot, TableCatalogue } from './schema/table-catalogue.ts';
 import type { TableShape } from './schema/table-shape.ts';
@@ -297,7 +297,7 @@ export class ClientExecutor {
     const table = tableFromSelect === undefined ? undefined : this.#catalogue.current.tables.get(tableFromSelect);
     const { buffer } = this.#capture;
     const logged = table?.sql ?? sql;
-    refuseStrings(before, logged, this.#options.readers?.());
+    requireSchemaReaders(before, logged, this.#options.readers?.());
     buffer.append(operationKinds.schema, Buffer.from(logged, 'utf8'));
     if (table !== undefined) {
       this.#capture.captureAllRows(table);

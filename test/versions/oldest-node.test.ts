@@ -150,4 +150,8 @@ test('a replica that connects too late says why it stops, and an older primary n
   await (await primary.client()).createDatabase({ database: 'copy', role: 'replica', replication });
   await primary.until('copy', streams);
   await assert.rejects(old.execute('shop', createItem), { hint: /^Upgrade Node.js on this node first/ });
+
+  await old.stop();
+  const upgraded = await fixture.start('two', '--node-name=two', ...follow(primary));
+  await upgraded.until(name, shows(await primary.execute(name, 'INSERT INTO item VALUES (1)')));
 });

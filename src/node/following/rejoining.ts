@@ -100,7 +100,7 @@ export async function explainDivergence(
     // A group changes the upstream of its members by itself.
     return isInGroup ? error : explainHigherTerm(database.name, error);
   }
-  if (error.code === 'SCHEMA_MISMATCH' && newerSqliteHint(error) !== undefined) {
+  if (newerSqliteHint(error) !== undefined) {
     // Its content is right, and it continues with a newer Node.js.
     return error;
   }

@@ -38,7 +38,7 @@ export function miscountedRefusal(table: string): QuorateError {
 }
 
 /** @throws QuorateError UNSUPPORTED_STATEMENT for a schema statement that a known replica could not follow */
-export function refuseStrings(before: SchemaSnapshot, sql: string, readers: readonly RecordReader[] = []): void {
+export function requireSchemaReaders(before: SchemaSnapshot, sql: string, readers: readonly RecordReader[] = []): void {
   requireReaders('strings in double quotes in a schema', readers, () => hasDoubleQuotedStrings(before.rows.all, sql));
   requireCompatibleSqlite({ sql, tables: before.tables }, readers);
 }
