@@ -271,7 +271,7 @@ export class Database implements AsyncDisposable {
 
   #setFailure(failure: DatabaseFailure | undefined): void {
     this.#failure = failure;
-    if (failure !== undefined && this.settings.role === 'replica' && isUnappliableRecord(failure.code)) {
+    if (failure !== undefined && this.settings.role === 'replica' && isUnappliableRecord(failure)) {
       this.differences.setOwn(`has stopped after transaction ${this.#positions.get('applied')}: ${failure.message}`);
     }
     this.#sink.setFailure(failure);

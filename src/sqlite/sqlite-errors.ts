@@ -116,7 +116,7 @@ function fromResultCode(error: SqliteError): QuorateError {
 }
 
 /** A hint if SQLite does not know the syntax or a function in a schema that another node has accepted. */
-export function newerSqliteHint({ message }: Error): string | undefined {
+export function newerSqliteHint({ message }: Pick<Error, 'message'>): string | undefined {
   return /syntax error|no such function/.test(message)
     ? `A newer version of SQLite than ${process.versions.sqlite} has probably written this schema. Run this node with the version of Node.js that the primary has.`
     : undefined;

@@ -137,6 +137,7 @@ test('a replica that connects too late says why it stops, and an older primary n
   const old = await startOld(fixture, 'two', ...follow(primary));
   const stopped = await old.until(name, ({ replicator }) => replicator?.state === 'diverged');
   assert.match(stopped.replicator?.lastError?.hint ?? '', /Run this node with the version of Node.js/);
+  assert.equal(stopped.differences, undefined);
 
   await (await old.client()).createDatabase({ database: 'shop', role: 'primary' });
   const replication = {

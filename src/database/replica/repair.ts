@@ -2,7 +2,12 @@ import path from 'node:path';
 import { type ErrorCode, errorCodes, isQuorateError, QuorateError } from '../../errors/interface.ts';
 import { genesisHash, type LogPosition, type LogRecord, type TransactionLog } from '../../log/interface.ts';
 import { type Clock, type FileHandle, type FileSystem, isoTime } from '../../runtime/interface.ts';
-import type { RecordDescriber, ReplicaConnection, ToleratedRow } from '../../sqlite/interface.ts';
+import {
+  newerSqliteHint,
+  type RecordDescriber,
+  type ReplicaConnection,
+  type ToleratedRow,
+} from '../../sqlite/interface.ts';
 import type { LogEnds, RejoinReport, RejoinRequest, RepairReport, RepairRequest } from '../types.ts';
 
 export interface RepairOptions {
@@ -45,7 +50,17 @@ export function repair({ connection, files, clock, directory, request }: RepairO
  * Whether an error of applying shows that a record does not fit the content of a replica, or cannot be read. Either may be the fault of
  * the primary that has logged it, unlike a damaged file.
  */
-export function isUnappliableRecord(code: ErrorCode): boolean {
+export function isUnappliableRecord({
+  code,
+  message,
+}: {
+  readonly code: ErrorCode;
+  readonly message: string;
+}): boolean {
+  if (newerSqliteHint({ message }) !== undefined) {
+    // Its content is right, and it continues with a newer Node.js.
+    return false;
+  }
   return code === 'PROTOCOL_ERROR' || (errorCodes[code].replica === 'diverged' && code !== 'DATABASE_CORRUPT');
 }
 
