@@ -29,6 +29,16 @@ export function Command({ text }: { readonly text: string }) {
 
 /** A hint of the server. Hints end with the command that helps, if there is one. */
 export function Hint({ text }: { readonly text: string }) {
+  return (
+    <>
+      {text.split('\n').map((line) => (
+        <HintLine key={line} text={line} />
+      ))}
+    </>
+  );
+}
+
+function HintLine({ text }: { readonly text: string }) {
   const [, before = text, command] = /^(.*?)(\bquorate [a-z].*)$/s.exec(text) ?? [];
   return text === '' ? null : (
     <p class="hint">

@@ -154,7 +154,7 @@ function useTransactions(database: string, until: string, { table, deletions }: 
 
 function Transaction({ database, transaction }: { readonly database: string; readonly transaction: BackupLogEntry }) {
   const [isOpen, setOpen] = useState(false);
-  const { txId, atMs, tables, schemaChanges, lost } = transaction;
+  const { txId, atMs, tables, schemaChanges, lost, unreadable } = transaction;
   return (
     <li>
       <time dateTime={new Date(atMs).toISOString()}>{momentText(atMs)}</time>
@@ -170,6 +170,7 @@ function Transaction({ database, transaction }: { readonly database: string; rea
               {sql.length > 100 ? `${sql.slice(0, 100)}…` : sql}
             </code>
           ))}
+          {unreadable && <small>cannot be read</small>}
           {lost && <small>lost in a failover</small>}
         </p>
         <p class="actions">

@@ -90,7 +90,8 @@ export class BackupChain implements BackupContent {
    * Writes a new manifest, without what no moment since `sinceMs` needs.
    * @returns whether it was written; otherwise another node has written one, and the chain must be loaded again
    */
-  async renew({ nowMs, sinceMs, snapshotIntervalMs, snapshot, serverId }: Renewal): Promise<boolean> {
+  async renew(renewal: Renewal): Promise<boolean> {
+    const { nowMs, sinceMs, snapshotIntervalMs, snapshot, serverId, isLogAudited = true } = renewal;
     const { lastSeq: throughSeq } = this;
     const logs = this.logs.filter(({ runs }) => runs.length > 0);
     const generation = this.#generation + 1;
@@ -101,7 +102,8 @@ export class BackupChain implements BackupContent {
       ...{ generation, throughSeq, databaseId, madeMs: nowMs, logs: content.logs },
       snapshots: withoutInterim(content, snapshotIntervalMs),
       serverId: serverId ?? this.#manifest?.serverId,
-      hasBaseline: generation === 1 || this.#manifest?.hasBaseline === true || snapshots.some(isBaseline),
+      hasBaseline:
+        (generation === 1 && isLogAudited) || this.#manifest?.hasBaseline === true || snapshots.some(isBaseline),
     };
     if (!(await this.#folder.createManifest(manifest))) {
       return false;
@@ -122,6 +124,7 @@ interface Renewal {
   readonly snapshot?: StoredSnapshot | undefined;
   /** See `BackupUploaderOptions`. */
   readonly serverId?: string | undefined;
+  readonly isLogAudited?: boolean | undefined;
 }
 
 /** Maximum size of the records in a merged object. */

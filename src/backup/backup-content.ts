@@ -1,6 +1,4 @@
-import { QuorateError } from '../errors/interface.ts';
 import type { LogPosition } from '../log/interface.ts';
-import { isoTime } from '../runtime/interface.ts';
 import type { LogRun, StoredLog, StoredSnapshot } from './objects.ts';
 import type { RestorableRange, RestorePoint } from './types.ts';
 
@@ -131,35 +129,6 @@ export function stretchAt(stretches: readonly RestorableStretch[], point: Restor
       const isInGap = stretch !== last && point.atMs > ((stretch && rangeOf(stretch)?.toMs) ?? 0);
       return isInGap ? undefined : stretch;
     }
-  }
-}
-
-/** The error for a moment that a backup cannot restore, with the nearest ones that it can. */
-export function notRestorable(ranges: readonly RestorableRange[], point: RestorePoint): QuorateError {
-  const isBefore = ({ toMs, lastTxId }: RestorableRange) =>
-    point.kind === 'latest' || (point.kind === 'time' ? toMs < point.atMs : lastTxId < point.txId);
-  const before = ranges.findLast(isBefore);
-  const next = ranges.find((range) => !isBefore(range));
-  const nearest = [
-    ...(before === undefined ? [] : [`transaction ${before.lastTxId} of ${isoTime(before.toMs)}`]),
-    ...(next === undefined ? [] : [`transaction ${next.firstTxId}, which was the last one at ${isoTime(next.fromMs)}`]),
-  ];
-  return new QuorateError('BACKUP_NOT_FOUND', `the backup cannot restore ${nameOf(point)}`, {
-    hint:
-      nearest.length === 0
-        ? 'It has no complete snapshot yet.'
-        : `The nearest moments that it can restore: ${nearest.join('; ')}. For an older backup, add the --database-id that \`quorate backup list\` shows.`,
-  });
-}
-
-function nameOf(point: RestorePoint): string {
-  switch (point.kind) {
-    case 'latest':
-      return 'the newest transactions';
-    case 'time':
-      return `the state of ${isoTime(point.atMs)}`;
-    case 'transaction':
-      return `the state after transaction ${point.txId}`;
   }
 }
 

@@ -36,7 +36,7 @@ export class MissingObject extends QuorateError {
   readonly key: string;
 
   constructor(key: string) {
-    super('BACKUP_CORRUPT', `${key} is missing`);
+    super('BACKUP_CORRUPT', `${key} is missing`, { details: { object: key } });
     this.key = key;
   }
 }
@@ -49,6 +49,10 @@ export class BackupFolder {
   constructor(options: BackupFolderOptions) {
     this.#options = options;
     this.path = folderOf(options.database, options.databaseId);
+  }
+
+  get database(): string {
+    return this.#options.database;
   }
 
   get databaseId(): Uint8Array {

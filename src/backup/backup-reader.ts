@@ -8,13 +8,12 @@ import {
   type TxId,
   verifyBatch,
 } from '../log/interface.ts';
-import { summarizeChanges } from '../sqlite/interface.ts';
+import { summarizeRecord } from '../sqlite/interface.ts';
 import {
   type BackupContent,
   currentHistory,
   type HistoryPiece,
   isSamePosition,
-  notRestorable,
   type RestorableStretch,
   rangeOf,
   restorableStretches,
@@ -22,6 +21,7 @@ import {
   unreadableEnd,
 } from './backup-content.ts';
 import { BackupFolder, type DamagedObject, MissingObject, newestContent, readAhead } from './backup-folder.ts';
+import { explainBreak, notRestorable } from './broken-chain.ts';
 import { type LogRun, partKeys, type StoredLog, type StoredSnapshot, snapshotPartBytes } from './objects.ts';
 import type {
   BackupTransaction,
@@ -161,15 +161,22 @@ export class BackupReader {
     return stretchAt(this.#stretches, point) !== undefined;
   }
 
-  /** What to read to restore a moment. @throws QuorateError BACKUP_NOT_FOUND with the nearest moments that can be restored */
+  /** What to read to restore a moment. @throws QuorateError BACKUP_NOT_FOUND, BACKUP_CORRUPT with the nearest moments that can be restored */
   async plan(point: RestorePoint): Promise<RestorePlan> {
     for (;;) {
       try {
         return await this.#plan(point);
       } catch (error) {
-        await this.findAgain(error);
+        await this.findAgain(error).catch((failure: unknown) => {
+          throw this.explain(failure);
+        });
       }
     }
+  }
+
+  /** If a restore from `snapshot` has failed at a broken part of the backup, adds to its error which states can still be restored. */
+  explain(error: unknown, snapshot?: StoredSnapshot): unknown {
+    return explainBreak(error, { folder: this.folder, stretches: this.#stretches, snapshot });
   }
 
   async #plan(point: RestorePoint): Promise<RestorePlan> {
@@ -177,7 +184,7 @@ export class BackupReader {
     const target = stretch && (await this.#momentIn(stretch, point));
     const snapshot = target && (await this.#snapshotFor(stretch, target.position));
     if (stretch === undefined || target === undefined || snapshot === undefined) {
-      throw notRestorable(this.restorable(), point);
+      throw notRestorable(this.folder, this.restorable(), point);
     }
     const pieces = piecesBetween(stretch, snapshot.position.txId, target.position.txId);
     const logs = new Set(pieces.map(({ log }) => log));
@@ -286,7 +293,7 @@ export class BackupReader {
   async *#storedRecords(after: LogPosition, end: LogPosition): AsyncGenerator<RecordBatch, void, undefined> {
     const stretch = this.#stretchWith(after, end);
     if (stretch === undefined) {
-      throw notRestorable(this.restorable(), { kind: 'transaction', txId: end.txId });
+      throw notRestorable(this.folder, this.restorable(), { kind: 'transaction', txId: end.txId });
     }
     let reached = after;
     const objects = objectsOf(piecesBetween(stretch, after.txId, end.txId));
@@ -325,7 +332,7 @@ export class BackupReader {
           for (const { txId, term, hash, timeMs, sizeBytes, operations } of decodeRecords(run.records)) {
             if (timeMs >= fromMs && timeMs <= toMs) {
               const position = { txId, term, hash };
-              yield { position, atMs: timeMs, sizeBytes, ...summarizeChanges(operations), isLost: txId > endTxId };
+              yield { position, atMs: timeMs, sizeBytes, ...summarizeRecord(operations), isLost: txId > endTxId };
             }
           }
         }
@@ -424,6 +431,9 @@ function follow(key: string, records: Uint8Array, before: LogPosition): RecordBa
   try {
     return verifyBatch(records, before);
   } catch (cause) {
-    throw new QuorateError('BACKUP_CORRUPT', `${key} does not continue transaction ${before.txId}`, { cause });
+    throw new QuorateError('BACKUP_CORRUPT', `${key} does not continue transaction ${before.txId}`, {
+      cause,
+      details: { object: key },
+    });
   }
 }

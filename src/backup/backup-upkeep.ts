@@ -21,7 +21,15 @@ const retryMaxMs = 60_000;
 interface BackupUpkeepOptions
   extends Pick<
     BackupUploaderOptions,
-    'source' | 'snapshots' | 'settings' | 'runtime' | 'database' | 'store' | 'retentionClock' | 'serverId'
+    | 'source'
+    | 'snapshots'
+    | 'settings'
+    | 'runtime'
+    | 'database'
+    | 'store'
+    | 'retentionClock'
+    | 'serverId'
+    | 'isLogAudited'
   > {
   /** Ends the work. */
   readonly schedule: Schedule;
@@ -148,7 +156,9 @@ export class BackupUpkeep implements AsyncDisposable {
     const { retentionMs, snapshotIntervalMs } = settings;
     const snapshot = isUsable ? { ...finished.snapshot, seq: log.seq } : undefined;
     const serverId = this.#options.serverId?.();
-    if (!(await chain.renew({ nowMs, sinceMs: nowMs - retentionMs, snapshotIntervalMs, snapshot, serverId }))) {
+    const isLogAudited = this.#options.isLogAudited?.();
+    const sinceMs = nowMs - retentionMs;
+    if (!(await chain.renew({ nowMs, sinceMs, snapshotIntervalMs, snapshot, serverId, isLogAudited }))) {
       return onReplaced();
     }
     if (finished !== undefined) {

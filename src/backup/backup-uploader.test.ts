@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { deserialize, serialize } from 'node:v8';
+import { serialize } from 'node:v8';
 import { BackupUploader, StandbyBackup } from './backup-uploader.ts';
 import { addBaseline, baselineState } from './baseline.ts';
 import { isBaseline } from './objects.ts';
@@ -414,7 +414,7 @@ test('a baseline of the primary survives the snapshots of the replica that uploa
   );
 });
 
-test('a backup needs no further baseline when its own has left the retention time', async () => {
+test('a backup that begins under a primary of an earlier version needs one baseline, also if that leaves the retention time', async () => {
   const world = new BackupWorld();
   const node = new BackupNode(world, { snapshotIntervalMs: hourMs, retentionMs: 2 * hourMs });
   const state = async () => {
@@ -423,15 +423,9 @@ test('a backup needs no further baseline when its own has left the retention tim
     return await reading;
   };
   assert.equal(await state(), 'empty');
-  node.start();
+  node.uploader = new BackupUploader({ ...node.options(), isLogAudited: () => false });
   node.write();
   await world.advance(1000);
-  assert.equal(await state(), 'present');
-  // This is the manifest as an earlier version writes it.
-  for (const [key, object] of [...world.bucket].filter(([one]) => one.includes('/manifest/'))) {
-    const { header, body } = deserialize(object);
-    world.bucket.set(key, serialize({ header: { ...header, hasBaseline: undefined }, body }));
-  }
   assert.equal(await state(), 'missing');
   await takeBaseline(node, world);
   for (let round = 0; round < 4; round += 1) {

@@ -4,6 +4,7 @@ export { BackupReader, type ReaderOptions } from './backup-reader.ts';
 export { BackupUploader, StandbyBackup } from './backup-uploader.ts';
 export { type VerifyProgress, type VerifyReport, verifyBackup } from './backup-verification.ts';
 export { addBaseline, awaitUpload, type BaselineOptions, baselineState } from './baseline.ts';
+export { withRestoreCommand } from './broken-chain.ts';
 export type { LogRun, Manifest, PartRange, StoredLog, StoredSnapshot } from './objects.ts';
 export { openObjectStore } from './open-store.ts';
 export { type RestoreOptions, type RestoreProgress, type RestoreReport, restoreDatabase } from './restore.ts';

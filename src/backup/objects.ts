@@ -101,7 +101,7 @@ const manifestSchema = v.object({
   databaseId: bytes,
   /** See `BackupUploaderOptions`. Earlier versions do not write it. */
   serverId: v.optional(v.string()),
-  /** Whether the backup has ever had a baseline snapshot, or was begun by a version that needs none. */
+  /** Whether the backup has ever had a baseline snapshot, or has begun with a log that needs none. */
   hasBaseline: v.optional(v.boolean()),
   madeMs: v.number(),
   logs: listOf(storedLogSchema),
@@ -217,5 +217,5 @@ function parsed<Schema extends v.GenericSchema>(key: string, schema: Schema, hea
 }
 
 function malformed(key: string): QuorateError {
-  return new QuorateError('BACKUP_CORRUPT', `${key} has an invalid content`);
+  return new QuorateError('BACKUP_CORRUPT', `${key} has an invalid content`, { details: { object: key } });
 }

@@ -45,7 +45,8 @@ export interface RestoreReport extends RestorePlan {
 /**
  * Restores a database as a primary with an id and a history of its own, so that replicas of the original refuse it. It is built in
  * a separate folder; one atomic step makes it visible.
- * @throws QuorateError DATABASE_EXISTS, DISK_FULL, BACKUP_NOT_FOUND, BACKUP_CORRUPT, BACKUP_UNAVAILABLE, CANCELLED …
+ * @throws QuorateError DATABASE_EXISTS, DISK_FULL, BACKUP_UNAVAILABLE, CANCELLED; BACKUP_NOT_FOUND, BACKUP_CORRUPT, DIVERGED … with the
+ * states that can be restored instead
  */
 export async function restoreDatabase(options: RestoreOptions): Promise<RestoreReport> {
   const { backup, context, workDirectory, statements = [], keepsPart } = options;
@@ -91,7 +92,9 @@ async function fillFromBackup(
     } catch (error) {
       // The backup may no longer lead from the snapshot to the end, but from a newer one.
       if (!isQuorateError(error) || error.code !== 'BACKUP_NOT_FOUND') {
-        await backup.findAgain(error);
+        await backup.findAgain(error).catch((failure: unknown) => {
+          throw backup.explain(failure, plan.snapshot);
+        });
       }
     }
   }
@@ -121,31 +124,54 @@ async function fill(work: DatabaseContext, { backup, plan, onProgress }: Filling
     await copySnapshot(copy, content.inbox);
   }
   const latest = new LatestRecords(content.position() ?? plan.snapshot.position);
-  await content.apply(joinedRecords(copy, latest));
+  const damage: { error?: QuorateError } = {};
+  await content.apply(
+    joinedRecords(copy, latest, (error) => {
+      damage.error = error;
+    }),
+  );
+  if (damage.error !== undefined) {
+    throw damage.error;
+  }
   return latest;
 }
 
-/** The records after the position of `latest`, joined to pieces that are worth a SQLite transaction. Adds them there, too. */
-async function* joinedRecords(copy: BackupCopy, latest: LatestRecords): AsyncGenerator<Uint8Array, void, undefined> {
+/**
+ * The records after the position of `latest`, joined to pieces that are worth a SQLite transaction. Adds them there, too. They end
+ * before a damaged object instead of throwing, so that all earlier ones are applied, and the error names the first break in the chain.
+ */
+async function* joinedRecords(
+  copy: BackupCopy,
+  latest: LatestRecords,
+  onDamage: (error: QuorateError) => void,
+): AsyncGenerator<Uint8Array, void, undefined> {
   const { after } = latest;
   const { end } = copy.plan;
   const report = progressOf(copy, 'transactions');
   let waiting: Uint8Array[] = [];
   let waitingBytes = 0;
   let bytes = 0;
-  for await (const run of copy.backup.records(after, end)) {
-    checkSignal(copy.signal);
-    waiting.push(run.bytes);
-    waitingBytes += run.bytes.length;
-    bytes += run.bytes.length;
-    report(bytes, (run.lastTxId - after.txId) / (end.txId - after.txId));
-    if (waitingBytes >= applyBytes || run.lastTxId === end.txId) {
-      const joined = Buffer.concat(waiting);
-      latest.add(joined, run.end);
-      yield joined;
-      waiting = [];
-      waitingBytes = 0;
+  try {
+    for await (const run of copy.backup.records(after, end)) {
+      checkSignal(copy.signal);
+      waiting.push(run.bytes);
+      waitingBytes += run.bytes.length;
+      bytes += run.bytes.length;
+      report(bytes, (run.lastTxId - after.txId) / (end.txId - after.txId));
+      if (waitingBytes >= applyBytes || run.lastTxId === end.txId) {
+        const joined = Buffer.concat(waiting);
+        latest.add(joined, run.end);
+        yield joined;
+        waiting = [];
+        waitingBytes = 0;
+      }
     }
+  } catch (error) {
+    if (!isQuorateError(error) || error.code !== 'BACKUP_CORRUPT') {
+      throw error;
+    }
+    onDamage(error);
+    yield Buffer.concat(waiting);
   }
 }
 

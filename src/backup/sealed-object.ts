@@ -144,7 +144,7 @@ function uint32(value: number): Buffer {
 }
 
 function damaged(path: string, cause?: unknown): QuorateError {
-  return new QuorateError('BACKUP_CORRUPT', `${path} is damaged`, { cause });
+  return new QuorateError('BACKUP_CORRUPT', `${path} is damaged`, { cause, details: { object: path } });
 }
 
 /** `this` has the value as it was before `Buffer.toJSON`. */

@@ -1,7 +1,7 @@
 import type { DatabaseFailure, ReplicationSource, SnapshotSource } from '../database/interface.ts';
 import type { LogPosition, TxId } from '../log/interface.ts';
 import type { Runtime } from '../runtime/interface.ts';
-import type { ChangeSummary } from '../sqlite/interface.ts';
+import type { RecordSummary } from '../sqlite/interface.ts';
 import type { StoredSnapshot } from './objects.ts';
 import type { RetentionClock } from './retention-clock.ts';
 
@@ -83,6 +83,11 @@ export interface BackupUploaderOptions {
   readonly store: ObjectStore;
   /** Tells servers with the same store apart. */
   readonly serverId?: (() => string | undefined) | undefined;
+  /**
+   * Whether the primary checks that its log has all changes, which earlier versions do not. A backup that begins otherwise needs a
+   * baseline snapshot later. Default: yes.
+   */
+  readonly isLogAudited?: (() => boolean) | undefined;
   readonly seal: SealOptions;
   /** Default: on other threads. A simulation replaces it. */
   readonly sealer?: Sealer | undefined;
@@ -153,7 +158,7 @@ export interface RestorePlan {
 }
 
 /** A transaction in a backup. */
-export interface BackupTransaction extends ChangeSummary {
+export interface BackupTransaction extends RecordSummary {
   readonly position: LogPosition;
   readonly atMs: number;
   readonly sizeBytes: number;

@@ -110,7 +110,7 @@ export {
 export { decodeResults, encodeResults } from './operations/logged-results.ts';
 export { markerIdBytes, markerOf, operationKinds, termStartOperations } from './operations/operation-format.ts';
 export type { ReadableChange, RecordDescriber } from './operations/readable-operations.ts';
-export { type ChangeSummary, summarizeChanges } from './operations/readable-operations.ts';
+export { type RecordSummary, summarizeRecord } from './operations/readable-operations.ts';
 export type { RecordHistory } from './operations/row-changes.ts';
 export { hasLocalChanges, listOperations, type SourceRecord } from './operations/row-changes.ts';
 export type { ReadableRow, ReadableValue } from './operations/row-image.ts';

@@ -5,6 +5,7 @@ import { DatabaseSync } from 'node:sqlite';
 import { test } from 'node:test';
 import { pathToFileURL } from 'node:url';
 import type { BackupStatus, DatabaseStatus } from '../../src/proto/interface.ts';
+import { quorate } from '../command-line.ts';
 import {
   attempt,
   command,
@@ -15,10 +16,14 @@ import {
   patient,
 } from '../failover/group-fixture.ts';
 import { ServerFixture, type ServerProcess, sqliteFile } from '../server-process.ts';
-import { eventually } from '../until.ts';
+import { until } from '../until.ts';
+
+function backupUrl(root: string): string {
+  return pathToFileURL(path.join(root, 'backups')).href;
+}
 
 function backupFlags(root: string): string[] {
-  return [`--backup-to=${pathToFileURL(path.join(root, 'backups')).href}`, '--backup-interval=20ms'];
+  return [`--backup-to=${backupUrl(root)}`, '--backup-interval=20ms'];
 }
 
 /** Changes a database without a record in its log. */
@@ -79,22 +84,23 @@ test('a record that diverges is reported across restarts and newer snapshots, un
   await first.execute(database, "INSERT INTO items VALUES (1, 'logged')");
   writeUnlogged(path.join(fixture.root, 'server'), "INSERT INTO items VALUES (2, 'unlogged')");
   const broken = await first.execute(database, "UPDATE items SET name = 'updated' WHERE id = 2");
+  // Undoing this needs the backup, and so does every earlier state.
+  const tested = await first.execute(database, 'CREATE TABLE dropped (a)', 'DROP TABLE dropped');
   assert.match((await attempt(first, 'backup', 'test', database)).stderr, /DIVERGED/);
   assert.equal((await backupOf(first)).state, 'differs');
   // This leaves an unfinished restore, which the one after the repair must not continue.
-  assert.match((await attempt(first, 'restore', database)).stderr, /DIVERGED/);
+  const { stderr } = await attempt(first, 'restore', database);
+  assert.match(stderr, new RegExp(`is broken at transaction ${broken}: .*DIVERGED`));
+  assert.match(stderr, new RegExp(`The last one: quorate restore shop .* --to-tx ${broken - 1}\n`));
+  assert.match(stderr, /No later state .*: quorate backup snapshot shop/);
+  const { snapshotAtMs } = await backupOf(first);
+  await until('a regular snapshot is due at the next start', () => Date.now() - snapshotAtMs > 1000);
   await first.stop('SIGKILL');
+  const killedMs = Date.now();
 
   const server = await fixture.start('server', ...flags, '--backup-snapshot-interval=1s');
-  assert.equal((await backupOf(server)).lastTest?.differsAtTxId, broken);
-  const startedMs = Date.now();
-  await eventually(
-    async () => {
-      await server.execute(database, 'CREATE TABLE IF NOT EXISTS other (a)', 'INSERT INTO other VALUES (1)');
-      return await backupOf(server);
-    },
-    ({ snapshotAtMs }) => snapshotAtMs > startedMs,
-  );
+  assert.equal((await backupOf(server)).lastTest?.differsAtTxId, tested);
+  await server.until(database, ({ backups }) => (backups[0]?.snapshotAtMs ?? 0) > killedMs);
   assert.match(await command(server, 'backup', 'test', database), /matches .* is not repaired yet/);
   await server.until(database, ({ backups }) => backups[0]?.state === 'differs');
 
@@ -102,4 +108,25 @@ test('a record that diverges is reported across restarts and newer snapshots, un
   assert.equal((await backupOf(server)).state, 'current');
   await command(server, 'restore', database);
   assert.equal(await namesIn(server, 'shop-restored'), 'logged,updated');
+
+  // The commands in the hint work as they are, here without a server.
+  const directory = path.join(fixture.root, 'offline');
+  const from = backupUrl(fixture.root);
+  const refused = await quorate([
+    'restore',
+    database,
+    '--from',
+    from,
+    '--data-dir',
+    directory,
+    '--to-tx',
+    String(broken),
+  ]);
+  const commands = Array.from(refused.stderr.matchAll(/one: quorate (.*)/g), ([, words = '']) => words.split(' '));
+  assert.equal(commands.length, 2, refused.stderr);
+  for (const args of commands) {
+    assert.match((await quorate(args)).stdout, new RegExp(`restored shop.*, up to transaction ${args.at(-1)}\n`));
+  }
+  const rows = await attempt(server, 'restore-rows', database, '--to-tx', String(broken));
+  assert.match(rows.stderr, new RegExp(`The last one: quorate restore-rows shop --to-tx ${broken - 1}\n`));
 });

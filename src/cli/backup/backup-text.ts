@@ -104,9 +104,9 @@ export function backupListText(backups: readonly ListedBackup[]): string {
 }
 
 /** One line for a transaction; the columns fit below each other without knowing the next ones. */
-export function logLine({ txId, atMs, sizeBytes, tables, schemaChanges, lost }: BackupLogEntry): string {
+export function logLine({ txId, atMs, sizeBytes, tables, schemaChanges, lost, unreadable }: BackupLogEntry): string {
   const changes = [...tables.map(tableText), ...schemaChanges.map(oneLine)].join('; ');
-  const what = `${changes}${lost ? ' (lost in a failover)' : ''}`;
+  const what = `${unreadable ? 'CANNOT BE READ' : changes}${lost ? ' (lost in a failover)' : ''}`;
   return `${String(txId).padStart(10)}  ${isoTime(atMs)}  ${bytesText(sizeBytes).padStart(9)}  ${what}`.trimEnd();
 }
 

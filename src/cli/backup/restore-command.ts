@@ -1,4 +1,5 @@
 import type { Command } from 'commander';
+import { withRestoreCommand } from '../../backup/interface.ts';
 import {
   backupOptions,
   databaseLimitOptions,
@@ -100,7 +101,7 @@ export function addRestoreCommand(program: Command, context: CommandContext): vo
       });
     }
     using client = context.connect(values);
-    await restore(context, values.json, client.backups, request);
+    await restore(context, values, client.backups, request);
   });
 }
 
@@ -126,10 +127,11 @@ function requestOf(database: string, values: Values, nowMs: number): RestoreRequ
 /** Restores into a data folder. With `--all`, databases that are there already are kept, so that the command can be repeated. */
 async function restoreOffline(
   context: CommandContext,
-  { json, backupKeyFile }: Values,
+  values: Values,
   request: RestoreRequest,
   directory: string,
 ): Promise<void> {
+  const { json, backupKeyFile } = values;
   if (request.target === '') {
     throw new QuorateError('INVALID_ARGUMENT', 'without a server, a restore needs the place of the backup', {
       hint: 'Add --from s3://BUCKET/PREFIX or --from file:///FOLDER.',
@@ -138,7 +140,7 @@ async function restoreOffline(
   await using node = await openOffline(context, directory, backupKeyFile);
   if (request.database !== '') {
     const restorer = new LocalRestorer({ archive: new LocalArchive(node.backups), node });
-    return await restore(context, json, restorer, request);
+    return await restore(context, values, restorer, request);
   }
   const { backups } = await new LocalArchive(node.backups).list(request);
   const { serverId, databases } = chooseServer(backups, request.databaseId);
@@ -146,7 +148,7 @@ async function restoreOffline(
   const restorer = new LocalRestorer({ archive, node, isWholeServer: true });
   for (const database of databases) {
     if (!node.databases.has(database)) {
-      await restore(context, json, restorer, { ...request, database, databaseId: '' });
+      await restore(context, values, restorer, { ...request, database, databaseId: '' });
     } else if (!json) {
       context.streams.out(`${database} is already in ${directory}\n`);
     }
@@ -156,13 +158,14 @@ async function restoreOffline(
 /** Shows what is restored, the progress, and the result. */
 async function restore(
   context: CommandContext,
-  json: boolean,
+  values: Values,
   restorer: BackupRestorer,
   request: RestoreRequest,
 ): Promise<void> {
+  const { json } = values;
   using stop = stopSignal();
   using line = new ProgressLine(context.streams, context.runtime.clock);
-  await restorer.restore(
+  const restoring = restorer.restore(
     request,
     ({ message }) => {
       if (message?.$case === 'progress') {
@@ -181,6 +184,19 @@ async function restore(
     },
     stop.signal,
   );
+  await restoring.catch((error: unknown) => {
+    throw withRestoreCommand(error, (command) => [command, ...placeFlags(values)].join(' '));
+  });
+}
+
+/** The flags that say from where and to where a database is restored. `--yes` is left out, because another state needs a new decision. */
+function placeFlags({ from, backupKeyFile, dataDir, as }: Values): string[] {
+  const flags = { '--from': from, '--backup-key-file': backupKeyFile, '--data-dir': dataDir, '--as': as };
+  return Object.entries(flags).flatMap(([flag, value]) => (value === undefined ? [] : [flag, shellWord(value)]));
+}
+
+function shellWord(text: string): string {
+  return /^[\w/:.,=@-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;
 }
 
 function planText(

@@ -62,7 +62,12 @@ test('the result of a test does not count for a database that has replaced the t
   const backup = new DatabaseBackup({ specification, node, isStreaming: () => false, isNew: () => false });
   await using _end = { [Symbol.asyncDispose]: () => backup.close(false) };
   backup.update(current);
-  const outcome = { atMs: 1, txId: 1, nodeId: 'one', verdict: { kind: 'matches', snapshotTxId: 1 } } as const;
+  const outcome = {
+    atMs: 1,
+    txId: 1,
+    nodeId: 'one',
+    verdict: { kind: 'matches', snapshot: { txId: 1, atMs: 1 } },
+  } as const;
   await backup.noteTest(tested, target, outcome);
   assert.equal(backup.status()[0]?.lastTest, undefined);
   await backup.noteTest(current, target, outcome);

@@ -235,7 +235,7 @@ function verdictOf(database: string, live: LogicalDigest, restored: RestoredStat
   if (!isQuorateError(restored)) {
     const message = `the backup of ${database} differs from the database at transaction ${live.txId}`;
     return Buffer.compare(restored.digest, live.digest) === 0
-      ? { kind: 'matches', snapshotTxId: restored.snapshotTxId }
+      ? { kind: 'matches', snapshot: restored.snapshot }
       : { kind: 'differs', error: new QuorateError('BACKUP_CORRUPT', message, { hint }) };
   }
   const { code, message, details } = restored;

@@ -28,6 +28,8 @@ interface DatabaseBackupOptions {
   readonly isStreaming: () => boolean;
   /** Whether its creation may still be undone. It has no backup then, which a later restore would take for the latest one. */
   readonly isNew: () => boolean;
+  /** Whether its upstream runs a version that checks its log. */
+  readonly isUpstreamAudited?: () => boolean;
   /** Calls `reload` on the other members of its group that can be reached. */
   readonly reloadOthers?: () => Promise<void>;
 }
@@ -88,8 +90,12 @@ export class DatabaseBackup implements UploaderCandidate {
       }
     }
     for (const target of targets.filter((one) => !this.#running.has(one))) {
-      const { node } = this.#options;
-      this.#running.set(target, new TargetBackup({ node, database, target, uploads, before: this.#ended }));
+      const { node, isUpstreamAudited = () => false } = this.#options;
+      const isLogAudited = () => database.settings.role === 'primary' || isUpstreamAudited();
+      this.#running.set(
+        target,
+        new TargetBackup({ node, database, target, uploads, isLogAudited, before: this.#ended }),
+      );
     }
     this.#updateTasks(targets);
   }
@@ -304,6 +310,8 @@ interface TargetBackupOptions {
   readonly target: string;
   /** Whether this node uploads; otherwise it is ready to continue after another member of the group. */
   readonly uploads: boolean;
+  /** See `BackupUploaderOptions`. */
+  readonly isLogAudited: () => boolean;
   /** Earlier backups of the database, which must end first. */
   readonly before: Promise<unknown>;
 }
@@ -336,9 +344,9 @@ class TargetBackup {
   }
 
   async #open(): Promise<void> {
-    const { node, database, target, uploads } = this.#options;
+    const { node, database, target, uploads, isLogAudited } = this.#options;
     try {
-      const options = node.uploaderOptions(database, await node.targets.open(target));
+      const options = { ...node.uploaderOptions(database, await node.targets.open(target)), isLogAudited };
       this.#backup = uploads ? new BackupUploader(options) : new StandbyBackup(options);
     } catch (thrown) {
       const error = asQuorateError(thrown);

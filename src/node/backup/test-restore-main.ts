@@ -24,7 +24,7 @@ async function restoredDigest(request: TestRestore): Promise<RestoredState> {
     });
     await using restored = await Database.open(context);
     const { digest } = await restored.digest();
-    return { digest, snapshotTxId: snapshot.position.txId };
+    return { digest, snapshot: { txId: snapshot.position.txId, atMs: snapshot.atMs } };
   } finally {
     // Deleting a large file can take seconds, which the node must not wait for.
     runtime.files.removeSync(directory);

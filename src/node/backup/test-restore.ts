@@ -19,8 +19,8 @@ export interface TestRestore {
 export interface RestoredState {
   /** SHA-256 of the content. */
   readonly digest: Uint8Array;
-  /** Position of the snapshot from which the restore began. */
-  readonly snapshotTxId: number;
+  /** The snapshot from which the restore began: its last transaction, and when it was made, in milliseconds since 1970. */
+  readonly snapshot: { readonly txId: number; readonly atMs: number };
 }
 
 const entry = siblingModule('test-restore-main', import.meta.url);

@@ -13,9 +13,10 @@ import { type Database, failureOf } from '../../database/interface.ts';
 import { type ErrorCode, QuorateError } from '../../errors/interface.ts';
 import { OptionalFile, type Runtime } from '../../runtime/interface.ts';
 import { SerialQueue } from '../serial-queue.ts';
+import type { RestoredState } from './test-restore.ts';
 
 export type TestVerdict =
-  | { readonly kind: 'matches'; readonly snapshotTxId: number }
+  | { readonly kind: 'matches'; readonly snapshot: RestoredState['snapshot'] }
   /** The backup has other content than the database, or a record that cannot be applied. */
   | { readonly kind: 'differs'; readonly error: QuorateError }
   /** The restore has failed for another reason, such as a damaged object. */
@@ -45,7 +46,8 @@ function afterTest(previous: BackupTest | undefined, { atMs, txId, nodeId, verdi
   const isDisproved =
     verdict.kind === 'matches' &&
     nodeId === previous.differsFromNodeId &&
-    verdict.snapshotTxId <= previous.differsAtTxId;
+    verdict.snapshot.txId <= previous.differsAtTxId &&
+    verdict.snapshot.atMs <= (previous.failure?.atMs ?? 0);
   return isDisproved ? { atMs, txId, differsAtTxId: 0 } : { ...previous, atMs, txId };
 }
 

@@ -87,6 +87,8 @@ export class ManagedDatabase {
       node: services.backups,
       isStreaming: () => this.replicatorStatus?.state === 'streaming',
       isNew: () => services.directory.creations.of(name) !== undefined,
+      // Nodes have reported their versions for as long as they have checked their log.
+      isUpstreamAudited: () => this.replicatorStatus?.upstreamVersions !== undefined,
       reloadOthers: () => services.backupPeers.reloadOthers(name),
     });
   }

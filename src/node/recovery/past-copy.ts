@@ -1,5 +1,5 @@
 import path from 'node:path';
-import { type RestoreProgress, restoreDatabase } from '../../backup/interface.ts';
+import { type RestoreProgress, restoreDatabase, withRestoreCommand } from '../../backup/interface.ts';
 import { Database, type DatabaseContext, logPath, requireFreeBytes } from '../../database/interface.ts';
 import { type ErrorCode, isQuorateError, QuorateError } from '../../errors/interface.ts';
 import { type LogPosition, readRange } from '../../log/interface.ts';
@@ -23,8 +23,8 @@ const maxUndoneBytes = 256 * 1024 * 1024;
 /** How often the progress of a restore is reported, in milliseconds. */
 const reportMs = 300;
 
-/** The log is not enough: it no longer goes back so far, or lacks old values. */
-const logEnds: ReadonlySet<ErrorCode> = new Set(['SNAPSHOT_REQUIRED', 'DIVERGED', 'SCHEMA_MISMATCH']);
+/** The log is not enough: it no longer goes back so far, lacks old values, or has a record that cannot be read. */
+const logEnds: ReadonlySet<ErrorCode> = new Set(['SNAPSHOT_REQUIRED', 'DIVERGED', 'SCHEMA_MISMATCH', 'PROTOCOL_ERROR']);
 
 /**
  * Makes a copy of a database as it was. The log needs no backup for this: what came later is undone in a copy of the current content.
@@ -139,6 +139,8 @@ async function* copyFromBackup(
     onProgress: (now) => {
       progress = now;
     },
+  }).catch((error: unknown) => {
+    throw withRestoreCommand(error, () => `quorate restore-rows ${source.database}`);
   });
   const isDone = () => Promise.race([restored.then(() => true), runtime.timers.sleep(reportMs).then(() => false)]);
   while (!(await isDone())) {

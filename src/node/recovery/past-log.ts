@@ -11,7 +11,7 @@ import type {
   TransactionsResponse,
 } from '../../proto/interface.ts';
 import type { Runtime } from '../../runtime/interface.ts';
-import { type AppliedPosition, describeRecord, ReadConnection, summarizeChanges } from '../../sqlite/interface.ts';
+import { type AppliedPosition, describeRecord, ReadConnection, summarizeRecord } from '../../sqlite/interface.ts';
 import { RowPage, shownJson } from './row-page.ts';
 import type { PastSource } from './types.ts';
 
@@ -78,8 +78,17 @@ export class PastLog implements Disposable {
 }
 
 function entryOf({ txId, term, timeMs, sizeBytes, operations }: LogRecord): BackupLogEntry {
-  const { tables, schemaChanges } = summarizeChanges(operations);
-  return { txId, term, atMs: timeMs, sizeBytes, tables: [...tables], schemaChanges: [...schemaChanges], lost: false };
+  const { tables, schemaChanges, unreadable } = summarizeRecord(operations);
+  return {
+    txId,
+    term,
+    atMs: timeMs,
+    sizeBytes,
+    tables: [...tables],
+    schemaChanges: [...schemaChanges],
+    lost: false,
+    unreadable,
+  };
 }
 
 /** Opens the backup of a database. @throws QuorateError as `openBackup` does */
@@ -113,7 +122,9 @@ export async function listTransactions(
       ({ name, deleted }) => (wanted === '' || name.toLowerCase() === wanted) && (!deletions || deleted > 0),
     );
     const isWanted =
-      hasWantedRows || (wanted === '' && schemaChanges.some((sql) => !deletions || /^DROP TABLE/i.test(sql)));
+      entry.unreadable ||
+      hasWantedRows ||
+      (wanted === '' && schemaChanges.some((sql) => !deletions || /^DROP TABLE/i.test(sql)));
     if (isWanted && (untilMs === 0 || atMs <= untilMs)) {
       transactions.push(entry);
     }

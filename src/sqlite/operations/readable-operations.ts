@@ -1,3 +1,4 @@
+import { isQuorateError } from '../../errors/interface.ts';
 import { compactionMarker, compactionSql } from '../files/compaction.ts';
 import { decodeKey, splitKey } from '../idempotency-keys.ts';
 import { PastSchema, type SchemaHistory } from '../schema/schema-history.ts';
@@ -177,4 +178,21 @@ export function summarizeChanges(operations: Uint8Array): ChangeSummary {
     }
   }
   return { tables: [...tables.values()], schemaChanges };
+}
+
+export interface RecordSummary extends ChangeSummary {
+  /** Whether the operations of the record are malformed, so that its changes are unknown. */
+  readonly unreadable: boolean;
+}
+
+/** For lists of transactions, which must also show those around a record that cannot be read. */
+export function summarizeRecord(operations: Uint8Array): RecordSummary {
+  try {
+    return { ...summarizeChanges(operations), unreadable: false };
+  } catch (error) {
+    if (isQuorateError(error) && error.code === 'PROTOCOL_ERROR') {
+      return { tables: [], schemaChanges: [], unreadable: true };
+    }
+    throw error;
+  }
 }

@@ -73,6 +73,8 @@ export interface BackupLogEntry {
   schemaChanges: string[];
   /** A failover dropped this transaction. */
   lost: boolean;
+  /** Its record is malformed: its changes are unknown, and no restore gets past it. */
+  unreadable: boolean;
 }
 
 /** How many rows of a table a transaction changed. */
@@ -670,7 +672,7 @@ export const BackupLogResponse: MessageFns<BackupLogResponse> = {
 };
 
 function createBaseBackupLogEntry(): BackupLogEntry {
-  return { txId: 0, term: 0, atMs: 0, sizeBytes: 0, tables: [], schemaChanges: [], lost: false };
+  return { txId: 0, term: 0, atMs: 0, sizeBytes: 0, tables: [], schemaChanges: [], lost: false, unreadable: false };
 }
 
 export const BackupLogEntry: MessageFns<BackupLogEntry> = {
@@ -695,6 +697,9 @@ export const BackupLogEntry: MessageFns<BackupLogEntry> = {
     }
     if (message.lost !== false) {
       writer.uint32(56).bool(message.lost);
+    }
+    if (message.unreadable !== false) {
+      writer.uint32(64).bool(message.unreadable);
     }
     return writer;
   },
@@ -768,6 +773,14 @@ export const BackupLogEntry: MessageFns<BackupLogEntry> = {
             message.lost = reader.bool();
             continue;
           }
+          case 8: {
+            if (tag !== 64) {
+              break;
+            }
+
+            message.unreadable = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -807,6 +820,7 @@ export const BackupLogEntry: MessageFns<BackupLogEntry> = {
         ? object.schema_changes.map((e: any) => globalThis.String(e))
         : [],
       lost: isSet(object.lost) ? globalThis.Boolean(object.lost) : false,
+      unreadable: isSet(object.unreadable) ? globalThis.Boolean(object.unreadable) : false,
     };
   },
 };
