@@ -39,11 +39,14 @@ const entryGroups: readonly Readonly<Record<string, string>>[] = [
   },
   { 'reader-main': 'database/readers/reader-main' },
   { 'reader-watchdog': 'database/readers/reader-watchdog' },
-  { 'maintenance-thread': 'database/maintenance-thread' },
-  { 'verification-thread': 'database/verify/verification-thread' },
+  // These start rarely, and need much the same code for schemas and records.
+  {
+    'maintenance-thread': 'database/maintenance-thread',
+    'verification-thread': 'database/verify/verification-thread',
+    'change-thread': 'changes/change-thread',
+  },
   { 'resolver-thread': 'database/merge/resolver-thread' },
   { 'file-hash-thread': 'database/file-hash-thread' },
-  { 'change-thread': 'changes/change-thread' },
 ];
 
 /** The command line, and what programs import. */
@@ -80,11 +83,16 @@ const builtInModules: Plugin = {
 /** A map of one character for each generated file: errors hardly ever come from there, and the package would be larger. */
 const emptyMap = '{"version":3,"sources":["generated.ts"],"names":[],"mappings":"AAAA"}';
 
+/** Lets the bundler leave out the services that a thread does not call, with all their messages. */
+function withPureClients(text: string): string {
+  return text.replaceAll('= makeGenericClientConstructor(', '= /* @__PURE__ */ makeGenericClientConstructor(');
+}
+
 const generatedCode: Plugin = {
   name: 'generated code',
   setup({ onLoad }) {
     onLoad({ filter: /[\\/]proto[\\/]generated[\\/].*\.ts$/ }, ({ path: file }) => ({
-      contents: `${readFileSync(file, 'utf8')}\n//# sourceMappingURL=data:application/json,${encodeURIComponent(emptyMap)}`,
+      contents: `${withPureClients(readFileSync(file, 'utf8'))}\n//# sourceMappingURL=data:application/json,${encodeURIComponent(emptyMap)}`,
       loader: 'ts',
     }));
   },
@@ -106,7 +114,9 @@ const cheapPasswordHashes: Plugin = {
     onLoad({ filter: /[\\/]auth[\\/]passwords\.ts$/ }, ({ path: file }) => {
       const text = readFileSync(file, 'utf8');
       const contents = text.replace(/^const cost = \{ log2N: \d+/m, 'const cost = { log2N: 10');
-      return contents === text ? { errors: [{ text: 'the cost of hashes was not found' }] } : { contents, loader: 'ts' };
+      return contents === text
+        ? { errors: [{ text: 'the cost of hashes was not found' }] }
+        : { contents, loader: 'ts' };
     });
   },
 };
