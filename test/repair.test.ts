@@ -7,7 +7,18 @@ import { test } from 'node:test';
 import { pathToFileURL } from 'node:url';
 import { exitCodeOf } from '../src/errors/interface.ts';
 import type { DatabaseStatus } from '../src/proto/interface.ts';
-import { attempt, command, database, GroupFixture, patient, untilEqual, untilGroup } from './failover/group-fixture.ts';
+import {
+  assertKept,
+  attempt,
+  command,
+  createItems as createShop,
+  database,
+  GroupFixture,
+  patient,
+  SteadyWriter,
+  untilEqual,
+  untilGroup,
+} from './failover/group-fixture.ts';
 import { createItems, edit, savedLines } from './replica-commands.ts';
 import {
   adminPassword,
@@ -186,4 +197,31 @@ test('the primary shows what a test restore finds, until a repair gives the back
   await command(primary, 'restore', name, '--as=restored');
   assert.deepEqual(await namesIn(primary, 'restored'), ['never logged']);
   assert.equal((await primary.database(name)).differences, undefined);
+});
+
+test('a repair under load reaches a replica with a schedule, and loses no write', async (t) => {
+  const fixture = new ServerFixture(t);
+  const primary = await fixture.start('primary', '--node-name=primary');
+  await createShop(primary);
+  const startReplica = () => fixture.start('replica', ...follow(primary, '--node-name=replica'));
+  const before = await startReplica();
+  const upstream = { primaryHost: '127.0.0.1', primaryPort: primary.port, primaryDatabase: database };
+  const credentials = { primaryUsername: 'admin', primaryPassword: adminPassword };
+  const replication = { enabled: true, ...upstream, ...credentials, snapshotSchedule: 'every 10d' };
+  await (await before.client()).createDatabase({ database: 'nightly', role: '', replication });
+  await (await before.client()).refreshDatabase('nightly');
+  await before.until(database, shows((await primary.database(database)).commitTxId));
+  await before.stop();
+  edit(fixture, 'replica', "INSERT INTO items VALUES (0, 'only on the replica')", database);
+  const replica = await startReplica();
+  await replica.until(database, streams);
+
+  const writer = new SteadyWriter(t, primary, 1);
+  await command(primary, 'repair', database, `--trust=127.0.0.1:${replica.port}`, withPassword, '--yes');
+  await writer.more(10);
+  await writer.stop();
+  writer.acknowledged.push(0);
+  await assertKept(primary, writer);
+  await (await replica.client()).refreshDatabase('nightly');
+  assert.equal(await replica.digest('nightly'), await primary.digest(database));
 });
