@@ -55,7 +55,7 @@ test('a test restore that a replica starts compares with the primary, and every 
 
   assert.match((await attempt(two, 'backup', 'test', database)).stderr, /differs from the database at transaction/);
   assert.ok(differs(await one.database(database)));
-  assert.match(await command(one, 'status'), /BACKUP IS NOT USABLE/);
+  assert.match((await attempt(one, 'status')).stdout, /COPIES DIFFER: the backup/);
   assert.equal((await fetch(`${one.httpUrl}/backup`)).status, 503);
   await two.until(database, ({ backups }) => backups[0]?.state === 'differs');
 

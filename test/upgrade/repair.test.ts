@@ -1,5 +1,6 @@
 /** Databases whose logs e90763ca has written wrongly. */
 import assert from 'node:assert/strict';
+import { existsSync } from 'node:fs';
 import path from 'node:path';
 import { test } from 'node:test';
 import { pathToFileURL } from 'node:url';
@@ -16,7 +17,7 @@ import {
 } from '../failover/group-fixture.ts';
 import { edit } from '../replica-commands.ts';
 import { adminPassword, follow, ServerFixture, type ServerProcess, shows, streams } from '../server-process.ts';
-import { eventually } from '../until.ts';
+import { eventually, until } from '../until.ts';
 import { releaseMissing, releases, unpackRelease } from './released-version.ts';
 
 const e90763ca = releases[2];
@@ -146,6 +147,8 @@ test('an upgraded primary shows what a replica of e90763ca finds, and a replica 
   const earlier = await fixture.startWith('three', { command: released, args: args('three') });
   await earlier.until(name, streams);
   await untilEqual([primary, earlier], name);
+  const replaced = path.join(earlier.directory, 'databases', name, 'content-1');
+  await until('the content before the snapshot is removed', () => !existsSync(replaced));
   await earlier.stop();
   edit(fixture, 'three', 'DELETE FROM run');
   await fixture.startWith('three', { command: released, args: args('three') });
