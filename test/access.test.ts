@@ -82,6 +82,8 @@ const methods: Readonly<Record<string, Expected>> = {
   '/quorate.v1.Backups/Log': forRoot(badRequest),
   '/quorate.v1.Backups/Verify': forRoot(badRequest),
   '/quorate.v1.Backups/Test': forRoot(missing),
+  '/quorate.v1.Backups/Snapshot': forRoot(missing),
+  '/quorate.v1.Backups/Reload': forRoot(missing),
   '/quorate.v1.Backups/Restore': forRoot(badRequest),
   '/quorate.v1.Backups/CompareRows': forRoot(missing, { database }),
   '/quorate.v1.Query/Execute': onGhost(reads),
