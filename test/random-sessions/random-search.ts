@@ -41,7 +41,7 @@ export class RandomSearch {
     const commands = this.#module.startsWith('fts5')
       ? ['integrity-check']
       : ['integrity-check', 'automerge=2', 'merge=4,2'];
-    return this.#source.pick([
+    const sql = this.#source.pick([
       this.add(this.#text()),
       this.add(this.#text()),
       `INSERT OR ${this.#source.pick(['REPLACE', 'IGNORE', 'FAIL', 'ABORT'])} INTO search (rowid, body) VALUES (${rowid}, ${this.#text()})`,
@@ -51,6 +51,9 @@ export class RandomSearch {
       `SELECT rowid, body FROM search WHERE search MATCH '${this.#source.pick(words)}' ORDER BY rowid`,
       `INSERT INTO search (search) VALUES ('${this.#source.pick(['optimize', 'rebuild', ...commands])}')`,
     ]);
+    // A contentless table accepts a rowid twice. What a search finds then depends on when the segments of its index were written.
+    const isContentless = this.#module.includes('contentless');
+    return isContentless ? sql.replace(/^INSERT( OR \w+)?(?= INTO search \(rowid)/, 'INSERT OR REPLACE') : sql;
   }
 
   /** Long texts reach a small `maxTransactionBytes` when the index is written, which is later than the statement. */
