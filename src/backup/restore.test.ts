@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { existsSync, readFileSync, writeFileSync } from 'node:fs';
+import { cpSync, existsSync, readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { createInterface } from 'node:readline';
 import { test } from 'node:test';
@@ -277,14 +277,17 @@ test('a restore finds damage that the database had when its snapshot was made', 
     await intact.writer.transact([{ sql: `INSERT INTO t (v) ${numbers} SELECT randomblob(100) FROM n` }]);
     return intact.filePath;
   })();
+  cpSync(folder.context('shop').directory, folder.context('twin').directory, { recursive: true });
   const file = readFileSync(filePath);
   const pageBytes = 4096;
   const middle = Math.floor(file.length / pageBytes / 2) * pageBytes;
   writeFileSync(filePath, file.fill(0, middle, middle + pageBytes));
   await using database = await Database.open(folder.context('shop'));
   const backup = await WrittenBackup.of(database);
-  await write(database, 1);
-  await backup.upload(database);
+  // The next record comes from an intact copy, because the replay check would report the damage at a write.
+  await using twin = await Database.open(folder.context('twin'));
+  await write(twin, 1);
+  await backup.upload(twin);
   const options = restoring(folder, await BackupReader.open(backup.store, 'shop'));
   await assert.rejects(restoreDatabase(options), hasCode('DATABASE_CORRUPT'));
   assert.equal(existsSync(options.workDirectory), false);

@@ -434,7 +434,9 @@ test('test restores on a schedule compare the backup with the database, and an a
   changeRow('item 2');
   const server = await fixture.start('server', ...flags);
   assert.equal(await health(server), 503);
-  assert.match(await command(server, 'status'), /BACKUP IS NOT USABLE: BACKUP_CORRUPT/);
+  const status = await attempt(server, 'status');
+  assert.equal(status.exitCode, 14);
+  assert.match(status.stdout, /COPIES DIFFER: the backup/);
   assert.match(await command(server, 'backup', 'status'), / FAILED /);
   assert.match(await server.metrics(), /^quorate_backup_test_failed{database="shop",.*} 1$/m);
   assert.match(await command(server, 'backup', 'test', database), /matches the database at transaction/);
