@@ -79,7 +79,9 @@ test('the primary shows what a replica of its replica finds, and a repair also r
   const repair = ['repair', name, '--trust=primary', `--with=127.0.0.1:${back.port}`, withPassword];
   const unconfirmed = await attempt(primary, ...repair);
   assert.match(unconfirmed.stdout, /middle differs from primary.*items \{"id":2\}: missing/s);
+  assert.match(unconfirmed.stdout, /leaf is not compared: add --with HOST:PORT/);
   assert.match(unconfirmed.stderr, /--yes/);
+  assert.match((await attempt(primary, 'repair', name, '--trust=leaf')).stderr, /--trust HOST:PORT/);
   assert.deepEqual(await namesIn(back), ['logged']);
 
   assert.match(await command(primary, ...repair, '--yes'), /middle matches primary/);

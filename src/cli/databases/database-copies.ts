@@ -92,10 +92,24 @@ export class Copies implements Disposable {
         hint: 'Start it. If it has other users, log in there first, or pass --with-password-file.',
       });
     }
+    if (node !== undefined && this.withoutAddress.includes(node)) {
+      throw new QuorateError('INVALID_ARGUMENT', `${node} is a replica whose address is not known here`, {
+        hint: `Pass the host and the port at which ${node} listens: --trust HOST:PORT`,
+      });
+    }
     const problem = first === undefined ? `no known node has the name ${node}` : `several nodes have the name ${node}`;
     throw new QuorateError('INVALID_ARGUMENT', node === undefined ? 'missing option: --trust' : problem, {
       hint: `Choose the node whose copy is right: ${this.all.map(({ name }) => name).join(', ')}, or HOST:PORT of a replica. With --dry-run, the command only shows the differences.`,
     });
+  }
+
+  /** Names of the replicas that the primary knows of, but that are neither members of its group nor given by the user. */
+  get withoutAddress(): string[] {
+    const { replicas, differences } = this.primary.status;
+    const reported = (differences?.copies ?? []).filter(({ kind }) => kind === 'node').map(({ nodeName }) => nodeName);
+    const names = new Set([...replicas.map(({ replicaName }) => replicaName), ...reported]);
+    const addressed = [...this.all, ...this.unreachable].map(({ name }) => name);
+    return [...names].filter((name) => !addressed.includes(name));
   }
 
   /** Members that share their users accept the token for this server. */

@@ -125,7 +125,11 @@ class Repair {
     for (const copy of this.#primary.status.differences?.copies ?? []) {
       this.#print('reported', copy, `reported: ${differingCopyName(copy)} ${copy.message}`);
     }
-    for (const { name, reason } of this.#copies.unreachable) {
+    const withoutAddress = this.#copies.withoutAddress.map((name) => ({
+      name,
+      reason: 'add --with HOST:PORT to see its rows',
+    }));
+    for (const { name, reason } of [...this.#copies.unreachable, ...withoutAddress]) {
       this.#print('not-compared', { node: name, reason }, `${name} is not compared: ${reason}`);
     }
     for (const copy of this.#copies.all.filter((one) => one !== this.#trusted)) {

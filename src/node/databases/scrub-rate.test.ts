@@ -95,6 +95,7 @@ test('the scrub reads what is due in ten seconds at once, and no more than its r
     databaseBytes: () => sizeBytes,
     onDifference: () => {},
     onEqual: () => {},
+    isDifferenceOpen: () => true,
     intervalMs: () => 1,
     bytesPerSecond,
   });

@@ -1,14 +1,15 @@
+import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { assertInTime } from '../../../test/failures.ts';
-import { patienceMs } from '../../../test/until.ts';
+import { patienceMs, until } from '../../../test/until.ts';
 import type { ComparedNode } from '../../grpc-client/interface.ts';
 import { createNodeRuntime } from '../../runtime/interface.ts';
 import { Scrubber } from './scrubber.ts';
 
 /** A node with an empty database. */
-function emptyNode(): ComparedNode {
-  const overview = { txId: 1, schemaDigest: Buffer.alloc(32), stateDigest: Buffer.alloc(32), tables: [] };
+function emptyNode(stateDigest = Buffer.alloc(32)): ComparedNode {
+  const overview = { txId: 1, schemaDigest: Buffer.alloc(32), stateDigest, tables: [] };
   return {
     prepare: async () => Buffer.alloc(16),
     writeMarker: async () => 1,
@@ -18,9 +19,9 @@ function emptyNode(): ComparedNode {
   };
 }
 
-test('a new round begins at once when it is asked for, however long the interval is', async () => {
+function hourlyScrubber(options: Partial<ConstructorParameters<typeof Scrubber>[0]>): Scrubber {
   const node = emptyNode();
-  await using scrubber = new Scrubber({
+  return new Scrubber({
     runtime: createNodeRuntime(),
     database: 'shop',
     here: node,
@@ -31,9 +32,15 @@ test('a new round begins at once when it is asked for, however long the interval
     databaseBytes: () => 0,
     onDifference: () => {},
     onEqual: () => {},
+    isDifferenceOpen: () => true,
     intervalMs: () => 3_600_000,
     bytesPerSecond: 1024,
+    ...options,
   });
+}
+
+test('a new round begins at once when it is asked for, however long the interval is', async () => {
+  await using scrubber = hourlyScrubber({});
   scrubber.start();
   for (const rounds of [1, 2]) {
     scrubber.beginAgain();
@@ -41,4 +48,22 @@ test('a new round begins at once when it is asked for, however long the interval
       assertInTime(Date.now() < end, `round ${rounds} does not begin`);
     }
   }
+});
+
+test('an alarm ends when the content is replaced, without waiting for the next round', async () => {
+  let isOpen = false;
+  await using scrubber = hourlyScrubber({
+    here: emptyNode(Buffer.alloc(32, 1)),
+    onDifference: () => {
+      isOpen = true;
+    },
+    isDifferenceOpen: () => isOpen,
+  });
+  scrubber.start();
+  scrubber.beginAgain();
+  await until('the round ends', () => scrubber.status().rounds === 1);
+  assert.equal(scrubber.found.alarm?.code, 'DIVERGED');
+  isOpen = false;
+  assert.equal(scrubber.found.alarm, undefined);
+  assert.equal(scrubber.status().differences, 0);
 });

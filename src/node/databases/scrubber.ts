@@ -52,6 +52,8 @@ interface ScrubberOptions {
   readonly onDifference: (message: string) => void;
   /** Called when a whole scrub has found no difference. */
   readonly onEqual: () => void;
+  /** Whether the last difference is still open. It ends without a scrub when a snapshot replaces the content. */
+  readonly isDifferenceOpen: () => boolean;
 }
 
 /** Result of scrubbing a replica. */
@@ -116,12 +118,12 @@ export class Scrubber implements AsyncDisposable {
 
   /** The difference from the upstream, if any, and its time. */
   get found(): Pick<ScrubStatus, 'alarm' | 'alarmAtMs'> {
-    return { alarm: this.#alarm, alarmAtMs: this.#alarmAtMs };
+    return { alarm: this.#options.isDifferenceOpen() ? this.#alarm : undefined, alarmAtMs: this.#alarmAtMs };
   }
 
   status(): ScrubStatus {
     const { intervalMs, bytesPerSecond, databaseBytes } = this.#options;
-    const differences = Math.max(this.#found, this.#foundBefore);
+    const differences = this.#options.isDifferenceOpen() ? Math.max(this.#found, this.#foundBefore) : 0;
     const running = this.#beganAtMs !== undefined;
     return {
       running,

@@ -383,6 +383,7 @@ export class Following {
       bytesPerSecond,
       onDifference: (message) => database.differences.setOwn(message),
       onEqual: () => database.failure() === undefined && database.differences.clearOwn(),
+      isDifferenceOpen: () => database.differences.own !== undefined,
     });
     scrubbers.add(scrubber);
     return scrubber;
