@@ -19,7 +19,7 @@ import {
   untilEqual,
   untilGroup,
 } from './failover/group-fixture.ts';
-import { createItems, edit, savedLines } from './replica-commands.ts';
+import { createItems, edit, followFrom, savedLines } from './replica-commands.ts';
 import {
   adminPassword,
   follow,
@@ -226,4 +226,70 @@ test('a repair under load reaches a replica with a schedule, and loses no write'
   await assertKept(primary, writer);
   await (await replica.client()).refreshDatabase('nightly');
   assert.equal(await replica.digest('nightly'), await primary.digest(database));
+});
+
+test('a trusted replica whose full-text index contradicts later writes is refused, and the primary stays intact', async (t) => {
+  const fixture = new ServerFixture(t);
+  const primary = await fixture.start('primary', '--node-name=primary');
+  const startReplica = () => fixture.start('replica', ...follow(primary, '--node-name=replica'));
+  const before = await startReplica();
+  const create = 'CREATE VIRTUAL TABLE doc USING fts5 (text)';
+  await before.until(name, shows(await primary.execute(name, create, "INSERT INTO doc VALUES ('first')")));
+  await before.stop();
+  edit(fixture, 'replica', "INSERT INTO doc (rowid, text) VALUES (1000000, 'unlogged')");
+  const replica = await startReplica();
+  await primary.execute(name, "INSERT INTO doc (rowid, text) VALUES (5, 'later')");
+  await primary.until(name, (status) => String(differing(status)) === 'replica');
+
+  const refused = await attempt(primary, 'repair', name, `--trust=127.0.0.1:${replica.port}`, withPassword, '--yes');
+  assert.match(refused.stderr, /replica does not fit the later writes of the primary.*The primary is unchanged/s);
+  assert.deepEqual((await primary.query(name, 'PRAGMA integrity_check')).flat(), ['ok']);
+  await command(primary, 'repair', name, '--trust=primary', '--yes');
+  await untilEqual([primary, replica], name);
+});
+
+test('a former primary from which its replica differed saves its content when it rejoins', async (t) => {
+  const fixture = new ServerFixture(t);
+  const before = await fixture.start('primary', '--node-name=primary');
+  const replica = await fixture.start('replica', ...follow(before, '--node-name=replica'));
+  await replica.until(name, shows(await before.execute(name, createItems)));
+  await before.stop();
+  edit(fixture, 'primary', "INSERT INTO items VALUES (2, 'the only copy', 2)");
+  const former = await fixture.start('primary', '--node-name=primary', `--port=${before.port}`);
+  await replica.until(name, streams);
+  await attempt(replica, 'verify', name, `--with=127.0.0.1:${former.port}`, withPassword);
+  await former.until(name, (status) => String(differing(status)) === 'replica');
+
+  await command(replica, 'database', 'update', name, '--role=primary');
+  await former.execute(name, 'CREATE TABLE lost_tail (a)');
+  await replica.execute(name, "INSERT INTO items VALUES (3, 'later', 3)");
+  await followFrom(former, replica);
+  await former.until(name, ({ replicator }) => replicator?.state === 'diverged');
+  await command(former, 'database', 'rejoin', name);
+  const [saved = ''] = await eventually(
+    async () => savedFiles(former, 'content-*/data.sqlite'),
+    (files) => files.length === 1,
+  );
+  using old = new DatabaseSync(saved);
+  assert.equal(old.prepare('SELECT name FROM items WHERE id = 2').get()?.['name'], 'the only copy');
+});
+
+test('a repair that a switchover interrupts stays reported until it is run again', async (t) => {
+  const fixture = new GroupFixture(t, undefined, () => ({ args: ['--scrub-interval=200ms'] }));
+  const [one, two, three] = await fixture.group(['one', 'two', 'three'], patient);
+  await one.execute(database, "INSERT INTO items VALUES (1, 'a')");
+  const { verification } = await one.client();
+  await verification.repairCopies(database, 'begin');
+  for (const { replicaId } of (await one.database(database)).replicas) {
+    await verification.repairCopies(database, 'copy', replicaId);
+  }
+  await one.until(database, (status) => String(differing(status)) === 'one' && status.replicas.length === 2);
+  await Promise.all([two, three].map((server) => server.until(database, streams)));
+  await command(one, 'switchover', database, '--to=two');
+  await one.until(database, ({ scrub }) => (scrub?.rounds ?? 0) >= 2);
+  assert.deepEqual(differing(await one.database(database)), ['one']);
+  await two.until(database, (status) => String(differing(status)) === 'one');
+
+  await command(two, 'repair', database, '--trust=two', withPassword, '--yes');
+  await two.until(database, ({ differences }) => differences === undefined);
 });

@@ -347,7 +347,7 @@ export class Database implements AsyncDisposable {
 
   async #changeContent(content: number, txId: number): Promise<void> {
     const oldPath = this.filePath;
-    const mayHaveOwnRows = this.differences.own !== undefined || this.#files.awaitedRepair !== undefined;
+    const mayHaveOwnRows = !this.differences.isEmpty || this.#files.awaitedRepair !== undefined;
     if (mayHaveOwnRows && this.#positions.get('applied') > 0) {
       this.#files.keepContent();
     }

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { checkPath, commonVersion, maxPathLength, ownPath } from './handshake.ts';
+import { checkPath, checkRepaired, commonVersion, maxPathLength, ownPath } from './handshake.ts';
 
 const range = (protocolMin: number, protocolMax: number) => ({ protocolMin, protocolMax });
 
@@ -24,4 +24,16 @@ test('a chain has a longest length, and a path never grows beyond it', () => {
   checkPath('a/x', longest.slice(1));
   assert.equal(ownPath('a/x', longest).length, maxPathLength);
   assert.equal(ownPath('a/x', longest)[0], 'a/x');
+});
+
+test('after a repair, a replica of an earlier version keeps its content until it is upgraded', () => {
+  const repair = { generation: 7, txId: 10 };
+  const at = (txId: number) => ({ txId, term: 1, hash: Buffer.alloc(32) });
+  const earlier = { repairGeneration: undefined, versions: undefined };
+  assert.throws(() => checkRepaired({ ...earlier, durable: at(5) }, repair), { code: 'PROTOCOL_VERSION' });
+  assert.throws(() => checkRepaired({ ...earlier, durable: at(0) }, repair), { code: 'SNAPSHOT_REQUIRED' });
+  checkRepaired({ ...earlier, durable: at(10) }, repair);
+  assert.throws(() => checkRepaired({ ...earlier, repairGeneration: 0, durable: at(12) }, repair), {
+    code: 'SNAPSHOT_REQUIRED',
+  });
 });

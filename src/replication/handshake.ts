@@ -85,18 +85,29 @@ export function checkPromised(
 /**
  * Refuses a replica whose content is from before the last repair of its upstream. Its position cannot tell, because the log is the
  * same on right and wrong copies. A replica that sends no generation is only refused if it would read the log before the repair.
- * @throws QuorateError SNAPSHOT_REQUIRED
+ * @throws QuorateError SNAPSHOT_REQUIRED; PROTOCOL_VERSION for an earlier version, which would replace its content without saving it
  */
-export function checkRepaired({ repairGeneration, durable }: ExportStart, repair: RepairPoint | undefined): void {
-  if (repair === undefined) {
+export function checkRepaired(
+  { repairGeneration, durable, versions }: Pick<ExportStart, 'repairGeneration' | 'durable' | 'versions'>,
+  repair: RepairPoint | undefined,
+): void {
+  const durableTxId = durable?.txId ?? 0;
+  if (
+    repair === undefined ||
+    (repairGeneration === undefined ? durableTxId >= repair.txId : repairGeneration >= repair.generation)
+  ) {
     return;
   }
-  if (repairGeneration === undefined ? (durable?.txId ?? 0) < repair.txId : repairGeneration < repair.generation) {
-    throw new QuorateError('SNAPSHOT_REQUIRED', `the database was repaired at transaction ${repair.txId}`, {
-      hint: 'A replica that runs its own replicator now copies a snapshot automatically.',
-      details: { repairGeneration: repair.generation },
+  const message = `the database was repaired at transaction ${repair.txId}`;
+  if (repairGeneration === undefined && versions === undefined && durableTxId > 0) {
+    throw new QuorateError('PROTOCOL_VERSION', `${message}, and this replica must be upgraded to take part`, {
+      hint: 'Upgrade Quorate on the replica. It then saves its content, and copies a snapshot.',
     });
   }
+  throw new QuorateError('SNAPSHOT_REQUIRED', message, {
+    hint: 'A replica that runs its own replicator now copies a snapshot automatically.',
+    details: { repairGeneration: repair.generation },
+  });
 }
 
 /** Maximum length of a chain of replicas. */

@@ -196,10 +196,13 @@ class Repair {
           },
         );
         // The primary computes generated columns itself, and the replica gets them with its snapshot.
-        if (comparison.differences.every(isGenerated)) {
+        if (comparison.differences.every(isGenerated) && !comparison.more) {
           return await tolerance.end(true);
         }
         this.#requireRepairable(comparison, round);
+        if (round === 1) {
+          await this.#checkCaughtUpCopy();
+        }
         const summary = await repairRows(this.#primary, comparison, { onPrimary: true });
         this.#print(
           'rows',
@@ -211,6 +214,19 @@ class Repair {
       await tolerance.end(false).catch(() => {});
       throw error;
     }
+  }
+
+  /** Later writes of the primary can contradict rows of the replica that belong together, such as those of a full-text index. */
+  async #checkCaughtUpCopy(): Promise<void> {
+    const { client, database, name } = this.#trusted;
+    await client.verification.checkIntegrity(database).catch((cause: unknown) => {
+      const { code, message } = asQuorateError(cause);
+      const primary = this.#primary;
+      throw new QuorateError(code, `${name} does not fit the later writes of the primary: ${message}`, {
+        hint: `The primary is unchanged. Write the rows that it lacks again, and then trust it: quorate repair ${primary.database} --trust ${primary.name}`,
+        cause,
+      });
+    });
   }
 
   #cannotCatchUp(cause: unknown): QuorateError {
@@ -235,6 +251,11 @@ class Repair {
           hint: `Make ${name} the primary (${promotion}). Then run the repair there.`,
         },
       );
+    }
+    if (differences.every(isGenerated)) {
+      throw new QuorateError('DIVERGED', `too many generated columns of ${name} differ to find all other differences`, {
+        hint: `Make ${name} the primary (${promotion}). Then run the repair there.`,
+      });
     }
     if (round > maxRounds) {
       throw new QuorateError('DIVERGED', `the primary still differs from ${name} after ${maxRounds} rounds`, {
@@ -290,7 +311,7 @@ class Repair {
     }
     if (left.size > 0) {
       throw new QuorateError('DIVERGED', `not repaired yet: ${[...left].join(', ')}`, {
-        hint: `A replica copies ${primary} when it next connects; one of an earlier version must be upgraded first. If it is gone for good: quorate database forget-replica ${database} NAME`,
+        hint: `A replica copies ${primary} when it next connects; one of an earlier version must be upgraded first. If it is gone for good, run on its upstream: quorate database forget-replica ${database} NAME`,
       });
     }
     this.#print(

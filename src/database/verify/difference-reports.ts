@@ -12,6 +12,8 @@ const maxReports = 1000;
 /** Maximum length of the texts of a report, in characters. */
 const maxTextLength = 300;
 
+const unfinishedRepair = 'has begun a repair that is not finished';
+
 /** Says that a copy of a database was found to differ from another one. */
 export interface DifferenceReport {
   /** Name of the node that has the copy. */
@@ -108,21 +110,34 @@ export class DifferenceReports {
     this.#change({ own: { message: message.slice(0, maxTextLength), atMs } });
   }
 
+  /** Records that the backup may lack what a repair on this primary has declared to be right. */
+  beginRepair(): void {
+    this.setOwn(unfinishedRepair);
+  }
+
+  /** Whether `beginRepair` is the last finding. A comparison with the upstream does not end it, because it says nothing about the backup. */
+  get hasUnfinishedRepair(): boolean {
+    return this.own?.message === unfinishedRepair;
+  }
+
   clearOwn(): void {
     this.#change({ own: undefined });
   }
 
   /** Replaces the reports that have come from a replica. */
-  receive(replicaId: string, user: string, reports: readonly DifferenceReport[]): void {
+  receive(id: string, user: string, reports: readonly DifferenceReport[]): void {
+    const replicaId = id.slice(0, maxTextLength);
     const added = reports.slice(0, maxReportsPerReplica).map(({ nodeName, message, atMs }) => ({
       nodeName: nodeName.slice(0, maxTextLength),
       message: message.slice(0, maxTextLength),
       atMs,
-      replicaId: replicaId.slice(0, maxTextLength),
+      replicaId,
       user,
     }));
     const others = this.received.filter((report) => report.replicaId !== replicaId);
-    const received = [...others, ...added].slice(0, maxReports).sort((a, b) => a.replicaId.localeCompare(b.replicaId));
+    // No user can crowd out the reports that this node makes for a repair.
+    const all = user === '' ? [...added, ...others] : [...others, ...added];
+    const received = all.slice(0, maxReports).sort((a, b) => a.replicaId.localeCompare(b.replicaId));
     if (received.length > 0 || this.received.length > 0) {
       this.#change({ received, receivedAsPrimary: this.#options.isPrimary() });
     }
@@ -136,9 +151,15 @@ export class DifferenceReports {
     return isKnown;
   }
 
-  /** Call this when a former primary follows another node. Its replicas now report to that one, and would never end their reports here. */
+  /**
+   * Call this when a former primary follows another node. Its replicas now report to that one, and would never end their reports here. They
+   * differed from this copy, which may have the only copy of some rows, so it counts as different until it is compared or repaired.
+   */
   dropReportsToPrimary(): void {
     if (this.#stored.receivedAsPrimary) {
+      if (this.received.length > 0 && this.own === undefined) {
+        this.setOwn('differed from its replicas while it was the primary');
+      }
       this.#change({ received: [], receivedAsPrimary: false });
     }
   }

@@ -13,8 +13,6 @@ const markerWaitMs = 2_000;
 /** The user of reports that this node makes about its replicas. */
 const thisNode = '';
 
-const unfinishedRepair = 'has begun a repair that is not finished';
-
 /** The part of a `ManagedDatabase` that a repair uses. */
 interface RepairedDatabase {
   readonly opened: Database | undefined;
@@ -92,7 +90,7 @@ export class CopyRepair {
           hint: `Trust this node. To correct its own rows: quorate verify ${database.name}`,
         });
       }
-      database.differences.setOwn(unfinishedRepair);
+      database.differences.beginRepair();
       return database.repairPrimary(request);
     });
   }
@@ -102,7 +100,7 @@ export class CopyRepair {
     return this.#managed.use(async (database) => {
       this.#requirePrimary();
       const { differences } = database;
-      differences.setOwn(unfinishedRepair);
+      differences.beginRepair();
       // The marker wakes idle replicas, and moves the log past the position of those that are away.
       const marker = Buffer.from(this.#runtime.random.bytes(markerIdBytes)).toString('hex');
       const written = database.verifications.write(marker);
@@ -134,7 +132,7 @@ export class CopyRepair {
     return this.#managed.use(async ({ differences }) => {
       this.#requirePrimary();
       const snapshots = await this.#managed.backup.takeSnapshot(signal);
-      if (differences.own?.message === unfinishedRepair) {
+      if (differences.hasUnfinishedRepair) {
         differences.clearOwn();
       }
       return snapshots.length;

@@ -382,7 +382,11 @@ export class Following {
       intervalMs: () => scrubIntervalMs * Math.max(1, scrubbers.size / scrubsPerInterval),
       bytesPerSecond,
       onDifference: (message) => database.differences.setOwn(message),
-      onEqual: () => database.failure() === undefined && database.differences.clearOwn(),
+      onEqual: () => {
+        if (database.failure() === undefined && !database.differences.hasUnfinishedRepair) {
+          database.differences.clearOwn();
+        }
+      },
       isDifferenceOpen: () => database.differences.own !== undefined,
     });
     scrubbers.add(scrubber);
