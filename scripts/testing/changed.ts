@@ -7,7 +7,8 @@ import { existsSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 
 /** Files that decide how every test runs. */
-const affectsAll = /^(package(-lock)?\.json|tsconfig\.json|\.ci\/|scripts\/(test|program|bundle|run|toolchain)\.|scripts\/testing\/.*\.m?[tj]s$)/;
+const affectsAll =
+  /^(package(-lock)?\.json|tsconfig\.json|\.ci\/|scripts\/(test|program|bundle|run|toolchain)\.|scripts\/testing\/.*\.m?[tj]s$)/;
 
 /** The launcher computes the path of the command line, whose server computes that of the dashboard. */
 const launcher = 'bin/launcher.mjs';
@@ -98,7 +99,9 @@ function findPaths(name: string, text: string, entries: ReadonlyMap<string, stri
     ...all(/['"`](\.\.?\/[^'"`$?\s]*\w)['"`?]/g),
     ...all(/siblingModule\('([^']+)'/g).map((module) => `${module}.ts`),
     ...all(/new URL\('([^']*)',\s*import\.meta\.url/g),
-    ...all(/(?:new URL|import)\(`([^`]*?)\$\{[^`]*`(?:,\s*import\.meta\.url|\))/g).map((start) => path.posix.dirname(`${start}x`)),
+    ...all(/(?:new URL|import)\(`([^`]*?)\$\{[^`]*`(?:,\s*import\.meta\.url|\))/g).map((start) =>
+      path.posix.dirname(`${start}x`),
+    ),
   ];
   // The product reads no files of the repository. In its strings, "quorate" and "docs/…" are parts of messages.
   if (name.startsWith('src/') && !/\.test\.ts$|\/testing\//.test(name)) {
