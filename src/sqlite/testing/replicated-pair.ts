@@ -131,6 +131,20 @@ export class ReplicatedPair implements Disposable {
     this.replica.compact();
   }
 
+  /** What a primary does when SQLite has refused to commit records that are in the log: it opens its file again, and applies them. */
+  recover(records: readonly CapturedTransaction[]): void {
+    this.primary.close();
+    {
+      using recovery = ReplicaConnection.open(this.#primaryFile);
+      recovery.begin();
+      for (const { operations, schemaHash } of records) {
+        recovery.apply(operations, schemaHash);
+      }
+      recovery.commit();
+    }
+    this.primary = PrimaryConnection.open(this.#primaryFile, this.#options);
+  }
+
   /** The replica becomes the primary, and the primary its replica. */
   swapRoles(): void {
     this.primary.close();

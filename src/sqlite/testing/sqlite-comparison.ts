@@ -185,7 +185,7 @@ export class SqliteComparison implements Disposable {
   commit(): void {
     this.endClient();
     if (this.inBatch) {
-      checking('primary', () => this.pair.primary.commit());
+      checking('primary', () => this.#commitPrimary());
       this.#plain?.keepBatch();
       for (const captured of this.#batch.splice(0).filter(({ operations }) => operations.length > 0)) {
         this.pair.captured.push(captured);
@@ -194,6 +194,27 @@ export class SqliteComparison implements Disposable {
     }
     if (this.#replayDifference !== undefined) {
       throw new Difference('replay', this.#replayDifference);
+    }
+  }
+
+  /**
+   * FTS3 fails the COMMIT of SQLite, also without Quorate, if a rollback to a savepoint has removed the `…_stat` table that it had just
+   * created. The primary then recovers from its log. Any other failure is a difference.
+   */
+  #commitPrimary(): void {
+    const { primary } = this.pair;
+    const { tables } = primary.merging.catalogue.current;
+    try {
+      primary.commit();
+    } catch (error) {
+      const lacksTable = [...tables.values()].some(
+        ({ name, sql }) => /USING fts3/i.test(sql) && !tables.has(`${name}_stat`),
+      );
+      if (!lacksTable || !isQuorateError(error) || error.message !== 'SQL logic error') {
+        throw error;
+      }
+      this.dropPlain();
+      this.pair.recover(this.#batch);
     }
   }
 
