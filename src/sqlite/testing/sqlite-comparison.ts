@@ -5,6 +5,7 @@ import { inspect, isDeepStrictEqual } from 'node:util';
 import { type ErrorCode, isQuorateError, type QuorateError } from '../../errors/interface.ts';
 import { findDamage } from '../files/database-file.ts';
 import type { PrimaryOptions } from '../primary-options.ts';
+import type { TableShape } from '../schema/table-shape.ts';
 import type { CapturedTransaction, Statement, TransactionPragmas } from '../types.ts';
 import { assertLoggedValues } from './logged-values.ts';
 import { contentOf, noChanges, type Outcome, PlainSqlite, violatedKey } from './plain-sqlite.ts';
@@ -160,7 +161,12 @@ export class SqliteComparison implements Disposable {
     const result = this.#attempt(() => this.pair.primary.endClient());
     const outcome = isQuorateError(result) ? result.message : noChanges;
     if (this.#plain !== undefined && !this.#isRefusal(result)) {
-      this.#compare(this.#plain, outcome, this.#plain.commit());
+      const alone = this.#plain.commit();
+      if (this.#isFailedFts3Commit(alone)) {
+        this.dropPlain();
+      } else {
+        this.#compare(this.#plain, outcome, alone);
+      }
     }
     if (isQuorateError(result)) {
       this.abortClient();
@@ -197,25 +203,26 @@ export class SqliteComparison implements Disposable {
     }
   }
 
-  /**
-   * FTS3 fails the COMMIT of SQLite, also without Quorate, if a rollback to a savepoint has removed the `…_stat` table that it had just
-   * created. The primary then recovers from its log. Any other failure is a difference.
-   */
   #commitPrimary(): void {
-    const { primary } = this.pair;
-    const { tables } = primary.merging.catalogue.current;
     try {
-      primary.commit();
+      this.pair.primary.commit();
     } catch (error) {
-      const lacksTable = [...tables.values()].some(
-        ({ name, sql }) => /USING fts3/i.test(sql) && !tables.has(`${name}_stat`),
-      );
-      if (!lacksTable || !isQuorateError(error) || error.message !== 'SQL logic error') {
+      if (!isQuorateError(error) || !this.#isFailedFts3Commit(error.message)) {
         throw error;
       }
       this.dropPlain();
       this.pair.recover(this.#batch);
     }
+  }
+
+  /**
+   * FTS3 fails the COMMIT of SQLite, also without Quorate, if a rollback to a savepoint has removed the `…_stat` table that it had just
+   * created. A primary then recovers the transaction from its log.
+   */
+  #isFailedFts3Commit(outcome: Outcome): boolean {
+    const { tables } = this.pair.primary.merging.catalogue.current;
+    const lacksTable = ({ name, sql }: TableShape) => /USING fts3/i.test(sql) && !tables.has(`${name}_stat`);
+    return outcome === 'SQL logic error' && tables.values().some(lacksTable);
   }
 
   /** Rolls back the batch with its completed client transactions, as after a failed write to the log. */
