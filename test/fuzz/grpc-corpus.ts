@@ -222,6 +222,18 @@ export const grpcCorpus: Readonly<Record<string, readonly object[]>> = {
   'Verification/SetRepairPhase': [{ database: 'copy', phase: 'given-up' }],
   'Verification/Positions': [{ database, txIds: [1, 2, 3] }],
   'Verification/Rejoin': [{ database: 'copy', snapshot: false }],
+  'Verification/Report': [
+    {
+      database,
+      replicaId: 'other/shop',
+      reports: [{ nodeName: 'other', message: 'differs', atMs: 5 }],
+      repairGeneration: 0,
+    },
+  ],
+  'Verification/CheckIntegrity': [{ database }],
+  'Verification/RepairCopies': [{ database, step: 'copy', replicaId: 'other/shop' }],
+  'Backups/Snapshot': [{ database }],
+  'Backups/Reload': [{ database }],
   'Backups/List': [{ target: backup.target }],
   'Backups/Log': [{ ...backup, fromMs: 0, toMs: 5 }],
   'Backups/Verify': [backup],
