@@ -1,16 +1,6 @@
 /** What the docs and examples of earlier versions show, with the package and the servers of this one. */
 import assert from 'node:assert/strict';
-import {
-  cpSync,
-  existsSync,
-  globSync,
-  mkdirSync,
-  mkdtempSync,
-  readdirSync,
-  readFileSync,
-  rmSync,
-  writeFileSync,
-} from 'node:fs';
+import { cpSync, existsSync, globSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 import { after, type TestContext, test } from 'node:test';
@@ -97,7 +87,8 @@ interface Program {
 
 function programsOf(folder: string): Program[] {
   const pages = programPages.filter((page) => hasOthers(folder, page, 'ts'));
-  const examples = readdirSync(path.join(folder, 'examples')).filter((file) => {
+  // The applications in the subfolders have tests of their own.
+  const examples = globSync('*.ts', { cwd: path.join(folder, 'examples') }).filter((file) => {
     const today = path.join(repository, 'examples', file);
     return (
       !existsSync(today) || readFileSync(today, 'utf8') !== readFileSync(path.join(folder, 'examples', file), 'utf8')
