@@ -75,7 +75,7 @@ class FakeNode implements ComparedNode {
       if (through.length > 0) {
         through.writeUInt32LE(first + i + 1);
       }
-      return { after, through, rows: 1, sizeBytes: rangeBytes, digest };
+      return { after, through, rows: 1, sizeBytes: rangeBytes, digest, generatedDigest: new Uint8Array() };
     });
   }
 }
