@@ -171,3 +171,11 @@ test('an UPDATE that sets the current time still moves unique values in the orde
   pair.run("UPDATE item SET position = position - 1, updated = datetime('now') WHERE rank > 1");
   pair.assertEqual();
 });
+
+test('an UPDATE of a column named replace moves unique values in the order of its index', () => {
+  using pair = new ReplicatedPair();
+  pair.run('CREATE TABLE item (id INTEGER PRIMARY KEY, rank, replace INTEGER UNIQUE)');
+  pair.run('CREATE INDEX by_rank ON item (rank)', 'INSERT INTO item (rank, replace) VALUES (4, 4), (3, 3), (2, 2)');
+  assert.equal(pair.run('UPDATE item SET replace = replace - 1 WHERE rank > 1').changes, 3);
+  pair.assertEqual();
+});

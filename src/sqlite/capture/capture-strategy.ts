@@ -83,7 +83,7 @@ export function captureStrategy(db: DatabaseSync, schema: SchemaSnapshot, facts:
   if (kind === 'schema') {
     return { kind: 'schema', writes };
   }
-  const table = kind === 'write' ? reorderedTable(db, schema, { ...facts, replaces: writes.replaces }) : undefined;
+  const table = kind === 'write' ? reorderedTable(db, schema, facts) : undefined;
   if (table === undefined) {
     return { kind: 'rows', writes };
   }

@@ -9,8 +9,6 @@ interface UpdateStatement {
   readonly sql: string;
   readonly effects: StatementEffects;
   readonly returnsRows: boolean;
-  /** It may replace rows. */
-  readonly replaces: boolean;
 }
 
 /**
@@ -23,7 +21,7 @@ interface UpdateStatement {
 export function reorderedTable(
   db: DatabaseSync,
   { tables }: SchemaSnapshot,
-  { sql, effects, returnsRows, replaces }: UpdateStatement,
+  { sql, effects, returnsRows }: UpdateStatement,
 ): TableShape | undefined {
   const { writtenTables, updatedColumns, readColumns, selects } = effects;
   const table = tables.get([...writtenTables][0] ?? '');
@@ -39,7 +37,7 @@ export function reorderedTable(
     effects.firesTriggers ||
     effects.isVolatile ||
     returnsRows ||
-    replaces ||
+    isUpdateOrReplace(sql) ||
     (table.replaces && mayReplace(table.sql, sql, updated))
   ) {
     return undefined;
@@ -48,6 +46,12 @@ export function reorderedTable(
   const computes = selects && [...updatedColumns].some((name) => readColumns.has(name));
   const matters = (mayClash || computes) && !copiesToChildren(tables, table, updatedColumns) && usesIndex(db, sql);
   return matters ? table : undefined;
+}
+
+/** A table or column can be named `replace`, too. */
+function isUpdateOrReplace(sql: string): boolean {
+  const words = tokenize(sql).map(({ text }) => text);
+  return words.some((word, i) => word === 'UPDATE' && words[i + 1] === 'OR' && words[i + 2] === 'REPLACE');
 }
 
 const uniqueViolation = /^UNIQUE constraint failed: (.*)$/s;
