@@ -266,7 +266,8 @@ export class PrimaryConnection extends WritingConnection {
   endClient(keyed?: KeyedTransaction): CapturedTransaction {
     const client = this.#openClient();
     return translated(() => {
-      this.#capture.flush();
+      // Full-text tables write their pending terms now, which can reach the size limit of the database.
+      this.#guarded(() => this.#capture.flush());
       refuseLoneTempStatement(client);
       if (client.usesTemp) {
         dropTempObjects(this.#db);
