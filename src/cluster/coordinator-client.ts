@@ -15,6 +15,8 @@ import {
   checkKey,
   checkLeaseTtl,
   checkView,
+  type MirrorListener,
+  type MirrorUpdate,
   maxCoordinatorWatches,
   maxPendingCalls,
 } from './coordinator.ts';
@@ -155,6 +157,14 @@ export class CoordinatorClient implements Coordinator {
     });
   }
 
+  renew(conditions: readonly CoordinatorCondition[], changes: readonly CoordinatorChange[]): Promise<CommitAnswer> {
+    return this.#measure('lease', async () => {
+      this.#requireOpen();
+      checkCommit(conditions, changes);
+      return await this.#coordinator.renew(conditions, changes);
+    });
+  }
+
   async openLease(ttlMs: number): Promise<CoordinatorLease> {
     const lease = await this.#observe('lease', async () => {
       checkLeaseTtl(ttlMs);
@@ -168,21 +178,33 @@ export class CoordinatorClient implements Coordinator {
     };
   }
 
+  mirror(prefix: string, listener: MirrorListener): Disposable {
+    const wants = (key: string) => listener.wants(key);
+    const update = (change: MirrorUpdate) => this.#notify(prefix, () => listener.update(change));
+    return this.#addWatch(() => this.#coordinator.mirror(prefix, { wants, update }));
+  }
+
   watch(prefix: string, listener: CoordinatorListener): Disposable {
+    const changed = () => this.#notify(prefix, () => listener.changed());
+    return this.#addWatch(() => this.#coordinator.watch(prefix, { changed }));
+  }
+
+  #notify(prefix: string, callListener: () => void): void {
+    this.#news += 1;
+    try {
+      callListener();
+    } catch (error) {
+      this.#runtime.logger.error({ err: error, prefix }, 'the handler of a coordinator watch failed');
+    }
+  }
+
+  #addWatch(open: () => Disposable): Disposable {
     if (this.#watches.size >= maxCoordinatorWatches) {
       throw new QuorateError('OVERLOADED', `limit of ${maxCoordinatorWatches} watches on the coordinator reached`, {
         details: { limit: maxCoordinatorWatches },
       });
     }
-    const changed = () => {
-      this.#news += 1;
-      try {
-        listener.changed();
-      } catch (error) {
-        this.#runtime.logger.error({ err: error, prefix }, 'the handler of a coordinator watch failed');
-      }
-    };
-    const watch = this.#coordinator.watch(prefix, { changed });
+    const watch = open();
     this.#watches.add(watch);
     return {
       [Symbol.dispose]: () => {
@@ -192,12 +214,16 @@ export class CoordinatorClient implements Coordinator {
     };
   }
 
-  async #observe<Result>(name: CallName, call: () => Promise<Result>): Promise<Result> {
+  #observe<Result>(name: CallName, call: () => Promise<Result>): Promise<Result> {
+    return this.#measure(name, () => this.#limited(call));
+  }
+
+  async #measure<Result>(name: CallName, call: () => Promise<Result>): Promise<Result> {
     const { seconds, errors } = this.#calls.get(name) as CallRecord;
     const { clock } = this.#runtime;
     const sinceMs = clock.monotonicMs();
     try {
-      return await this.#limited(call);
+      return await call();
     } catch (error) {
       const { code } = asQuorateError(error);
       errors.set(code, (errors.get(code) ?? 0) + 1);
@@ -207,11 +233,15 @@ export class CoordinatorClient implements Coordinator {
     }
   }
 
-  /** @throws QuorateError OVERLOADED; CANCELLED after it was closed; errors of the call */
-  async #limited<Result>(call: () => Promise<Result>): Promise<Result> {
+  #requireOpen(): void {
     if (this.#isClosed) {
       throw new QuorateError('CANCELLED', 'the coordinator is closed');
     }
+  }
+
+  /** @throws QuorateError OVERLOADED; CANCELLED after it was closed; errors of the call */
+  async #limited<Result>(call: () => Promise<Result>): Promise<Result> {
+    this.#requireOpen();
     if (this.#pending >= maxPendingCalls) {
       throw new QuorateError('OVERLOADED', `limit of ${maxPendingCalls} concurrent calls to the coordinator reached`, {
         details: { limit: maxPendingCalls },

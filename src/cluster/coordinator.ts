@@ -17,6 +17,16 @@ export interface Coordinator extends AsyncDisposable {
   keys(prefix: string): Promise<string[]>;
   /** Applies all changes at one new revision if every condition holds, otherwise none. */
   commit(conditions: readonly CoordinatorCondition[], changes: readonly CoordinatorChange[]): Promise<CommitAnswer>;
+  /**
+   * Like `commit`, for a change that may be repeated. One round trip, on a connection of its own, never refused or delayed because
+   * of other calls. It may be applied more than once, so its conditions should not name the keys that it changes.
+   */
+  renew(conditions: readonly CoordinatorCondition[], changes: readonly CoordinatorChange[]): Promise<CommitAnswer>;
+  /**
+   * Delivers all entries under a prefix, which may be empty, and then their changes in order. The first update comes after this
+   * call has returned. The mirror survives failures of the coordinator.
+   */
+  mirror(prefix: string, listener: MirrorListener): Disposable;
   /** Opens a lease that expires `ttlMs` after its last renewal; entries attached to it are then deleted. */
   openLease(ttlMs: number): Promise<CoordinatorLease>;
   /**
@@ -24,6 +34,29 @@ export interface Coordinator extends AsyncDisposable {
    * single call; the listener reads the current state itself. The watch survives failures of the coordinator.
    */
   watch(prefix: string, listener: CoordinatorListener): Disposable;
+}
+
+export interface MirrorListener {
+  /** Whether an entry is delivered. Others are dropped as soon as they are read. */
+  wants(key: string): boolean;
+  update(update: MirrorUpdate): void;
+}
+
+export interface MirrorUpdate {
+  /**
+   * After this update, the listener has the state at this revision. A commit is never split over two updates. Changes outside the
+   * prefix need not cause an update, so a mirror may never reach the revision of a read or of a refused commit.
+   */
+  readonly revision: number;
+  /**
+   * Whether `entries` are all that exist: at first, and when changes were missed or the coordinator was restored. The revision may
+   * then be lower than before.
+   */
+  readonly isComplete: boolean;
+  /** Each key at most once in `entries` and `deletedKeys` together. */
+  readonly entries: readonly CoordinatorEntry[];
+  /** May include keys that were created after the previous update. */
+  readonly deletedKeys: readonly string[];
 }
 
 export interface CoordinatorListener {
@@ -89,7 +122,7 @@ export const maxCommitParts = 100;
 const maxCommitBytes = 1024 * 1024;
 /** Maximum size of the values in one read, in bytes. */
 export const maxViewBytes = 16 * 1024 * 1024;
-/** Maximum number of concurrent calls of one coordinator; beyond it, calls fail with OVERLOADED. */
+/** Maximum number of concurrent calls of one coordinator, not counting renewals; beyond it, calls fail with OVERLOADED. */
 export const maxPendingCalls = 1_000;
 /** Maximum number of watches of one coordinator; beyond it, calls fail with OVERLOADED. */
 export const maxCoordinatorWatches = 1_000;

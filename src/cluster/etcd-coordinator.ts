@@ -1,4 +1,4 @@
-import { type ClientDuplexStream, Metadata, type StatusObject, status } from '@grpc/grpc-js';
+import type { ClientDuplexStream, StatusObject } from '@grpc/grpc-js';
 import { isQuorateError, QuorateError } from '../errors/interface.ts';
 import type { etcd } from '../proto/interface.ts';
 import { type Backoff, createBackoff, type Runtime, Schedule } from '../runtime/interface.ts';
@@ -12,14 +12,16 @@ import {
   type CoordinatorListener,
   type CoordinatorView,
   leaseLost,
+  type MirrorListener,
   maxCoordinatorEntries,
   viewTooLarge,
 } from './coordinator.ts';
+import { EtcdMirror } from './etcd-mirror.ts';
+import { confirmation, keyRange, leaseKeepAlive, leaseName, range, toEntry, transaction } from './etcd-requests.ts';
 import {
   type EtcdAttempt,
   type EtcdError,
   type EtcdMember,
-  type EtcdRequest,
   EtcdSession,
   type EtcdSessionOptions,
   etcdUnavailable,
@@ -28,6 +30,7 @@ import {
   isLeaseNotFound,
   isTooLarge,
   reasonOf,
+  refusal,
 } from './etcd-session.ts';
 
 interface EtcdCoordinatorOptions extends EtcdSessionOptions {
@@ -44,6 +47,7 @@ export class EtcdCoordinator implements Coordinator {
   readonly #timeoutMs: number;
   readonly #session: EtcdSession;
   readonly #runtime: Runtime;
+  readonly #mirrors = new Set<EtcdMirror>();
 
   constructor(options: EtcdCoordinatorOptions, runtime: Runtime) {
     this.#prefix = options.prefix;
@@ -122,6 +126,23 @@ export class EtcdCoordinator implements Coordinator {
     }
   }
 
+  mirror(prefix: string, listener: MirrorListener): Disposable {
+    const mirror = new EtcdMirror({
+      session: this.#session,
+      runtime: this.#runtime,
+      root: this.#prefix,
+      prefix,
+      listener,
+    });
+    this.#mirrors.add(mirror);
+    return {
+      [Symbol.dispose]: () => {
+        this.#mirrors.delete(mirror);
+        mirror[Symbol.dispose]();
+      },
+    };
+  }
+
   watch(prefix: string, listener: CoordinatorListener): Disposable {
     return new EtcdWatch(this.#session, this.#runtime, this.#prefix + prefix, listener);
   }
@@ -144,19 +165,31 @@ export class EtcdCoordinator implements Coordinator {
       await to.send(confirmation(this.#prefix));
       return to.member;
     });
-    const request = {
-      compare: conditions.map((condition) => toCompare(this.#prefix, condition)),
-      success: changes.map((change) => toOperation(this.#prefix, change)),
-    };
+    const request = transaction(this.#prefix, conditions, changes);
     try {
       const leftMs = Math.max(1, endMs - clock.monotonicMs());
-      const { header, succeeded } = await this.#session.attempt(member, leftMs, (to) =>
-        to.send<etcd.TxnResponse>(({ kv }, ...call) => kv.txn(request, ...call)),
-      );
-      return { done: succeeded, revision: Number(header?.revision) };
+      return this.#answer(await this.#session.attempt(member, leftMs, (to) => to.send(request)), changes);
     } catch (error) {
       throw this.#commitFailure(member, error as EtcdError, changes);
     }
+  }
+
+  async renew(
+    conditions: readonly CoordinatorCondition[],
+    changes: readonly CoordinatorChange[],
+  ): Promise<CommitAnswer> {
+    const request = transaction(this.#prefix, conditions, changes);
+    return this.#answer(await this.#session.repeat((to) => to.send(request), { isRenewal: true }), changes);
+  }
+
+  #answer({ header, succeeded }: etcd.TxnResponse, changes: readonly CoordinatorChange[]): CommitAnswer {
+    const revision = Number(header?.revision);
+    if (succeeded) {
+      for (const mirror of this.#mirrors) {
+        mirror.expect(revision, changes);
+      }
+    }
+    return { done: succeeded, revision };
   }
 
   #commitFailure(member: EtcdMember, error: EtcdError, changes: readonly CoordinatorChange[]): QuorateError {
@@ -232,7 +265,7 @@ class EtcdWatch implements Disposable {
     stream.on('error', (error: EtcdError) => this.#end(member, stream, error));
     // Also emitted for a stream that ends without an error.
     stream.on('status', ({ details }: StatusObject) => this.#end(member, stream, refusal(details)));
-    stream.write({ requestUnion: { $case: 'createRequest', value: keyRange(this.#prefix) } });
+    stream.write({ requestUnion: { $case: 'createRequest', value: { ...keyRange(this.#prefix), startRevision: 0n } } });
     this.#askForProgress(stream);
   }
 
@@ -295,81 +328,4 @@ class EtcdWatch implements Disposable {
     }
     this.#schedule.after(this.#backoff.nextDelayMs(), () => void this.#begin());
   }
-}
-
-function refusal(reason: string): EtcdError {
-  const code = status.FAILED_PRECONDITION;
-  return Object.assign(new Error(reason), { code, details: reason, metadata: new Metadata() });
-}
-
-/** @param asked a `limit` of 0 means none */
-function range(
-  asked: Pick<etcd.RangeRequest, 'key' | 'limit'> & Partial<etcd.RangeRequest>,
-): EtcdRequest<etcd.RangeResponse> {
-  const request = { rangeEnd: Buffer.alloc(0), countOnly: false, keysOnly: false, ...asked };
-  return ({ kv }, ...call) => kv.range(request, ...call);
-}
-
-/** A minimal read that needs a majority of the members. */
-function confirmation(prefix: string): EtcdRequest<etcd.RangeResponse> {
-  return range({ key: Buffer.from(prefix), limit: 1n, countOnly: true });
-}
-
-/** Uses a new stream for each renewal, so that each has its own timeout and member. */
-function leaseKeepAlive(id: bigint): EtcdRequest<etcd.LeaseKeepAliveResponse> {
-  return ({ lease }, metadata, options, callback) => {
-    const stream = lease.leaseKeepAlive(metadata, options);
-    stream.once('data', (response: etcd.LeaseKeepAliveResponse) => {
-      callback(null, response);
-      stream.end();
-    });
-    stream.on('error', callback);
-    stream.write({ ID: id });
-  };
-}
-
-/** Values of etcd's enums CompareResult and CompareTarget. */
-const compareEqual = 0;
-const compareModRevision = 2;
-
-/** Range of all keys with a prefix, which must not be empty. */
-function keyRange(prefix: string): { key: Buffer; rangeEnd: Buffer } {
-  const key = Buffer.from(prefix);
-  const rangeEnd = Buffer.from(key);
-  // The last byte of UTF-8 text is never 255.
-  rangeEnd[rangeEnd.length - 1] = (rangeEnd.at(-1) ?? 0) + 1;
-  return { key, rangeEnd };
-}
-
-function toEntry(prefix: string, { key, value, createRevision, modRevision, lease }: etcd.KeyValue): CoordinatorEntry {
-  return {
-    key: key.toString().slice(prefix.length),
-    value: value.toString(),
-    createdRevision: Number(createRevision),
-    changedRevision: Number(modRevision),
-    leaseId: lease === 0n ? undefined : leaseName(lease),
-  };
-}
-
-function toCompare(prefix: string, { key, changedRevision }: CoordinatorCondition): etcd.Compare {
-  return {
-    result: compareEqual,
-    target: compareModRevision,
-    key: Buffer.from(prefix + key),
-    targetUnion: { $case: 'modRevision', value: BigInt(changedRevision) },
-  };
-}
-
-function toOperation(prefix: string, { key, value, leaseId }: CoordinatorChange): etcd.RequestOp {
-  const name = Buffer.from(prefix + key);
-  if (value === undefined) {
-    return { request: { $case: 'requestDeleteRange', value: { key: name } } };
-  }
-  const lease = leaseId === undefined ? 0n : BigInt(`0x${leaseId}`);
-  return { request: { $case: 'requestPut', value: { key: name, value: Buffer.from(value), lease } } };
-}
-
-/** Formats the id of a lease like etcdctl. */
-function leaseName(id: bigint): string {
-  return id.toString(16);
 }

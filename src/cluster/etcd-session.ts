@@ -41,6 +41,7 @@ export class EtcdSession implements Disposable {
   /** Members that did not answer: until when to avoid them, and the error. */
   readonly #silent = new Map<EtcdMember, { readonly untilMs: number; readonly error: EtcdError }>();
   #token: Promise<string | undefined> | undefined;
+  readonly #moveListeners = new Set<() => void>();
 
   constructor(options: EtcdSessionOptions, runtime: Runtime) {
     this.#options = options;
@@ -67,8 +68,10 @@ export class EtcdSession implements Disposable {
     this.#current = Math.max(0, this.#members.indexOf(current as EtcdMember));
     for (const member of before.filter((known) => !this.#members.includes(known))) {
       member.disconnect();
+      member.forRenewals.disconnect();
       this.#silent.delete(member);
     }
+    this.#reportMove(current);
   }
 
   /** Timeout per member in milliseconds. */
@@ -82,6 +85,21 @@ export class EtcdSession implements Disposable {
       const following = this.#members.map((_, index) => (this.#current + 1 + index) % this.#members.length);
       const isHeard = (index: number) => !this.#isSilent(this.#members[index] as EtcdMember);
       this.#current = following.find(isHeard) ?? (following[0] as number);
+      this.#reportMove(member);
+    }
+  }
+
+  /** Calls `listener` whenever the session has switched to another member. */
+  onMove(listener: () => void): Disposable {
+    this.#moveListeners.add(listener);
+    return { [Symbol.dispose]: () => this.#moveListeners.delete(listener) };
+  }
+
+  #reportMove(before: EtcdMember | undefined): void {
+    if (before !== this.#members[this.#current]) {
+      for (const listener of this.#moveListeners) {
+        listener();
+      }
     }
   }
 
@@ -102,9 +120,10 @@ export class EtcdSession implements Disposable {
 
   /**
    * Tries one member after another until one succeeds. `attempt` may run several times, so it must be idempotent.
+   * With `isRenewal`, it uses the connection that is reserved for renewals.
    * @throws the `ServiceError` of a final failure; QuorateError COORDINATOR_UNAVAILABLE, CANCELLED
    */
-  async repeat<Result>(attempt: (to: EtcdAttempt) => Promise<Result>): Promise<Result> {
+  async repeat<Result>(attempt: (to: EtcdAttempt) => Promise<Result>, { isRenewal = false } = {}): Promise<Result> {
     const { clock, timers } = this.#runtime;
     const { timeoutMs } = this.#options;
     const endMs = clock.monotonicMs() + timeoutMs;
@@ -116,7 +135,7 @@ export class EtcdSession implements Disposable {
         throw this.#unavailable(reasons);
       }
       try {
-        return await this.attempt(member, Math.min(leftMs, this.shareMs), attempt);
+        return await this.attempt(isRenewal ? member.forRenewals : member, Math.min(leftMs, this.shareMs), attempt);
       } catch (error) {
         if (isGone(error as EtcdError) || (isTimeout(error as EtcdError) && leftMs >= this.shareMs)) {
           this.#noteSilence(member, error as EtcdError);
@@ -230,7 +249,7 @@ export class EtcdSession implements Disposable {
 /** Errors about the request itself, which the caller handles. */
 function isLastWord(error: EtcdError): boolean {
   const isOwn = error instanceof QuorateError && error.code === 'LEASE_LOST';
-  return isOwn || isLeaseNotFound(error) || isTooLarge(error);
+  return isOwn || isLeaseNotFound(error) || isTooLarge(error) || isRevisionMissing(error);
 }
 
 const channelOptions: ChannelOptions = {
@@ -266,6 +285,7 @@ export class EtcdMember implements Disposable {
   readonly #address: EtcdAddress;
   readonly #clock: Clock;
   #clients: EtcdClients | undefined;
+  #forRenewals: EtcdMember | undefined;
   #closed = false;
 
   constructor(address: EtcdAddress, clock: Clock) {
@@ -287,6 +307,12 @@ export class EtcdMember implements Disposable {
     return this.#clients;
   }
 
+  /** The same member over a second connection, on which renewals do not wait behind large reads or many calls. */
+  get forRenewals(): EtcdMember {
+    this.#forRenewals ??= new EtcdMember(this.#address, this.#clock);
+    return this.#forRenewals;
+  }
+
   get isConnected(): boolean {
     return this.#clients !== undefined && isConnected(this.#clients.kv);
   }
@@ -301,6 +327,7 @@ export class EtcdMember implements Disposable {
   [Symbol.dispose](): void {
     this.#closed = true;
     this.disconnect();
+    this.#forRenewals?.[Symbol.dispose]();
   }
 
   /** Sends a request. Rejects with gRPC's `ServiceError`. */
@@ -410,6 +437,7 @@ type FailureKind = 'authenticate' | 'elsewhere' | 'final';
 /** etcd reports some errors only as texts; these are from api/v3rpc/rpctypes/error.go. */
 const tokenTexts = /invalid auth token|revision of auth store is old|user name is empty/;
 const leaseText = /requested lease not found/;
+const revisionTexts = /required revision (has been compacted|is a future revision)/;
 const notEnabledText = /authentication is not enabled/;
 const finalTexts = /permission denied|invalid user ID or password|database space exceeded/;
 const finalStatuses: ReadonlySet<number> = new Set([status.INVALID_ARGUMENT, status.UNIMPLEMENTED]);
@@ -444,6 +472,17 @@ export function failureKind(error: EtcdError): FailureKind {
 
 export function isLeaseNotFound(error: EtcdError): boolean {
   return !(error instanceof QuorateError) && leaseText.test(error.details);
+}
+
+/** Whether etcd has compacted the requested revision, or has not reached it. */
+export function isRevisionMissing(error: EtcdError): boolean {
+  return !(error instanceof QuorateError) && revisionTexts.test(error.details);
+}
+
+/** The error for a stream that ended without one of gRPC. */
+export function refusal(reason: string): EtcdError {
+  const code = status.FAILED_PRECONDITION;
+  return Object.assign(new Error(reason), { code, details: reason, metadata: new Metadata() });
 }
 
 function isAuthenticationOff(error: EtcdError): boolean {

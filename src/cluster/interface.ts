@@ -9,6 +9,8 @@ export {
   type CoordinatorListener,
   type CoordinatorSettings,
   type CoordinatorView,
+  type MirrorListener,
+  type MirrorUpdate,
   maxCoordinatorEntries,
   maxCoordinatorValueBytes,
 } from './coordinator.ts';

@@ -10,9 +10,10 @@ import type {
   CoordinatorLease,
   CoordinatorListener,
   CoordinatorView,
+  MirrorListener,
 } from './coordinator.ts';
 import { LocalFile, LocalGenerations } from './local-generations.ts';
-import type { LocalStore } from './local-store.ts';
+import type { LocalCursor, LocalStore } from './local-store.ts';
 
 /** Milliseconds between attempts to lock the file; locks usually last less than one. */
 const lockRetryMs = 2;
@@ -79,6 +80,19 @@ export class LocalCoordinator implements Coordinator {
     return this.#change((store) => store.commit(conditions, changes));
   }
 
+  renew(conditions: readonly CoordinatorCondition[], changes: readonly CoordinatorChange[]): Promise<CommitAnswer> {
+    return this.commit(conditions, changes);
+  }
+
+  mirror(prefix: string, listener: MirrorListener): Disposable {
+    let cursor: LocalCursor | undefined;
+    return this.#watches.add(() => {
+      const changes = this.#file.read((store) => store.changesSince(cursor, prefix, (key) => listener.wants(key)));
+      cursor = changes.cursor;
+      listener.update(changes.update);
+    });
+  }
+
   async openLease(ttlMs: number): Promise<CoordinatorLease> {
     const id = Buffer.from(this.#runtime.random.bytes(8)).toString('hex');
     await this.#change((store) => store.openLease(id, ttlMs));
@@ -91,7 +105,14 @@ export class LocalCoordinator implements Coordinator {
   }
 
   watch(prefix: string, listener: CoordinatorListener): Disposable {
-    return this.#watches.add(prefix, listener);
+    let known: string | undefined;
+    return this.#watches.add(() => {
+      const trace = this.#file.read((store) => store.trace(prefix));
+      if (trace !== known) {
+        known = trace;
+        listener.changed();
+      }
+    });
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
@@ -188,19 +209,12 @@ function unavailable(error: QuorateError, timeoutMs: number): QuorateError {
 /** Milliseconds between checks for changes of other processes; a check takes a few microseconds. */
 const watchIntervalMs = 20;
 
-interface LocalWatch {
-  readonly prefix: string;
-  readonly listener: CoordinatorListener;
-  /** State for which the listener was last called. */
-  trace: string | undefined;
-}
-
 /** Polls the file for changes and removes expired leases, as long as there are watches. */
 class LocalWatches implements Disposable {
   readonly #file: LocalFile;
   readonly #runtime: Runtime;
   readonly #machine: Machine;
-  readonly #watches = new Set<LocalWatch>();
+  readonly #watches = new Set<() => void>();
   readonly #schedule: Schedule;
   /** Values at the last check. */
   #dataVersion: string | undefined;
@@ -215,8 +229,7 @@ class LocalWatches implements Disposable {
     this.#schedule = new Schedule(runtime.timers);
   }
 
-  add(prefix: string, listener: CoordinatorListener): Disposable {
-    const watch: LocalWatch = { prefix, listener, trace: undefined };
+  add(watch: () => void): Disposable {
     this.#watches.add(watch);
     this.#revision = -1;
     this.checkSoon();
@@ -257,12 +270,8 @@ class LocalWatches implements Disposable {
   #compare(): void {
     const { revision, nextEndMs } = this.#file.read((store) => store.overview());
     if (revision !== this.#revision) {
-      for (const watch of [...this.#watches]) {
-        const trace = this.#file.read((store) => store.trace(watch.prefix));
-        if (trace !== watch.trace) {
-          watch.trace = trace;
-          watch.listener.changed();
-        }
+      for (const watch of this.#watches) {
+        watch();
       }
     }
     this.#revision = revision;

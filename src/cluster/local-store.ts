@@ -8,6 +8,7 @@ import {
   type CoordinatorEntry,
   type CoordinatorView,
   leaseLost,
+  type MirrorUpdate,
   maxCoordinatorEntries,
 } from './coordinator.ts';
 
@@ -17,9 +18,16 @@ const formatVersion = 1;
 const maxStoredEntries = 100_000;
 const maxStoredLeases = 1_000;
 
+/** Number of changes that the file remembers. A mirror that has missed more reads all entries again. */
+const maxLoggedChanges = 10_000;
+
 /** Appended to a prefix, it sorts after all keys with that prefix. */
 const lastCharacter = '\u{10ffff}';
 
+/**
+ * Triggers fill the table `changes`, so that it also has the changes of nodes of earlier versions, which do not know it. It is not
+ * copied into the next file.
+ */
 const schema = `
   CREATE TABLE IF NOT EXISTS state (
     id INTEGER PRIMARY KEY CHECK (id = 1),
@@ -41,12 +49,25 @@ const schema = `
     lease_id TEXT
   ) STRICT, WITHOUT ROWID;
   CREATE INDEX IF NOT EXISTS entries_of_lease ON entries (lease_id);
+  CREATE TABLE IF NOT EXISTS changes (id INTEGER PRIMARY KEY, key TEXT NOT NULL) STRICT;
+  CREATE TRIGGER IF NOT EXISTS log_insert AFTER INSERT ON entries BEGIN INSERT INTO changes (key) VALUES (new.key); END;
+  CREATE TRIGGER IF NOT EXISTS log_update AFTER UPDATE ON entries BEGIN INSERT INTO changes (key) VALUES (new.key); END;
+  CREATE TRIGGER IF NOT EXISTS log_delete AFTER DELETE ON entries BEGIN INSERT INTO changes (key) VALUES (old.key); END;
+  CREATE TRIGGER IF NOT EXISTS trim_changes AFTER INSERT ON changes BEGIN
+    DELETE FROM changes WHERE id <= new.id - ${maxLoggedChanges};
+  END;
 `;
 
 /** Matches expired leases, including those from before a reboot, which end later than now plus their whole duration. */
 const ended = '(ends_at_ms <= :now OR ends_at_ms > :now + ttl_ms)'.replaceAll(':now', '?1');
 
 const tables = ['state', 'leases', 'entries'] as const;
+
+/** How far a mirror has read the changes of a file. */
+export interface LocalCursor {
+  readonly store: LocalStore;
+  readonly changeId: number;
+}
 
 /** Content of a file of the coordinator `local`, and the rules for changing it. No call waits for other processes. */
 export class LocalStore implements Disposable {
@@ -125,6 +146,32 @@ export class LocalStore implements Disposable {
   keys(prefix: string): string[] {
     const sql = 'SELECT key FROM entries WHERE key >= ? AND key < ? ORDER BY key';
     return this.#current(() => this.#file.rows(sql, prefix, prefix + lastCharacter).map(({ key }) => String(key)));
+  }
+
+  /** Reads the wanted entries under a prefix that have changed since a cursor, or all of them if that is not known. */
+  changesSince(
+    cursor: LocalCursor | undefined,
+    prefix: string,
+    wants: (key: string) => boolean,
+  ): { readonly update: MirrorUpdate; readonly cursor: LocalCursor } {
+    return this.#current((revision) => {
+      const changeId = Number(this.#file.rows('SELECT max(id) AS id FROM changes')[0]?.id ?? 0);
+      const isComplete = cursor?.store !== this || changeId - cursor.changeId > maxLoggedChanges;
+      const rows = isComplete
+        ? this.#file.rows('SELECT key FROM entries WHERE key >= ? AND key < ?', prefix, prefix + lastCharacter)
+        : this.#file.rows('SELECT DISTINCT key FROM changes WHERE id > ?', cursor.changeId);
+      const entries: CoordinatorEntry[] = [];
+      const deletedKeys: string[] = [];
+      for (const key of rows.map((row) => String(row.key)).filter((key) => key.startsWith(prefix) && wants(key))) {
+        const [entry] = this.#entries('WHERE key = ?', key);
+        if (entry === undefined) {
+          deletedKeys.push(key);
+        } else {
+          entries.push(entry);
+        }
+      }
+      return { update: { revision, isComplete, entries, deletedKeys }, cursor: { store: this, changeId } };
+    });
   }
 
   /** Changes whenever anything under the prefix changes: changes raise the second number, deletions lower the first. */

@@ -13,6 +13,7 @@ import {
 import { createNodeRuntime } from '../../src/runtime/interface.ts';
 import { assertInTime } from '../failures.ts';
 import { eventually, until } from '../until.ts';
+import { Mirrored } from './mirrored.ts';
 import { CoordinatorProcess } from './process-handle.ts';
 
 /** Milliseconds in which a watch of another process sees a change, also on a busy machine. */
@@ -251,6 +252,32 @@ export function testSemantics(subject: SemanticsSubject): void {
     assert.deepEqual((await coordinator.list(`${prefix}nothing`)).entries, []);
   });
 
+  test(`${name}: a mirror has the wanted entries under its prefix, and follows whole commits and renewals`, async (t) => {
+    const coordinator = await open(t);
+    const writer = await open(t);
+    const prefix = freshPrefix();
+    const put = (value: string | undefined, ...names: string[]) => names.map((end) => ({ key: prefix + end, value }));
+    await writer.commit([], [...put('0', 'a', 'b', 'gone', 'unwanted'), { key: freshPrefix(), value: 'outside' }]);
+    const mirrored = new Mirrored(t, coordinator, prefix);
+    await mirrored.until('gone');
+    assert.deepEqual(mirrored.values(), { a: '0', b: '0', gone: '0' });
+    await writer.commit([], put(undefined, 'gone'));
+    await Promise.all(['1', '2', '3'].map((value) => writer.commit([], put(value, 'a', 'b', 'unwanted'))));
+    const epoch = await writer.commit([], put('', 'epoch'));
+    const renew = (changedRevision: number, value: string) =>
+      coordinator.renew([{ key: `${prefix}epoch`, changedRevision }], put(value, 'a', 'b'));
+    assert.equal((await renew(epoch.revision, 'renewed')).done, true);
+    assert.equal((await renew(epoch.revision - 1, 'refused')).done, false);
+    await mirrored.reach((await writer.commit([], put('last', 'unwanted'))).revision);
+    assert.deepEqual(mirrored.values(), { a: 'renewed', b: 'renewed', epoch: '' });
+    assert.deepEqual(mirrored.entries.get(`${prefix}a`), await writer.get(`${prefix}a`));
+    assert.equal(mirrored.completeUpdates, 1);
+    for (const { entries } of mirrored.updates) {
+      const revisionOf = (end: string) => entries.find(({ key }) => key === prefix + end)?.changedRevision;
+      assert.equal(revisionOf('a'), revisionOf('b'));
+    }
+  });
+
   test(`${name}: a lease that is renewed stays, and one that is not takes its keys with it`, async (t) => {
     const coordinator = await open(t);
     const prefix = freshPrefix();
@@ -401,6 +428,9 @@ export function testSemantics(subject: SemanticsSubject): void {
     await assert.rejects(coordinator.list(prefix), { code: 'RESULT_TOO_LARGE' });
     const keys = Array.from({ length: maxCoordinatorEntries + 1 }, (_, i) => key(i));
     assert.deepEqual(await coordinator.keys(prefix), keys);
+    const mirrored = new Mirrored(t, coordinator, prefix);
+    await mirrored.until('0000');
+    assert.deepEqual(mirrored.updates[0]?.entries.map((entry) => entry.key).sort(), keys);
     for (let i = 0; i <= maxCoordinatorEntries; i += 100) {
       await coordinator.commit(
         [],

@@ -6,9 +6,23 @@ import type {
   CoordinatorCondition,
   CoordinatorEntry,
   CoordinatorView,
+  MirrorUpdate,
 } from '../../../src/cluster/interface.ts';
 import type { ScheduledEvent, SimulatedTime } from '../simulated-time.ts';
 import { world } from '../simulated-time.ts';
+
+/** The changes that one mirror has not taken yet. */
+export interface ChangeFeed extends Disposable {
+  /** Everything that has changed since the last call; undefined if nothing has. */
+  take(wants: (key: string) => boolean): MirrorUpdate | undefined;
+}
+
+interface Subscription {
+  readonly prefix: string;
+  readonly notify: () => void;
+  /** Undefined if the next update must be complete. */
+  changedKeys: Set<string> | undefined;
+}
 
 /** A coordinator that is right by construction: one map, one revision, one thing at a time. It survives everything, unless a copy is restored. */
 export class CoordinatorServer {
@@ -18,6 +32,7 @@ export class CoordinatorServer {
   readonly #entries = new Map<string, CoordinatorEntry>();
   readonly #leases = new Map<string, { readonly ttlMs: number; end: ScheduledEvent }>();
   readonly #watches = new Set<{ readonly prefix: string; readonly changed: () => void }>();
+  readonly #subscriptions = new Set<Subscription>();
   #revision = 1;
   #downUntilMs = 0;
 
@@ -40,6 +55,10 @@ export class CoordinatorServer {
         this.#entries.set(key, entry);
       }
       this.#revision = revision;
+      for (const subscription of this.#subscriptions) {
+        subscription.changedKeys = undefined;
+        subscription.notify();
+      }
       for (const { changed } of this.#watches) {
         changed();
       }
@@ -90,6 +109,12 @@ export class CoordinatorServer {
         this.#entries.set(key, { key, value, createdRevision, changedRevision, leaseId });
       }
     }
+    for (const { prefix, notify, changedKeys } of this.#subscriptions) {
+      for (const { key } of changes.filter((change) => change.key.startsWith(prefix))) {
+        changedKeys?.add(key);
+      }
+      notify();
+    }
     for (const { prefix, changed } of this.#watches) {
       if (changes.some(({ key }) => key.startsWith(prefix))) {
         changed();
@@ -127,6 +152,31 @@ export class CoordinatorServer {
     }
   }
 
+  /** Calls `notify` when the feed may have a new update. Its first update is there at once. */
+  subscribe(prefix: string, notify: () => void): ChangeFeed {
+    const subscription: Subscription = { prefix, notify, changedKeys: undefined };
+    this.#subscriptions.add(subscription);
+    return {
+      take: (wants) => this.#takeUpdate(subscription, wants),
+      [Symbol.dispose]: () => void this.#subscriptions.delete(subscription),
+    };
+  }
+
+  #takeUpdate(subscription: Subscription, wants: (key: string) => boolean): MirrorUpdate | undefined {
+    const { prefix, changedKeys } = subscription;
+    if (changedKeys?.size === 0 || !this.#subscriptions.has(subscription)) {
+      return undefined;
+    }
+    subscription.changedKeys = new Set();
+    const keys = [...(changedKeys ?? this.keys(prefix))].filter(wants);
+    return {
+      revision: this.#revision,
+      isComplete: changedKeys === undefined,
+      entries: keys.flatMap((key) => this.#entries.get(key) ?? []),
+      deletedKeys: keys.filter((key) => !this.#entries.has(key)),
+    };
+  }
+
   watch(prefix: string, changed: () => void): Disposable {
     const watch = { prefix, changed };
     this.#watches.add(watch);
@@ -141,6 +191,18 @@ export function directCoordinator(server: CoordinatorServer): Coordinator {
     list: async (prefix) => server.list(prefix),
     keys: async (prefix) => server.keys(prefix),
     commit: async (conditions, changes) => server.commit(conditions, changes),
+    renew: async (conditions, changes) => server.commit(conditions, changes),
+    mirror: (prefix, listener) => {
+      const deliver = () => {
+        const update = feed.take((key) => listener.wants(key));
+        if (update !== undefined) {
+          listener.update(update);
+        }
+      };
+      const feed = server.subscribe(prefix, () => queueMicrotask(deliver));
+      queueMicrotask(deliver);
+      return feed;
+    },
     watch: (prefix, { changed }) => server.watch(prefix, changed),
   };
   return calls as Coordinator;

@@ -1,5 +1,11 @@
 import { checkCommit, checkKey, checkLeaseTtl } from '../../../src/cluster/coordinator.ts';
-import type { Coordinator, CoordinatorLease, CoordinatorListener } from '../../../src/cluster/interface.ts';
+import type {
+  Coordinator,
+  CoordinatorLease,
+  CoordinatorListener,
+  MirrorListener,
+  MirrorUpdate,
+} from '../../../src/cluster/interface.ts';
 import { QuorateError } from '../../../src/errors/interface.ts';
 import type { SimulatedTime } from '../simulated-time.ts';
 import type { Calls, Endpoint } from './calls.ts';
@@ -49,6 +55,48 @@ export class SimulatedCoordinator implements Coordinator {
   async commit(...commit: Parameters<Coordinator['commit']>) {
     checkCommit(...commit);
     return await this.#call(() => this.#server.commit(...commit));
+  }
+
+  renew(...commit: Parameters<Coordinator['renew']>) {
+    return this.commit(...commit);
+  }
+
+  /** One update is on its way at a time, so that updates arrive in order, and are outdated when they do. */
+  mirror(prefix: string, listener: MirrorListener): Disposable {
+    const { calls, time, onError } = this.#options;
+    const { name, process } = this.#node;
+    let isOver = false;
+    let isWaiting = false;
+    const deliver = (update: MirrorUpdate | undefined) => {
+      isWaiting = false;
+      try {
+        if (update !== undefined && !isOver && !this.#isClosed) {
+          listener.update(update);
+        }
+      } catch (error) {
+        onError(error);
+      }
+      send();
+    };
+    const send = () => {
+      if (isOver || isWaiting || this.#isClosed || process === undefined || !process.alive) {
+        return;
+      }
+      const isReachable = !this.#server.isDown && !calls.isCut(this.#server.name, name);
+      const update = isReachable ? feed.take((key) => listener.wants(key)) : undefined;
+      if (update !== undefined || !isReachable) {
+        isWaiting = true;
+        time.after(isReachable ? calls.maxDelayMs / 2 : reconnectMs, process, () => deliver(update));
+      }
+    };
+    const feed = this.#server.subscribe(prefix, send);
+    send();
+    return {
+      [Symbol.dispose]: () => {
+        isOver = true;
+        feed[Symbol.dispose]();
+      },
+    };
   }
 
   async openLease(ttlMs: number): Promise<CoordinatorLease> {

@@ -52,6 +52,8 @@ export interface RangeRequest {
   /** First key after the range; without it, the range is the single key. */
   rangeEnd: Buffer;
   limit: bigint;
+  /** 0: the current one. */
+  revision: bigint;
   keysOnly: boolean;
   countOnly: boolean;
 }
@@ -59,6 +61,8 @@ export interface RangeRequest {
 export interface RangeResponse {
   header?: ResponseHeader | undefined;
   kvs: KeyValue[];
+  /** Whether the limit has left out keys. */
+  more: boolean;
 }
 
 export interface PutRequest {
@@ -107,10 +111,11 @@ export interface WatchRequest {
   } | undefined;
 }
 
-/** Starts at the current revision. */
 export interface WatchCreateRequest {
   key: Buffer;
   rangeEnd: Buffer;
+  /** Revision of the first events; 0: the next one. */
+  startRevision: bigint;
 }
 
 /** Requests a response without events. */
@@ -121,11 +126,17 @@ export interface WatchResponse {
   header?: ResponseHeader | undefined;
   created: boolean;
   canceled: boolean;
+  /** Set if the events from the start revision are compacted. */
+  compactRevision: bigint;
   cancelReason: string;
   events: Event[];
 }
 
 export interface Event {
+  /** Enum: 0 is PUT, and 1 is DELETE. */
+  type: number;
+  /** After a deletion, only the key and the revision of the deletion. */
+  kv?: KeyValue | undefined;
 }
 
 export interface LeaseGrantRequest {
@@ -504,7 +515,14 @@ export const KeyValue: MessageFns<KeyValue> = {
 };
 
 function createBaseRangeRequest(): RangeRequest {
-  return { key: Buffer.alloc(0), rangeEnd: Buffer.alloc(0), limit: 0n, keysOnly: false, countOnly: false };
+  return {
+    key: Buffer.alloc(0),
+    rangeEnd: Buffer.alloc(0),
+    limit: 0n,
+    revision: 0n,
+    keysOnly: false,
+    countOnly: false,
+  };
 }
 
 export const RangeRequest: MessageFns<RangeRequest> = {
@@ -520,6 +538,12 @@ export const RangeRequest: MessageFns<RangeRequest> = {
         throw new globalThis.Error("value provided for field message.limit of type int64 too large");
       }
       writer.uint32(24).int64(message.limit);
+    }
+    if (message.revision !== 0n) {
+      if (BigInt.asIntN(64, message.revision) !== message.revision) {
+        throw new globalThis.Error("value provided for field message.revision of type int64 too large");
+      }
+      writer.uint32(32).int64(message.revision);
     }
     if (message.keysOnly !== false) {
       writer.uint32(64).bool(message.keysOnly);
@@ -567,6 +591,14 @@ export const RangeRequest: MessageFns<RangeRequest> = {
             message.limit = reader.int64() as bigint;
             continue;
           }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.revision = reader.int64() as bigint;
+            continue;
+          }
           case 8: {
             if (tag !== 64) {
               break;
@@ -604,6 +636,7 @@ export const RangeRequest: MessageFns<RangeRequest> = {
         ? Buffer.from(bytesFromBase64(object.range_end))
         : Buffer.alloc(0),
       limit: isSet(object.limit) ? BigInt(object.limit) : 0n,
+      revision: isSet(object.revision) ? BigInt(object.revision) : 0n,
       keysOnly: isSet(object.keysOnly)
         ? globalThis.Boolean(object.keysOnly)
         : isSet(object.keys_only)
@@ -619,7 +652,7 @@ export const RangeRequest: MessageFns<RangeRequest> = {
 };
 
 function createBaseRangeResponse(): RangeResponse {
-  return { header: undefined, kvs: [] };
+  return { header: undefined, kvs: [], more: false };
 }
 
 export const RangeResponse: MessageFns<RangeResponse> = {
@@ -629,6 +662,9 @@ export const RangeResponse: MessageFns<RangeResponse> = {
     }
     for (const v of message.kvs) {
       KeyValue.encode(v!, writer.uint32(18).fork()).join();
+    }
+    if (message.more !== false) {
+      writer.uint32(24).bool(message.more);
     }
     return writer;
   },
@@ -662,6 +698,14 @@ export const RangeResponse: MessageFns<RangeResponse> = {
             message.kvs.push(KeyValue.decode(reader, reader.uint32()));
             continue;
           }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.more = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -678,6 +722,7 @@ export const RangeResponse: MessageFns<RangeResponse> = {
     return {
       header: isSet(object.header) ? ResponseHeader.fromJSON(object.header) : undefined,
       kvs: globalThis.Array.isArray(object?.kvs) ? object.kvs.map((e: any) => KeyValue.fromJSON(e)) : [],
+      more: isSet(object.more) ? globalThis.Boolean(object.more) : false,
     };
   },
 };
@@ -1192,7 +1237,7 @@ export const WatchRequest: MessageFns<WatchRequest> = {
 };
 
 function createBaseWatchCreateRequest(): WatchCreateRequest {
-  return { key: Buffer.alloc(0), rangeEnd: Buffer.alloc(0) };
+  return { key: Buffer.alloc(0), rangeEnd: Buffer.alloc(0), startRevision: 0n };
 }
 
 export const WatchCreateRequest: MessageFns<WatchCreateRequest> = {
@@ -1202,6 +1247,12 @@ export const WatchCreateRequest: MessageFns<WatchCreateRequest> = {
     }
     if (message.rangeEnd.length !== 0) {
       writer.uint32(18).bytes(message.rangeEnd);
+    }
+    if (message.startRevision !== 0n) {
+      if (BigInt.asIntN(64, message.startRevision) !== message.startRevision) {
+        throw new globalThis.Error("value provided for field message.startRevision of type int64 too large");
+      }
+      writer.uint32(24).int64(message.startRevision);
     }
     return writer;
   },
@@ -1235,6 +1286,14 @@ export const WatchCreateRequest: MessageFns<WatchCreateRequest> = {
             message.rangeEnd = Buffer.from(reader.bytes());
             continue;
           }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.startRevision = reader.int64() as bigint;
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1255,6 +1314,11 @@ export const WatchCreateRequest: MessageFns<WatchCreateRequest> = {
         : isSet(object.range_end)
         ? Buffer.from(bytesFromBase64(object.range_end))
         : Buffer.alloc(0),
+      startRevision: isSet(object.startRevision)
+        ? BigInt(object.startRevision)
+        : isSet(object.start_revision)
+        ? BigInt(object.start_revision)
+        : 0n,
     };
   },
 };
@@ -1299,7 +1363,7 @@ export const WatchProgressRequest: MessageFns<WatchProgressRequest> = {
 };
 
 function createBaseWatchResponse(): WatchResponse {
-  return { header: undefined, created: false, canceled: false, cancelReason: "", events: [] };
+  return { header: undefined, created: false, canceled: false, compactRevision: 0n, cancelReason: "", events: [] };
 }
 
 export const WatchResponse: MessageFns<WatchResponse> = {
@@ -1312,6 +1376,12 @@ export const WatchResponse: MessageFns<WatchResponse> = {
     }
     if (message.canceled !== false) {
       writer.uint32(32).bool(message.canceled);
+    }
+    if (message.compactRevision !== 0n) {
+      if (BigInt.asIntN(64, message.compactRevision) !== message.compactRevision) {
+        throw new globalThis.Error("value provided for field message.compactRevision of type int64 too large");
+      }
+      writer.uint32(40).int64(message.compactRevision);
     }
     if (message.cancelReason !== "") {
       writer.uint32(50).string(message.cancelReason);
@@ -1359,6 +1429,14 @@ export const WatchResponse: MessageFns<WatchResponse> = {
             message.canceled = reader.bool();
             continue;
           }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.compactRevision = reader.int64() as bigint;
+            continue;
+          }
           case 6: {
             if (tag !== 50) {
               break;
@@ -1392,6 +1470,11 @@ export const WatchResponse: MessageFns<WatchResponse> = {
       header: isSet(object.header) ? ResponseHeader.fromJSON(object.header) : undefined,
       created: isSet(object.created) ? globalThis.Boolean(object.created) : false,
       canceled: isSet(object.canceled) ? globalThis.Boolean(object.canceled) : false,
+      compactRevision: isSet(object.compactRevision)
+        ? BigInt(object.compactRevision)
+        : isSet(object.compact_revision)
+        ? BigInt(object.compact_revision)
+        : 0n,
       cancelReason: isSet(object.cancelReason)
         ? globalThis.String(object.cancelReason)
         : isSet(object.cancel_reason)
@@ -1403,11 +1486,17 @@ export const WatchResponse: MessageFns<WatchResponse> = {
 };
 
 function createBaseEvent(): Event {
-  return {};
+  return { type: 0, kv: undefined };
 }
 
 export const Event: MessageFns<Event> = {
-  encode(_: Event, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+  encode(message: Event, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.type !== 0) {
+      writer.uint32(8).int32(message.type);
+    }
+    if (message.kv !== undefined) {
+      KeyValue.encode(message.kv, writer.uint32(18).fork()).join();
+    }
     return writer;
   },
 
@@ -1424,6 +1513,22 @@ export const Event: MessageFns<Event> = {
       while (reader.pos < end) {
         const tag = reader.uint32();
         switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.type = reader.int32();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.kv = KeyValue.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1436,8 +1541,11 @@ export const Event: MessageFns<Event> = {
     }
   },
 
-  fromJSON(_: any): Event {
-    return {};
+  fromJSON(object: any): Event {
+    return {
+      type: isSet(object.type) ? globalThis.Number(object.type) : 0,
+      kv: isSet(object.kv) ? KeyValue.fromJSON(object.kv) : undefined,
+    };
   },
 };
 

@@ -1,0 +1,93 @@
+/** Translates between the coordinator's types and the messages of etcd. */
+import type { etcd } from '../proto/interface.ts';
+import type { CoordinatorChange, CoordinatorCondition, CoordinatorEntry } from './coordinator.ts';
+import type { EtcdRequest } from './etcd-session.ts';
+
+/** @param asked a `limit` of 0 means none */
+export function range(
+  asked: Pick<etcd.RangeRequest, 'key' | 'limit'> & Partial<etcd.RangeRequest>,
+): EtcdRequest<etcd.RangeResponse> {
+  const request = { rangeEnd: Buffer.alloc(0), revision: 0n, countOnly: false, keysOnly: false, ...asked };
+  return ({ kv }, ...call) => kv.range(request, ...call);
+}
+
+/** A minimal read that needs a majority of the members. */
+export function confirmation(prefix: string): EtcdRequest<etcd.RangeResponse> {
+  return range({ key: Buffer.from(prefix), limit: 1n, countOnly: true });
+}
+
+/** A transaction on keys under a prefix. */
+export function transaction(
+  prefix: string,
+  conditions: readonly CoordinatorCondition[],
+  changes: readonly CoordinatorChange[],
+): EtcdRequest<etcd.TxnResponse> {
+  const request = {
+    compare: conditions.map((condition) => toCompare(prefix, condition)),
+    success: changes.map((change) => toOperation(prefix, change)),
+  };
+  return ({ kv }, ...call) => kv.txn(request, ...call);
+}
+
+/** Uses a new stream for each renewal, so that each has its own timeout and member. */
+export function leaseKeepAlive(id: bigint): EtcdRequest<etcd.LeaseKeepAliveResponse> {
+  return ({ lease }, metadata, options, callback) => {
+    const stream = lease.leaseKeepAlive(metadata, options);
+    stream.once('data', (response: etcd.LeaseKeepAliveResponse) => {
+      callback(null, response);
+      stream.end();
+    });
+    stream.on('error', callback);
+    stream.write({ ID: id });
+  };
+}
+
+/** Values of etcd's enums CompareResult and CompareTarget. */
+const compareEqual = 0;
+const compareModRevision = 2;
+
+/** Range of all keys with a prefix, which must not be empty. */
+export function keyRange(prefix: string): { key: Buffer; rangeEnd: Buffer } {
+  const key = Buffer.from(prefix);
+  const rangeEnd = Buffer.from(key);
+  // The last byte of UTF-8 text is never 255.
+  rangeEnd[rangeEnd.length - 1] = (rangeEnd.at(-1) ?? 0) + 1;
+  return { key, rangeEnd };
+}
+
+/** Converts an entry of etcd, and removes the prefix from its key. */
+export function toEntry(
+  prefix: string,
+  { key, value, createRevision, modRevision, lease }: etcd.KeyValue,
+): CoordinatorEntry {
+  return {
+    key: key.toString().slice(prefix.length),
+    value: value.toString(),
+    createdRevision: Number(createRevision),
+    changedRevision: Number(modRevision),
+    leaseId: lease === 0n ? undefined : leaseName(lease),
+  };
+}
+
+function toCompare(prefix: string, { key, changedRevision }: CoordinatorCondition): etcd.Compare {
+  return {
+    result: compareEqual,
+    target: compareModRevision,
+    key: Buffer.from(prefix + key),
+    targetUnion: { $case: 'modRevision', value: BigInt(changedRevision) },
+  };
+}
+
+function toOperation(prefix: string, { key, value, leaseId }: CoordinatorChange): etcd.RequestOp {
+  const name = Buffer.from(prefix + key);
+  if (value === undefined) {
+    return { request: { $case: 'requestDeleteRange', value: { key: name } } };
+  }
+  const lease = leaseId === undefined ? 0n : BigInt(`0x${leaseId}`);
+  return { request: { $case: 'requestPut', value: { key: name, value: Buffer.from(value), lease } } };
+}
+
+/** Formats the id of a lease like etcdctl. */
+export function leaseName(id: bigint): string {
+  return id.toString(16);
+}
