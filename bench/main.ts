@@ -1,5 +1,5 @@
 /** `npm run bench -- NAME`: answers one question about speed. bench/README.md tells how to read the answers. */
-import { chmodSync, mkdtempSync, rmSync } from 'node:fs';
+import { chmodSync, mkdirSync, mkdtempSync, rmSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 import process from 'node:process';
@@ -23,15 +23,20 @@ const benchmarks: Readonly<Record<string, () => Promise<{ readonly benchmark: Be
   multi: () => import('./multi.ts'),
   changes: () => import('./changes.ts'),
   tenants: () => import('./tenants.ts'),
+  cluster: () => import('./cluster.ts'),
   sync: () => import('./sync.ts'),
 };
 
-const usage = `Usage: npm run bench -- NAME [--rounds N] [--seconds N] [--megabytes N] [--databases N] [--keys ORDER]
+const usage = `Usage: npm run bench -- NAME [--rounds N] [--seconds N] [--megabytes N] [--databases N] [--keys ORDER] …
 NAME is one of: ${Object.keys(benchmarks).join(', ')}
   --rounds N   how often each contestant runs
   --seconds N  how long it runs each time
   --megabytes N of the databases of snapshot, verify, memory and backup (default: 1000)
-  --databases N of \`tenants\` (default: 10000)
+  --databases N of \`tenants\` (default: 10000) and \`cluster\` (default: 5000)
+  --open N     databases that \`cluster\` keeps open (default: a tenth)
+  --phases A,B of \`cluster\`: create (always runs), rest, writes, failover-all, failover-requested, recovery
+  --keep DIR   use this new folder for the data and logs, and keep it
+  --profile    with --keep: the nodes of \`cluster\` write CPU profiles to DIR/profiles
   --keys ORDER of the index that \`write\` fills: sequential (default) or random
 `;
 
@@ -52,6 +57,13 @@ function makeDirectory(): string {
   return directory;
 }
 
+/** @throws Error if it exists */
+function makeKeptDirectory(name: string): string {
+  const directory = path.resolve(name);
+  mkdirSync(directory);
+  return directory;
+}
+
 async function main(): Promise<void> {
   const { values, positionals } = parseArgs({
     allowPositionals: true,
@@ -60,13 +72,17 @@ async function main(): Promise<void> {
       seconds: { type: 'string' },
       megabytes: { type: 'string' },
       databases: { type: 'string' },
+      open: { type: 'string' },
+      phases: { type: 'string' },
+      keep: { type: 'string' },
+      profile: { type: 'boolean', default: false },
       keys: { type: 'string' },
       help: { type: 'boolean', short: 'h' },
     },
   });
   const [name = ''] = positionals;
   const load = benchmarks[name];
-  if (values.help || load === undefined) {
+  if (values.help || load === undefined || (values.profile && values.keep === undefined)) {
     console.error(usage);
     process.exitCode = values.help ? 0 : 2;
     return;
@@ -77,9 +93,11 @@ async function main(): Promise<void> {
   const rounds = Math.ceil(positiveNumber(values.rounds, benchmark.rounds));
   const seconds = positiveNumber(values.seconds, benchmark.seconds);
   const megabytes = Math.ceil(positiveNumber(values.megabytes, 1_000));
-  const databases = Math.ceil(positiveNumber(values.databases, 10_000));
+  const databases = Math.ceil(positiveNumber(values.databases, benchmark.databases ?? 10_000));
+  const open = values.open === undefined ? undefined : Math.ceil(positiveNumber(values.open, 0));
+  const phases = values.phases?.split(',');
   const keys = values.keys === 'random' ? 'random' : 'sequential';
-  const directory = makeDirectory();
+  const directory = values.keep === undefined ? makeDirectory() : makeKeptDirectory(values.keep);
   const report = new Report(name, directory);
   report.print(benchmark.question);
   report.detail('rounds', rounds);
@@ -87,7 +105,18 @@ async function main(): Promise<void> {
   report.detail('megabytes', megabytes);
   report.detail('databases', databases);
   report.detail('keys', keys);
-  await benchmark.run({ rounds, seconds, megabytes, databases, keys, directory, report });
+  await benchmark.run({
+    rounds,
+    seconds,
+    megabytes,
+    databases,
+    open,
+    phases,
+    keys,
+    directory,
+    isProfiled: values.profile,
+    report,
+  });
   report.finish();
 }
 

@@ -8,10 +8,16 @@ export interface BenchmarkOptions {
   readonly seconds: number;
   /** Size of the databases of those that copy, compare or keep large ones. */
   readonly megabytes: number;
-  /** How many `tenants` has. */
+  /** How many `tenants` and `cluster` have. */
   readonly databases: number;
+  /** How many of them `cluster` keeps open. */
+  readonly open: number | undefined;
+  /** The phases of `cluster` that run; all if undefined. */
+  readonly phases: readonly string[] | undefined;
+  /** Whether the nodes of `cluster` write CPU profiles. */
+  readonly isProfiled: boolean;
   readonly keys: KeyOrder;
-  /** An empty folder for everything that the benchmark writes; removed afterwards. */
+  /** An empty folder for everything that the benchmark writes; removed afterwards, unless `--keep` names it. */
   readonly directory: string;
   readonly report: Report;
 }
@@ -21,5 +27,6 @@ export interface Benchmark {
   readonly question: string;
   readonly rounds: number;
   readonly seconds: number;
+  readonly databases?: number;
   run(options: BenchmarkOptions): Promise<void>;
 }

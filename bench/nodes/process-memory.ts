@@ -64,6 +64,11 @@ function unlessEnded<T>(read: () => T, otherwise: T): T {
   }
 }
 
+/** The name of the program that a process runs; empty if it has ended. */
+export function programName(pid: number): string {
+  return unlessEnded(() => readFileSync(`/proc/${pid}/comm`, 'utf8'), '').trim();
+}
+
 /** A process and all that it has started. */
 export function processTree(pid: number): number[] {
   const tasks = unlessEnded(() => readdirSync(`/proc/${pid}/task`), []);

@@ -6,6 +6,7 @@ import path from 'node:path';
 import process from 'node:process';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
+import { etcdMissing } from '../coordinators/etcd-cluster.ts';
 
 const root = fileURLToPath(new URL('../..', import.meta.url));
 
@@ -56,6 +57,19 @@ test('the benchmark of multi-primary replication checks that both servers conver
   for (const name of ['write_ratio', 'apply_vs_write', 'converge_s', 'lag_p99_ms']) {
     assert.match(stdout, new RegExp(`^figure multi\\.${name} \\d`, 'm'));
   }
+});
+
+test('the benchmark of clusters measures nodes at rest, under load and after a kill', { skip: etcdMissing }, (t) => {
+  const temporary = mkdtempSync(path.join(os.tmpdir(), 'quorate-bench-test-'));
+  t.after(() => rmSync(temporary, { recursive: true }));
+  const sizes = ['--databases=2', '--open=2', '--seconds=1.5', '--phases=rest,writes,failover-all'];
+  const { stdout, stderr, status } = runBench(['cluster', ...sizes], temporary);
+  assert.equal(status, 0, stderr);
+  rmSync(path.join(root, /written to (.*)/.exec(stdout)?.[1] ?? ''));
+  for (const name of ['create_per_s', 'etcd_requests_per_s', 'rss_mb', 'failed_writes', 'failover_all_s']) {
+    assert.match(stdout, new RegExp(`^figure cluster\\.${name} \\d`, 'm'));
+  }
+  assert.match(stdout, /^failover-all: [\d.]+ s, [1-9]\d* elections/m);
 });
 
 test('an unknown benchmark is refused with the names of those there are', () => {

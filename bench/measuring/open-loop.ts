@@ -1,0 +1,65 @@
+import { setImmediate, setTimeout as sleep } from 'node:timers/promises';
+import { asQuorateError } from '../../src/errors/interface.ts';
+
+/** A request that has ended. Times are those of `performance.now()`. */
+export interface Outcome {
+  /** When it had to be sent: a generator that falls behind does not hide the delay. */
+  readonly dueMs: number;
+  readonly endMs: number;
+  /** Code and message, if it failed. */
+  readonly error: string | undefined;
+}
+
+/** Sends requests at an even rate, whether or not earlier ones are answered. None is repeated. */
+export class OpenLoop {
+  readonly outcomes: Outcome[] = [];
+  /** When each unanswered request was due, by its number. */
+  readonly #pending = new Map<number, number>();
+  readonly #running: Promise<unknown>;
+  #isStopped = false;
+
+  /** @param ask is given 0, 1, 2 … and must have a time limit */
+  constructor(perSecond: number, ask: (index: number) => Promise<unknown>) {
+    this.#running = this.#run(perSecond, ask);
+  }
+
+  /** When the oldest unanswered request was due. */
+  get oldestPendingMs(): number | undefined {
+    return this.#pending.values().next().value;
+  }
+
+  async #run(perSecond: number, ask: (index: number) => Promise<unknown>): Promise<void> {
+    const startMs = performance.now();
+    const requests: Promise<void>[] = [];
+    for (let index = 0; !this.#isStopped; index += 1) {
+      const dueMs = startMs + (index * 1000) / perSecond;
+      const leftMs = dueMs - performance.now();
+      // A generator that is behind must still let answers and timers run.
+      await (leftMs > 0 ? sleep(leftMs) : setImmediate());
+      this.#pending.set(index, dueMs);
+      const end = (error: string | undefined) => {
+        this.#pending.delete(index);
+        this.outcomes.push({ dueMs, endMs: performance.now(), error });
+      };
+      requests.push(
+        ask(index).then(
+          () => end(undefined),
+          (error: unknown) => end(describeError(error)),
+        ),
+      );
+    }
+    await Promise.all(requests);
+  }
+
+  /** Resolves when all requests have ended. */
+  async stop(): Promise<void> {
+    this.#isStopped = true;
+    await this.#running;
+  }
+}
+
+/** The code and the message of an error without its numbers, so that errors of one kind can be counted. */
+export function describeError(thrown: unknown): string {
+  const { code, message } = asQuorateError(thrown);
+  return `${code}: ${message.replaceAll(/\d+/g, 'N')}`;
+}
