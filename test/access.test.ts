@@ -84,6 +84,7 @@ const methods: Readonly<Record<string, Expected>> = {
   '/quorate.v1.Backups/Test': forRoot(missing),
   '/quorate.v1.Backups/Snapshot': forRoot(missing),
   '/quorate.v1.Backups/Reload': forRoot(missing),
+  '/quorate.v1.Backups/ReportUploads': forRoot('ok'),
   '/quorate.v1.Backups/Restore': forRoot(badRequest),
   '/quorate.v1.Backups/CompareRows': forRoot(missing, { database }),
   '/quorate.v1.Query/Execute': onGhost(reads),

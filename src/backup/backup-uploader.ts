@@ -99,6 +99,11 @@ export class BackupUploader implements AsyncDisposable {
     await this.flush(limitMs);
   }
 
+  /** The last transaction of this node's log that can be restored from the backup; 0 while that is unknown. */
+  get savedTxId(): TxId {
+    return this.#log.end === undefined ? 0 : this.#savedTxId;
+  }
+
   status(): BackupStatus {
     const { source, store, runtime } = this.#options;
     const { chain } = this.#log;

@@ -61,4 +61,3 @@ export type {
   MemberView,
   PlannedSwitch,
 } from './types.ts';
-export { type Uploader, type UploaderCandidate, UploaderChoice } from './uploader-choice.ts';

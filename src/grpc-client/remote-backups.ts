@@ -11,6 +11,8 @@ import type {
   ListBackupsRequest,
   ListBackupsResponse,
   ReloadBackupRequest,
+  ReportUploadsRequest,
+  ReportUploadsResponse,
   RestoreRequest,
   RestoreResponse,
   TestBackupRequest,
@@ -57,6 +59,11 @@ export class RemoteBackups implements BackupArchive, BackupRestorer {
   /** Tells a member of a group that the backups of a database have changed. */
   async reload(request: ReloadBackupRequest, signal?: AbortSignal): Promise<void> {
     await unary((callback) => this.#client.reload(request, this.#metadata, callback), { signal });
+  }
+
+  /** Asks the primary of groups whether this node is to upload their backups. */
+  reportUploads(request: ReportUploadsRequest, signal?: AbortSignal): Promise<ReportUploadsResponse> {
+    return unary((callback) => this.#client.reportUploads(request, this.#metadata, callback), { signal });
   }
 
   restore(request: RestoreRequest, receive: Receiver<RestoreResponse>, signal?: AbortSignal): Promise<void> {

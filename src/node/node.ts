@@ -160,7 +160,7 @@ export class Node implements AsyncDisposable {
     const { replicationLimits } = options;
     this.#upstreamChanges = new ChangesOfUpstreams({ runtime, transport: this.#transport, limits: replicationLimits });
     this.writers = new WriterWatch({ runtime, databases: this.open, timeoutMs: limits.writerStallTimeoutMs });
-    this.backupPeers = new BackupPeers({ runtime, upstreams: this.upstreams, groups: () => this.#groups });
+    this.backupPeers = this.#newBackupPeers();
     this.databases = new DatabaseCatalog(this.#services());
     this.backupTester = this.#newBackupTester();
     this.past = new PastStates({
@@ -210,6 +210,11 @@ export class Node implements AsyncDisposable {
     const { directory, databaseLimits } = this.options;
     const { minFreeBytes } = databaseLimits;
     return problemsOf(this.databases.list(), { directory, minFreeBytes, freeBytes: this.#directory.freeBytes() });
+  }
+
+  #newBackupPeers(): BackupPeers {
+    const { runtime, identity, upstreams } = this;
+    return new BackupPeers({ runtime, nodeId: identity.nodeId, upstreams, groups: () => this.#groups });
   }
 
   #newBackupTester(): BackupTester {

@@ -234,6 +234,7 @@ export const grpcCorpus: Readonly<Record<string, readonly object[]>> = {
   'Verification/RepairCopies': [{ database, step: 'copy', replicaId: 'other/shop' }],
   'Backups/Snapshot': [{ database }],
   'Backups/Reload': [{ database }],
+  'Backups/ReportUploads': [{ nodeId: 'a', reports: [{ database, canUpload: true, savedTxId: 1 }] }],
   'Backups/List': [{ target: backup.target }],
   'Backups/Log': [{ ...backup, fromMs: 0, toMs: 5 }],
   'Backups/Verify': [backup],

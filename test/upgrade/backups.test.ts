@@ -129,7 +129,9 @@ test('an upgraded primary adds its snapshot while a replica of e90763ca uploads,
   upgraded.add('one');
   const primary = await fixture.start('one', ...args);
   await until('a baseline', async () => (await snapshotsIn(url)).baselines.length > 0);
-  await primary.until(database, ({ backups }) => backups[0]?.state === 'standby');
+  // The replica sends no reports, so the primary uploads as well, until its own backup is turned off.
+  await primary.until(database, ({ backups }) => backups[0]?.state === 'current');
+  await command(primary, 'database', 'update', database, '--backup-to', 'none');
   const txId = await primary.execute(database, "INSERT INTO run VALUES ('4', 0)");
   await replica.until(database, ({ backups }) => (backups[0]?.restorable?.lastTxId ?? 0) >= txId);
   assert.equal(await restoredRows(release, path.join(fixture.root, 'restored'), '--from', url), '1,2,3,4');

@@ -5,6 +5,7 @@ import { answerInTime, holdsInTime, type Runtime } from '../../runtime/interface
 import type { DatabaseSpecification } from '../databases/specification.ts';
 import type { UpstreamClients } from '../following/upstream-clients.ts';
 import type { DatabaseBackup } from './database-backup.ts';
+import { UploadReports } from './upload-reports.ts';
 
 /** How long a member may take to confirm that it has reloaded a backup, in milliseconds. */
 const reloadLimitMs = 2_000;
@@ -14,6 +15,7 @@ const settling = { limitMs: 5_000, tickMs: 20 };
 
 interface BackupPeersOptions {
   readonly runtime: Runtime;
+  readonly nodeId: string;
   readonly upstreams: UpstreamClients;
   /** Undefined without a coordinator. */
   readonly groups: () => MemberGroups | undefined;
@@ -36,9 +38,12 @@ interface LocalCopy {
 /** Calls to the other members of a group about its backups. */
 export class BackupPeers {
   readonly #options: BackupPeersOptions;
+  readonly uploadReports: UploadReports;
 
   constructor(options: BackupPeersOptions) {
+    const { runtime, nodeId, upstreams } = options;
     this.#options = options;
+    this.uploadReports = new UploadReports({ runtime, nodeId, connect: (upstream) => upstreams.connectTo(upstream) });
   }
 
   /**

@@ -84,9 +84,11 @@ export class BackupTester implements AsyncDisposable {
 
   /** All members of a group have the schedule, so only the one that uploads starts the test. */
   async #testIfUploading(managed: ManagedDatabase): Promise<void> {
+    // After a restart, only the status of an idle database still knows who has uploaded it.
+    const hasUploaded = managed.idle?.backups.some(({ state }) => state !== 'standby') === true;
     await managed.use(async () => {
       await managed.backup.opened();
-      if (managed.backup.uploads.size > 0) {
+      if (hasUploaded || managed.backup.uploads.size > 0) {
         await this.test(managed.name, () => {}, this.#schedule.signal);
       }
     });

@@ -6,7 +6,6 @@ import {
   BackupUploader,
   StandbyBackup,
 } from '../../backup/interface.ts';
-import type { Uploader, UploaderCandidate } from '../../cluster/interface.ts';
 import { type Database, type DatabaseFailure, failureOf } from '../../database/interface.ts';
 import { asQuorateError, QuorateError } from '../../errors/interface.ts';
 import type { AddedSnapshot } from '../../proto/interface.ts';
@@ -15,6 +14,8 @@ import { BackupTasks } from './backup-tasks.ts';
 import { BaselineSnapshots } from './baseline-snapshots.ts';
 import type { NodeBackups } from './node-backups.ts';
 import { type TestOutcome, TestResults } from './test-results.ts';
+import { UploadDuty } from './upload-duty.ts';
+import type { UploadReports } from './upload-reports.ts';
 
 export interface TestedBackupStatus extends BackupStatus {
   /** Known to the primary and to the node that uploads. Undefined if the backup was never tested, or was repaired since. */
@@ -30,6 +31,8 @@ interface DatabaseBackupOptions {
   readonly isNew: () => boolean;
   /** Whether its upstream runs a version that checks its log. */
   readonly isUpstreamAudited?: () => boolean;
+  /** Used only if the database has a group and a backup. */
+  readonly reports?: () => UploadReports;
   /** Calls `reload` on the other members of its group that can be reached. */
   readonly reloadOthers?: () => Promise<void>;
 }
@@ -46,26 +49,36 @@ interface OpenState {
 const uploadLimitMs = 60_000;
 const reloadLimitMs = 2_000;
 
-/** How long the uploads of a replica may fail before it leaves them to another member, and how long it then does so. */
+/** How long the uploads of a replica may fail before it leaves them to another member, in milliseconds. */
 const patienceMs = 30_000;
-const restMs = 5 * 60_000;
 
 /**
  * Backs up one database of this node while it is open. A primary is uploaded by its node, a replica only if its own settings name a
  * target. Of a replication group, one member uploads.
  */
-export class DatabaseBackup implements UploaderCandidate {
+export class DatabaseBackup {
   readonly #options: DatabaseBackupOptions;
   readonly #running = new Map<string, TargetBackup>();
   #ended: Promise<unknown> = Promise.resolve();
   #open: OpenState | undefined;
-  /** Whom the group has chosen. */
-  #uploader: Uploader = 'none';
-  /** End of a rest after failed uploads, by the monotonic clock. */
-  #restsUntilMs = Number.NEGATIVE_INFINITY;
+  /** Whether this member of a group uploads. */
+  readonly duty: UploadDuty;
+  /** Set while they include this database. */
+  #reports: UploadReports | undefined;
 
   constructor(options: DatabaseBackupOptions) {
     this.#options = options;
+    const copy = {
+      name: () => this.name,
+      upstream: () => options.specification().upstream,
+      commitTxId: () => this.#open?.database.positions().commit ?? 0,
+      savedTxId: () => this.#savedTxId,
+      isStreaming: options.isStreaming,
+      isFailing: () => this.#isFailing,
+      differs: () => this.#open?.database.differences.own !== undefined,
+      onChange: () => this.#open && this.update(this.#open.database),
+    };
+    this.duty = new UploadDuty(copy, options.node.runtime.clock);
   }
 
   get name(): string {
@@ -74,16 +87,18 @@ export class DatabaseBackup implements UploaderCandidate {
 
   /** Starts and ends backups as needed. Call this when the database was opened, and after each change of its role or settings. */
   update(database: Database): void {
-    const isOpened = this.#open?.database !== database;
-    if (isOpened) {
+    if (this.#open?.database !== database) {
       this.#open = this.#openState(database);
     }
-    if (isOpened && this.#uploader === 'other') {
-      // That member may have ended while the database was closed.
-      this.#uploader = 'none';
-    }
-    const uploads = !this.#options.specification().isInGroup || this.#uploader === 'self';
+    const { isInGroup } = this.#options.specification();
     const targets = this.targets;
+    if (isInGroup) {
+      this.duty.open(database.settings.role);
+    } else {
+      this.duty.close();
+    }
+    this.#reportTo(isInGroup && targets.length > 0 ? this.#options.reports?.() : undefined);
+    const uploads = !isInGroup || this.duty.isUploading;
     for (const [target, backup] of this.#running) {
       if (!targets.includes(target) || backup.uploads !== uploads) {
         this.#end(target);
@@ -98,6 +113,14 @@ export class DatabaseBackup implements UploaderCandidate {
       );
     }
     this.#updateTasks(targets);
+  }
+
+  #reportTo(reports: UploadReports | undefined): void {
+    if (reports !== this.#reports) {
+      this.#reports?.delete(this.duty);
+      this.#reports = reports;
+      reports?.add(this.duty);
+    }
   }
 
   #openState(database: Database): OpenState {
@@ -164,23 +187,9 @@ export class DatabaseBackup implements UploaderCandidate {
     this.#ended = Promise.all([this.#ended, ending]);
   }
 
-  get uploaderRole(): UploaderCandidate['uploaderRole'] {
-    if (this.#open === undefined || this.targets.length === 0) {
-      return 'none';
-    }
-    const { role } = this.#open.database.settings;
-    const isResting = this.#options.node.runtime.clock.monotonicMs() < this.#restsUntilMs;
-    return role === 'primary' ? role : this.#options.isStreaming() && !isResting ? 'replica' : 'none';
-  }
-
-  chooseUploader(uploader: Uploader): void {
-    if (uploader === 'self' && this.#isFailing) {
-      this.#restsUntilMs = this.#options.node.runtime.clock.monotonicMs() + restMs;
-    }
-    if (uploader !== this.#uploader) {
-      this.#uploader = uploader;
-      this.#open && this.update(this.#open.database);
-    }
+  get #savedTxId(): number {
+    const saved = [...this.#running.values()].map(({ uploader }) => uploader?.savedTxId ?? 0);
+    return saved.length === 0 ? 0 : Math.min(...saved);
   }
 
   get #isFailing(): boolean {
@@ -279,13 +288,15 @@ export class DatabaseBackup implements UploaderCandidate {
   }
 
   /**
-   * Whether the database must stay open for its backup: this node has to upload, nobody does yet, a baseline snapshot is on its way, or
-   * the last test has failed, which only the metrics of open databases show.
+   * Whether the database must stay open for its backup: transactions are not known to be in it, a baseline snapshot is on its way,
+   * or the last test has failed, which only the metrics of open databases show.
    */
   get needsDatabase(): boolean {
-    const isLeftToOther = this.#uploader === 'other' && this.#options.specification().isInGroup;
-    const needsWork = ({ state, exposureTransactions, lastTest }: TestedBackupStatus) =>
-      lastTest?.failure !== undefined || (!isLeftToOther && (state !== 'current' || exposureTransactions > 0));
+    const isBackedUp = ({ state, exposureTransactions }: BackupStatus) =>
+      state === 'standby'
+        ? this.#reports !== undefined && this.duty.isBackedUp
+        : state === 'current' && exposureTransactions === 0;
+    const needsWork = (status: TestedBackupStatus) => status.lastTest?.failure !== undefined || !isBackedUp(status);
     return this.#open?.baselines.needsDatabase === true || this.status().some(needsWork);
   }
 
@@ -294,6 +305,8 @@ export class DatabaseBackup implements UploaderCandidate {
    * @param flushes whether to upload what is missing first, for a limited time
    */
   async close(flushes: boolean): Promise<void> {
+    this.duty.close();
+    this.#reportTo(undefined);
     for (const target of this.#running.keys()) {
       this.#end(target, flushes);
     }

@@ -89,6 +89,7 @@ export class ManagedDatabase {
       isNew: () => services.directory.creations.of(name) !== undefined,
       // Nodes have reported their versions for as long as they have checked their log.
       isUpstreamAudited: () => this.replicatorStatus?.upstreamVersions !== undefined,
+      reports: () => services.backupPeers.uploadReports,
       reloadOthers: () => services.backupPeers.reloadOthers(name),
     });
   }

@@ -11,7 +11,6 @@ import {
   HeartbeatBatch,
   type KnownLeader,
   Membership,
-  UploaderChoice,
 } from '../../cluster/interface.ts';
 import { asQuorateError, QuorateError } from '../../errors/interface.ts';
 import type * as wire from '../../proto/interface.ts';
@@ -63,7 +62,6 @@ export class Groups implements AsyncDisposable {
   /** Pending departures from groups, by membership. */
   readonly #forgetting = new WeakMap<Membership, Promise<void>>();
   readonly #own: OwnGroups;
-  readonly #uploaders: UploaderChoice;
   readonly #maintenance: GroupMaintenance;
   readonly #heartbeats: HeartbeatBatch;
   readonly idle: IdleGroups;
@@ -86,9 +84,6 @@ export class Groups implements AsyncDisposable {
       keepOut: (name, refusal) => this.#keepOut(name, refusal),
       deleted: (config) => deleteOwnCopy(options, config),
     });
-    const candidates = () =>
-      [...this.#memberships.keys()].flatMap((name) => options.databases.find(name)?.backup ?? []);
-    this.#uploaders = new UploaderChoice({ ...options, nodeId: identity.nodeId, candidates });
     this.#maintenance = new GroupMaintenance({
       ...options,
       local,
@@ -118,7 +113,6 @@ export class Groups implements AsyncDisposable {
       this.opened(name);
     }
     this.#own.start();
-    this.#uploaders.start();
   }
 
   /** Stops taking part in a group because another node uses this node's id, or because it has no usable replica. */
@@ -445,7 +439,6 @@ export class Groups implements AsyncDisposable {
 
   async [Symbol.asyncDispose](): Promise<void> {
     this.#own[Symbol.dispose]();
-    await this.#uploaders[Symbol.asyncDispose]();
     await Promise.all([...this.#memberships.values()].map((membership) => membership[Symbol.asyncDispose]()));
     this.#heartbeats[Symbol.dispose]();
     this.#options.peers[Symbol.dispose]();

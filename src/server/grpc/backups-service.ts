@@ -30,6 +30,14 @@ export function backupsService(context: RpcContext): Methods<BackupsServer> {
         return {};
       },
     },
+    reportUploads: {
+      may,
+      run: ({ nodeId, reports }) => ({
+        assignments: reports.flatMap(
+          (report) => databases.find(report.database)?.backup.duty.assign(nodeId, report) ?? [],
+        ),
+      }),
+    },
     restore: {
       may,
       audit: 'database.restore',

@@ -147,6 +147,33 @@ export interface ReloadBackupRequest {
 export interface ReloadBackupResponse {
 }
 
+export interface ReportUploadsRequest {
+  nodeId: string;
+  /** One for each open database with a backup that follows the called node. */
+  reports: UploadReport[];
+}
+
+export interface UploadReport {
+  database: string;
+  /** Whether the replica is connected, and its uploads have not been failing. */
+  canUpload: boolean;
+  /** The last transaction in the backup; absent unless the replica uploads. */
+  savedTxId?: number | undefined;
+}
+
+export interface ReportUploadsResponse {
+  /** None for a database whose primary is not the called node. */
+  assignments: UploadAssignment[];
+}
+
+export interface UploadAssignment {
+  database: string;
+  /** Whether the replica is to upload. */
+  uploads: boolean;
+  /** The last transaction in the backup, whichever member uploads; absent while that is unknown. */
+  savedTxId?: number | undefined;
+}
+
 export interface RestoreRequest {
   target: string;
   database: string;
@@ -1610,6 +1637,294 @@ export const ReloadBackupResponse: MessageFns<ReloadBackupResponse> = {
   },
 };
 
+function createBaseReportUploadsRequest(): ReportUploadsRequest {
+  return { nodeId: "", reports: [] };
+}
+
+export const ReportUploadsRequest: MessageFns<ReportUploadsRequest> = {
+  encode(message: ReportUploadsRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.nodeId !== "") {
+      writer.uint32(10).string(message.nodeId);
+    }
+    for (const v of message.reports) {
+      UploadReport.encode(v!, writer.uint32(18).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ReportUploadsRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseReportUploadsRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.nodeId = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.reports.push(UploadReport.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): ReportUploadsRequest {
+    return {
+      nodeId: isSet(object.nodeId)
+        ? globalThis.String(object.nodeId)
+        : isSet(object.node_id)
+        ? globalThis.String(object.node_id)
+        : "",
+      reports: globalThis.Array.isArray(object?.reports)
+        ? object.reports.map((e: any) => UploadReport.fromJSON(e))
+        : [],
+    };
+  },
+};
+
+function createBaseUploadReport(): UploadReport {
+  return { database: "", canUpload: false, savedTxId: undefined };
+}
+
+export const UploadReport: MessageFns<UploadReport> = {
+  encode(message: UploadReport, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.database !== "") {
+      writer.uint32(10).string(message.database);
+    }
+    if (message.canUpload !== false) {
+      writer.uint32(16).bool(message.canUpload);
+    }
+    if (message.savedTxId !== undefined) {
+      writer.uint32(24).uint64(message.savedTxId);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): UploadReport {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseUploadReport();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.database = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.canUpload = reader.bool();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.savedTxId = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): UploadReport {
+    return {
+      database: isSet(object.database) ? globalThis.String(object.database) : "",
+      canUpload: isSet(object.canUpload)
+        ? globalThis.Boolean(object.canUpload)
+        : isSet(object.can_upload)
+        ? globalThis.Boolean(object.can_upload)
+        : false,
+      savedTxId: isSet(object.savedTxId)
+        ? globalThis.Number(object.savedTxId)
+        : isSet(object.saved_tx_id)
+        ? globalThis.Number(object.saved_tx_id)
+        : undefined,
+    };
+  },
+};
+
+function createBaseReportUploadsResponse(): ReportUploadsResponse {
+  return { assignments: [] };
+}
+
+export const ReportUploadsResponse: MessageFns<ReportUploadsResponse> = {
+  encode(message: ReportUploadsResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.assignments) {
+      UploadAssignment.encode(v!, writer.uint32(10).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ReportUploadsResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseReportUploadsResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.assignments.push(UploadAssignment.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): ReportUploadsResponse {
+    return {
+      assignments: globalThis.Array.isArray(object?.assignments)
+        ? object.assignments.map((e: any) => UploadAssignment.fromJSON(e))
+        : [],
+    };
+  },
+};
+
+function createBaseUploadAssignment(): UploadAssignment {
+  return { database: "", uploads: false, savedTxId: undefined };
+}
+
+export const UploadAssignment: MessageFns<UploadAssignment> = {
+  encode(message: UploadAssignment, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.database !== "") {
+      writer.uint32(10).string(message.database);
+    }
+    if (message.uploads !== false) {
+      writer.uint32(16).bool(message.uploads);
+    }
+    if (message.savedTxId !== undefined) {
+      writer.uint32(24).uint64(message.savedTxId);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): UploadAssignment {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseUploadAssignment();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.database = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.uploads = reader.bool();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.savedTxId = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): UploadAssignment {
+    return {
+      database: isSet(object.database) ? globalThis.String(object.database) : "",
+      uploads: isSet(object.uploads) ? globalThis.Boolean(object.uploads) : false,
+      savedTxId: isSet(object.savedTxId)
+        ? globalThis.Number(object.savedTxId)
+        : isSet(object.saved_tx_id)
+        ? globalThis.Number(object.saved_tx_id)
+        : undefined,
+    };
+  },
+};
+
 function createBaseRestoreRequest(): RestoreRequest {
   return { target: "", database: "", databaseId: "", newName: "", replace: false, dryRun: false, until: undefined };
 }
@@ -2744,6 +3059,15 @@ export const BackupsDefinition = {
       responseStream: false,
       options: {},
     },
+    /** The replicas of groups send this to their primaries once a second, which decide who uploads the backups. Opens no database. */
+    reportUploads: {
+      name: "ReportUploads",
+      requestType: ReportUploadsRequest as typeof ReportUploadsRequest,
+      requestStream: false,
+      responseType: ReportUploadsResponse as typeof ReportUploadsResponse,
+      responseStream: false,
+      options: {},
+    },
     /** Creates a database from a backup, or replaces one. */
     restore: {
       name: "Restore",
@@ -2841,6 +3165,17 @@ export const BackupsService = {
       Buffer.from(ReloadBackupResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): ReloadBackupResponse => ReloadBackupResponse.decode(value),
   },
+  /** The replicas of groups send this to their primaries once a second, which decide who uploads the backups. Opens no database. */
+  reportUploads: {
+    path: "/quorate.v1.Backups/ReportUploads" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: ReportUploadsRequest): Buffer => Buffer.from(ReportUploadsRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): ReportUploadsRequest => ReportUploadsRequest.decode(value),
+    responseSerialize: (value: ReportUploadsResponse): Buffer =>
+      Buffer.from(ReportUploadsResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): ReportUploadsResponse => ReportUploadsResponse.decode(value),
+  },
   /** Creates a database from a backup, or replaces one. */
   restore: {
     path: "/quorate.v1.Backups/Restore" as const,
@@ -2882,6 +3217,8 @@ export interface BackupsServer extends UntypedServiceImplementation {
   snapshot: handleUnaryCall<BackupSnapshotRequest, BackupSnapshotResponse>;
   /** Tells a member of a group that another one has changed the backups of a database, or waits for an upload. */
   reload: handleUnaryCall<ReloadBackupRequest, ReloadBackupResponse>;
+  /** The replicas of groups send this to their primaries once a second, which decide who uploads the backups. Opens no database. */
+  reportUploads: handleUnaryCall<ReportUploadsRequest, ReportUploadsResponse>;
   /** Creates a database from a backup, or replaces one. */
   restore: handleServerStreamingCall<RestoreRequest, RestoreResponse>;
   /** Compares the rows of a database with those of a restored copy on the same node, and plans how to copy them back. */
@@ -2963,6 +3300,22 @@ export interface BackupsClient extends Client {
     metadata: Metadata,
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: ReloadBackupResponse) => void,
+  ): ClientUnaryCall;
+  /** The replicas of groups send this to their primaries once a second, which decide who uploads the backups. Opens no database. */
+  reportUploads(
+    request: ReportUploadsRequest,
+    callback: (error: ServiceError | null, response: ReportUploadsResponse) => void,
+  ): ClientUnaryCall;
+  reportUploads(
+    request: ReportUploadsRequest,
+    metadata: Metadata,
+    callback: (error: ServiceError | null, response: ReportUploadsResponse) => void,
+  ): ClientUnaryCall;
+  reportUploads(
+    request: ReportUploadsRequest,
+    metadata: Metadata,
+    options: Partial<CallOptions>,
+    callback: (error: ServiceError | null, response: ReportUploadsResponse) => void,
   ): ClientUnaryCall;
   /** Creates a database from a backup, or replaces one. */
   restore(request: RestoreRequest, options?: Partial<CallOptions>): ClientReadableStream<RestoreResponse>;

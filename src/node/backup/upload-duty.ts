@@ -1,0 +1,154 @@
+import type { Upstream } from '../../database/interface.ts';
+import type { UploadAssignment, UploadReport } from '../../proto/interface.ts';
+import type { Clock } from '../../runtime/interface.ts';
+
+/** Milliseconds without a report or an answer after which a member uploads itself. */
+const silenceLimitMs = 3_500;
+/** Milliseconds for which a primary without an uploading replica waits for one. */
+const vacancyMs = 1_500;
+/** Milliseconds for which a replica whose uploads keep failing leaves them to other members. */
+const restMs = 5 * 60_000;
+
+/** The local copy of a database, as far as its `UploadDuty` needs it. */
+export interface UploadingCopy {
+  name(): string;
+  /** Where a replica sends its reports; undefined while it follows nobody. */
+  upstream(): Upstream | undefined;
+  commitTxId(): number;
+  /** The last transaction that this member's own uploaders know to be in all of its backups. */
+  savedTxId(): number;
+  isStreaming(): boolean;
+  /** Whether all of its uploads have been failing for so long that another member should try. */
+  isFailing(): boolean;
+  /** Whether its content is known to differ from that of the primary, so that its snapshots would be wrong. */
+  differs(): boolean;
+  /** Called when `isUploading` has changed. */
+  onChange(): void;
+}
+
+/**
+ * Decides whether this member of a group uploads the backup of its database. Two uploaders do no harm, but there must be one, so
+ * every doubt ends with an upload.
+ *
+ * While the database is open, each replica reports to the primary once a second (`UploadReports`). The primary delegates the uploads
+ * to the first replica that can make them, and uploads itself while there is none. Its answers tell all replicas how far the backup
+ * is, and each member keeps the database open until the backup has its transactions. A replica that gets no answer, because the
+ * primary is gone or runs an earlier version, uploads what may be missing.
+ *
+ * A closed database keeps its last decision, so that the same member continues at once when it is opened again.
+ */
+export class UploadDuty {
+  readonly #copy: UploadingCopy;
+  readonly #clock: Clock;
+  #role: 'primary' | 'replica' | undefined;
+  #isOpen = false;
+  #isUploading = false;
+  /** On the primary: the node id of the replica that uploads. */
+  #delegate: string | undefined;
+  /** When the primary last heard from its delegate, or a replica from its primary, by the monotonic clock. */
+  #heardAtMs = 0;
+  /** How far the backup is according to other members; after closing, what this member knew last. */
+  #savedTxId: number | undefined;
+  #restsUntilMs = Number.NEGATIVE_INFINITY;
+
+  constructor(copy: UploadingCopy, clock: Clock) {
+    this.#copy = copy;
+    this.#clock = clock;
+  }
+
+  get isUploading(): boolean {
+    return this.#isUploading;
+  }
+
+  /** Whether the backup is known to have all transactions of this copy. */
+  get isBackedUp(): boolean {
+    return (this.#knownTxId ?? -1) >= this.#copy.commitTxId();
+  }
+
+  get #knownTxId(): number | undefined {
+    return this.#isUploading ? this.#copy.savedTxId() : this.#savedTxId;
+  }
+
+  /** Call this when the database was opened, and whenever its role may have changed. */
+  open(role: 'primary' | 'replica'): void {
+    if (!this.#isOpen || role !== this.#role) {
+      this.#delegate = role === this.#role ? this.#delegate : undefined;
+      this.#role = role;
+      this.#isOpen = true;
+      this.#savedTxId = undefined;
+      this.#heardAtMs = this.#clock.monotonicMs();
+    }
+  }
+
+  /** Call this before the database is closed. */
+  close(): void {
+    if (this.#isOpen) {
+      this.#savedTxId = this.isBackedUp ? this.#knownTxId : undefined;
+      this.#isOpen = false;
+    }
+  }
+
+  /** Starts uploading if nobody else is known to. Call this regularly while the database is open. */
+  check(): void {
+    const nowMs = this.#clock.monotonicMs();
+    const silentMs = nowMs - this.#heardAtMs;
+    if (this.#role === 'primary') {
+      if (silentMs > (this.#delegate === undefined ? vacancyMs : silenceLimitMs)) {
+        this.#delegate = undefined;
+        this.#setUploading(true);
+      }
+    } else if (this.#isUploading && this.#copy.isFailing()) {
+      this.#restsUntilMs = nowMs + restMs;
+    } else if (silentMs > silenceLimitMs && !this.isBackedUp && !this.#copy.differs()) {
+      this.#setUploading(true);
+    }
+  }
+
+  /** On a replica: its next report, and where to send it. */
+  report(): { readonly upstream: Upstream; readonly report: UploadReport } | undefined {
+    const copy = this.#copy;
+    const upstream = this.#role === 'replica' ? copy.upstream() : undefined;
+    if (upstream === undefined) {
+      return undefined;
+    }
+    const canUpload = copy.isStreaming() && this.#clock.monotonicMs() >= this.#restsUntilMs;
+    const savedTxId = this.#isUploading ? copy.savedTxId() : undefined;
+    return { upstream, report: { database: copy.name(), canUpload, savedTxId } };
+  }
+
+  /** On the primary: answers the report of a replica. Undefined if this member cannot vouch for the backup. */
+  assign(nodeId: string, { database, canUpload, savedTxId }: UploadReport): UploadAssignment | undefined {
+    if (this.#role !== 'primary') {
+      return undefined;
+    }
+    if (!this.#isOpen) {
+      const uploads = savedTxId !== undefined;
+      return this.#savedTxId === undefined ? undefined : { database, uploads, savedTxId: this.#savedTxId };
+    }
+    const nowMs = this.#clock.monotonicMs();
+    const isVacant = this.#delegate === undefined || nowMs - this.#heardAtMs > silenceLimitMs;
+    if (nodeId === this.#delegate || (isVacant && canUpload)) {
+      this.#delegate = canUpload ? nodeId : undefined;
+      this.#savedTxId = canUpload ? savedTxId : undefined;
+      this.#heardAtMs = nowMs;
+      this.#setUploading(false);
+    }
+    return { database, uploads: nodeId === this.#delegate, savedTxId: this.#knownTxId };
+  }
+
+  /** On a replica: follows the answer of the primary. */
+  accept({ uploads, savedTxId }: UploadAssignment): void {
+    if (this.#isOpen && this.#role === 'replica') {
+      this.#heardAtMs = this.#clock.monotonicMs();
+      this.#savedTxId = savedTxId;
+      this.#setUploading(uploads);
+    }
+  }
+
+  #setUploading(isUploading: boolean): void {
+    if (isUploading !== this.#isUploading) {
+      this.#isUploading = isUploading;
+      this.#copy.onChange();
+    }
+  }
+}

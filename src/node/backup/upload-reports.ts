@@ -1,0 +1,136 @@
+import type { Upstream } from '../../database/interface.ts';
+import { asQuorateError } from '../../errors/interface.ts';
+import type { RemoteBackups } from '../../grpc-client/interface.ts';
+import type { UploadReport } from '../../proto/interface.ts';
+import { answerInTime, type Runtime, Schedule } from '../../runtime/interface.ts';
+import type { UploadDuty } from './upload-duty.ts';
+
+/** Milliseconds between two reports, and the time limit of each. */
+const intervalMs = 1_000;
+const callLimitMs = 3_000;
+
+export interface ReportConnection {
+  readonly client: Disposable & { readonly backups: Pick<RemoteBackups, 'reportUploads'> };
+  tokenRefused(): void;
+}
+
+interface UploadReportsOptions {
+  readonly runtime: Runtime;
+  readonly nodeId: string;
+  readonly connect: (upstream: Upstream) => Promise<ReportConnection>;
+}
+
+/** The reports of one round for the same node. */
+interface Batch {
+  readonly upstream: Upstream;
+  readonly reports: UploadReport[];
+  /** By the name of the database. */
+  readonly duties: Map<string, UploadDuty>;
+}
+
+/**
+ * Drives the `UploadDuty` of all open databases that have a group and a backup. Once a second, it sends one message to each node that
+ * is the primary of some of them. Without such databases it has no timer and no connection.
+ */
+export class UploadReports {
+  readonly #options: UploadReportsOptions;
+  readonly #schedule: Schedule;
+  readonly #duties = new Set<UploadDuty>();
+  /** By the address of the other node. */
+  readonly #connections = new Map<string, ReportConnection>();
+  /** Addresses with a running call. */
+  readonly #calling = new Set<string>();
+
+  constructor(options: UploadReportsOptions) {
+    this.#options = options;
+    this.#schedule = new Schedule(options.runtime.timers);
+  }
+
+  add(duty: UploadDuty): void {
+    this.#duties.add(duty);
+    this.#scheduleRound();
+  }
+
+  delete(duty: UploadDuty): void {
+    if (this.#duties.delete(duty) && this.#duties.size === 0) {
+      this.#schedule.cancel();
+      this.#disconnectUnless(() => false);
+    }
+  }
+
+  #scheduleRound(): void {
+    const { clock } = this.#options.runtime;
+    const dueMs = clock.monotonicMs() + intervalMs;
+    this.#schedule.within(intervalMs, () => {
+      this.#scheduleRound();
+      // After a stall of this process, the messages of other members are still unread, so their silence means nothing.
+      if (clock.monotonicMs() - dueMs < intervalMs) {
+        for (const duty of this.#duties) {
+          duty.check();
+        }
+      }
+      this.#report();
+    });
+  }
+
+  #report(): void {
+    const batches = this.#batches();
+    this.#disconnectUnless((address) => batches.has(address));
+    for (const [address, batch] of batches) {
+      if (!this.#calling.has(address)) {
+        this.#calling.add(address);
+        void this.#send(address, batch).finally(() => this.#calling.delete(address));
+      }
+    }
+  }
+
+  #batches(): ReadonlyMap<string, Batch> {
+    const batches = new Map<string, Batch>();
+    for (const duty of this.#duties) {
+      const next = duty.report();
+      if (next !== undefined) {
+        const { upstream, report } = next;
+        const address = `${upstream.host}:${upstream.port}`;
+        const batch: Batch = batches.get(address) ?? { upstream, reports: [], duties: new Map() };
+        batches.set(address, batch);
+        batch.reports.push(report);
+        batch.duties.set(report.database, duty);
+      }
+    }
+    return batches;
+  }
+
+  /** Never fails: a replica that gets no answers uploads itself. */
+  async #send(address: string, { upstream, reports, duties }: Batch): Promise<void> {
+    const { runtime, nodeId, connect } = this.#options;
+    const late = new AbortController();
+    try {
+      const connection = this.#connections.get(address) ?? (await connect(upstream));
+      this.#connections.set(address, connection);
+      const call = connection.client.backups.reportUploads({ nodeId, reports }, late.signal);
+      const { assignments } = await answerInTime(runtime.timers, callLimitMs, 'reporting uploads', call);
+      for (const assignment of assignments) {
+        duties.get(assignment.database)?.accept(assignment);
+      }
+    } catch (error) {
+      late.abort();
+      const { code, message } = asQuorateError(error);
+      runtime.logger.debug({ address, code, error: message }, 'could not report the uploads of backups to a primary');
+      if (code === 'UNAUTHENTICATED') {
+        this.#connections.get(address)?.tokenRefused();
+      }
+      this.#disconnectUnless((other) => other !== address);
+    }
+    // The last database may have been closed while the connection was being opened.
+    this.#disconnectUnless(() => this.#duties.size > 0);
+  }
+
+  #disconnectUnless(isNeeded: (address: string) => boolean): void {
+    for (const [address, { client }] of this.#connections) {
+      if (!isNeeded(address)) {
+        this.#connections.delete(address);
+        client[Symbol.dispose]();
+      }
+    }
+  }
+}
