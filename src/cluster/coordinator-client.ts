@@ -7,13 +7,11 @@ import {
   type CoordinatorChange,
   type CoordinatorCondition,
   type CoordinatorEntry,
-  type CoordinatorLease,
   type CoordinatorListener,
   type CoordinatorSettings,
   type CoordinatorView,
   checkCommit,
   checkKey,
-  checkLeaseTtl,
   checkView,
   type MirrorListener,
   type MirrorUpdate,
@@ -72,6 +70,7 @@ function required(value: string | undefined, coordinator: string, option: string
   return value;
 }
 
+/** `lease` is the name of `renew` in metrics. */
 const calls = ['get', 'list', 'commit', 'lease'] as const;
 
 type CallName = (typeof calls)[number];
@@ -163,19 +162,6 @@ export class CoordinatorClient implements Coordinator {
       checkCommit(conditions, changes);
       return await this.#coordinator.renew(conditions, changes);
     });
-  }
-
-  async openLease(ttlMs: number): Promise<CoordinatorLease> {
-    const lease = await this.#observe('lease', async () => {
-      checkLeaseTtl(ttlMs);
-      return await this.#coordinator.openLease(ttlMs);
-    });
-    return {
-      id: lease.id,
-      ttlMs: lease.ttlMs,
-      renew: () => this.#limited(() => lease.renew()),
-      revoke: () => this.#limited(() => lease.revoke()),
-    };
   }
 
   mirror(prefix: string, listener: MirrorListener): Disposable {

@@ -7,7 +7,7 @@ export interface CoordinatorSettings extends OptionValues<typeof coordinatorOpti
   readonly allowPlainText: boolean;
 }
 
-/** The store in which nodes agree on the primary: small values with conditional changes and leases. */
+/** The store in which nodes agree on the primary: small values with conditional changes. */
 export interface Coordinator extends AsyncDisposable {
   /** @throws QuorateError COORDINATOR_UNAVAILABLE, like all other calls */
   get(key: string): Promise<CoordinatorEntry | undefined>;
@@ -27,8 +27,6 @@ export interface Coordinator extends AsyncDisposable {
    * call has returned. The mirror survives failures of the coordinator.
    */
   mirror(prefix: string, listener: MirrorListener): Disposable;
-  /** Opens a lease that expires `ttlMs` after its last renewal; entries attached to it are then deleted. */
-  openLease(ttlMs: number): Promise<CoordinatorLease>;
   /**
    * Calls `listener.changed` soon after any change under the prefix, and once at the beginning. Several changes may cause a
    * single call; the listener reads the current state itself. The watch survives failures of the coordinator.
@@ -70,8 +68,6 @@ export interface CoordinatorEntry {
   readonly createdRevision: number;
   /** Revision at which the value was last changed. */
   readonly changedRevision: number;
-  /** Id of the lease that the entry is attached to; absent for permanent entries. */
-  readonly leaseId?: string | undefined;
 }
 
 export interface CoordinatorView {
@@ -91,22 +87,12 @@ export interface CoordinatorChange {
   readonly key: string;
   /** Undefined deletes the key. */
   readonly value: string | undefined;
-  readonly leaseId?: string | undefined;
 }
 
 export interface CommitAnswer {
   readonly done: boolean;
   /** Revision of the commit, or one at which a condition did not hold. */
   readonly revision: number;
-}
-
-export interface CoordinatorLease {
-  readonly id: string;
-  readonly ttlMs: number;
-  /** @throws QuorateError LEASE_LOST if it has expired; COORDINATOR_UNAVAILABLE if that is unknown */
-  renew(): Promise<void>;
-  /** Ends the lease now and deletes the entries attached to it. */
-  revoke(): Promise<void>;
 }
 
 /** Maximum number of entries in one read. */
@@ -126,9 +112,6 @@ export const maxViewBytes = 16 * 1024 * 1024;
 export const maxPendingCalls = 1_000;
 /** Maximum number of watches of one coordinator; beyond it, calls fail with OVERLOADED. */
 export const maxCoordinatorWatches = 1_000;
-/** Limits of the lifetime of a lease in milliseconds. */
-const minLeaseTtlMs = 100;
-const maxLeaseTtlMs = 24 * 60 * 60 * 1000;
 
 /** @throws QuorateError INVALID_ARGUMENT, MESSAGE_TOO_LARGE */
 export function checkKey(key: string): void {
@@ -160,15 +143,6 @@ export function checkCommit(conditions: readonly CoordinatorCondition[], changes
   requireAtMost(totalBytes, maxCommitBytes, 'bytes in a commit');
 }
 
-/** @throws QuorateError INVALID_ARGUMENT */
-export function checkLeaseTtl(ttlMs: number): void {
-  if (!(ttlMs >= minLeaseTtlMs && ttlMs <= maxLeaseTtlMs)) {
-    throw new QuorateError('INVALID_ARGUMENT', `invalid lease duration: ${ttlMs} ms`, {
-      hint: `Use ${minLeaseTtlMs} to ${maxLeaseTtlMs} ms.`,
-    });
-  }
-}
-
 /** @throws QuorateError RESULT_TOO_LARGE if there is more data under a prefix than one read may return */
 export function checkView(prefix: string, entries: readonly CoordinatorEntry[]): void {
   const sizeBytes = entries.reduce((sum, { value }) => sum + Buffer.byteLength(value), 0);
@@ -182,10 +156,6 @@ export function viewTooLarge(prefix: string): QuorateError {
     hint: `The limits are ${maxCoordinatorEntries} entries and ${maxViewBytes} bytes.`,
     details: { maxEntries: maxCoordinatorEntries, maxBytes: maxViewBytes },
   });
-}
-
-export function leaseLost(id: string): QuorateError {
-  return new QuorateError('LEASE_LOST', `lease ${id} has expired`, { details: { leaseId: id } });
 }
 
 function requireAtMost(amount: number, limit: number, what: string): void {

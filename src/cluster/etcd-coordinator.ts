@@ -1,5 +1,5 @@
 import type { ClientDuplexStream, StatusObject } from '@grpc/grpc-js';
-import { isQuorateError, QuorateError } from '../errors/interface.ts';
+import { isQuorateError, type QuorateError } from '../errors/interface.ts';
 import type { etcd } from '../proto/interface.ts';
 import { type Backoff, createBackoff, type Runtime, Schedule } from '../runtime/interface.ts';
 import {
@@ -8,18 +8,15 @@ import {
   type CoordinatorChange,
   type CoordinatorCondition,
   type CoordinatorEntry,
-  type CoordinatorLease,
   type CoordinatorListener,
   type CoordinatorView,
-  leaseLost,
   type MirrorListener,
   maxCoordinatorEntries,
   viewTooLarge,
 } from './coordinator.ts';
 import { EtcdMirror } from './etcd-mirror.ts';
-import { confirmation, keyRange, leaseKeepAlive, leaseName, range, toEntry, transaction } from './etcd-requests.ts';
+import { confirmation, keyRange, range, toEntry, transaction } from './etcd-requests.ts';
 import {
-  type EtcdAttempt,
   type EtcdError,
   type EtcdMember,
   EtcdSession,
@@ -27,7 +24,6 @@ import {
   etcdUnavailable,
   failureKind,
   isConnectionFailure,
-  isLeaseNotFound,
   isTooLarge,
   reasonOf,
   refusal,
@@ -37,9 +33,6 @@ interface EtcdCoordinatorOptions extends EtcdSessionOptions {
   /** Prefix of all keys; not empty. */
   readonly prefix: string;
 }
-
-/** Checks of a lease per attempt, while the leader of etcd changes. */
-const maxLeaseChecks = 3;
 
 /** Coordinator on an etcd cluster, version 3.4 or newer. `docs/coordinators.md` describes which failures it survives. */
 export class EtcdCoordinator implements Coordinator {
@@ -78,52 +71,6 @@ export class EtcdCoordinator implements Coordinator {
 
   #range(request: Parameters<typeof range>[0]): Promise<etcd.RangeResponse> {
     return this.#session.repeat((to) => to.send(range(request)));
-  }
-
-  async openLease(ttlMs: number): Promise<CoordinatorLease> {
-    const request = { TTL: BigInt(Math.ceil(ttlMs / 1000)) };
-    // If the response is lost, the unused lease expires by itself.
-    const { ID: id, TTL: ttlSeconds } = await this.#session.repeat((to) =>
-      to.send<etcd.LeaseGrantResponse>(({ lease }, ...call) => lease.leaseGrant(request, ...call)),
-    );
-    return {
-      id: leaseName(id),
-      ttlMs: Number(ttlSeconds) * 1000,
-      renew: () => this.#session.repeat((to) => this.#renewLease(id, to)),
-      revoke: () => this.#revokeLease(id),
-    };
-  }
-
-  /**
-   * An outdated leader of etcd may still renew a lease that the new leader then expires earlier. A renewal therefore counts
-   * only if the member was in the same Raft term before it and after a read confirmed by a majority: then it was the leader of
-   * that term. An unknown lease is checked again after such a read, because a new leader may not have caught up yet.
-   */
-  async #renewLease(id: bigint, to: EtcdAttempt): Promise<void> {
-    for (let checks = 0; checks < maxLeaseChecks; checks += 1) {
-      const { TTL: ttlSeconds, header } = await to.send(leaseKeepAlive(id));
-      const { header: confirmed } = await to.send(confirmation(this.#prefix));
-      const isSameTerm = header?.raftTerm === confirmed?.raftTerm;
-      if (isSameTerm && ttlSeconds > 0n) {
-        return;
-      }
-      if (isSameTerm && checks > 0) {
-        throw leaseLost(leaseName(id));
-      }
-    }
-    throw new QuorateError('COORDINATOR_UNAVAILABLE', 'etcd is changing its leader');
-  }
-
-  async #revokeLease(id: bigint): Promise<void> {
-    try {
-      await this.#session.repeat((to) =>
-        to.send<etcd.LeaseRevokeResponse>(({ lease }, ...call) => lease.leaseRevoke({ ID: id }, ...call)),
-      );
-    } catch (error) {
-      if (!isLeaseNotFound(error as EtcdError)) {
-        throw error;
-      }
-    }
   }
 
   mirror(prefix: string, listener: MirrorListener): Disposable {
@@ -170,7 +117,7 @@ export class EtcdCoordinator implements Coordinator {
       const leftMs = Math.max(1, endMs - clock.monotonicMs());
       return this.#answer(await this.#session.attempt(member, leftMs, (to) => to.send(request)), changes);
     } catch (error) {
-      throw this.#commitFailure(member, error as EtcdError, changes);
+      throw this.#commitFailure(member, error as EtcdError);
     }
   }
 
@@ -192,12 +139,9 @@ export class EtcdCoordinator implements Coordinator {
     return { done: succeeded, revision };
   }
 
-  #commitFailure(member: EtcdMember, error: EtcdError, changes: readonly CoordinatorChange[]): QuorateError {
+  #commitFailure(member: EtcdMember, error: EtcdError): QuorateError {
     if (isQuorateError(error)) {
       return error;
-    }
-    if (isLeaseNotFound(error)) {
-      return leaseLost(changes.flatMap(({ leaseId }) => leaseId ?? []).join(', '));
     }
     const inDoubt = failureKind(error) === 'elsewhere';
     if (inDoubt) {

@@ -29,19 +29,6 @@ export function transaction(
   return ({ kv }, ...call) => kv.txn(request, ...call);
 }
 
-/** Uses a new stream for each renewal, so that each has its own timeout and member. */
-export function leaseKeepAlive(id: bigint): EtcdRequest<etcd.LeaseKeepAliveResponse> {
-  return ({ lease }, metadata, options, callback) => {
-    const stream = lease.leaseKeepAlive(metadata, options);
-    stream.once('data', (response: etcd.LeaseKeepAliveResponse) => {
-      callback(null, response);
-      stream.end();
-    });
-    stream.on('error', callback);
-    stream.write({ ID: id });
-  };
-}
-
 /** Values of etcd's enums CompareResult and CompareTarget. */
 const compareEqual = 0;
 const compareModRevision = 2;
@@ -56,16 +43,12 @@ export function keyRange(prefix: string): { key: Buffer; rangeEnd: Buffer } {
 }
 
 /** Converts an entry of etcd, and removes the prefix from its key. */
-export function toEntry(
-  prefix: string,
-  { key, value, createRevision, modRevision, lease }: etcd.KeyValue,
-): CoordinatorEntry {
+export function toEntry(prefix: string, { key, value, createRevision, modRevision }: etcd.KeyValue): CoordinatorEntry {
   return {
     key: key.toString().slice(prefix.length),
     value: value.toString(),
     createdRevision: Number(createRevision),
     changedRevision: Number(modRevision),
-    leaseId: lease === 0n ? undefined : leaseName(lease),
   };
 }
 
@@ -78,16 +61,10 @@ function toCompare(prefix: string, { key, changedRevision }: CoordinatorConditio
   };
 }
 
-function toOperation(prefix: string, { key, value, leaseId }: CoordinatorChange): etcd.RequestOp {
+function toOperation(prefix: string, { key, value }: CoordinatorChange): etcd.RequestOp {
   const name = Buffer.from(prefix + key);
   if (value === undefined) {
     return { request: { $case: 'requestDeleteRange', value: { key: name } } };
   }
-  const lease = leaseId === undefined ? 0n : BigInt(`0x${leaseId}`);
-  return { request: { $case: 'requestPut', value: { key: name, value: Buffer.from(value), lease } } };
-}
-
-/** Formats the id of a lease like etcdctl. */
-export function leaseName(id: bigint): string {
-  return id.toString(16);
+  return { request: { $case: 'requestPut', value: { key: name, value: Buffer.from(value) } } };
 }

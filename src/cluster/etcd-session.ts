@@ -248,8 +248,7 @@ export class EtcdSession implements Disposable {
 
 /** Errors about the request itself, which the caller handles. */
 function isLastWord(error: EtcdError): boolean {
-  const isOwn = error instanceof QuorateError && error.code === 'LEASE_LOST';
-  return isOwn || isLeaseNotFound(error) || isTooLarge(error) || isRevisionMissing(error);
+  return isTooLarge(error) || isRevisionMissing(error);
 }
 
 const channelOptions: ChannelOptions = {
@@ -265,7 +264,6 @@ const channelOptions: ChannelOptions = {
 /** The etcd services over one connection. */
 interface EtcdClients {
   readonly kv: InstanceType<typeof etcd.KVClient>;
-  readonly lease: InstanceType<typeof etcd.LeaseClient>;
   readonly watch: InstanceType<typeof etcd.WatchClient>;
   readonly auth: InstanceType<typeof etcd.AuthClient>;
   readonly cluster: InstanceType<typeof etcd.ClusterClient>;
@@ -348,7 +346,6 @@ function connect(name: string, { host, security }: EtcdAddress): EtcdClients {
   const shared = { channelOverride: kv.getChannel() };
   return {
     kv,
-    lease: new etcd.LeaseClient(name, credentials, shared),
     watch: new etcd.WatchClient(name, credentials, shared),
     auth: new etcd.AuthClient(name, credentials, shared),
     cluster: new etcd.ClusterClient(name, credentials, shared),
@@ -436,7 +433,6 @@ type FailureKind = 'authenticate' | 'elsewhere' | 'final';
 
 /** etcd reports some errors only as texts; these are from api/v3rpc/rpctypes/error.go. */
 const tokenTexts = /invalid auth token|revision of auth store is old|user name is empty/;
-const leaseText = /requested lease not found/;
 const revisionTexts = /required revision (has been compacted|is a future revision)/;
 const notEnabledText = /authentication is not enabled/;
 const finalTexts = /permission denied|invalid user ID or password|database space exceeded/;
@@ -467,11 +463,7 @@ export function failureKind(error: EtcdError): FailureKind {
     return 'authenticate';
   }
   const isFinal = finalTexts.test(error.details) || finalStatuses.has(error.code) || isTooLarge(error);
-  return isFinal || leaseText.test(error.details) ? 'final' : 'elsewhere';
-}
-
-export function isLeaseNotFound(error: EtcdError): boolean {
-  return !(error instanceof QuorateError) && leaseText.test(error.details);
+  return isFinal ? 'final' : 'elsewhere';
 }
 
 /** Whether etcd has compacted the requested revision, or has not reached it. */

@@ -5,7 +5,6 @@ export {
   type CoordinatorChange,
   type CoordinatorCondition,
   type CoordinatorEntry,
-  type CoordinatorLease,
   type CoordinatorListener,
   type CoordinatorSettings,
   type CoordinatorView,

@@ -7,7 +7,6 @@ import type {
   CoordinatorChange,
   CoordinatorCondition,
   CoordinatorEntry,
-  CoordinatorLease,
   CoordinatorListener,
   CoordinatorView,
   MirrorListener,
@@ -38,15 +37,11 @@ export class LocalCoordinator implements Coordinator {
   readonly #watches: LocalWatches;
   readonly #closing = new AbortController();
 
-  private constructor(
-    file: LocalFile,
-    runtime: Runtime,
-    { timeoutMs, machine = thisMachine }: LocalCoordinatorOptions,
-  ) {
+  private constructor(file: LocalFile, runtime: Runtime, timeoutMs: number) {
     this.#file = file;
     this.#runtime = runtime;
     this.#timeoutMs = timeoutMs;
-    this.#watches = new LocalWatches(file, runtime, machine);
+    this.#watches = new LocalWatches(file, runtime);
   }
 
   /** @throws QuorateError INVALID_ARGUMENT for a network folder; FORMAT_VERSION, COORDINATOR_UNAVAILABLE */
@@ -61,7 +56,7 @@ export class LocalCoordinator implements Coordinator {
       seen: () => '',
       takeOver: () => generations().takeOver(generations().current()),
     });
-    return new LocalCoordinator(file, runtime, options);
+    return new LocalCoordinator(file, runtime, timeoutMs);
   }
 
   get(key: string): Promise<CoordinatorEntry | undefined> {
@@ -91,17 +86,6 @@ export class LocalCoordinator implements Coordinator {
       cursor = changes.cursor;
       listener.update(changes.update);
     });
-  }
-
-  async openLease(ttlMs: number): Promise<CoordinatorLease> {
-    const id = Buffer.from(this.#runtime.random.bytes(8)).toString('hex');
-    await this.#change((store) => store.openLease(id, ttlMs));
-    return {
-      id,
-      ttlMs,
-      renew: () => this.#read((store) => store.renewLease(id)),
-      revoke: () => this.#change((store) => store.revokeLease(id)),
-    };
   }
 
   watch(prefix: string, listener: CoordinatorListener): Disposable {
@@ -194,7 +178,7 @@ async function whenUnlocked<Result>(call: LockedCall<Result>): Promise<Result> {
 }
 
 function unavailable(error: QuorateError, timeoutMs: number): QuorateError {
-  // Errors of SQLite and of the file system have a cause; all others are about the call or its lease.
+  // Errors of SQLite and of the file system have a cause; all others are about the call.
   if (error.cause === undefined) {
     return error;
   }
@@ -209,23 +193,20 @@ function unavailable(error: QuorateError, timeoutMs: number): QuorateError {
 /** Milliseconds between checks for changes of other processes; a check takes a few microseconds. */
 const watchIntervalMs = 20;
 
-/** Polls the file for changes and removes expired leases, as long as there are watches. */
+/** Polls the file for changes, as long as there are watches. */
 class LocalWatches implements Disposable {
   readonly #file: LocalFile;
   readonly #runtime: Runtime;
-  readonly #machine: Machine;
   readonly #watches = new Set<() => void>();
   readonly #schedule: Schedule;
   /** Values at the last check. */
   #dataVersion: string | undefined;
   #revision = -1;
-  #nextEndMs = 0;
   #failed = false;
 
-  constructor(file: LocalFile, runtime: Runtime, machine: Machine) {
+  constructor(file: LocalFile, runtime: Runtime) {
     this.#file = file;
     this.#runtime = runtime;
-    this.#machine = machine;
     this.#schedule = new Schedule(runtime.timers);
   }
 
@@ -256,7 +237,7 @@ class LocalWatches implements Disposable {
   #check(): void {
     try {
       const { dataVersion } = this.#file;
-      if (dataVersion !== this.#dataVersion || this.#machine.monotonicMs() >= this.#nextEndMs) {
+      if (dataVersion !== this.#dataVersion) {
         this.#compare();
         this.#dataVersion = dataVersion;
       }
@@ -268,14 +249,13 @@ class LocalWatches implements Disposable {
   }
 
   #compare(): void {
-    const { revision, nextEndMs } = this.#file.read((store) => store.overview());
+    const revision = this.#file.read((store) => store.revision());
     if (revision !== this.#revision) {
       for (const watch of this.#watches) {
         watch();
       }
     }
     this.#revision = revision;
-    this.#nextEndMs = nextEndMs;
   }
 
   #reportFailure(error: unknown): void {

@@ -7,16 +7,14 @@ import {
   type CoordinatorCondition,
   type CoordinatorEntry,
   type CoordinatorView,
-  leaseLost,
   type MirrorUpdate,
   maxCoordinatorEntries,
 } from './coordinator.ts';
 
 const formatVersion = 1;
 
-/** Maximum number of entries and leases in the file; beyond it, calls fail with OVERLOADED. */
-const maxStoredEntries = 100_000;
-const maxStoredLeases = 1_000;
+/** Maximum number of entries in the file; beyond it, calls fail with OVERLOADED. */
+const maxStoredEntries = 500_000;
 
 /** Number of changes that the file remembers. A mirror that has missed more reads all entries again. */
 const maxLoggedChanges = 10_000;
@@ -26,7 +24,7 @@ const lastCharacter = '\u{10ffff}';
 
 /**
  * Triggers fill the table `changes`, so that it also has the changes of nodes of earlier versions, which do not know it. It is not
- * copied into the next file.
+ * copied into the next file. Only those nodes use `leases` and `lease_id`.
  */
 const schema = `
   CREATE TABLE IF NOT EXISTS state (
@@ -58,9 +56,6 @@ const schema = `
   END;
 `;
 
-/** Matches expired leases, including those from before a reboot, which end later than now plus their whole duration. */
-const ended = '(ends_at_ms <= :now OR ends_at_ms > :now + ttl_ms)'.replaceAll(':now', '?1');
-
 const tables = ['state', 'leases', 'entries'] as const;
 
 /** How far a mirror has read the changes of a file. */
@@ -91,7 +86,7 @@ export class LocalStore implements Disposable {
     const file = SharedFile.open(filePath, schema);
     try {
       const store = new LocalStore(filePath, file, machine);
-      const warning = file.write('durable', () => store.#begin(clock.nowMs()));
+      const warning = file.write(() => store.#begin(clock.nowMs()));
       if (warning !== undefined) {
         logger.warn({ file: filePath }, warning);
       }
@@ -117,7 +112,7 @@ export class LocalStore implements Disposable {
           : [],
       );
     });
-    target.write('durable', () => {
+    target.write(() => {
       for (const { table, values } of rows) {
         target.run(`INSERT INTO ${table} VALUES (${values.map(() => '?').join(', ')})`, ...values);
       }
@@ -186,12 +181,8 @@ export class LocalStore implements Disposable {
     return `${row?.entries} ${row?.changed}`;
   }
 
-  /** The current revision, and when the next lease expires by the clock of the machine. */
-  overview(): { readonly revision: number; readonly nextEndMs: number } {
-    return this.#current((revision) => {
-      const [row] = this.#file.rows('SELECT min(ends_at_ms) AS next FROM leases');
-      return { revision, nextEndMs: Number(row?.next ?? Number.POSITIVE_INFINITY) };
-    });
+  revision(): number {
+    return this.#current((revision) => revision);
   }
 
   commit(conditions: readonly CoordinatorCondition[], changes: readonly CoordinatorChange[]): CommitAnswer {
@@ -206,35 +197,9 @@ export class LocalStore implements Disposable {
       for (const change of changes) {
         this.#apply(change, next);
       }
-      this.#requireRoom('entries', maxStoredEntries);
+      this.#requireRoom();
       return { done: true, revision: next };
     });
-  }
-
-  openLease(id: string, ttlMs: number): void {
-    this.#file.write('volatile', () => {
-      this.#check();
-      this.#file.run('INSERT INTO leases VALUES (?, ?, ?)', id, ttlMs, this.#machine.monotonicMs() + ttlMs);
-      this.#requireRoom('leases', maxStoredLeases);
-    });
-  }
-
-  /** An expired lease cannot be renewed, even if it is not removed yet. @throws QuorateError LEASE_LOST */
-  renewLease(id: string): void {
-    // Not durable, because a power failure ends all leases anyway.
-    this.#file.write('volatile', () => {
-      this.#check();
-      const nowMs = this.#machine.monotonicMs();
-      if (
-        this.#file.run(`UPDATE leases SET ends_at_ms = ?1 + ttl_ms WHERE id = ?2 AND NOT ${ended}`, nowMs, id) === 0
-      ) {
-        throw leaseLost(id);
-      }
-    });
-  }
-
-  revokeLease(id: string): void {
-    this.#write(() => this.#removeLeases('id = ?1', id));
   }
 
   [Symbol.dispose](): void {
@@ -259,30 +224,19 @@ export class LocalStore implements Disposable {
     const jump = isCopy ? Math.max(Number(state.revision), Math.floor(nowMs)) : Number(state.revision);
     this.#file.run('UPDATE state SET revision = ?, boot_id = ?, file_id = ?', jump, bootId, this.#fileId);
     if (isCopy || state.boot_id !== bootId) {
-      this.#removeLeases('?1 = ?1', '');
+      this.#removeLeases();
     }
     return isCopy ? `the coordinator's file is a copy; its revisions continue at ${jump}` : undefined;
   }
 
-  /** Reads the current state, after removing expired leases. */
   #current<Result>(action: (revision: number) => Result): Result {
-    const found = this.#file.read(() => {
-      const revision = this.#check();
-      return this.#hasEnded() ? undefined : { value: action(revision) };
-    });
-    return found === undefined ? this.#write(action) : found.value;
+    return this.#file.read(() => action(this.#check()));
   }
 
-  #write<Result>(action: (revision: number) => Result): Result {
-    const [result, revision] = this.#file.write('durable', () => {
-      this.#check();
-      if (this.#hasEnded()) {
-        this.#removeLeases(ended, this.#machine.monotonicMs());
-      }
-      return [action(this.#revision()), this.#revision()] as const;
-    });
-    this.#seenRevision = revision;
-    return result;
+  #write(action: (revision: number) => CommitAnswer): CommitAnswer {
+    const answer = this.#file.write(() => action(this.#check()));
+    this.#seenRevision = answer.revision;
+    return answer;
   }
 
   /** Checks that the file was not replaced or reset, and returns its revision. @throws QuorateError COORDINATOR_UNAVAILABLE */
@@ -316,66 +270,53 @@ export class LocalStore implements Disposable {
     return this.#failure;
   }
 
-  #revision(): number {
-    return Number(this.#file.rows('SELECT revision FROM state')[0]?.revision);
-  }
-
   #nextRevision(): number {
-    this.#file.run('UPDATE state SET revision = revision + 1');
-    return this.#revision();
+    return Number(this.#file.rows('UPDATE state SET revision = revision + 1 RETURNING revision')[0]?.revision);
   }
 
-  #hasEnded(): boolean {
-    return this.#file.rows(`SELECT 1 FROM leases WHERE ${ended} LIMIT 1`, this.#machine.monotonicMs()).length > 0;
-  }
-
-  #removeLeases(which: string, parameter: SqlValue): void {
-    const leases = `SELECT id FROM leases WHERE ${which}`;
-    if (this.#file.run(`DELETE FROM entries WHERE lease_id IN (${leases})`, parameter) > 0) {
+  /** Ends the leases of nodes of earlier versions, whose clock is no longer valid. */
+  #removeLeases(): void {
+    if (this.#file.run('DELETE FROM entries WHERE lease_id IS NOT NULL') > 0) {
       this.#nextRevision();
     }
-    this.#file.run(`DELETE FROM leases WHERE ${which}`, parameter);
+    this.#file.run('DELETE FROM leases');
   }
 
   #holds({ key, changedRevision }: CoordinatorCondition): boolean {
     return (this.#entries('WHERE key = ?', key)[0]?.changedRevision ?? 0) === changedRevision;
   }
 
-  #apply({ key, value, leaseId }: CoordinatorChange, revision: number): void {
+  #apply({ key, value }: CoordinatorChange, revision: number): void {
     if (value === undefined) {
       this.#file.run('DELETE FROM entries WHERE key = ?', key);
       return;
     }
-    if (leaseId !== undefined && this.#file.rows('SELECT 1 FROM leases WHERE id = ?', leaseId).length === 0) {
-      throw leaseLost(leaseId);
-    }
     this.#file.run(
-      `INSERT INTO entries VALUES (?1, ?2, ?3, ?3, ?4)
-       ON CONFLICT DO UPDATE SET value = ?2, changed_revision = ?3, lease_id = ?4`,
+      `INSERT INTO entries VALUES (?1, ?2, ?3, ?3, NULL)
+       ON CONFLICT DO UPDATE SET value = ?2, changed_revision = ?3, lease_id = NULL`,
       key,
       value,
       revision,
-      leaseId ?? null,
     );
   }
 
-  #requireRoom(table: 'entries' | 'leases', limit: number): void {
-    const [row] = this.#file.rows(`SELECT count(*) AS count FROM ${table}`);
-    if (Number(row?.count) > limit) {
-      throw new QuorateError('OVERLOADED', `${this.#filePath} has reached its limit of ${limit} ${table}`, {
-        details: { limit },
+  #requireRoom(): void {
+    const [row] = this.#file.rows('SELECT count(*) AS count FROM entries');
+    if (Number(row?.count) > maxStoredEntries) {
+      throw new QuorateError('OVERLOADED', `${this.#filePath} has reached its limit of ${maxStoredEntries} entries`, {
+        hint: 'Delete databases that are no longer needed, or move the groups to etcd: quorate group move',
+        details: { limit: maxStoredEntries },
       });
     }
   }
 
   #entries(condition: string, ...parameters: readonly SqlValue[]): CoordinatorEntry[] {
-    const sql = `SELECT key, value, created_revision, changed_revision, lease_id FROM entries ${condition}`;
+    const sql = `SELECT key, value, created_revision, changed_revision FROM entries ${condition}`;
     return this.#file.rows(sql, ...parameters).map((row) => ({
       key: String(row.key),
       value: String(row.value),
       createdRevision: Number(row.created_revision),
       changedRevision: Number(row.changed_revision),
-      leaseId: row.lease_id === null ? undefined : String(row.lease_id),
     }));
   }
 }

@@ -9,8 +9,6 @@ import { QuorateError } from '../errors/interface.ts';
 export interface Machine {
   /** Changes at each boot; empty if unknown. */
   readonly bootId: string;
-  /** A clock in milliseconds that all processes of the machine share until the next boot. Never goes back. */
-  monotonicMs(): number;
   /** Changes when the file is replaced by another one; undefined if there is no file. */
   fileId(filePath: string): string | undefined;
   /** Creates a hard link, unless a file with that name exists. @throws QuorateError IO_ERROR */
@@ -38,8 +36,6 @@ const networkFileSystems = new Map([
 
 export const machine: Machine = {
   bootId: readBootId(),
-  // On Linux, this is CLOCK_MONOTONIC. It counts from boot for all processes in the same time namespace.
-  monotonicMs: () => Number(process.hrtime.bigint() / 1000n) / 1000,
   fileId(filePath) {
     const found = fs.statSync(filePath, { bigint: true, throwIfNoEntry: false });
     return found === undefined ? undefined : `${found.ino}`;

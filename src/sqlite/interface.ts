@@ -34,7 +34,7 @@ export {
   type SnapshotRow,
   type SnapshotTable,
 } from './files/pinned-snapshot.ts';
-export { type Durability, FileLock, SharedFile } from './files/shared-file.ts';
+export { FileLock, SharedFile } from './files/shared-file.ts';
 export {
   checkIntegrity,
   checkSnapshot,

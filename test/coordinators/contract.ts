@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
 import { type TestContext, test } from 'node:test';
-import { setTimeout as sleep } from 'node:timers/promises';
+import { maxPendingCalls } from '../../src/cluster/coordinator.ts';
 import {
   type Coordinator,
   type CoordinatorSettings,
@@ -11,31 +11,19 @@ import {
   openCoordinator,
 } from '../../src/cluster/interface.ts';
 import { createNodeRuntime } from '../../src/runtime/interface.ts';
-import { assertInTime } from '../failures.ts';
-import { eventually, until } from '../until.ts';
+import { until } from '../until.ts';
 import { Mirrored } from './mirrored.ts';
 import { CoordinatorProcess } from './process-handle.ts';
 
-/** Milliseconds in which a watch of another process sees a change, also on a busy machine. */
-const seenMs = 20_000;
-
-interface Subject {
+export interface SemanticsSubject {
   /** As in the names of the tests. */
   readonly name: string;
-  /** The shortest lease that it gives, in milliseconds. */
-  readonly ttlMs: number;
-  /** Milliseconds after its end in which a lease is removed. */
-  readonly removalMs: number;
-}
-
-export interface SemanticsSubject extends Subject {
-  /** Milliseconds on the clock of the coordinator. */
-  readonly nowMs?: () => number;
   /** A coordinator of this process; all of them reach the same entries. */
   readonly open: (t: TestContext) => Promise<Coordinator>;
 }
 
-export interface ContractSubject extends Subject {
+export interface ContractSubject {
+  readonly name: string;
   readonly settings: () => CoordinatorSettings;
 }
 
@@ -53,111 +41,38 @@ export function freshPrefix(): string {
 }
 
 /** The whole contract, for a coordinator that several processes reach. */
-export function testContract({ name, settings, ttlMs, removalMs }: ContractSubject): void {
-  testSemantics({ name, open: (t) => opened(t, settings()), ttlMs, removalMs });
+export function testContract({ name, settings }: ContractSubject): void {
+  testSemantics({ name, open: (t) => opened(t, settings()) });
 
-  test(`${name}: of commits that several processes make at once none is lost`, async (t) => {
+  test(`${name}: of commits that several processes make at once none is lost, and a mirror sees them`, async (t) => {
     const processes = [1, 2, 3].map(() => new CoordinatorProcess(t, settings()));
     const key = `${freshPrefix()}counter`;
+    const coordinator = await opened(t, settings());
+    const mirrored = new Mirrored(t, coordinator, key);
     const times = 20;
     const answers = await Promise.all(processes.map((child) => child.ask({ kind: 'count', key, times })));
     const revisions = answers.flat() as number[];
     assert.equal(new Set(revisions).size, processes.length * times);
-    const coordinator = await opened(t, settings());
     const entry = await coordinator.get(key);
     assert.equal(entry?.value, String(processes.length * times));
     assert.equal(entry?.changedRevision, Math.max(...revisions));
     assert.equal(entry?.createdRevision, Math.min(...revisions));
+    await mirrored.reach(Math.max(...revisions));
+    assert.deepEqual(mirrored.entries.get(key), entry);
   });
 
-  test(`${name}: a stopped process loses its lease, others see that, and it is told when it goes on`, async (t) => {
-    const prefix = freshPrefix();
-    const [holder, watcher] = [new CoordinatorProcess(t, settings()), new CoordinatorProcess(t, settings())];
-    await watcher.ask({ kind: 'watch', prefix });
-    await holder.ask({ kind: 'open-lease', ttlMs });
-    await holder.ask({ kind: 'put', key: `${prefix}primary`, value: 'holder', leased: true });
-    await until('the key is seen', async () => {
-      const error = await holder.ask({ kind: 'renew' });
-      if (error !== undefined) {
-        // On a busy machine, a process may stand still for longer than its lease.
-        assert.equal(error, 'LEASE_LOST');
-        await holder.ask({ kind: 'open-lease', ttlMs });
-        await holder.ask({ kind: 'put', key: `${prefix}primary`, value: 'holder', leased: true });
-      }
-      return watcher.seen.at(-1)?.length === 1;
-    });
-    holder.pause();
-    const stoppedAtMs = performance.now();
-    await until('the key is gone', () => watcher.seen.at(-1)?.length === 0);
-    const lastedMs = performance.now() - stoppedAtMs;
-    assertInTime(lastedMs < ttlMs + removalMs + seenMs, `it was there for ${lastedMs} ms`);
-    await watcher.ask({ kind: 'put', key: `${prefix}primary`, value: 'watcher', leased: false });
-    holder.resume();
-    assert.equal(await holder.ask({ kind: 'renew' }), 'LEASE_LOST');
-    assert.equal(
-      await holder.ask({ kind: 'put', key: `${prefix}primary`, value: 'holder', leased: true }),
-      'LEASE_LOST',
-    );
+  test(`${name}: a renewal is not refused when the limit of other calls is reached`, async (t) => {
     const coordinator = await opened(t, settings());
-    assert.equal((await coordinator.get(`${prefix}primary`))?.value, 'watcher');
-  });
-
-  test(`${name}: the keys of a killed process go when its lease ends`, async (t) => {
-    const prefix = freshPrefix();
-    const holder = new CoordinatorProcess(t, settings());
-    const coordinator = await opened(t, settings());
-    const openedAtMs = performance.now();
-    await holder.ask({ kind: 'open-lease', ttlMs });
-    await holder.ask({ kind: 'put', key: `${prefix}primary`, value: 'holder', leased: true });
-    await holder.kill();
-    const isThere = (await coordinator.list(prefix)).entries.length === 1;
-    assert.ok(isThere || performance.now() - openedAtMs > ttlMs, 'it went before the lease ended');
-    await until('the key is gone', async () => (await coordinator.list(prefix)).entries.length === 0);
-  });
-
-  test(`${name}: a watch calls at the beginning and after changes under its prefix, by whichever process`, async (t) => {
-    const coordinator = await opened(t, settings());
-    const prefix = freshPrefix();
-    const [first, second] = [new CoordinatorProcess(t, settings()), new CoordinatorProcess(t, settings())];
-    await first.ask({ kind: 'watch', prefix });
-    await second.ask({ kind: 'watch', prefix });
-    let calls = 0;
-    const watch = coordinator.watch(prefix, {
-      changed: () => {
-        calls += 1;
-      },
-    });
-    await until('all were called', () => calls > 0 && first.seen.length > 0 && second.seen.length > 0);
-    assert.deepEqual(first.seen.at(-1), []);
-
-    for (const [i, by] of [first, second].entries()) {
-      const before = calls;
-      await by.ask({ kind: 'put', key: `${prefix}${i}`, value: '', leased: false });
-      await until(
-        'all saw the change',
-        () => [first, second].every(({ seen }) => seen.at(-1)?.length === i + 1) && calls > before,
-      );
-    }
-    let before = calls;
-    await coordinator.commit([], [{ key: `${prefix}0`, value: undefined }]);
-    await until(
-      'all saw the deletion',
-      () => [first, second].every(({ seen }) => seen.at(-1)?.length === 1) && calls > before,
-    );
-
-    watch[Symbol.dispose]();
-    before = calls;
-    const seenBefore = first.seen.length;
-    await coordinator.commit([], [{ key: `${prefix}2`, value: '' }]);
-    await until('another saw the change', () => first.seen.length > seenBefore);
-    assert.equal(calls, before);
+    const key = `${freshPrefix()}beat`;
+    const reads = Array.from({ length: maxPendingCalls }, () => coordinator.get(key));
+    const refused = assert.rejects(coordinator.get(key), { code: 'OVERLOADED' });
+    assert.ok((await coordinator.renew([], [{ key, value: '1' }])).done);
+    await Promise.all([refused, ...reads]);
   });
 }
 
 /** What one process can see. */
-export function testSemantics(subject: SemanticsSubject): void {
-  const { name, open, ttlMs, removalMs, nowMs = () => performance.now() } = subject;
-
+export function testSemantics({ name, open }: SemanticsSubject): void {
   test(`${name}: a commit happens when all its conditions hold, and else not at all`, async (t) => {
     const coordinator = await open(t);
     const [a, b] = [`${freshPrefix()}a`, `${freshPrefix()}b`];
@@ -169,7 +84,6 @@ export function testSemantics(subject: SemanticsSubject): void {
       value: 'one',
       createdRevision: first.revision,
       changedRevision: first.revision,
-      leaseId: undefined,
     });
 
     const refused = await coordinator.commit(
@@ -278,112 +192,26 @@ export function testSemantics(subject: SemanticsSubject): void {
     }
   });
 
-  test(`${name}: a lease that is renewed stays, and one that is not takes its keys with it`, async (t) => {
-    const coordinator = await open(t);
-    const prefix = freshPrefix();
-    const key = `${prefix}leased`;
-    const changes = (leaseId: string) => [
-      { key, value: 'mine', leaseId },
-      { key: `${prefix}kept`, value: 'stays' },
-    ];
-    /** Undefined if this process stood still for longer than the lease. */
-    const keepLease = async () => {
-      let renewedAtMs = nowMs();
-      try {
-        const lease = await coordinator.openLease(ttlMs);
-        const { revision } = await coordinator.commit([], changes(lease.id));
-        assert.equal((await coordinator.get(key))?.leaseId, lease.id);
-        for (const end = nowMs() + 2 * lease.ttlMs; nowMs() < end; await sleep(lease.ttlMs / 5)) {
-          const askedAtMs = nowMs();
-          await lease.renew();
-          assert.equal((await coordinator.get(key))?.changedRevision, revision);
-          renewedAtMs = askedAtMs;
-        }
-        const beforeMs = nowMs();
-        await lease.renew();
-        return { lease, revision, beforeMs, afterMs: nowMs() };
-      } catch (error) {
-        if (nowMs() - renewedAtMs < ttlMs) {
-          throw error;
-        }
-        return undefined;
-      }
-    };
-    const kept = await eventually(keepLease, (found) => found !== undefined);
-    const { lease, revision, beforeMs, afterMs } = kept as NonNullable<typeof kept>;
-    let lastSeenMs = 0;
-    await until('the lease has ended', async () => {
-      const askedMs = nowMs();
-      const isThere = (await coordinator.get(key)) !== undefined;
-      lastSeenMs = isThere ? askedMs : lastSeenMs;
-      return !isThere;
-    });
-    assert.ok(nowMs() - beforeMs > lease.ttlMs - 50, `it had ended after ${nowMs() - beforeMs} ms`);
-    // On a busy machine, the end is seen later than it comes.
-    assertInTime(lastSeenMs - afterMs < lease.ttlMs + removalMs, `it was there after ${lastSeenMs - afterMs} ms`);
-    assert.ok((await coordinator.list(prefix)).revision > revision);
-    assert.deepEqual(
-      (await coordinator.list(prefix)).entries.map(({ value }) => value),
-      ['stays'],
-    );
-    await assert.rejects(lease.renew(), { code: 'LEASE_LOST' });
-    await assert.rejects(coordinator.commit([], [{ key, value: 'late', leaseId: lease.id }]), { code: 'LEASE_LOST' });
-    assert.equal(await coordinator.get(key), undefined);
-    await lease.revoke();
-  });
-
-  test(`${name}: a lease that is given back takes its keys with it at once`, async (t) => {
-    const coordinator = await open(t);
-    const key = `${freshPrefix()}leased`;
-    const lease = await coordinator.openLease(20_000);
-    assert.equal(lease.ttlMs, 20_000);
-    await coordinator.commit([], [{ key, value: 'mine', leaseId: lease.id }]);
-    await lease.revoke();
-    assert.equal(await coordinator.get(key), undefined);
-    await assert.rejects(lease.renew(), { code: 'LEASE_LOST' });
-  });
-
-  test(`${name}: a key leaves its lease when it is put without one, or under another`, async (t) => {
-    const coordinator = await open(t);
-    const prefix = freshPrefix();
-    const [first, second] = [await coordinator.openLease(20_000), await coordinator.openLease(20_000)];
-    await coordinator.commit(
-      [],
-      [
-        { key: `${prefix}a`, value: '1', leaseId: first.id },
-        { key: `${prefix}b`, value: '1', leaseId: first.id },
-      ],
-    );
-    await coordinator.commit(
-      [],
-      [
-        { key: `${prefix}a`, value: '2' },
-        { key: `${prefix}b`, value: '2', leaseId: second.id },
-      ],
-    );
-    await first.revoke();
-    assert.equal((await coordinator.list(prefix)).entries.length, 2);
-    await second.revoke();
-    assert.deepEqual(
-      (await coordinator.list(prefix)).entries.map(({ key }) => key),
-      [`${prefix}a`],
-    );
-  });
-
-  test(`${name}: a listener that throws is called again`, async (t) => {
+  test(`${name}: a listener that throws is called again, but not after its mirror has ended`, async (t) => {
     const coordinator = await open(t);
     const prefix = freshPrefix();
     let calls = 0;
-    coordinator.watch(prefix, {
-      changed: () => {
+    const mirror = coordinator.mirror(prefix, {
+      wants: () => true,
+      update: () => {
         calls += 1;
         throw new Error('the listener of a test');
       },
     });
     await until('it was called', () => calls > 0);
-    const before = calls;
+    let before = calls;
     await coordinator.commit([], [{ key: `${prefix}a`, value: '' }]);
     await until('it was called again', () => calls > before);
+    mirror[Symbol.dispose]();
+    before = calls;
+    await coordinator.commit([], [{ key: `${prefix}b`, value: '' }]);
+    await new Mirrored(t, coordinator, prefix).until('b');
+    assert.equal(calls, before);
   });
 
   test(`${name}: what is too large or makes no sense is refused and changes nothing`, async (t) => {
@@ -403,9 +231,6 @@ export function testSemantics(subject: SemanticsSubject): void {
       [put('a\0b'), 'INVALID_ARGUMENT'],
     ] as const) {
       await assert.rejects(coordinator.commit([], changes), { code });
-    }
-    for (const wrong of [0, -1, Number.NaN, Number.POSITIVE_INFINITY]) {
-      await assert.rejects(coordinator.openLease(wrong), { code: 'INVALID_ARGUMENT' });
     }
     await assert.rejects(coordinator.get(''), { code: 'INVALID_ARGUMENT' });
     assert.deepEqual((await coordinator.list(prefix)).entries, []);

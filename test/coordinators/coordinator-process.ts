@@ -1,45 +1,34 @@
 /** A process with a coordinator of its own, which does what its parent asks for, one request in a line. */
 import { createInterface } from 'node:readline';
-import {
-  type Coordinator,
-  type CoordinatorLease,
-  type CoordinatorSettings,
-  openCoordinator,
-} from '../../src/cluster/interface.ts';
+import { type Coordinator, type CoordinatorSettings, openCoordinator } from '../../src/cluster/interface.ts';
 import { LocalCoordinator } from '../../src/cluster/local-coordinator.ts';
 import { asQuorateError, assertInvariant } from '../../src/errors/interface.ts';
 import { createNodeRuntime, type Machine, machine } from '../../src/runtime/interface.ts';
-import { watchKeys } from './watched-keys.ts';
 
 export type ProcessRequest =
-  | { readonly kind: 'open-lease'; readonly ttlMs: number }
-  | { readonly kind: 'renew' }
-  | { readonly kind: 'put'; readonly key: string; readonly value: string; readonly leased: boolean }
+  | { readonly kind: 'put'; readonly key: string; readonly value: string }
   /** Of a `local` coordinator. */
   | { readonly kind: 'stop-in-next-change' }
-  | { readonly kind: 'watch'; readonly prefix: string }
   | { readonly kind: 'count'; readonly key: string; readonly times: number };
 
 export type ProcessAnswer =
   | { readonly kind: 'done'; readonly value: unknown }
-  | { readonly kind: 'failed'; readonly code: string }
-  | { readonly kind: 'changed'; readonly keys: readonly string[] };
+  | { readonly kind: 'failed'; readonly code: string };
 
 const settings = JSON.parse(process.argv[2] as string) as CoordinatorSettings;
 let stopsInChange = false;
-/** The clock is read in the middle of each change. */
+/** The id of the file is checked in the middle of each change. */
 const stoppingMachine: Machine = {
   ...machine,
-  monotonicMs: () => {
+  fileId: (filePath) => {
     if (stopsInChange) {
       stopsInChange = false;
       process.kill(process.pid, 'SIGSTOP');
     }
-    return machine.monotonicMs();
+    return machine.fileId(filePath);
   },
 };
 const coordinator = await openedCoordinator();
-let lease: CoordinatorLease | undefined;
 
 async function openedCoordinator(): Promise<Coordinator> {
   const { coordinator: kind, coordinatorDir: directory = '', coordinatorTimeoutMs: timeoutMs } = settings;
@@ -81,22 +70,10 @@ async function count(key: string, times: number): Promise<number[]> {
 
 function perform(request: ProcessRequest): Promise<unknown> | undefined {
   switch (request.kind) {
-    case 'open-lease':
-      return coordinator?.openLease(request.ttlMs).then((opened) => {
-        lease = opened;
-        return { id: opened.id, ttlMs: opened.ttlMs };
-      });
-    case 'renew':
-      return lease?.renew();
-    case 'put': {
-      const { key, value, leased } = request;
-      return coordinator?.commit([], [{ key, value, leaseId: leased ? lease?.id : undefined }]);
-    }
+    case 'put':
+      return coordinator.commit([], [{ key: request.key, value: request.value }]);
     case 'stop-in-next-change':
       stopsInChange = true;
-      return Promise.resolve();
-    case 'watch':
-      watchKeys(coordinator, request.prefix, (keys) => say({ kind: 'changed', keys }));
       return Promise.resolve();
     case 'count':
       return count(request.key, request.times);

@@ -137,7 +137,7 @@ export class EtcdCluster {
     return [program, [...before, '--endpoints', endpoints, ...tls, ...args]];
   }
 
-  /** Does not block this process, which may have leases to renew. */
+  /** Does not block this process, which may have renewals to send. */
   async untilHealthy(): Promise<void> {
     for (const end = Date.now() + patienceMs; ; await sleep(50)) {
       try {
@@ -192,6 +192,16 @@ export class EtcdCluster {
         }
       }),
     );
+  }
+
+  /** Replaces all members by empty ones with the same ids, so that the cluster has its id, but another history. */
+  async startAgainEmpty(): Promise<void> {
+    await this.kill(...this.members);
+    for (const member of this.members) {
+      rmSync(path.join(this.#root, member.name), { recursive: true });
+      this.startMember(member);
+    }
+    await this.untilHealthy();
   }
 
   async stop(): Promise<void> {

@@ -3,17 +3,17 @@ import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
-import { after, before, describe, type TestContext, test } from 'node:test';
+import { after, before, describe, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { Coordinator, CoordinatorLease, CoordinatorSettings } from '../../src/cluster/interface.ts';
+import type { Coordinator, CoordinatorSettings } from '../../src/cluster/interface.ts';
 import { isQuorateError } from '../../src/errors/interface.ts';
 import { TestAuthority } from '../certificates.ts';
 import { assertInTime } from '../failures.ts';
 import { until, untilState, within } from '../until.ts';
 import { freshPrefix, opened, testContract } from './contract.ts';
 import { EtcdCluster, etcdMissing } from './etcd-cluster.ts';
+import { Mirrored } from './mirrored.ts';
 import { coordinatorSettings } from './settings.ts';
-import { watchKeys } from './watched-keys.ts';
 
 function settingsOf(cluster: EtcdCluster, more: Partial<CoordinatorSettings> = {}): CoordinatorSettings {
   return coordinatorSettings({ coordinator: 'etcd', etcdEndpoints: cluster.endpoints, ...more });
@@ -36,34 +36,15 @@ async function patiently<Result>(call: () => Promise<Result>): Promise<Result> {
   return (result as { value: Result }).value;
 }
 
-/** The keys that a listener read last. */
-class Seen {
-  keys: readonly string[] = [];
-
-  constructor(t: TestContext, coordinator: Coordinator, prefix: string) {
-    const tell = (keys: readonly string[]) => {
-      this.keys = keys.map((key) => key.slice(prefix.length));
-    };
-    const watch = watchKeys(coordinator, prefix, tell, () => patiently(() => coordinator.list(prefix)));
-    t.after(() => watch[Symbol.dispose]());
-  }
-
-  until(key: string): Promise<void> {
-    return until(`${key} is seen`, () => this.keys.includes(key));
-  }
-}
-
-/** Renews a lease all the time; `stop` throws when it was lost. */
+/** Renews a key all the time. */
 class Renewal {
-  readonly #lease: CoordinatorLease;
   readonly #done: Promise<void>;
   #stopped = false;
   /** Milliseconds between two renewals that etcd confirmed, at most. */
   longestGapMs = 0;
 
-  constructor(lease: CoordinatorLease) {
-    this.#lease = lease;
-    this.#done = this.#run();
+  constructor(coordinator: Coordinator, key: string) {
+    this.#done = this.#run(coordinator, key);
     this.#done.catch(() => {});
   }
 
@@ -72,9 +53,9 @@ class Renewal {
     return this.#done;
   }
 
-  async #run(): Promise<void> {
+  async #run(coordinator: Coordinator, key: string): Promise<void> {
     for (let renewedAtMs = performance.now(); !this.#stopped; await sleep(100)) {
-      await patiently(() => this.#lease.renew());
+      await patiently(() => coordinator.renew([], [{ key, value: '' }]));
       this.longestGapMs = Math.max(this.longestGapMs, performance.now() - renewedAtMs);
       renewedAtMs = performance.now();
     }
@@ -92,19 +73,14 @@ describe('etcd', { skip: etcdMissing }, () => {
     name: 'etcd',
     // A busy machine also delays the members, which then elect another leader.
     settings: () => settingsOf(cluster, { coordinatorTimeoutMs: 20_000 }),
-    ttlMs: 2_000,
-    // A new leader begins all leases again.
-    removalMs: 20_000,
   });
 
-  test('leases, watches and commits go on while members die one after the other, the leader first', async (t) => {
+  test('renewals, mirrors and commits go on while members die one after the other, the leader first', async (t) => {
     const coordinator = await opened(t, settingsOf(cluster));
     const prefix = freshPrefix();
-    const seen = new Seen(t, coordinator, prefix);
-    const lease = await coordinator.openLease(10_000);
-    await coordinator.commit([], [{ key: `${prefix}leased`, value: '', leaseId: lease.id }]);
-    await seen.until('leased');
-    const renewal = new Renewal(lease);
+    const seen = new Mirrored(t, coordinator, prefix);
+    const renewal = new Renewal(coordinator, `${prefix}beat`);
+    await seen.until('beat');
     let revision = 0;
     const leader = cluster.leader();
     for (const [i, member] of [leader, ...cluster.members.filter((other) => other !== leader)].entries()) {
@@ -123,7 +99,7 @@ describe('etcd', { skip: etcdMissing }, () => {
       await cluster.untilHealthy();
     }
     await renewal.stop();
-    assert.equal((await patiently(() => coordinator.get(`${prefix}leased`)))?.leaseId, lease.id);
+    assert.equal(seen.completeUpdates, 1);
     assertInTime(renewal.longestGapMs < 10_000, `${renewal.longestGapMs} ms between two renewals`);
   });
 
@@ -131,8 +107,7 @@ describe('etcd', { skip: etcdMissing }, () => {
     const timeoutMs = 1_000;
     const coordinator = await opened(t, settingsOf(cluster, { coordinatorTimeoutMs: timeoutMs }));
     const prefix = freshPrefix();
-    const seen = new Seen(t, coordinator, prefix);
-    const lease = await coordinator.openLease(60_000);
+    const seen = new Mirrored(t, coordinator, prefix);
     await coordinator.commit([], [{ key: `${prefix}before`, value: '' }]);
     await seen.until('before');
     const stopped = cluster.members.slice(0, 2);
@@ -142,8 +117,7 @@ describe('etcd', { skip: etcdMissing }, () => {
       () => coordinator.get(`${prefix}before`),
       () => coordinator.list(prefix),
       () => coordinator.commit([], [{ key: `${prefix}meanwhile`, value: '' }]),
-      () => coordinator.openLease(5_000),
-      () => lease.renew(),
+      () => coordinator.renew([], [{ key: `${prefix}beat`, value: '' }]),
     ]) {
       const refused = assert.rejects(call(), (error) => {
         assert.ok(isQuorateError(error) && error.code === 'COORDINATOR_UNAVAILABLE', String(error));
@@ -153,31 +127,32 @@ describe('etcd', { skip: etcdMissing }, () => {
       await within(timeoutMs + 500, refused);
     }
     cluster.signal(stopped, 'SIGCONT');
-    await patiently(() => lease.renew());
+    await patiently(() => coordinator.renew([], [{ key: `${prefix}beat`, value: '' }]));
     await patiently(() => coordinator.commit([], [{ key: `${prefix}after`, value: '' }]));
     await seen.until('after');
   });
 
-  test('a watch leaves a member that stands still', async (t) => {
+  test('a mirror leaves a member that stands still, also if its node makes no calls', async (t) => {
+    const writer = await opened(t, settingsOf(cluster));
     const coordinator = await opened(t, settingsOf(cluster));
     const prefix = freshPrefix();
-    const seen = new Seen(t, coordinator, prefix);
+    const seen = new Mirrored(t, coordinator, prefix);
     await coordinator.commit([], [{ key: `${prefix}before`, value: '' }]);
     await seen.until('before');
     for (const [i, member] of cluster.members.entries()) {
       await cluster.suspend(member);
       t.after(() => cluster.signal([member], 'SIGCONT'));
-      await patiently(() => coordinator.commit([], [{ key: `${prefix}${i}`, value: '' }]));
+      await patiently(() => writer.commit([], [{ key: `${prefix}${i}`, value: '' }]));
       await seen.until(`${i}`);
       cluster.signal([member], 'SIGCONT');
       await cluster.untilHealthy();
     }
   });
 
-  test('watches outlive the compaction of what they have not seen, and a restart of the whole cluster', async (t) => {
+  test('mirrors outlive the compaction of what they have not seen, and a restart of the whole cluster', async (t) => {
     const coordinator = await opened(t, settingsOf(cluster));
     const prefix = freshPrefix();
-    const seen = new Seen(t, coordinator, prefix);
+    const seen = new Mirrored(t, coordinator, prefix);
     const first = await coordinator.commit([], [{ key: `${prefix}first`, value: '' }]);
     await seen.until('first');
     await cluster.terminate(...cluster.members);
@@ -192,7 +167,7 @@ describe('etcd', { skip: etcdMissing }, () => {
     assert.ok(revision > first.revision);
     cluster.control(['compact', String(revision)]);
     await seen.until('second');
-    await until('the deletion is seen', () => !seen.keys.includes('first'));
+    await until('the deletion is seen', () => !seen.entries.has(`${prefix}first`));
     await patiently(() => coordinator.commit([], [{ key: `${prefix}third`, value: '' }]));
     await seen.until('third');
   });
@@ -243,19 +218,16 @@ describe('etcd with TLS and users', { skip: etcdMissing }, () => {
   test('a certificate and a user are enough for everything, also after etcd has forgotten the token', async (t) => {
     const coordinator = await opened(t, settingsOf(cluster, { ...tls, ...user }));
     const prefix = freshPrefix();
-    const seen = new Seen(t, coordinator, prefix);
-    const lease = await coordinator.openLease(30_000);
-    await coordinator.commit([], [{ key: `${prefix}leased`, value: '', leaseId: lease.id }]);
-    await seen.until('leased');
+    const seen = new Mirrored(t, coordinator, prefix);
+    await coordinator.commit([], [{ key: `${prefix}before`, value: '' }]);
+    await seen.until('before');
     await cluster.kill(...cluster.members);
     for (const member of cluster.members) {
       cluster.startMember(member);
     }
-    await patiently(() => lease.renew());
+    await patiently(() => coordinator.renew([], [{ key: `${prefix}beat`, value: '' }]));
     await patiently(() => coordinator.commit([], [{ key: `${prefix}after`, value: '' }]));
     await seen.until('after');
-    await lease.revoke();
-    assert.equal(await coordinator.get(`${prefix}leased`), undefined);
   });
 
   test('what is wrong with certificates and users is told, with the option to change', async (t) => {
@@ -312,10 +284,10 @@ test('an etcd that is not there fails calls, not the start', async (t) => {
     coordinatorTimeoutMs: 2_000,
   });
   const coordinator = await opened(t, settings);
-  const watch = coordinator.watch('', { changed: () => assert.fail('nothing was read') });
+  const mirrored = new Mirrored(t, coordinator, '');
   await assert.rejects(coordinator.get('key'), {
     code: 'COORDINATOR_UNAVAILABLE',
     message: /127\.0\.0\.1:1: .*ECONNREFUSED.*; \[::1\]:1: .*; localhost:1: /,
   });
-  watch[Symbol.dispose]();
+  assert.deepEqual(mirrored.updates, []);
 });

@@ -8,8 +8,9 @@ import { after, type TestContext, test } from 'node:test';
 import type { CoordinatorSettings } from '../../src/cluster/interface.ts';
 import { LocalCoordinator } from '../../src/cluster/local-coordinator.ts';
 import { createNodeRuntime, type Machine, machine } from '../../src/runtime/interface.ts';
-import { until, untilState } from '../until.ts';
+import { untilState } from '../until.ts';
 import { opened, testContract } from './contract.ts';
+import { Mirrored } from './mirrored.ts';
 import { CoordinatorProcess } from './process-handle.ts';
 import { coordinatorSettings } from './settings.ts';
 
@@ -25,7 +26,7 @@ function settingsIn(name: string): CoordinatorSettings {
   });
 }
 
-testContract({ name: 'local', settings: () => settingsIn('contract'), ttlMs: 1_000, removalMs: 500 });
+testContract({ name: 'local', settings: () => settingsIn('contract') });
 
 function fileIn(name: string, generation = 1): string {
   return path.join(root, name, generation === 1 ? 'coordinator.sqlite' : `coordinator-${generation}.sqlite`);
@@ -56,41 +57,54 @@ test('a folder on a file system of other machines is refused, with what to do', 
   await assert.rejects(refused, { code: 'INVALID_ARGUMENT', message: /NFS/, hint: /etcd/ });
 });
 
-test('when the machine has started again all leases have ended, and the rest is there', async (t) => {
-  const before = await openedOn(t, 'boot', { bootId: 'first', monotonicMs: () => 1_000_000 });
-  const lease = await before.openLease(60_000);
-  const { revision } = await before.commit(
+test('a mirror follows nodes of earlier versions, whose leases end when the machine starts again', async (t) => {
+  const before = await openedOn(t, 'boot', { bootId: 'first' });
+  await before.commit(
     [],
-    [
-      { key: 'primary', value: 'a', leaseId: lease.id },
-      { key: 'members', value: 'a, b' },
-    ],
+    ['members', 'gone'].map((key) => ({ key, value: '' })),
   );
+  const mirrored = new Mirrored(t, before, '');
+  await mirrored.until('gone');
+  using earlier = new DatabaseSync(fileIn('boot'));
+  earlier.exec(`BEGIN;
+    UPDATE state SET revision = 2;
+    INSERT INTO leases VALUES ('lease', 3000, 1e15);
+    INSERT INTO entries VALUES ('leased', 'a', 2, 2, 'lease');
+    DELETE FROM entries WHERE key = 'gone';
+    COMMIT`);
+  await mirrored.reach(2);
+  assert.deepEqual([mirrored.values(), mirrored.completeUpdates], [{ members: '', leased: 'a' }, 1]);
   await before[Symbol.asyncDispose]();
-  const later = await openedOn(t, 'boot', { bootId: 'second', monotonicMs: () => 500 });
-  const view = await later.list('');
-  assert.deepEqual(
-    view.entries.map(({ key }) => key),
-    ['members'],
-  );
-  assert.ok(view.revision > revision);
+
+  const view = await (await openedOn(t, 'boot', { bootId: 'second' })).list('');
+  assert.deepEqual([view.entries.map(({ key }) => key), view.revision], [['members'], 3]);
 });
 
-test('without the name of a start of the machine, a clock that began anew ends leases too', async (t) => {
-  const before = await openedOn(t, 'unnamed-boot', { bootId: '', monotonicMs: () => 1_000_000 });
-  const lease = await before.openLease(60_000);
-  await before.commit([], [{ key: 'primary', value: 'a', leaseId: lease.id }]);
-  await before[Symbol.asyncDispose]();
-  const later = await openedOn(t, 'unnamed-boot', { bootId: '', monotonicMs: () => 500 });
-  assert.equal(await later.get('primary'), undefined);
+test('a mirror that has missed more changes than the file remembers reads everything again', async (t) => {
+  const coordinator = await opened(t, settingsIn('missed'));
+  await coordinator.commit([], [{ key: 'gone', value: '' }]);
+  const mirrored = new Mirrored(t, coordinator, '');
+  await mirrored.until('gone');
+  using other = new DatabaseSync(fileIn('missed'));
+  other.exec(`BEGIN;
+    UPDATE state SET revision = 2;
+    DELETE FROM entries;
+    WITH RECURSIVE numbers (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM numbers WHERE n < 10000)
+      INSERT INTO entries SELECT n, '', 2, 2, NULL FROM numbers;
+    COMMIT`);
+  await mirrored.reach(2);
+  assert.deepEqual([mirrored.entries.size, mirrored.entries.has('gone')], [10_000, false]);
+  assert.equal(other.prepare('SELECT count(*) AS n FROM changes').get()?.['n'], 10_000);
+  await coordinator.commit([], [{ key: '7', value: undefined }]);
+  await mirrored.reach(3);
+  assert.deepEqual(mirrored.updates.at(-1), { revision: 3, isComplete: false, entries: [], deletedKeys: ['7'] });
 });
 
 test('a node whose folder another machine takes over stops using it', async (t) => {
   const first = await openedOn(t, 'taken', { bootId: 'first' });
-  const lease = await first.openLease(60_000);
   await openedOn(t, 'taken', { bootId: 'second' });
   await assert.rejects(first.get('key'), { code: 'COORDINATOR_UNAVAILABLE', message: /another machine/ });
-  await assert.rejects(lease.renew(), { code: 'COORDINATOR_UNAVAILABLE' });
+  await assert.rejects(first.renew([], [{ key: 'beat', value: '' }]), { code: 'COORDINATOR_UNAVAILABLE' });
 });
 
 test('a copy of the folder, also an old one, gives only revisions that were never given', async (t) => {
@@ -147,12 +161,9 @@ test('others wait for a process in the middle of a change without blocking, and 
 
 test('when a process is stopped in the middle of a change, the others go on, and it finds that its change does not count', async (t) => {
   const coordinator = await opened(t, settingsIn('stopped'));
-  const seen = new Set<string>();
-  coordinator.watch('', {
-    changed: () => void coordinator.list('').then(({ entries }) => entries.map(({ key }) => seen.add(key))),
-  });
+  const mirrored = new Mirrored(t, coordinator, '');
   const stopped = new CoordinatorProcess(t, settingsIn('stopped'));
-  const put = (key: string) => stopped.ask({ kind: 'put', key, value: '', leased: false });
+  const put = (key: string) => stopped.ask({ kind: 'put', key, value: '' });
   await put('first');
   assert.equal(await stopped.ask({ kind: 'stop-in-next-change' }), undefined);
   const stopping = put('in the middle');
@@ -175,7 +186,8 @@ test('when a process is stopped in the middle of a change, the others go on, and
     (await coordinator.list('')).entries.map(({ key }) => key),
     keys,
   );
-  await until('the watch has seen all', () => keys.every((key) => seen.has(key)));
+  await mirrored.until('fourth');
+  assert.deepEqual([...mirrored.entries.keys()].sort(), keys);
   assert.deepEqual(files('stopped'), ['coordinator-1.closed', 'coordinator-2.sqlite', 'coordinator.sqlite']);
 });
 

@@ -14,19 +14,12 @@ const program = fileURLToPath(new URL('./coordinator-process.ts', import.meta.ur
 export class CoordinatorProcess {
   readonly #child: ChildProcess;
   readonly #answers: ProcessAnswer[] = [];
-  /** Keys under the watched prefix, as they were after each change that the process was told of. */
-  readonly seen: (readonly string[])[] = [];
 
   constructor(t: Pick<TestContext, 'after'>, settings: CoordinatorSettings) {
     const flags = ['--conditions=quorate-source', program, JSON.stringify(settings)];
     this.#child = spawn(process.execPath, flags, { stdio: ['pipe', 'pipe', 'inherit'] });
     createInterface({ input: this.#child.stdout as NodeJS.ReadableStream }).on('line', (line) => {
-      const answer = JSON.parse(line) as ProcessAnswer;
-      if (answer.kind === 'changed') {
-        this.seen.push(answer.keys);
-      } else {
-        this.#answers.push(answer);
-      }
+      this.#answers.push(JSON.parse(line) as ProcessAnswer);
     });
     t.after(() => this.kill());
   }
@@ -41,10 +34,6 @@ export class CoordinatorProcess {
 
   get isStopped(): boolean {
     return isStopped(this.#child.pid as number);
-  }
-
-  pause(): void {
-    this.#child.kill('SIGSTOP');
   }
 
   resume(): void {

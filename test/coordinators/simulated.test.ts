@@ -8,6 +8,7 @@ import { CoordinatorServer } from '../simulation/groups/coordinator-server.ts';
 import { SimulatedCoordinator } from '../simulation/groups/simulated-coordinator.ts';
 import { SimulatedTime, world } from '../simulation/simulated-time.ts';
 import { testSemantics } from './contract.ts';
+import { Mirrored } from './mirrored.ts';
 
 const node = { name: 'anna', process: world };
 
@@ -36,7 +37,7 @@ const shared = new Setting();
 let isOver = false;
 let passing: Promise<void>;
 
-/** Simulated time passes with real time, but never faster: however busy the machine is, leases are renewed before they end. */
+/** Simulated time passes with real time, but never faster, so that no call times out on a busy machine. */
 async function keepPace(): Promise<void> {
   for (; !isOver; await sleep(1)) {
     await shared.pass(1);
@@ -54,9 +55,6 @@ after(async () => {
 testSemantics({
   name: 'simulated',
   open: async () => shared.open(),
-  nowMs: () => shared.time.nowMs,
-  ttlMs: 300,
-  removalMs: 500,
 });
 
 test('what a listener throws is told', () => {
@@ -79,17 +77,12 @@ for (const [what, from, to, value] of [
   });
 }
 
-test('an outage loses requests, and watches go on after it', async () => {
+test('an outage loses requests, and mirrors go on after it', async (t) => {
   const setting = new Setting();
   const client = setting.open();
-  let calls = 0;
-  client.watch('', {
-    changed: () => {
-      calls += 1;
-    },
-  });
+  const mirrored = new Mirrored(t, client, '');
   await setting.pass(10);
-  assert.equal(calls, 1);
+  assert.equal(mirrored.updates.length, 1);
   setting.server.fail(5_000);
   const lost = assert.rejects(client.commit([], [{ key: 'key', value: 'lost' }]), { code: 'COORDINATOR_UNAVAILABLE' });
   await setting.pass(5_000);
@@ -97,5 +90,5 @@ test('an outage loses requests, and watches go on after it', async () => {
   assert.equal(setting.server.get('key'), undefined);
   const done = client.commit([], [{ key: 'key', value: 'done' }]);
   await setting.pass(10);
-  assert.deepEqual([(await done).done, setting.server.get('key')?.value, calls], [true, 'done', 2]);
+  assert.deepEqual([(await done).done, mirrored.values()], [true, { key: 'done' }]);
 });

@@ -95,7 +95,7 @@ test('a primary is replaced also when a process was stopped that holds the lock 
   const coordinatorDir = path.join(fixture.root, 'coordinator');
   const holder = new CoordinatorProcess(t, coordinatorSettings({ coordinator: 'local', coordinatorDir }));
   await holder.ask({ kind: 'stop-in-next-change' });
-  const change = holder.ask({ kind: 'put', key: 'anything', value: '', leased: false });
+  const change = holder.ask({ kind: 'put', key: 'anything', value: '' });
   await untilState('the lock is held', () => holder.isStopped);
   process.kill(one.processId, 'SIGSTOP');
   const writer = new SteadyWriter(t, two, 0);

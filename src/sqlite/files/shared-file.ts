@@ -8,9 +8,6 @@ import type { SqlValue } from '../types.ts';
 import { translated } from '../writing-connection.ts';
 import { opened } from './database-file.ts';
 
-/** Whether a transaction survives a power failure (one fsync), or only a crash of its process. */
-export type Durability = 'durable' | 'volatile';
-
 /** Number of pages in the WAL (4 KiB each) at which a commit runs a checkpoint, which costs two fsyncs. */
 const checkpointPages = 100;
 
@@ -22,7 +19,6 @@ export class SharedFile implements Disposable {
   readonly #db: DatabaseSync;
   readonly #statements = new Map<string, StatementSync>();
   readonly #dataVersion: StatementSync;
-  #durability: Durability = 'durable';
 
   private constructor(db: DatabaseSync) {
     this.#db = db;
@@ -40,7 +36,7 @@ export class SharedFile implements Disposable {
         db.exec(`PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; PRAGMA wal_autocheckpoint = ${checkpointPages}`);
         const file = new SharedFile(db);
         if (schema !== undefined) {
-          file.write('durable', () => db.exec(schema));
+          file.write(() => db.exec(schema));
         }
         return file;
       }),
@@ -57,12 +53,8 @@ export class SharedFile implements Disposable {
     return this.#transaction('BEGIN', action);
   }
 
-  /** Runs `action` in an exclusive write transaction, and rolls back if it throws. */
-  write<Result>(durability: Durability, action: () => Result): Result {
-    if (durability !== this.#durability) {
-      this.#db.exec(`PRAGMA synchronous = ${durability === 'durable' ? 'FULL' : 'NORMAL'}`);
-      this.#durability = durability;
-    }
+  /** Runs `action` in an exclusive write transaction with an fsync, and rolls back if it throws. */
+  write<Result>(action: () => Result): Result {
     return this.#transaction('BEGIN IMMEDIATE', action);
   }
 

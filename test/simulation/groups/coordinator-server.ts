@@ -1,4 +1,4 @@
-import { checkView, leaseLost } from '../../../src/cluster/coordinator.ts';
+import { checkView } from '../../../src/cluster/coordinator.ts';
 import type {
   CommitAnswer,
   Coordinator,
@@ -8,7 +8,7 @@ import type {
   CoordinatorView,
   MirrorUpdate,
 } from '../../../src/cluster/interface.ts';
-import type { ScheduledEvent, SimulatedTime } from '../simulated-time.ts';
+import type { SimulatedTime } from '../simulated-time.ts';
 import { world } from '../simulated-time.ts';
 
 /** The changes that one mirror has not taken yet. */
@@ -30,7 +30,6 @@ export class CoordinatorServer {
   readonly process = world;
   readonly #time: SimulatedTime;
   readonly #entries = new Map<string, CoordinatorEntry>();
-  readonly #leases = new Map<string, { readonly ttlMs: number; end: ScheduledEvent }>();
   readonly #watches = new Set<{ readonly prefix: string; readonly changed: () => void }>();
   readonly #subscriptions = new Set<Subscription>();
   #revision = 1;
@@ -84,12 +83,7 @@ export class CoordinatorServer {
     return [...this.#entries.keys()].filter((key) => key.startsWith(prefix)).sort();
   }
 
-  /** @throws QuorateError LEASE_LOST */
   commit(conditions: readonly CoordinatorCondition[], changes: readonly CoordinatorChange[]): CommitAnswer {
-    const gone = changes.find(({ leaseId }) => leaseId !== undefined && !this.#leases.has(leaseId));
-    if (gone?.leaseId !== undefined) {
-      throw leaseLost(gone.leaseId);
-    }
     const holds = conditions.every(
       ({ key, changedRevision }) => (this.#entries.get(key)?.changedRevision ?? 0) === changedRevision,
     );
@@ -102,11 +96,11 @@ export class CoordinatorServer {
   #change(changes: readonly CoordinatorChange[]): void {
     this.#revision += 1;
     const changedRevision = this.#revision;
-    for (const { key, value, leaseId } of changes) {
+    for (const { key, value } of changes) {
       const { createdRevision = changedRevision } = this.#entries.get(key) ?? {};
       this.#entries.delete(key);
       if (value !== undefined) {
-        this.#entries.set(key, { key, value, createdRevision, changedRevision, leaseId });
+        this.#entries.set(key, { key, value, createdRevision, changedRevision });
       }
     }
     for (const { prefix, notify, changedKeys } of this.#subscriptions) {
@@ -119,36 +113,6 @@ export class CoordinatorServer {
       if (changes.some(({ key }) => key.startsWith(prefix))) {
         changed();
       }
-    }
-  }
-
-  openLease(ttlMs: number): string {
-    const id = `lease ${this.#revision}.${this.#leases.size}`;
-    this.#leases.set(id, { ttlMs, end: this.#endLater(id, ttlMs) });
-    this.#revision += 1;
-    return id;
-  }
-
-  /** @throws QuorateError LEASE_LOST */
-  renew(id: string): void {
-    const lease = this.#leases.get(id);
-    if (lease === undefined) {
-      throw leaseLost(id);
-    }
-    lease.end.cancel();
-    lease.end = this.#endLater(id, lease.ttlMs);
-  }
-
-  #endLater(id: string, ttlMs: number): ScheduledEvent {
-    return this.#time.after(ttlMs, world, () => this.revoke(id));
-  }
-
-  revoke(id: string): void {
-    this.#leases.get(id)?.end.cancel();
-    this.#leases.delete(id);
-    const held = [...this.#entries.values()].filter(({ leaseId }) => leaseId === id);
-    if (held.length > 0) {
-      this.#change(held.map(({ key }) => ({ key, value: undefined })));
     }
   }
 
@@ -184,7 +148,7 @@ export class CoordinatorServer {
   }
 }
 
-/** A coordinator whose calls are answered at once, for tests that need no leases. */
+/** A coordinator whose calls are answered at once. */
 export function directCoordinator(server: CoordinatorServer): Coordinator {
   const calls: Partial<Coordinator> = {
     get: async (key) => server.get(key),

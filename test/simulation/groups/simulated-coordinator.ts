@@ -1,11 +1,5 @@
-import { checkCommit, checkKey, checkLeaseTtl } from '../../../src/cluster/coordinator.ts';
-import type {
-  Coordinator,
-  CoordinatorLease,
-  CoordinatorListener,
-  MirrorListener,
-  MirrorUpdate,
-} from '../../../src/cluster/interface.ts';
+import { checkCommit, checkKey } from '../../../src/cluster/coordinator.ts';
+import type { Coordinator, CoordinatorListener, MirrorListener, MirrorUpdate } from '../../../src/cluster/interface.ts';
 import { QuorateError } from '../../../src/errors/interface.ts';
 import type { SimulatedTime } from '../simulated-time.ts';
 import type { Calls, Endpoint } from './calls.ts';
@@ -96,17 +90,6 @@ export class SimulatedCoordinator implements Coordinator {
         isOver = true;
         feed[Symbol.dispose]();
       },
-    };
-  }
-
-  async openLease(ttlMs: number): Promise<CoordinatorLease> {
-    checkLeaseTtl(ttlMs);
-    const id = await this.#call(() => this.#server.openLease(ttlMs));
-    return {
-      id,
-      ttlMs,
-      renew: () => this.#call(() => this.#server.renew(id)),
-      revoke: () => this.#call(() => this.#server.revoke(id)),
     };
   }
 

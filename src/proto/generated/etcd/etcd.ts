@@ -33,8 +33,6 @@ export interface ResponseHeader {
   memberId: bigint;
   /** Revision of the whole store when the request was applied. */
   revision: bigint;
-  /** Raft term of the member that answered. */
-  raftTerm: bigint;
 }
 
 export interface KeyValue {
@@ -42,8 +40,6 @@ export interface KeyValue {
   createRevision: bigint;
   modRevision: bigint;
   value: Buffer;
-  /** 0: none. */
-  lease: bigint;
 }
 
 /** Linearizable. */
@@ -68,7 +64,6 @@ export interface RangeResponse {
 export interface PutRequest {
   key: Buffer;
   value: Buffer;
-  lease: bigint;
 }
 
 export interface DeleteRangeRequest {
@@ -137,37 +132,6 @@ export interface Event {
   type: number;
   /** After a deletion, only the key and the revision of the deletion. */
   kv?: KeyValue | undefined;
-}
-
-export interface LeaseGrantRequest {
-  /** Seconds. */
-  TTL: bigint;
-}
-
-export interface LeaseGrantResponse {
-  header?: ResponseHeader | undefined;
-  ID: bigint;
-  /** Chosen by etcd; at least the requested value. */
-  TTL: bigint;
-}
-
-export interface LeaseRevokeRequest {
-  ID: bigint;
-}
-
-export interface LeaseRevokeResponse {
-  header?: ResponseHeader | undefined;
-}
-
-export interface LeaseKeepAliveRequest {
-  ID: bigint;
-}
-
-export interface LeaseKeepAliveResponse {
-  header?: ResponseHeader | undefined;
-  ID: bigint;
-  /** Seconds; 0 if the lease has expired. */
-  TTL: bigint;
 }
 
 export interface AuthenticateRequest {
@@ -286,7 +250,7 @@ export interface SnapshotResponse {
 }
 
 function createBaseResponseHeader(): ResponseHeader {
-  return { clusterId: 0n, memberId: 0n, revision: 0n, raftTerm: 0n };
+  return { clusterId: 0n, memberId: 0n, revision: 0n };
 }
 
 export const ResponseHeader: MessageFns<ResponseHeader> = {
@@ -308,12 +272,6 @@ export const ResponseHeader: MessageFns<ResponseHeader> = {
         throw new globalThis.Error("value provided for field message.revision of type int64 too large");
       }
       writer.uint32(24).int64(message.revision);
-    }
-    if (message.raftTerm !== 0n) {
-      if (BigInt.asUintN(64, message.raftTerm) !== message.raftTerm) {
-        throw new globalThis.Error("value provided for field message.raftTerm of type uint64 too large");
-      }
-      writer.uint32(32).uint64(message.raftTerm);
     }
     return writer;
   },
@@ -355,14 +313,6 @@ export const ResponseHeader: MessageFns<ResponseHeader> = {
             message.revision = reader.int64() as bigint;
             continue;
           }
-          case 4: {
-            if (tag !== 32) {
-              break;
-            }
-
-            message.raftTerm = reader.uint64() as bigint;
-            continue;
-          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -388,17 +338,12 @@ export const ResponseHeader: MessageFns<ResponseHeader> = {
         ? BigInt(object.member_id)
         : 0n,
       revision: isSet(object.revision) ? BigInt(object.revision) : 0n,
-      raftTerm: isSet(object.raftTerm)
-        ? BigInt(object.raftTerm)
-        : isSet(object.raft_term)
-        ? BigInt(object.raft_term)
-        : 0n,
     };
   },
 };
 
 function createBaseKeyValue(): KeyValue {
-  return { key: Buffer.alloc(0), createRevision: 0n, modRevision: 0n, value: Buffer.alloc(0), lease: 0n };
+  return { key: Buffer.alloc(0), createRevision: 0n, modRevision: 0n, value: Buffer.alloc(0) };
 }
 
 export const KeyValue: MessageFns<KeyValue> = {
@@ -420,12 +365,6 @@ export const KeyValue: MessageFns<KeyValue> = {
     }
     if (message.value.length !== 0) {
       writer.uint32(42).bytes(message.value);
-    }
-    if (message.lease !== 0n) {
-      if (BigInt.asIntN(64, message.lease) !== message.lease) {
-        throw new globalThis.Error("value provided for field message.lease of type int64 too large");
-      }
-      writer.uint32(48).int64(message.lease);
     }
     return writer;
   },
@@ -475,14 +414,6 @@ export const KeyValue: MessageFns<KeyValue> = {
             message.value = Buffer.from(reader.bytes());
             continue;
           }
-          case 6: {
-            if (tag !== 48) {
-              break;
-            }
-
-            message.lease = reader.int64() as bigint;
-            continue;
-          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -509,7 +440,6 @@ export const KeyValue: MessageFns<KeyValue> = {
         ? BigInt(object.mod_revision)
         : 0n,
       value: isSet(object.value) ? Buffer.from(bytesFromBase64(object.value)) : Buffer.alloc(0),
-      lease: isSet(object.lease) ? BigInt(object.lease) : 0n,
     };
   },
 };
@@ -728,7 +658,7 @@ export const RangeResponse: MessageFns<RangeResponse> = {
 };
 
 function createBasePutRequest(): PutRequest {
-  return { key: Buffer.alloc(0), value: Buffer.alloc(0), lease: 0n };
+  return { key: Buffer.alloc(0), value: Buffer.alloc(0) };
 }
 
 export const PutRequest: MessageFns<PutRequest> = {
@@ -738,12 +668,6 @@ export const PutRequest: MessageFns<PutRequest> = {
     }
     if (message.value.length !== 0) {
       writer.uint32(18).bytes(message.value);
-    }
-    if (message.lease !== 0n) {
-      if (BigInt.asIntN(64, message.lease) !== message.lease) {
-        throw new globalThis.Error("value provided for field message.lease of type int64 too large");
-      }
-      writer.uint32(24).int64(message.lease);
     }
     return writer;
   },
@@ -777,14 +701,6 @@ export const PutRequest: MessageFns<PutRequest> = {
             message.value = Buffer.from(reader.bytes());
             continue;
           }
-          case 3: {
-            if (tag !== 24) {
-              break;
-            }
-
-            message.lease = reader.int64() as bigint;
-            continue;
-          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -801,7 +717,6 @@ export const PutRequest: MessageFns<PutRequest> = {
     return {
       key: isSet(object.key) ? Buffer.from(bytesFromBase64(object.key)) : Buffer.alloc(0),
       value: isSet(object.value) ? Buffer.from(bytesFromBase64(object.value)) : Buffer.alloc(0),
-      lease: isSet(object.lease) ? BigInt(object.lease) : 0n,
     };
   },
 };
@@ -1545,379 +1460,6 @@ export const Event: MessageFns<Event> = {
     return {
       type: isSet(object.type) ? globalThis.Number(object.type) : 0,
       kv: isSet(object.kv) ? KeyValue.fromJSON(object.kv) : undefined,
-    };
-  },
-};
-
-function createBaseLeaseGrantRequest(): LeaseGrantRequest {
-  return { TTL: 0n };
-}
-
-export const LeaseGrantRequest: MessageFns<LeaseGrantRequest> = {
-  encode(message: LeaseGrantRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
-    if (message.TTL !== 0n) {
-      if (BigInt.asIntN(64, message.TTL) !== message.TTL) {
-        throw new globalThis.Error("value provided for field message.TTL of type int64 too large");
-      }
-      writer.uint32(8).int64(message.TTL);
-    }
-    return writer;
-  },
-
-  decode(input: BinaryReader | Uint8Array, length?: number): LeaseGrantRequest {
-    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
-    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
-    if (previousRecursionDepth >= 100) {
-      throw new globalThis.Error("protobuf decode recursion limit exceeded");
-    }
-    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
-    try {
-      const end = length === undefined ? reader.len : reader.pos + length;
-      const message = createBaseLeaseGrantRequest();
-      while (reader.pos < end) {
-        const tag = reader.uint32();
-        switch (tag >>> 3) {
-          case 1: {
-            if (tag !== 8) {
-              break;
-            }
-
-            message.TTL = reader.int64() as bigint;
-            continue;
-          }
-        }
-        if ((tag & 7) === 4 || tag === 0) {
-          break;
-        }
-        reader.skip(tag & 7);
-      }
-      return message;
-    } finally {
-      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
-    }
-  },
-
-  fromJSON(object: any): LeaseGrantRequest {
-    return { TTL: isSet(object.TTL) ? BigInt(object.TTL) : 0n };
-  },
-};
-
-function createBaseLeaseGrantResponse(): LeaseGrantResponse {
-  return { header: undefined, ID: 0n, TTL: 0n };
-}
-
-export const LeaseGrantResponse: MessageFns<LeaseGrantResponse> = {
-  encode(message: LeaseGrantResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
-    if (message.header !== undefined) {
-      ResponseHeader.encode(message.header, writer.uint32(10).fork()).join();
-    }
-    if (message.ID !== 0n) {
-      if (BigInt.asIntN(64, message.ID) !== message.ID) {
-        throw new globalThis.Error("value provided for field message.ID of type int64 too large");
-      }
-      writer.uint32(16).int64(message.ID);
-    }
-    if (message.TTL !== 0n) {
-      if (BigInt.asIntN(64, message.TTL) !== message.TTL) {
-        throw new globalThis.Error("value provided for field message.TTL of type int64 too large");
-      }
-      writer.uint32(24).int64(message.TTL);
-    }
-    return writer;
-  },
-
-  decode(input: BinaryReader | Uint8Array, length?: number): LeaseGrantResponse {
-    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
-    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
-    if (previousRecursionDepth >= 100) {
-      throw new globalThis.Error("protobuf decode recursion limit exceeded");
-    }
-    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
-    try {
-      const end = length === undefined ? reader.len : reader.pos + length;
-      const message = createBaseLeaseGrantResponse();
-      while (reader.pos < end) {
-        const tag = reader.uint32();
-        switch (tag >>> 3) {
-          case 1: {
-            if (tag !== 10) {
-              break;
-            }
-
-            message.header = ResponseHeader.decode(reader, reader.uint32());
-            continue;
-          }
-          case 2: {
-            if (tag !== 16) {
-              break;
-            }
-
-            message.ID = reader.int64() as bigint;
-            continue;
-          }
-          case 3: {
-            if (tag !== 24) {
-              break;
-            }
-
-            message.TTL = reader.int64() as bigint;
-            continue;
-          }
-        }
-        if ((tag & 7) === 4 || tag === 0) {
-          break;
-        }
-        reader.skip(tag & 7);
-      }
-      return message;
-    } finally {
-      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
-    }
-  },
-
-  fromJSON(object: any): LeaseGrantResponse {
-    return {
-      header: isSet(object.header) ? ResponseHeader.fromJSON(object.header) : undefined,
-      ID: isSet(object.ID) ? BigInt(object.ID) : 0n,
-      TTL: isSet(object.TTL) ? BigInt(object.TTL) : 0n,
-    };
-  },
-};
-
-function createBaseLeaseRevokeRequest(): LeaseRevokeRequest {
-  return { ID: 0n };
-}
-
-export const LeaseRevokeRequest: MessageFns<LeaseRevokeRequest> = {
-  encode(message: LeaseRevokeRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
-    if (message.ID !== 0n) {
-      if (BigInt.asIntN(64, message.ID) !== message.ID) {
-        throw new globalThis.Error("value provided for field message.ID of type int64 too large");
-      }
-      writer.uint32(8).int64(message.ID);
-    }
-    return writer;
-  },
-
-  decode(input: BinaryReader | Uint8Array, length?: number): LeaseRevokeRequest {
-    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
-    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
-    if (previousRecursionDepth >= 100) {
-      throw new globalThis.Error("protobuf decode recursion limit exceeded");
-    }
-    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
-    try {
-      const end = length === undefined ? reader.len : reader.pos + length;
-      const message = createBaseLeaseRevokeRequest();
-      while (reader.pos < end) {
-        const tag = reader.uint32();
-        switch (tag >>> 3) {
-          case 1: {
-            if (tag !== 8) {
-              break;
-            }
-
-            message.ID = reader.int64() as bigint;
-            continue;
-          }
-        }
-        if ((tag & 7) === 4 || tag === 0) {
-          break;
-        }
-        reader.skip(tag & 7);
-      }
-      return message;
-    } finally {
-      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
-    }
-  },
-
-  fromJSON(object: any): LeaseRevokeRequest {
-    return { ID: isSet(object.ID) ? BigInt(object.ID) : 0n };
-  },
-};
-
-function createBaseLeaseRevokeResponse(): LeaseRevokeResponse {
-  return { header: undefined };
-}
-
-export const LeaseRevokeResponse: MessageFns<LeaseRevokeResponse> = {
-  encode(message: LeaseRevokeResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
-    if (message.header !== undefined) {
-      ResponseHeader.encode(message.header, writer.uint32(10).fork()).join();
-    }
-    return writer;
-  },
-
-  decode(input: BinaryReader | Uint8Array, length?: number): LeaseRevokeResponse {
-    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
-    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
-    if (previousRecursionDepth >= 100) {
-      throw new globalThis.Error("protobuf decode recursion limit exceeded");
-    }
-    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
-    try {
-      const end = length === undefined ? reader.len : reader.pos + length;
-      const message = createBaseLeaseRevokeResponse();
-      while (reader.pos < end) {
-        const tag = reader.uint32();
-        switch (tag >>> 3) {
-          case 1: {
-            if (tag !== 10) {
-              break;
-            }
-
-            message.header = ResponseHeader.decode(reader, reader.uint32());
-            continue;
-          }
-        }
-        if ((tag & 7) === 4 || tag === 0) {
-          break;
-        }
-        reader.skip(tag & 7);
-      }
-      return message;
-    } finally {
-      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
-    }
-  },
-
-  fromJSON(object: any): LeaseRevokeResponse {
-    return { header: isSet(object.header) ? ResponseHeader.fromJSON(object.header) : undefined };
-  },
-};
-
-function createBaseLeaseKeepAliveRequest(): LeaseKeepAliveRequest {
-  return { ID: 0n };
-}
-
-export const LeaseKeepAliveRequest: MessageFns<LeaseKeepAliveRequest> = {
-  encode(message: LeaseKeepAliveRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
-    if (message.ID !== 0n) {
-      if (BigInt.asIntN(64, message.ID) !== message.ID) {
-        throw new globalThis.Error("value provided for field message.ID of type int64 too large");
-      }
-      writer.uint32(8).int64(message.ID);
-    }
-    return writer;
-  },
-
-  decode(input: BinaryReader | Uint8Array, length?: number): LeaseKeepAliveRequest {
-    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
-    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
-    if (previousRecursionDepth >= 100) {
-      throw new globalThis.Error("protobuf decode recursion limit exceeded");
-    }
-    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
-    try {
-      const end = length === undefined ? reader.len : reader.pos + length;
-      const message = createBaseLeaseKeepAliveRequest();
-      while (reader.pos < end) {
-        const tag = reader.uint32();
-        switch (tag >>> 3) {
-          case 1: {
-            if (tag !== 8) {
-              break;
-            }
-
-            message.ID = reader.int64() as bigint;
-            continue;
-          }
-        }
-        if ((tag & 7) === 4 || tag === 0) {
-          break;
-        }
-        reader.skip(tag & 7);
-      }
-      return message;
-    } finally {
-      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
-    }
-  },
-
-  fromJSON(object: any): LeaseKeepAliveRequest {
-    return { ID: isSet(object.ID) ? BigInt(object.ID) : 0n };
-  },
-};
-
-function createBaseLeaseKeepAliveResponse(): LeaseKeepAliveResponse {
-  return { header: undefined, ID: 0n, TTL: 0n };
-}
-
-export const LeaseKeepAliveResponse: MessageFns<LeaseKeepAliveResponse> = {
-  encode(message: LeaseKeepAliveResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
-    if (message.header !== undefined) {
-      ResponseHeader.encode(message.header, writer.uint32(10).fork()).join();
-    }
-    if (message.ID !== 0n) {
-      if (BigInt.asIntN(64, message.ID) !== message.ID) {
-        throw new globalThis.Error("value provided for field message.ID of type int64 too large");
-      }
-      writer.uint32(16).int64(message.ID);
-    }
-    if (message.TTL !== 0n) {
-      if (BigInt.asIntN(64, message.TTL) !== message.TTL) {
-        throw new globalThis.Error("value provided for field message.TTL of type int64 too large");
-      }
-      writer.uint32(24).int64(message.TTL);
-    }
-    return writer;
-  },
-
-  decode(input: BinaryReader | Uint8Array, length?: number): LeaseKeepAliveResponse {
-    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
-    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
-    if (previousRecursionDepth >= 100) {
-      throw new globalThis.Error("protobuf decode recursion limit exceeded");
-    }
-    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
-    try {
-      const end = length === undefined ? reader.len : reader.pos + length;
-      const message = createBaseLeaseKeepAliveResponse();
-      while (reader.pos < end) {
-        const tag = reader.uint32();
-        switch (tag >>> 3) {
-          case 1: {
-            if (tag !== 10) {
-              break;
-            }
-
-            message.header = ResponseHeader.decode(reader, reader.uint32());
-            continue;
-          }
-          case 2: {
-            if (tag !== 16) {
-              break;
-            }
-
-            message.ID = reader.int64() as bigint;
-            continue;
-          }
-          case 3: {
-            if (tag !== 24) {
-              break;
-            }
-
-            message.TTL = reader.int64() as bigint;
-            continue;
-          }
-        }
-        if ((tag & 7) === 4 || tag === 0) {
-          break;
-        }
-        reader.skip(tag & 7);
-      }
-      return message;
-    } finally {
-      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
-    }
-  },
-
-  fromJSON(object: any): LeaseKeepAliveResponse {
-    return {
-      header: isSet(object.header) ? ResponseHeader.fromJSON(object.header) : undefined,
-      ID: isSet(object.ID) ? BigInt(object.ID) : 0n,
-      TTL: isSet(object.TTL) ? BigInt(object.TTL) : 0n,
     };
   },
 };
@@ -3503,122 +3045,6 @@ export interface WatchClient extends Client {
 export const WatchClient = makeGenericClientConstructor(WatchService, "etcdserverpb.Watch") as unknown as {
   new (address: string, credentials: ChannelCredentials, options?: Partial<ClientOptions>): WatchClient;
   service: typeof WatchService;
-  serviceName: string;
-};
-
-export type LeaseDefinition = typeof LeaseDefinition;
-export const LeaseDefinition = {
-  name: "Lease",
-  fullName: "etcdserverpb.Lease",
-  methods: {
-    leaseGrant: {
-      name: "LeaseGrant",
-      requestType: LeaseGrantRequest as typeof LeaseGrantRequest,
-      requestStream: false,
-      responseType: LeaseGrantResponse as typeof LeaseGrantResponse,
-      responseStream: false,
-      options: {},
-    },
-    leaseRevoke: {
-      name: "LeaseRevoke",
-      requestType: LeaseRevokeRequest as typeof LeaseRevokeRequest,
-      requestStream: false,
-      responseType: LeaseRevokeResponse as typeof LeaseRevokeResponse,
-      responseStream: false,
-      options: {},
-    },
-    leaseKeepAlive: {
-      name: "LeaseKeepAlive",
-      requestType: LeaseKeepAliveRequest as typeof LeaseKeepAliveRequest,
-      requestStream: true,
-      responseType: LeaseKeepAliveResponse as typeof LeaseKeepAliveResponse,
-      responseStream: true,
-      options: {},
-    },
-  },
-} as const;
-
-export type LeaseService = typeof LeaseService;
-export const LeaseService = {
-  leaseGrant: {
-    path: "/etcdserverpb.Lease/LeaseGrant" as const,
-    requestStream: false as const,
-    responseStream: false as const,
-    requestSerialize: (value: LeaseGrantRequest): Buffer => Buffer.from(LeaseGrantRequest.encode(value).finish()),
-    requestDeserialize: (value: Buffer): LeaseGrantRequest => LeaseGrantRequest.decode(value),
-    responseSerialize: (value: LeaseGrantResponse): Buffer => Buffer.from(LeaseGrantResponse.encode(value).finish()),
-    responseDeserialize: (value: Buffer): LeaseGrantResponse => LeaseGrantResponse.decode(value),
-  },
-  leaseRevoke: {
-    path: "/etcdserverpb.Lease/LeaseRevoke" as const,
-    requestStream: false as const,
-    responseStream: false as const,
-    requestSerialize: (value: LeaseRevokeRequest): Buffer => Buffer.from(LeaseRevokeRequest.encode(value).finish()),
-    requestDeserialize: (value: Buffer): LeaseRevokeRequest => LeaseRevokeRequest.decode(value),
-    responseSerialize: (value: LeaseRevokeResponse): Buffer => Buffer.from(LeaseRevokeResponse.encode(value).finish()),
-    responseDeserialize: (value: Buffer): LeaseRevokeResponse => LeaseRevokeResponse.decode(value),
-  },
-  leaseKeepAlive: {
-    path: "/etcdserverpb.Lease/LeaseKeepAlive" as const,
-    requestStream: true as const,
-    responseStream: true as const,
-    requestSerialize: (value: LeaseKeepAliveRequest): Buffer =>
-      Buffer.from(LeaseKeepAliveRequest.encode(value).finish()),
-    requestDeserialize: (value: Buffer): LeaseKeepAliveRequest => LeaseKeepAliveRequest.decode(value),
-    responseSerialize: (value: LeaseKeepAliveResponse): Buffer =>
-      Buffer.from(LeaseKeepAliveResponse.encode(value).finish()),
-    responseDeserialize: (value: Buffer): LeaseKeepAliveResponse => LeaseKeepAliveResponse.decode(value),
-  },
-} as const;
-
-export interface LeaseServer extends UntypedServiceImplementation {
-  leaseGrant: handleUnaryCall<LeaseGrantRequest, LeaseGrantResponse>;
-  leaseRevoke: handleUnaryCall<LeaseRevokeRequest, LeaseRevokeResponse>;
-  leaseKeepAlive: handleBidiStreamingCall<LeaseKeepAliveRequest, LeaseKeepAliveResponse>;
-}
-
-export interface LeaseClient extends Client {
-  leaseGrant(
-    request: LeaseGrantRequest,
-    callback: (error: ServiceError | null, response: LeaseGrantResponse) => void,
-  ): ClientUnaryCall;
-  leaseGrant(
-    request: LeaseGrantRequest,
-    metadata: Metadata,
-    callback: (error: ServiceError | null, response: LeaseGrantResponse) => void,
-  ): ClientUnaryCall;
-  leaseGrant(
-    request: LeaseGrantRequest,
-    metadata: Metadata,
-    options: Partial<CallOptions>,
-    callback: (error: ServiceError | null, response: LeaseGrantResponse) => void,
-  ): ClientUnaryCall;
-  leaseRevoke(
-    request: LeaseRevokeRequest,
-    callback: (error: ServiceError | null, response: LeaseRevokeResponse) => void,
-  ): ClientUnaryCall;
-  leaseRevoke(
-    request: LeaseRevokeRequest,
-    metadata: Metadata,
-    callback: (error: ServiceError | null, response: LeaseRevokeResponse) => void,
-  ): ClientUnaryCall;
-  leaseRevoke(
-    request: LeaseRevokeRequest,
-    metadata: Metadata,
-    options: Partial<CallOptions>,
-    callback: (error: ServiceError | null, response: LeaseRevokeResponse) => void,
-  ): ClientUnaryCall;
-  leaseKeepAlive(): ClientDuplexStream<LeaseKeepAliveRequest, LeaseKeepAliveResponse>;
-  leaseKeepAlive(options: Partial<CallOptions>): ClientDuplexStream<LeaseKeepAliveRequest, LeaseKeepAliveResponse>;
-  leaseKeepAlive(
-    metadata: Metadata,
-    options?: Partial<CallOptions>,
-  ): ClientDuplexStream<LeaseKeepAliveRequest, LeaseKeepAliveResponse>;
-}
-
-export const LeaseClient = makeGenericClientConstructor(LeaseService, "etcdserverpb.Lease") as unknown as {
-  new (address: string, credentials: ChannelCredentials, options?: Partial<ClientOptions>): LeaseClient;
-  service: typeof LeaseService;
   serviceName: string;
 };
 
