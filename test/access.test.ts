@@ -136,6 +136,8 @@ const methods: Readonly<Record<string, Expected>> = {
   '/quorate.v1.Nodes/Remove': forRoot(noGroup),
   '/quorate.v1.Nodes/ListEtcd': { allowed: ['everywhere', 'root'], answer: 'ok' },
   '/quorate.v1.Membership/Ask': forRoot(noGroup),
+  '/quorate.v1.Membership/Views': forRoot(noGroup),
+  '/quorate.v1.Membership/ConfirmLease': forRoot(noGroup),
   '/quorate.v1.Membership/Promise': forRoot(noGroup),
   '/quorate.v1.Membership/Confirm': forRoot(noGroup),
   '/quorate.v1.Membership/TakeOver': forRoot(noGroup),

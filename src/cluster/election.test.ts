@@ -5,7 +5,7 @@ import { createNodeRuntime, nullLogger } from '../runtime/interface.ts';
 import { Candidacy, flapping } from './election.ts';
 import type { GroupStore } from './group-store.ts';
 import type { Decision, ElectionKind } from './promotion-rules.ts';
-import type { GroupConfig, GroupMember, GroupPeers, LeaderHeartbeat, MemberDatabase } from './types.ts';
+import type { GroupConfig, GroupMember, GroupPeers, LeaderEntry, MemberDatabase } from './types.ts';
 
 const members = ['anna', 'bert', 'cleo'].map(
   (nodeId): GroupMember => ({
@@ -44,7 +44,7 @@ class Anna {
   }
 
   /** @param leader the last primary; then it is no dry run */
-  async run(kind: ElectionKind, leader?: LeaderHeartbeat): Promise<Decision> {
+  async run(kind: ElectionKind, leader?: LeaderEntry): Promise<Decision> {
     const unreachable = () => Promise.reject(new QuorateError('UNAVAILABLE', 'nobody is there'));
     const revisions = { config: 1, leader: 0, term: 0, planned: 0 };
     return await this.#candidacy.run({
@@ -57,6 +57,10 @@ class Anna {
       peers: { ask: unreachable } as unknown as GroupPeers,
       silentMs: 1_500,
       endorses: false,
+      isAway: () => false,
+      askPurpose: undefined,
+      slackMs: 0,
+      lease: () => undefined,
       onAcquired: () => {},
     });
   }

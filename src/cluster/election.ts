@@ -1,6 +1,7 @@
 import { asQuorateError, type QuorateError } from '../errors/interface.ts';
 import { answerInTime, type Backoff, createBackoff, isoTime, type Runtime } from '../runtime/interface.ts';
-import { type GroupState, type GroupStore, unknownTerms } from './group-store.ts';
+import type { GroupState } from './group-state.ts';
+import { type GroupStore, unknownTerms } from './group-store.ts';
 import {
   type Candidate,
   compareCandidates,
@@ -20,7 +21,16 @@ import {
   type Vote,
   whyIneligible,
 } from './promotion-rules.ts';
-import type { GroupConfig, GroupMember, GroupPeers, MemberDatabase, MemberPosition, MemberView } from './types.ts';
+import type {
+  AskPurpose,
+  GroupConfig,
+  GroupMember,
+  GroupPeers,
+  LeaseEpoch,
+  MemberDatabase,
+  MemberPosition,
+  MemberView,
+} from './types.ts';
 
 /** Backoff after failed elections, in milliseconds. */
 const backoffMs = { initial: 100, max: 5_000 };
@@ -31,7 +41,7 @@ export const flapping = { primaries: 15, withinMs: 30_000 } as const;
 /** Rules whose failures are retried with backoff; for the others, the member only waits for the situation to change. */
 const failures: ReadonlySet<Rule> = new Set(['promises', 'fetch', 'failed']);
 
-type CandidacyContext = Omit<ElectionContext, 'runtime' | 'isFlapping'>;
+type CandidacyContext = Omit<ElectionContext, 'runtime' | 'isFlapping' | 'defers'>;
 
 /** Runs the elections of one member: when it may start one, and with which result. */
 export class Candidacy {
@@ -43,6 +53,8 @@ export class Candidacy {
   #primaries: readonly { readonly term: number; readonly sinceMs: number }[] = [];
   #lastOutcome = '';
   #last: Decision | undefined;
+  /** Since when this member has left the role to a better candidate, and the revision of the term that is to be replaced. */
+  #deferral: { readonly sinceMs: number; readonly termRevision: number } | undefined;
 
   /** @param onDecision called for each election whose result differs from the previous one */
   constructor(runtime: Runtime, onDecision: (decision: Decision) => void) {
@@ -51,9 +63,9 @@ export class Candidacy {
     this.#backoff = createBackoff(runtime.random, backoffMs.initial, backoffMs.max);
   }
 
-  /** Whether an automatic election may start now. */
-  get isDue(): boolean {
-    return this.#runtime.clock.monotonicMs() >= this.#notBeforeMs;
+  /** When the next automatic election may start, by the monotonic clock. */
+  get notBeforeMs(): number {
+    return this.#notBeforeMs;
   }
 
   /** Records a new primary. */
@@ -76,10 +88,18 @@ export class Candidacy {
   }
 
   async run(context: CandidacyContext): Promise<Decision> {
-    const election = new Election({ ...context, runtime: this.#runtime, isFlapping: this.#isFlapping });
-    const decision = this.#continued(await election.run(), context.self);
+    const { state, self, kind } = context;
+    const nowMs = this.#runtime.clock.monotonicMs();
+    const termRevision = state.revisions.term;
+    const { sinceMs = nowMs } = this.#deferral?.termRevision === termRevision ? this.#deferral : {};
+    // The better candidate has the duration of a lease to win its own election.
+    const defers = nowMs - sinceMs < state.config.failover.leaseMs;
+    const election = new Election({ ...context, runtime: this.#runtime, isFlapping: this.#isFlapping, defers });
+    const decision = this.#continued(await election.run(), self);
     if (!context.dryRun) {
-      this.#note(decision, context.state.leader?.idleAt !== undefined);
+      this.#deferral = decision.refusal?.rule === 'better-member' ? { sinceMs, termRevision } : this.#deferral;
+      const continues = kind === 'switchover' && state.planned === undefined && state.leader?.nodeId === self.nodeId;
+      this.#note(decision, continues || state.leader?.idleAt !== undefined);
     }
     return decision;
   }
@@ -98,6 +118,8 @@ export class Candidacy {
       resigned,
       reason,
       mayLose: Math.max(before.mayLose, decision.mayLose),
+      isLossUnknown:
+        decision.isLossUnknown ?? (decision.answered < decision.numbers.answers ? before.isLossUnknown : undefined),
     };
   }
 
@@ -140,13 +162,29 @@ interface ElectionContext {
   readonly isFlapping: boolean;
   /** Whether this member currently endorses the old primary. */
   readonly endorses: boolean;
+  /** Whether this member leaves the role to a better candidate. */
+  readonly defers: boolean;
+  /** Whether the lease of a node has ended. The election waits for such a member only if the answers of the others are too few. */
+  readonly isAway: (member: GroupMember) => boolean;
+  readonly askPurpose: AskPurpose | undefined;
+  /** Extra milliseconds for the answers of members. */
+  readonly slackMs: number;
+  /** The lease of this node, if the group can use it and it is valid. */
+  readonly lease: () => LeaseEpoch | undefined;
   /** Only check, without changing anything. */
   readonly dryRun: boolean;
-  /**
-   * Called when this member has acquired the primary role in the coordinator: from then on, it must send heartbeats. `sinceMs`
-   * was read before that.
-   */
-  readonly onAcquired: (acquired: { readonly revision: number; readonly term: number }, sinceMs: number) => void;
+  /** Called when this member has acquired the primary role in the coordinator: from then on, it must keep its lease. */
+  readonly onAcquired: (acquired: AcquiredRole) => void;
+}
+
+/** The primary role, as the coordinator has given it. */
+export interface AcquiredRole {
+  readonly revision: number;
+  readonly term: number;
+  /** Monotonic time before it was acquired. */
+  readonly sinceMs: number;
+  /** What the coordinator names as its lease; without one, it needs heartbeats. */
+  readonly lease: LeaseEpoch | undefined;
 }
 
 /** Milliseconds for a member to answer. */
@@ -170,6 +208,10 @@ interface Answer {
   readonly member: GroupMember;
   readonly view: MemberView | undefined;
   readonly error: QuorateError | undefined;
+}
+
+function hasData({ member, view }: Answer): boolean {
+  return countsForAcks(member) && view?.position !== undefined;
 }
 
 /**
@@ -255,7 +297,7 @@ class Election {
     if (!this.#isRequested && isFlapping) {
       throw new Refused('flapping', 'the primary has changed too often recently');
     }
-    if (lacksData(local.position(), state.leader)) {
+    if (lacksData(local.position(), state.leader, self.nodeId)) {
       throw new Refused('no-data', `${self.name} has no data of this database yet`);
     }
     if (endorses) {
@@ -268,16 +310,31 @@ class Election {
   }
 
   async #ask(): Promise<Answer[]> {
-    const { peers, runtime } = this.#context;
+    const { isAway } = this.#context;
+    const away = this.#others().filter(isAway);
+    const answers = await this.#askAll(this.#others().filter((member) => !away.includes(member)));
+    const answered = answers.filter(({ view }) => view !== undefined);
+    const { votes, answers: needed } = this.#numbers;
+    if (answered.length + 1 < votes || answered.filter(hasData).length + 1 < needed) {
+      return [...answers, ...(await this.#askAll(away))];
+    }
+    for (const member of away) {
+      this.#note(member, 'UNAVAILABLE: the lease of its node has ended');
+    }
+    return answers;
+  }
+
+  async #askAll(members: readonly GroupMember[]): Promise<Answer[]> {
+    const { peers, runtime, askPurpose, slackMs } = this.#context;
     const { database } = this.#config;
     return await Promise.all(
-      this.#others().map(async (member): Promise<Answer> => {
+      members.map(async (member): Promise<Answer> => {
         try {
           const view = await answerInTime(
             runtime.timers,
-            askLimitMs,
+            askLimitMs + slackMs,
             `the answer of ${member.name}`,
-            peers.ask(member, database),
+            peers.ask(member, database, askPurpose),
           );
           this.#note(member, describeView(view), view.position);
           return { member, view, error: undefined };
@@ -308,7 +365,7 @@ class Election {
     this.#promisedTerm = Math.max(
       ...positions.map(({ promisedTerm, durable }) => Math.max(promisedTerm, durable.term)),
     );
-    const withData = answered.filter(({ member, view }) => countsForAcks(member) && view?.position !== undefined);
+    const withData = answered.filter(hasData);
     this.#mayLose = this.#lossOf(mine, withData);
     this.#answered = withData.length + 1;
     if (this.#answered < needed && this.#context.kind !== 'forced') {
@@ -323,8 +380,7 @@ class Election {
         view?.position !== undefined &&
         compareCandidates({ member, position: view.position }, { member: this.#context.self, position: mine }) < 0,
     );
-    // The better candidate has the duration of a lease to start its own election.
-    if (better !== undefined && !this.#isRequested && this.#context.silentMs < 2 * this.#config.failover.leaseMs) {
+    if (better !== undefined && !this.#isRequested && this.#context.defers) {
       throw new Refused('better-member', `${better.member.name} is a better candidate`);
     }
   }
@@ -337,7 +393,9 @@ class Election {
       if (view?.leads !== undefined) {
         throw new Refused('leader-alive', `${member.name} is primary of term ${view.leads.term} with a valid lease`);
       }
-      if (view?.hears !== undefined && view.hears.ageMs < this.#config.failover.leaseMs) {
+      // The end of an epoch was decided for the whole node, after asking it.
+      const hadNodeLease = this.#context.state.leader?.lease !== undefined;
+      if (!hadNodeLease && view?.hears !== undefined && view.hears.ageMs < this.#config.failover.leaseMs) {
         throw new Refused(
           'leader-heard',
           `${member.name} received a heartbeat from the primary of term ${view.hears.term} ${Math.round(view.hears.ageMs)} ms ago`,
@@ -381,34 +439,44 @@ class Election {
 
   async #acquire(): Promise<void> {
     const { store, state, self, runtime, onAcquired } = this.#context;
+    const lease = this.#context.lease();
     const sinceMs = runtime.clock.monotonicMs();
     const termBase = termBaseAbove(this.#promisedTerm, state);
-    const acquiredRevision = await store.acquire(state, self.nodeId, termBase);
+    const withLease = lease && { lease, tipTxId: this.#ownPosition().durable.txId, atMs: runtime.clock.nowMs() };
+    const acquiredRevision = await store.acquire(state, self.nodeId, termBase, withLease);
     if (acquiredRevision === undefined) {
       throw new Refused('race', 'another member was faster, or the group has changed');
     }
     this.#acquiredRevision = acquiredRevision;
     this.#term = termBase + acquiredRevision;
-    onAcquired({ revision: acquiredRevision, term: this.#term }, sinceMs);
+    onAcquired({ revision: acquiredRevision, term: this.#term, sinceMs, lease });
   }
 
   /** Members store a promise durably before they give it, and never confirm a lower term afterwards. */
   async #collectPromises(): Promise<Candidate[]> {
-    const { peers, local, self, runtime } = this.#context;
+    const { peers, local, self, runtime, isAway, slackMs } = this.#context;
     const { database } = this.#config;
     const term = this.#term as number;
     const own = { member: self, position: await local.promise(term, self.nodeId) };
     const promised: Candidate[] = [own];
-    const missing = this.#others().map(async (member) => {
-      try {
-        const call = peers.promise(member, database, term, self.nodeId);
-        const position = await answerInTime(runtime.timers, promiseLimitMs, `the promise of ${member.name}`, call);
-        promised.push({ member, position });
-        this.#promised(member, position);
-      } catch (error) {
-        this.#promised(member, undefined, asQuorateError(error));
-      }
-    });
+    const isAsked = (member: GroupMember) => !isAway(member) || this.#votes.get(member.nodeId)?.position !== undefined;
+    const missing = this.#others()
+      .filter(isAsked)
+      .map(async (member) => {
+        try {
+          const call = peers.promise(member, database, term, self.nodeId);
+          const position = await answerInTime(
+            runtime.timers,
+            promiseLimitMs + slackMs,
+            `the promise of ${member.name}`,
+            call,
+          );
+          promised.push({ member, position });
+          this.#promised(member, position);
+        } catch (error) {
+          this.#promised(member, undefined, asQuorateError(error));
+        }
+      });
     await this.#settled(missing, () => this.#countData(promised) >= this.#countData(this.#reachable()));
     const { answers: needed, dataMembers } = this.#numbers;
     const count = this.#countData(promised);
@@ -511,6 +579,7 @@ class Election {
 
   #decision(refusal: Decision['refusal']): Decision {
     const { kind, state, self, silentMs } = this.#context;
+    const isShort = this.#answered > 0 && this.#answered < this.#numbers.answers;
     return {
       database: this.#config.database,
       kind,
@@ -527,6 +596,8 @@ class Election {
       refusal,
       answered: this.#answered,
       mayLose: this.#mayLose,
+      isLossUnknown:
+        isShort && state.leader?.lease !== undefined && state.leader.nodeId !== self.nodeId ? true : undefined,
       timings: this.#timings,
     };
   }

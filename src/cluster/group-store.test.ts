@@ -5,7 +5,9 @@ import { SimulatedTime } from '../../test/simulation/simulated-time.ts';
 import { ManualTimers } from '../database/testing/manual-timers.ts';
 import { createNodeRuntime } from '../runtime/interface.ts';
 import type { CoordinatorCondition } from './coordinator.ts';
-import { GroupStore, HeartbeatBatch, moveGroups } from './group-store.ts';
+import { moveGroups } from './group-recovery.ts';
+import { GroupStore } from './group-store.ts';
+import { HeartbeatBatch } from './leases/heartbeat-batch.ts';
 import type { GroupConfig, GroupMember } from './types.ts';
 
 const [anna, bert] = ['anna', 'bert'].map((name): GroupMember => {

@@ -1,4 +1,5 @@
 /** Interface of the `cluster` layer: elections, leases and the coordinator. */
+export type { MapChange } from './cluster-map.ts';
 export {
   type CommitAnswer,
   type Coordinator,
@@ -15,15 +16,10 @@ export {
 } from './coordinator.ts';
 export { type CoordinatorClient, type CoordinatorUsage, openCoordinator } from './coordinator-client.ts';
 export { etcdAddresses } from './etcd-session.ts';
-export {
-  continueAlone,
-  type GroupState,
-  GroupStore,
-  groupNames,
-  HeartbeatBatch,
-  moveGroups,
-  watchGroupNames,
-} from './group-store.ts';
+export { continueAlone, moveGroups } from './group-recovery.ts';
+export type { GroupState } from './group-state.ts';
+export { GroupStore, groupNames } from './group-store.ts';
+export type { KnownLeader } from './leader-tracker.ts';
 export {
   type EtcdMemberStatus,
   ManagedEtcd,
@@ -31,7 +27,8 @@ export {
   requireEtcd,
 } from './managed-etcd/managed-etcd.ts';
 export { type EtcdInvitation, storeBegin } from './managed-etcd/member-file.ts';
-export { type KnownLeader, Membership, type MembershipOptions } from './membership.ts';
+export { type CloseRule, Membership, type MembershipOptions } from './membership.ts';
+export { NodeCoordination } from './node-coordination.ts';
 export type { SwitchoverReport } from './primary-term.ts';
 export {
   type Candidate,
@@ -49,14 +46,17 @@ export {
   type Vote,
 } from './promotion-rules.ts';
 export type {
+  AskPurpose,
   FailoverSettings,
   GroupAcks,
   GroupConfig,
   GroupMember,
   GroupPeers,
-  LeaderHeartbeat,
+  LeaderEntry,
+  LeaseConfirmation,
   MemberDatabase,
   MemberPosition,
   MemberView,
+  NodeContact,
   PlannedSwitch,
 } from './types.ts';

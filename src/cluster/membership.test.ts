@@ -4,8 +4,11 @@ import { CoordinatorServer, directCoordinator } from '../../test/simulation/grou
 import { SimulatedTime, world } from '../../test/simulation/simulated-time.ts';
 import { QuorateError } from '../errors/interface.ts';
 import { createSeededRandom, nodeFileSystem, nullLogger, type Runtime } from '../runtime/interface.ts';
-import { type GroupState, GroupStore } from './group-store.ts';
-import { LeaderWatch, Membership } from './membership.ts';
+import type { GroupState } from './group-state.ts';
+import { GroupStore } from './group-store.ts';
+import { LeaderWatch } from './leader-tracker.ts';
+import { Membership } from './membership.ts';
+import { NodeCoordination } from './node-coordination.ts';
 import type { GroupConfig, GroupMember, GroupPeers, MemberDatabase } from './types.ts';
 
 function member(nodeId: string): GroupMember {
@@ -34,6 +37,8 @@ class NotingDatabase {
   readonly asked: string[] = [];
   role: 'primary' | 'replica' = 'primary';
   readonly hasDiverged = false;
+  readonly isOpen = true;
+  readonly isIdle = false;
   #isFullFor: number;
 
   constructor(isFullFor: number) {
@@ -76,21 +81,29 @@ class NotingDatabase {
   }
 
   async follow({ name }: GroupMember): Promise<void> {
-    this.asked.push(`follow ${name} as ${this.role}`);
+    const following = `follow ${name} as ${this.role}`;
+    if (this.asked.at(-1) !== following) {
+      this.asked.push(following);
+    }
   }
 }
 
 /** Anna, a member of a group whose primary is bert, and the time that both live in. */
 async function startAnna(database: NotingDatabase, leaseMs = 1_000, peers: Partial<GroupPeers> = {}) {
   const time = new SimulatedTime();
-  const store = new GroupStore(directCoordinator(new CoordinatorServer(time)), 'db');
+  const coordinator = directCoordinator(new CoordinatorServer(time));
+  const store = new GroupStore(coordinator, 'db');
   const failover = { automatic: true, leaseMs };
   const acquiredRevision = (await store.create({ ...config, failover }, 'bert')) as number;
   const heartbeat = { nodeId: 'bert', term: acquiredRevision, tipTxId: 1, atMs: 0, count: 1, resigned: false };
   await store.heartbeat(acquiredRevision, heartbeat);
+  const node = { nodeId: 'anna', runtime: runtimeOn(time), peers: peers as GroupPeers };
+  const coordination = new NodeCoordination({ ...node, coordinator, nodeLease: true, self: () => member('anna') });
+  coordination.start();
   const membership = new Membership({
-    ...{ database: 'db', nodeId: 'anna', store, runtime: runtimeOn(time) },
-    peers: peers as GroupPeers,
+    ...node,
+    database: 'db',
+    coordination,
     local: database as unknown as MemberDatabase,
     onDecision: () => {},
     onLeader: () => {},
@@ -187,13 +200,13 @@ test('a primary is silent from the last new heartbeat on, whatever the wall cloc
   const watch = new LeaderWatch({ nowMs: () => wallMs, monotonicMs: () => monotonicMs });
   monotonicMs = 150;
   assert.equal(watch.silentMs, 50);
-  watch.observe(state(1, 1), 150);
+  watch.observe(state(1, 1));
   assert.equal(watch.silentMs, 0);
   monotonicMs = 400;
   wallMs -= 60_000;
-  watch.observe(state(1, 1), 390);
+  watch.observe(state(1, 1));
   assert.equal(watch.silentMs, 250);
-  watch.observe(state(1, 2), 390);
+  watch.observe(state(1, 2));
   assert.equal(watch.silentMs, 0);
 });
 
@@ -201,7 +214,7 @@ test('a heartbeat counts from when it was seen, since it may be as young as the 
   let monotonicMs = 0;
   const watch = new LeaderWatch({ nowMs: () => 0, monotonicMs: () => monotonicMs });
   monotonicMs = 500;
-  watch.observe(state(2, 0), 100);
+  watch.observe(state(2, 0));
   monotonicMs = 600;
   assert.equal(watch.silentMs, 100);
 });

@@ -1,8 +1,22 @@
-import { isDeepStrictEqual } from 'node:util';
+/**
+ * The part of one node in one group.
+ *
+ * A node has a membership for each of its groups, also for thousands of idle ones, so a membership does not poll. It takes a step when
+ * its group, a lease or its database has changed. A step does only what is local: it follows the primary, or steps down. Whatever
+ * changes the coordinator, above all an election, is a job (`MemberJobs`) in the node's queue, because a failure causes it in many
+ * groups at once. Steps, jobs and commands of one membership run one at a time.
+ */
 import { asQuorateError, QuorateError } from '../errors/interface.ts';
-import { answerInTime, type Clock, type Runtime, Schedule, type Timers } from '../runtime/interface.ts';
-import { Candidacy } from './election.ts';
-import type { GroupState, GroupStore } from './group-store.ts';
+import { answerInTime, type Runtime, Schedule } from '../runtime/interface.ts';
+import { type AcquiredRole, Candidacy } from './election.ts';
+import type { GroupState } from './group-state.ts';
+import type { GroupStore } from './group-store.ts';
+import { IdleGroup, needsIdlePosition } from './idle-group.ts';
+import { KnownGroup } from './known-group.ts';
+import { type KnownLeader, LeaderTracker } from './leader-tracker.ts';
+import { PrimaryLease } from './leases/primary-lease.ts';
+import { MemberJobs } from './member-jobs.ts';
+import type { CoordinatedMembership, NodeCoordination } from './node-coordination.ts';
 import { PrimaryTerm } from './primary-term.ts';
 import { type Decision, type ElectionKind, leaderAcks } from './promotion-rules.ts';
 import type { GroupConfig, GroupMember, GroupPeers, MemberDatabase, MemberPosition, MemberView } from './types.ts';
@@ -10,25 +24,31 @@ import type { GroupConfig, GroupMember, GroupPeers, MemberDatabase, MemberPositi
 export interface MembershipOptions {
   readonly database: string;
   readonly nodeId: string;
-  readonly store: GroupStore;
+  readonly coordination: NodeCoordination;
   readonly peers: GroupPeers;
   /** Undefined on a witness. */
   readonly local: MemberDatabase | undefined;
   readonly runtime: Runtime;
   /** Called for each election of this member whose result differs from the previous one. */
   readonly onDecision: (decision: Decision) => void;
-  /** Called after each check of the coordinator while this member is primary. */
+  /** Called several times a second while this member is primary and its database is open. */
   readonly onLeading?: (config: GroupConfig) => void;
-  /** Called at each check of the coordinator that shows that this node was removed from the group, or that the database is deleted. */
+  /** Called when the coordinator shows that this node was removed from the group, or that the database is deleted. */
   readonly onRemoved?: () => void;
   /** Called when the known primary changes. */
   readonly onLeader: (leader: KnownLeader | undefined) => void;
-  /** Called when nobody uses the database: close it and end this membership, or call `resume`. Absent: it stays open. */
+  /** Called when the primary has resigned because nobody uses the database: close it, or call `resume`. Absent: it stays open. */
   readonly onIdle?: () => void;
 }
 
-/** Checks of the coordinator when it reports no changes; `vacantMs` is the longest pause while there is no primary. */
-const checks = { perLease: 5, vacantMs: 300 } as const;
+/**
+ * How the database of a member may be closed when nobody uses it.
+ * - `alone`: like a database without a group. A primary keeps its term.
+ * - `leaderless`: the same, although a replica has no upstream at which it can wait for changes.
+ * - `with the group`: by `becomeIdle`, in which the primary resigns.
+ * - `not now`.
+ */
+export type CloseRule = 'alone' | 'leaderless' | 'with the group' | 'not now';
 
 /** Milliseconds for the primary to answer a witness. */
 const witnessLimitMs = 200;
@@ -36,35 +56,57 @@ const witnessLimitMs = 200;
 /** Milliseconds for a primary to promise a later term. */
 const correctionLimitMs = 400;
 
+/** An open database takes a step after so many ticks, in case something has changed that it was not told of. */
+const ticksPerStep = 8;
+
 /** Takes part in one group: follows the primary, answers candidates, becomes primary when allowed, and steps down in time. */
-export class Membership implements AsyncDisposable {
+export class Membership implements CoordinatedMembership, AsyncDisposable {
+  readonly store: GroupStore;
   readonly #options: MembershipOptions;
-  readonly #watch: LeaderWatch;
+  readonly #group: KnownGroup;
   readonly #candidacy: Candidacy;
-  #state: GroupState | undefined;
-  #term: PrimaryTerm | undefined;
   readonly #known: LeaderTracker;
-  #confirmed = { term: 0, untilMs: -Infinity };
-  #isClosed = false;
   readonly #idle: IdleGroup;
-  readonly #alarm: Alarm;
-  readonly #watching: Disposable;
-  readonly #running: Promise<void>;
+  readonly #jobs: MemberJobs;
+  readonly #schedule: Schedule;
+  readonly #registration: Disposable;
+  #term: PrimaryTerm | undefined;
+  #confirmed = { term: 0, untilMs: -Infinity };
   #tail: Promise<unknown> = Promise.resolve();
+  /** Number of actions that run or wait in `#tail`. */
+  #actions = 0;
+  #isStepDue = false;
+  #ticks = 0;
+  /** Functions that end the waits of `changed`. */
+  #waiters: Set<() => void> | undefined;
+  #needsResignation = true;
 
   constructor(options: MembershipOptions) {
-    const { runtime, store } = options;
+    const { runtime, coordination, database, local } = options;
     this.#options = options;
-    this.#watch = new LeaderWatch(runtime.clock);
+    this.store = coordination.storeOf(database);
+    this.#schedule = new Schedule(runtime.timers);
+    this.#group = new KnownGroup({ ...options, store: this.store, isActive: () => local?.isOpen ?? true });
     this.#idle = new IdleGroup(options);
-    this.#alarm = new Alarm(runtime.timers);
     this.#candidacy = new Candidacy(runtime, options.onDecision);
     this.#known = new LeaderTracker(runtime.timers, (leader) => {
       leader && this.#candidacy.notePrimary(leader.term);
       options.onLeader(leader);
     });
-    this.#watching = store.watch(() => this.wake());
-    this.#running = this.#run();
+    this.#jobs = new MemberJobs({
+      ...options,
+      store: this.store,
+      group: this.#group,
+      idle: this.#idle,
+      candidacy: this.#candidacy,
+      term: () => this.#term,
+      elect: (kind, { callsOthers }) => this.#elect(kind, { callsOthers }),
+      exclusively: (action) => this.#exclusively(action),
+      changed: (limitMs) => this.changed(limitMs),
+      wake: () => this.wake(),
+    });
+    this.#registration = coordination.register(database, this);
+    this.wake();
   }
 
   /** The primary, as known to this member. */
@@ -73,7 +115,7 @@ export class Membership implements AsyncDisposable {
   }
 
   get config(): GroupConfig | undefined {
-    return this.#state?.config;
+    return this.#group.state?.config;
   }
 
   /** Whether this member is primary with a valid lease. */
@@ -85,19 +127,140 @@ export class Membership implements AsyncDisposable {
     return this.#term;
   }
 
-  get store(): GroupStore {
-    return this.#options.store;
+  /** Whether the database is closed because nobody uses it. A witness knows that only if the primary has resigned for that reason. */
+  get isIdle(): boolean {
+    return this.#options.local?.isIdle ?? this.#group.state?.leader?.idleAt !== undefined;
   }
 
-  /** Triggers a check of the coordinator. */
+  /** Whether this is the last primary of an idle group, and this node reaches the coordinator, so that a request lets it continue. */
+  get mayContinue(): boolean {
+    const { coordination, nodeId } = this.#options;
+    const { config, leader } = this.#group.state ?? {};
+    const nodeLease = config && coordination.leaseFor(config);
+    return this.isIdle && leader?.nodeId === nodeId && (nodeLease === undefined || nodeLease.current !== undefined);
+  }
+
+  /** Whether the primary has a node lease, as far as this member knows. */
+  get hasNodeLease(): boolean {
+    return this.#term === undefined
+      ? this.#group.state?.leader?.lease !== undefined
+      : this.#term.lease.nodeLease !== undefined;
+  }
+
+  /** Milliseconds for which this replica has had no sign that the node lease of its primary holds; 0 without a node lease. */
+  get leaseSilentMs(): number {
+    return this.hasNodeLease ? this.#group.silentMs : 0;
+  }
+
+  /** Whether the group has no primary, and this member has had no reason to look for one. */
+  get isDormant(): boolean {
+    return this.leader === undefined && !this.#jobs.isInUse;
+  }
+
+  get #nowMs(): number {
+    return this.#options.runtime.clock.monotonicMs();
+  }
+
+  /** Takes a step soon. */
   wake(): void {
-    this.#alarm.wake();
+    if (!this.#isStepDue && !this.#schedule.hasEnded) {
+      this.#isStepDue = true;
+      void this.#exclusively(() => this.#runStep());
+    }
+  }
+
+  /** The same with the current state of the group, after this node has had it changed. */
+  reload(): void {
+    this.#group.expectChange();
+    this.wake();
+  }
+
+  /** Call this when the database was opened, before it gets any request. */
+  opened(): void {
+    this.#term?.lease.onChanged();
+    this.#idle.opened();
+    this.leader && this.#idle.notePrimary();
+    this.#jobs.retryNow();
+  }
+
+  /** Takes part again because the database of the idle group is used. */
+  resume(): void {
+    this.#idle.resume() && this.wake();
+  }
+
+  /** Call this, and repeat it, while a client waits for a primary. The database must be open. */
+  request(): void {
+    this.resume();
+    this.#jobs.request();
+  }
+
+  /** Call this when another member wants a primary. This one makes one attempt, ahead of other groups. */
+  askedByCandidate(): void {
+    this.#jobs.askedByCandidate();
+  }
+
+  /** Resolves after the next step, or after `limitMs`. */
+  async changed(limitMs: number): Promise<void> {
+    const { promise, resolve } = Promise.withResolvers<void>();
+    const timer = this.#options.runtime.timers.after(limitMs, resolve);
+    this.#waiters ??= new Set();
+    this.#waiters.add(resolve);
+    await promise;
+    timer.cancel();
+    this.#waiters?.delete(resolve);
+  }
+
+  onNodeChanged(nodeId: string): void {
+    if (this.config?.members.some((member) => member.nodeId === nodeId) === true) {
+      this.#jobs.retryNow();
+    }
+  }
+
+  tick(): void {
+    const { local, onLeading } = this.#options;
+    const { config } = this;
+    if (local?.isOpen !== true || config === undefined) {
+      return;
+    }
+    const term = this.#term;
+    // This cannot wait for a step, which may be waiting for that writer. Heartbeats stop while it is stalled, unlike the node's lease.
+    if (term?.lease.nodeLease !== undefined && term.lease.isStalled) {
+      term.lease.useHeartbeat();
+    }
+    this.#ticks += 1;
+    const needsStep = term === undefined ? local.hasDiverged || local.isFormer(config.databaseId) : term.hasEnded;
+    if (needsStep || this.#ticks % ticksPerStep === 0) {
+      this.wake();
+    }
+    if (this.leader?.isSelf && !needsStep) {
+      onLeading?.(config);
+    }
+  }
+
+  get closeRule(): CloseRule {
+    const { local, coordination } = this.#options;
+    const { config } = this;
+    if (this.#actions > 0) {
+      return 'not now';
+    }
+    if (config === undefined || this.leader === undefined) {
+      return 'leaderless';
+    }
+    if (this.#term === undefined) {
+      // A learner is promoted only while it is connected. A primary with a heartbeat decides when all members close.
+      return this.hasNodeLease && this.#group.self?.learner !== true ? 'alone' : 'not now';
+    }
+    if (config.members.some(({ learner, nodeId }) => learner && (local?.heldBy(nodeId) ?? 0) > 0)) {
+      return 'not now';
+    }
+    const keepsTerm = !this.#term.lease.hasHeartbeat && coordination.leaseFor(config) !== undefined;
+    return keepsTerm && !needsIdlePosition(config) ? 'alone' : 'with the group';
   }
 
   /** Returns this member's view for candidates: its position, and the primary that it hears. */
   async view(): Promise<MemberView> {
     const { nodeId, local } = this.#options;
-    const { leader, config } = this.#state ?? {};
+    const { leader, config } = this.#group.state ?? {};
     // A former member may still serve replicas.
     const hasLeft = leader !== undefined && config?.members.some((one) => one.nodeId === leader.nodeId) === false;
     const leads = this.#term?.isValid ? { term: this.#term.number } : undefined;
@@ -112,14 +275,14 @@ export class Membership implements AsyncDisposable {
     };
   }
 
-  /** Whether a witness hears the primary. It has no stream from it, so it asks. */
+  /** Whether a witness hears the primary. It has no stream from it, so it asks, unless the node's lease tells. */
   async #askPrimary(): Promise<MemberView['hears']> {
     const { peers, runtime, database } = this.#options;
-    if (this.leader === undefined) {
-      return undefined;
+    if (this.leader === undefined || this.hasNodeLease) {
+      return this.leader && { term: this.leader.term, ageMs: this.#group.silentMs };
     }
     try {
-      const answer = peers.ask(this.leader.member, database);
+      const answer = peers.ask(this.leader.member, database, 'status');
       const { leads } = await answerInTime(runtime.timers, witnessLimitMs, 'the answer of the primary', answer);
       return leads && { term: leads.term, ageMs: 0 };
     } catch {
@@ -138,30 +301,37 @@ export class Membership implements AsyncDisposable {
     }
     // A primary that promises a higher term must stop committing in its own.
     if (this.#term !== undefined && this.#term.number < term) {
-      this.#term.withdraw();
+      this.#term.lease.withdraw();
     }
     return await local.promise(term, candidate);
   }
 
-  /** Endorses the primary of a term for some time. @throws QuorateError STALE_TERM */
+  /** Endorses the primary of a term, which has a heartbeat, for some time. @throws QuorateError STALE_TERM */
   confirm(term: number, forMs: number): void {
-    const { local, runtime } = this.#options;
-    const promised = Math.max(local?.position()?.promisedTerm ?? 0, this.#known.leader?.term ?? 0);
+    const promised = Math.max(this.#options.local?.position()?.promisedTerm ?? 0, this.#known.leader?.term ?? 0);
     if (term < promised) {
       throw new QuorateError('STALE_TERM', `this member follows term ${promised}, not ${term}`);
     }
-    this.#confirmed = { term, untilMs: runtime.clock.monotonicMs() + forMs };
+    this.#confirmed = { term, untilMs: this.#nowMs + forMs };
+  }
+
+  /** Whether this member endorses a primary that cannot reach the coordinator and has not resigned since. */
+  get #endorses(): boolean {
+    const { term = 0 } = this.#group.state?.leader ?? {};
+    const isOver = this.#group.leaderStatus === 'resigned' && term >= this.#confirmed.term;
+    return !isOver && this.#confirmed.untilMs > this.#nowMs;
   }
 
   /**
    * Becomes primary on request; with `dryRun`, only checks whether it could.
-   * @throws QuorateError WRONG_ROLE while the current primary sends heartbeats
+   * @throws QuorateError WRONG_ROLE while the current primary has its lease
    */
   async takeOver(kind: ElectionKind, dryRun = false): Promise<Decision> {
     const decision = await this.#exclusively(async () => {
-      await this.#refresh();
+      await this.#options.local?.wake();
+      await this.#group.read();
       // It may have noticed the vacancy itself and become primary already.
-      return this.#term === undefined ? await this.#elect(kind, dryRun) : this.#candidacy.last;
+      return this.#term === undefined ? await this.#elect(kind, { dryRun }) : this.#candidacy.last;
     });
     this.wake();
     if (decision === undefined) {
@@ -173,24 +343,25 @@ export class Membership implements AsyncDisposable {
   /** Runs a planned change as the primary. Other work of this membership waits meanwhile. */
   asPrimary<T>(action: (term: PrimaryTerm, state: GroupState) => Promise<T>): Promise<T> {
     return this.#exclusively(async () => {
-      await this.#refresh();
-      if (this.#term === undefined || this.#state === undefined) {
+      await this.#options.local?.wake();
+      const state = await this.#group.read();
+      if (this.#term?.lease.recognizes(state) !== true) {
         throw new QuorateError('WRONG_ROLE', 'this member is not primary', {
           hint: 'Send the command to any member of the group; it is forwarded to the primary.',
         });
       }
       try {
-        return await action(this.#term, this.#state);
+        return await action(this.#term, state);
       } finally {
+        this.reload();
         if (this.#term?.hasEnded === true) {
           await this.#lose('it gave up or lost the primary role');
         }
-        this.wake();
       }
     });
   }
 
-  /** As the primary: lets all members close the database if none has used it for `unusedMs`. Returns whether they may. */
+  /** As the primary: resigns, and lets all members close the database, if none has used it for `unusedMs`. Returns whether they may. */
   async becomeIdle(unusedMs: number): Promise<boolean> {
     const { config } = this;
     const { local } = this.#options;
@@ -208,208 +379,210 @@ export class Membership implements AsyncDisposable {
     });
   }
 
-  /** Takes part again because the database of the idle group is used. */
-  resume(): void {
-    this.#idle.resume() && this.wake();
-  }
-
   /** Starts as the primary of a new group. */
   begin(acquiredRevision: number, sinceMs: number): Promise<void> {
     return this.#exclusively(async () => {
-      await this.#refresh();
-      const { local, nodeId } = this.#options;
-      const { config } = this.#state ?? {};
-      const self = this.#self();
+      const { local, nodeId, coordination } = this.#options;
+      const state = await this.#group.read();
+      const { config } = state;
+      const { self } = this.#group;
       if (config === undefined || self === undefined || local === undefined) {
         throw new QuorateError('UNAVAILABLE', 'the new group does not exist in the coordinator');
       }
-      const acquired = { revision: acquiredRevision, term: config.termBase + acquiredRevision };
-      const term = this.#newTerm(local, config, acquired, sinceMs);
+      const number = config.termBase + acquiredRevision;
+      const term = this.#newTerm(local, config, {
+        revision: acquiredRevision,
+        term: number,
+        sinceMs,
+        lease: undefined,
+      });
       this.#term = term;
-      await local.lead(term.number, leaderAcks(config, nodeId));
-      term.begin();
-      this.#learn({ member: self, term: term.number, isSelf: true });
-    }).then(() => this.wake());
-  }
-
-  async #run(): Promise<void> {
-    while (!this.#isClosed) {
-      this.#alarm.reset();
-      try {
-        await this.#exclusively(() => this.#step());
-      } catch (error) {
-        this.#log(asQuorateError(error), 'could not read the state of the group');
+      this.reload();
+      await local.lead(number, leaderAcks(config, nodeId));
+      const nodeLease = state.revisions.term === acquiredRevision ? coordination.leaseFor(config) : undefined;
+      if (nodeLease?.current === undefined) {
+        this.#startHeartbeat(term);
+      } else {
+        // After a failure, a job repeats this.
+        await term.lease
+          .attach(state, nodeLease)
+          .catch((error: unknown) => this.#log(error, 'could not attach the lease'));
       }
-      await this.#alarm.sleep(this.#isClosed ? 0 : this.#sleepMs);
+      this.#learn({ member: self, term: number, isSelf: true });
+    });
+  }
+
+  async #runStep(): Promise<void> {
+    this.#isStepDue = false;
+    try {
+      if (!this.#schedule.hasEnded) {
+        await this.#step();
+        this.#planNext();
+      }
+    } catch (error) {
+      this.#log(error, 'could not read the state of the group');
+      this.#wakeAt(this.#options.coordination.elections.planRetry('background'));
     }
-  }
-
-  /** Milliseconds until the next check without a notification; not later than the end of the lease. */
-  get #sleepMs(): number {
-    const leaseMs = this.#state?.config?.failover.leaseMs ?? 1_500;
-    const leftMs = leaseMs - this.#watch.silentMs;
-    const checkMs = Math.min(leaseMs / checks.perLease, this.leader === undefined ? checks.vacantMs : Infinity);
-    return leftMs > 0 ? Math.min(checkMs, leftMs + 1) : checkMs;
-  }
-
-  async #refresh(): Promise<void> {
-    const { store, runtime } = this.#options;
-    const askedAtMs = runtime.clock.monotonicMs();
-    const leaseMs = this.#state?.config?.failover.leaseMs ?? 1_500;
-    const state = await answerInTime(runtime.timers, leaseMs, 'the coordinator', store.read());
-    this.#watch.observe(state, askedAtMs);
-    this.#state = state;
+    for (const resolve of this.#waiters ?? []) {
+      resolve();
+    }
+    this.#waiters = undefined;
   }
 
   async #step(): Promise<void> {
-    await this.#refresh();
-    const { config } = this.#state as GroupState;
-    const self = this.#self();
-    if (this.#term !== undefined) {
-      await this.#continueAsPrimary(this.#term, self);
-    }
-    if (this.#term === undefined && this.#idle.rests(this.#state as GroupState)) {
+    const { local, onRemoved } = this.#options;
+    const state = await this.#group.load(this.#term?.acquiredRevision);
+    if (state === undefined) {
       return;
     }
-    if (this.#term === undefined && this.#options.local?.role === 'primary') {
-      // Retries a step-down that has failed.
-      await this.#options.local.stepDown();
+    const { config } = state;
+    const { self } = this.#group;
+    if (this.#term !== undefined) {
+      await this.#continueAsPrimary(this.#term, state);
     }
-    if (config !== undefined && self === undefined) {
-      this.#options.onRemoved?.();
-    } else if (config !== undefined && self !== undefined && this.#term === undefined) {
-      await this.#electOrFollow(config, self);
+    if (this.#term !== undefined || this.#idle.rests(state)) {
+      return;
+    }
+    if (local?.role === 'primary') {
+      // Retries a step-down that has failed.
+      await local.stepDown();
+    }
+    if (config !== undefined) {
+      await (self === undefined ? onRemoved?.() : this.#followLeader(config, state));
     }
   }
 
   /** Applies changes of the group while this member is primary; otherwise steps down. */
-  async #continueAsPrimary(term: PrimaryTerm, self: GroupMember | undefined): Promise<void> {
-    const { config, revisions } = this.#state as GroupState;
-    const hasEnded = term.hasEnded || term.acquiredRevision !== revisions.term;
+  async #continueAsPrimary(term: PrimaryTerm, state: GroupState): Promise<void> {
+    const { local, coordination } = this.#options;
+    const { config } = state;
+    const { self } = this.#group;
+    const hasEnded = term.hasEnded || !term.lease.recognizes(state);
     // The others need not wait for the end of its lease.
     await (hasEnded || self !== undefined ? undefined : term.resign().catch(() => {}));
     if (hasEnded || config === undefined || self === undefined) {
-      await this.#lose(self === undefined ? 'it left the group' : 'another member became primary');
-    } else {
-      await term.refresh(config);
-      this.#options.onLeading?.(config);
+      return await this.#lose(self === undefined ? 'it left the group' : 'another member became primary');
     }
+    if (local?.isOpen && (coordination.leaseFor(config) === undefined || term.lease.isStalled)) {
+      term.lease.useHeartbeat();
+    }
+    await term.refresh(config);
   }
 
-  async #electOrFollow(config: GroupConfig, self: GroupMember): Promise<void> {
-    const { leader } = this.#state as GroupState;
-    if (!this.#isVacant(config)) {
-      await (leader && this.#follow(config, leader.nodeId, leader.term));
-      return;
+  async #followLeader(config: GroupConfig, { leader }: GroupState): Promise<void> {
+    const { local, nodeId } = this.#options;
+    const member = config.members.find((one) => one.nodeId === leader?.nodeId);
+    if (!this.#group.isVacant) {
+      return await (leader && member && this.#follow(config, member, leader.term));
     }
     if (!this.#endorses) {
       this.#learn(undefined);
     }
-    await this.#tryElection(self);
-  }
-
-  /** Whether there can be no primary. A role that this node had before a restart or step-down does not count. */
-  #isVacant(config: GroupConfig): boolean {
-    const { leader } = this.#state as GroupState;
-    const isOwnPast = leader?.nodeId === this.#options.nodeId && this.#term === undefined;
-    return leader?.resigned === true || isOwnPast || this.#watch.silentMs > config.failover.leaseMs;
-  }
-
-  /** Whether this member endorses a primary that cannot reach the coordinator and has not resigned since. */
-  get #endorses(): boolean {
-    const { resigned = false, term = 0 } = this.#state?.leader ?? {};
-    const isOver = resigned && term >= this.#confirmed.term;
-    return !isOver && this.#confirmed.untilMs > this.#options.runtime.clock.monotonicMs();
-  }
-
-  #self(): GroupMember | undefined {
-    const { deleted = false, members = [] } = this.#state?.config ?? {};
-    return deleted ? undefined : members.find(({ nodeId }) => nodeId === this.#options.nodeId);
-  }
-
-  /** Tries to become primary, unless another member is about to, or the last attempt has just failed. */
-  async #tryElection(self: GroupMember): Promise<void> {
-    const { planned, leader } = this.#state as GroupState;
-    const isPlanned = planned !== undefined && planned.untilMs > this.#options.runtime.clock.nowMs();
-    const continues = leader?.idleAt !== undefined && leader.nodeId === self.nodeId;
-    if (await this.#idle.wakePrimary(this.#state as GroupState)) {
-      this.wake();
-    } else if (this.#candidacy.isDue && (!isPlanned || planned.to === self.nodeId)) {
-      await this.#elect(isPlanned || continues ? 'switchover' : 'automatic');
+    if (local?.isIdle) {
+      // The last primary knows whether this copy lacks something.
+      await (member === undefined || member.nodeId === nodeId ? undefined : local.follow(member));
     }
   }
 
-  async #elect(kind: ElectionKind, dryRun = false): Promise<Decision | undefined> {
-    const { local, store, peers } = this.#options;
-    const { config } = this.#state ?? {};
-    const self = this.#self();
-    if (config === undefined || self === undefined || local === undefined) {
+  /** Queues the next job, or sets the timer for the next step. An idle database in a healthy group needs neither. */
+  #planNext(): void {
+    const expectsHeartbeat = this.#term === undefined && (this.#options.local?.isOpen ?? true);
+    const leftMs = expectsHeartbeat ? this.#group.heartbeatLeftMs : Infinity;
+    this.#wakeAt(Math.min(this.#jobs.plan(), leftMs >= 0 ? this.#nowMs + leftMs + 1 : Infinity));
+  }
+
+  #wakeAt(atMs: number): void {
+    if (atMs < Infinity) {
+      this.#schedule.after(Math.ceil(atMs - this.#nowMs), () => this.wake());
+    } else {
+      this.#schedule.cancel();
+    }
+  }
+
+  async #elect(kind: ElectionKind, { dryRun = false, callsOthers = false }): Promise<Decision | undefined> {
+    const { local, peers, coordination } = this.#options;
+    const { state, self } = this.#group;
+    if (state?.config === undefined || self === undefined || local === undefined) {
       return undefined;
     }
-    if (!this.#isVacant(config)) {
+    if (!this.#group.isVacant) {
       throw new QuorateError('WRONG_ROLE', 'the current primary is still running', {
         hint: 'To change a running primary, use: quorate switchover',
       });
     }
+    const { config, leader } = state;
     const decision = await this.#candidacy.run({
       kind,
       dryRun,
-      state: { ...(this.#state as GroupState), config },
+      state: { ...state, config, leader: leader && { ...leader, resigned: this.#group.leaderStatus === 'resigned' } },
       self,
       local,
-      store,
+      store: this.store,
       peers,
-      silentMs: this.#watch.silentMs,
+      silentMs: this.#group.silentMs,
       endorses: this.#endorses,
-      onAcquired: (acquired, sinceMs) => {
-        this.#term = this.#newTerm(local, config, acquired, sinceMs);
-        this.#term.begin();
-      },
+      isAway: ({ nodeId }) => coordination.monitor.isAlive(nodeId) === false,
+      askPurpose: callsOthers ? 'election' : undefined,
+      slackMs: coordination.slackMs,
+      lease: () => coordination.leaseFor(config)?.current,
+      onAcquired: (acquired) => this.#onAcquired(local, config, acquired),
     });
-    if (dryRun) {
-      return decision;
+    return dryRun ? decision : await this.#afterElection(decision, self);
+  }
+
+  #onAcquired(local: MemberDatabase, config: GroupConfig, acquired: AcquiredRole): void {
+    const term = this.#newTerm(local, config, acquired);
+    this.#term = term;
+    if (acquired.lease === undefined) {
+      this.#startHeartbeat(term);
+    } else {
+      term.lease.hold(this.#options.coordination.leaseOf(acquired.lease), acquired.lease.epoch);
     }
+  }
+
+  /** The other members wait for the first heartbeat, so it does not wait for those of other groups. */
+  #startHeartbeat(term: PrimaryTerm): void {
+    term.lease.useHeartbeat();
+    this.store.flush();
+  }
+
+  async #afterElection(decision: Decision, self: GroupMember): Promise<Decision> {
     if (decision.refusal === undefined) {
       this.#learn({ member: self, term: decision.term as number, isSelf: true });
-    } else {
-      await this.#term?.end();
-      this.#term = undefined;
+      return decision;
     }
+    const term = this.#term;
+    this.#term = undefined;
+    if (term !== undefined || decision.refusal.rule === 'race') {
+      this.#group.expectChange();
+    }
+    await term?.end();
     return decision;
   }
 
-  /** @param sinceMs monotonic time before the role was acquired */
-  #newTerm(
-    local: MemberDatabase,
-    config: GroupConfig,
-    acquired: { readonly revision: number; readonly term: number },
-    sinceMs: number,
-  ): PrimaryTerm {
-    const { store, peers, runtime, nodeId, database } = this.#options;
-    return new PrimaryTerm({
-      store,
-      peers,
-      local,
-      runtime,
-      nodeId,
+  #newTerm(local: MemberDatabase, config: GroupConfig, { revision, term, sinceMs }: AcquiredRole): PrimaryTerm {
+    const { peers, runtime, nodeId, database, coordination } = this.#options;
+    const shared = { store: this.store, peers, local, runtime, nodeId, config: () => this.config };
+    const lease = new PrimaryLease({
+      ...shared,
       database,
-      acquiredRevision: acquired.revision,
+      term,
+      acquiredRevision: revision,
       sinceMs,
-      term: acquired.term,
       leaseMs: config.failover.leaseMs,
-      config: () => this.#state?.config,
+      slackMs: () => coordination.slackMs,
       onLost: () => this.wake(),
     });
+    if (this.#schedule.hasEnded) {
+      lease.withdraw();
+    }
+    return new PrimaryTerm({ ...shared, lease }, config);
   }
 
-  async #follow(config: GroupConfig, nodeId: string, term: number): Promise<void> {
+  async #follow(config: GroupConfig, member: GroupMember, term: number): Promise<void> {
     const { local } = this.#options;
-    const member = config.members.find((one) => one.nodeId === nodeId);
-    if (member === undefined) {
-      return;
-    }
     this.#learn({ member, term, isSelf: false });
-    if (local === undefined) {
+    if (local === undefined || !(local.isOpen || local.isIdle)) {
       return;
     }
     await this.#correct(member, term);
@@ -427,267 +600,72 @@ export class Membership implements AsyncDisposable {
    */
   async #correct(primary: GroupMember, term: number): Promise<void> {
     const { peers, database, nodeId, local, runtime } = this.#options;
-    const promisedTerm = local?.position()?.promisedTerm ?? 0;
-    if (promisedTerm > term) {
-      const answer = peers.promise(primary, database, promisedTerm, nodeId);
+    const promisedTerm = () => local?.position()?.promisedTerm ?? 0;
+    // The map lags behind the promises of each election.
+    if (promisedTerm() > term && local?.isOpen && (await this.#group.read()).leader?.term === term) {
+      const answer = peers.promise(primary, database, promisedTerm(), nodeId);
       await answerInTime(runtime.timers, correctionLimitMs, `the promise of ${primary.name}`, answer).catch(() => {});
     }
   }
 
-  /** A primary that still sends heartbeats may also answer pending requests. */
+  /** A primary that still has its lease may also answer pending requests. */
   #learn(leader: Omit<KnownLeader, 'gone'> | undefined): void {
-    const leaseMs = this.#state?.config?.failover.leaseMs ?? 0;
+    const leaseMs = this.config?.failover.leaseMs ?? 0;
     leader && this.#idle.notePrimary();
-    this.#known.learn(leader, this.#watch.silentMs > leaseMs ? 0 : leaseMs);
+    this.#known.learn(leader, this.#group.leaderStatus === 'expired' ? 0 : leaseMs);
   }
 
   /** Steps down; from here on, nothing is committed. */
   async #lose(reason: string): Promise<void> {
+    const { runtime, database, local } = this.#options;
     const term = this.#term;
     this.#term = undefined;
     if (term !== undefined) {
       this.#learn(undefined);
-      this.#options.runtime.logger.warn(
-        { database: this.#options.database, term: term.number },
+      runtime.logger[local?.isIdle ? 'debug' : 'warn'](
+        { database, term: term.number },
         `stepping down as primary: ${reason}`,
       );
       await term.end();
     }
   }
 
-  #log({ code, message: error }: QuorateError, message: string): void {
+  #log(thrown: unknown, message: string): void {
     const { runtime, database } = this.#options;
+    const { code, message: error } = asQuorateError(thrown);
     runtime.logger.warn({ database, code, error }, message);
   }
 
   #exclusively<T>(action: () => Promise<T>): Promise<T> {
-    const run = this.#tail.then(action);
+    this.#actions += 1;
+    const run = this.#tail.then(action).finally(() => {
+      this.#actions -= 1;
+    });
     this.#tail = run.catch(() => {});
     return run;
   }
 
+  halt(): void {
+    this.#schedule[Symbol.dispose]();
+    this.#jobs[Symbol.dispose]();
+    // The end of the node's epoch gives up all its roles at once.
+    this.#needsResignation &&= this.#term?.lease.hasHeartbeat ?? true;
+    this.#term?.lease.withdraw();
+  }
+
   /** Stops taking part. A primary gives up its role, so that the others need not wait for its lease to expire. */
   async [Symbol.asyncDispose](): Promise<void> {
-    this.#isClosed = true;
-    this.#watching[Symbol.dispose]();
-    this.wake();
-    await this.#running;
-    const logged = (message: string) => (error: unknown) => this.#log(asQuorateError(error), message);
+    this.#schedule[Symbol.dispose]();
+    this.#jobs[Symbol.dispose]();
+    this.#registration[Symbol.dispose]();
+    const logged = (message: string) => (error: unknown) => this.#log(error, message);
     await this.#exclusively(async () => {
-      await this.#term?.resign().catch(logged('could not give up the primary role'));
+      if (this.#needsResignation) {
+        await this.#term?.resign().catch(logged('could not give up the primary role'));
+      }
       // Without a lease it commits nothing, and it will reopen as a replica, whatever is stored on disk.
       await this.#lose('the node is stopping').catch(logged('could not turn the database into a replica'));
     });
     this.#known[Symbol.dispose]();
-  }
-}
-
-/** Milliseconds for a member to say whether it uses the database. */
-const useLimitMs = 1_000;
-
-/**
- * What a member does while nobody uses the database of its group. The group then has no primary, and all members close the database.
- * The member that opens it again lets the last primary continue or, if that one is gone, starts an election.
- */
-class IdleGroup {
-  readonly #options: MembershipOptions;
-  /** Whether this member has known a primary since it took part: a new one was woken by a request. */
-  #wasAwake = false;
-  #isResting = false;
-  /** Term of the last primary if it could not continue. */
-  #goneTerm: number | undefined;
-
-  constructor(options: MembershipOptions) {
-    this.#options = options;
-  }
-
-  notePrimary(): void {
-    this.#wasAwake = true;
-  }
-
-  /** Takes part again. Returns false if this member was not idle. */
-  resume(): boolean {
-    const wasResting = this.#isResting;
-    this.#wasAwake &&= !wasResting;
-    this.#isResting = false;
-    return wasResting;
-  }
-
-  /** Whether the group is idle and this member lacks nothing. Reports it once. */
-  rests(state: GroupState): boolean {
-    const { local, onIdle } = this.#options;
-    const idleAt = state.leader?.idleAt;
-    if (this.#isResting && idleAt !== undefined) {
-      return true;
-    }
-    const hasAll = local === undefined || isDeepStrictEqual(local.position()?.durable, idleAt);
-    const mayRest = onIdle !== undefined && idleAt !== undefined && this.#wasAwake && hasAll;
-    if (mayRest) {
-      this.#isResting = true;
-      onIdle();
-    }
-    return mayRest;
-  }
-
-  /** Whether another member has used the database in the last `unusedMs` milliseconds, or is a copy in the making. */
-  async isUsed({ members }: GroupConfig, unusedMs: number): Promise<boolean> {
-    const { peers, database, nodeId, runtime } = this.#options;
-    const isUsedBy = async (member: GroupMember) => {
-      const answer = answerInTime(
-        runtime.timers,
-        useLimitMs,
-        `the answer of ${member.name}`,
-        peers.ask(member, database),
-      );
-      // One that does not answer wakes the group when it needs the database. Previous releases always need it.
-      return await answer.then((view) => (view.unusedMs ?? 0) < unusedMs).catch(() => false);
-    };
-    const others = members.filter((member) => member.nodeId !== nodeId);
-    return members.some(({ learner }) => learner) || (await Promise.all(others.map(isUsedBy))).includes(true);
-  }
-
-  /** Lets the last primary of an idle group continue. Returns whether it does. */
-  async wakePrimary({ leader, config }: GroupState): Promise<boolean> {
-    const { peers, database, nodeId, runtime } = this.#options;
-    const last = config?.members.find((member) => member.nodeId === leader?.nodeId);
-    const mayContinue = leader?.idleAt !== undefined && leader.nodeId !== nodeId && leader.term !== this.#goneTerm;
-    if (config === undefined || last === undefined || !mayContinue) {
-      return false;
-    }
-    try {
-      const answer = peers.takeOver(last, database);
-      await answerInTime(runtime.timers, config.failover.leaseMs, `the answer of ${last.name}`, answer);
-      return true;
-    } catch (thrown) {
-      this.#goneTerm = leader.term;
-      const { code, message: error } = asQuorateError(thrown);
-      runtime.logger.info(
-        { database, code, error },
-        `${last.name}, the last primary of an idle group, does not continue`,
-      );
-      return false;
-    }
-  }
-}
-
-/** The primary, as known to a member. */
-export interface KnownLeader {
-  readonly member: GroupMember;
-  readonly term: number;
-  readonly isSelf: boolean;
-  /** Aborted when it is no longer primary and will not answer pending requests. */
-  readonly gone: AbortSignal;
-}
-
-/** Tracks the known primary of a group. */
-class LeaderTracker implements Disposable {
-  readonly #schedule: Schedule;
-  readonly #onChange: (leader: KnownLeader | undefined) => void;
-  #leader: KnownLeader | undefined;
-  #gone = new AbortController();
-  /** Ends the grace period of the previous primary. */
-  #leaving: (() => void) | undefined;
-
-  /** @param onChange called when a different primary, or none, is known */
-  constructor(timers: Timers, onChange: (leader: KnownLeader | undefined) => void) {
-    this.#schedule = new Schedule(timers);
-    this.#onChange = onChange;
-  }
-
-  get leader(): KnownLeader | undefined {
-    return this.#leader;
-  }
-
-  /** @param graceMs milliseconds for which the previous primary may still answer pending requests */
-  learn(leader: Omit<KnownLeader, 'gone'> | undefined, graceMs: number): void {
-    const before = this.#leader;
-    const isNew = before?.term !== leader?.term || before?.member.nodeId !== leader?.member.nodeId;
-    if (isNew && before !== undefined) {
-      this.#leave(graceMs);
-    }
-    this.#leader = leader && { ...leader, gone: this.#gone.signal };
-    if (isNew) {
-      this.#onChange(this.#leader);
-    }
-  }
-
-  #leave(graceMs: number): void {
-    this.#leaving?.();
-    const gone = this.#gone;
-    this.#gone = new AbortController();
-    this.#leaving = () => gone.abort();
-    this.#schedule.after(graceMs, this.#leaving);
-  }
-
-  [Symbol.dispose](): void {
-    this.#schedule[Symbol.dispose]();
-    this.#leaving?.();
-    this.#gone.abort();
-  }
-}
-
-/**
- * Measures the time since the last heartbeat of a group's primary with the monotonic clock of this node, so that wall clocks of
- * different nodes are never compared. A new watch grants the primary a full lease.
- */
-export class LeaderWatch {
-  readonly #clock: Clock;
-  #seen = '';
-  #seenAtMs: number;
-
-  constructor(clock: Clock) {
-    this.#clock = clock;
-    this.#seenAtMs = clock.monotonicMs();
-  }
-
-  /** Processes a state read from the coordinator. `askedAtMs`: monotonic time before the read. */
-  observe({ revisions }: GroupState, askedAtMs: number): void {
-    const seen = `${revisions.term}/${revisions.leader}`;
-    if (seen !== this.#seen) {
-      this.#seen = seen;
-      // The heartbeat may be older than this response, but never newer, so counting from the response is safe.
-      this.#seenAtMs = Math.max(askedAtMs, this.#clock.monotonicMs());
-    }
-  }
-
-  /** Milliseconds since the last new heartbeat. */
-  get silentMs(): number {
-    return this.#clock.monotonicMs() - this.#seenAtMs;
-  }
-}
-
-/** A sleep that `wake` can end early, even if it was called before. */
-class Alarm {
-  readonly #timers: Timers;
-  #end: (() => void) | undefined;
-  #isWoken = false;
-
-  constructor(timers: Timers) {
-    this.#timers = timers;
-  }
-
-  wake(): void {
-    this.#isWoken = true;
-    this.#end?.();
-  }
-
-  /** Forgets earlier calls of `wake`, because they are being handled now. */
-  reset(): void {
-    this.#isWoken = false;
-  }
-
-  /** Resolves after `limitMs`, or at the first `wake` since the last `reset`. */
-  sleep(limitMs: number): Promise<void> {
-    return new Promise((resolve) => {
-      const timer = this.#timers.after(limitMs, () => this.#end?.());
-      this.#end = () => {
-        timer.cancel();
-        this.#end = undefined;
-        resolve();
-      };
-      if (this.#isWoken) {
-        this.#end();
-      }
-    });
   }
 }

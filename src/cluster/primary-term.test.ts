@@ -1,27 +1,39 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { createNodeRuntime, nullLogger } from '../runtime/interface.ts';
-import type { GroupState, GroupStore } from './group-store.ts';
+import type { GroupState } from './group-state.ts';
+import type { GroupStore } from './group-store.ts';
+import { PrimaryLease } from './leases/primary-lease.ts';
 import { PrimaryTerm } from './primary-term.ts';
-import type { GroupMember, GroupPeers, LeaderHeartbeat, MemberDatabase, MemberPosition } from './types.ts';
+import type { GroupConfig, GroupMember, GroupPeers, LeaderEntry, MemberDatabase, MemberPosition } from './types.ts';
 
 test('heartbeats say where the log ended before the term, also when it has grown since', async () => {
-  const sent: LeaderHeartbeat[] = [];
+  const sent: LeaderEntry[] = [];
   const store = {
-    heartbeat: async (_revision: number, heartbeat: LeaderHeartbeat) => void sent.push(heartbeat),
+    heartbeat: async (_revision: number, heartbeat: LeaderEntry) => void sent.push(heartbeat),
     flush: () => {},
-    resign: async (_revision: number, last: LeaderHeartbeat) => void sent.push(last),
+    resign: async (_revision: number, last: LeaderEntry) => void sent.push(last),
   };
   let durable = { term: 1, txId: 60 };
   const local = { position: () => ({ durable }), setLease: () => {}, silentMs: () => 0 };
-  const term = new PrimaryTerm({
-    ...{ store: store as unknown as GroupStore, local: local as unknown as MemberDatabase, peers: {} as GroupPeers },
-    ...{ runtime: createNodeRuntime(nullLogger), nodeId: 'anna', database: 'db', acquiredRevision: 2, term: 2 },
-    ...{ sinceMs: performance.now(), leaseMs: 60_000, config: () => undefined, onLost: () => {} },
+  const lease = new PrimaryLease({
+    store: store as unknown as GroupStore,
+    local: local as unknown as MemberDatabase,
+    peers: {} as GroupPeers,
+    runtime: createNodeRuntime(nullLogger),
+    nodeId: 'anna',
+    database: 'db',
+    acquiredRevision: 2,
+    term: 2,
+    sinceMs: performance.now(),
+    leaseMs: 60_000,
+    config: () => undefined,
+    slackMs: () => 0,
+    onLost: () => {},
   });
-  term.begin();
+  lease.useHeartbeat();
   durable = { term: 2, txId: 75 };
-  await term.resign();
+  await lease.resign();
   const ends = sent.map(({ tipTxId, startTxId }) => [tipTxId, startTxId]);
   assert.deepEqual(ends, [
     [60, 60],
@@ -43,12 +55,20 @@ async function lagOf(own: number, ofTarget: number): Promise<number> {
   const local = { position: () => position(own), heldBy: () => ofTarget, setLease: () => {} };
   const view = { nodeId: 'bert', role: 'replica', position: position(ofTarget) } as const;
   const peers = { ask: () => Promise.resolve(view) } as unknown as GroupPeers;
-  const term = new PrimaryTerm({
-    ...{ store: {} as GroupStore, local: local as unknown as MemberDatabase, peers },
-    ...{ runtime: createNodeRuntime(nullLogger), nodeId: 'anna', database: 'shop', acquiredRevision: 1, term: 1 },
-    ...{ sinceMs: 0, leaseMs: 60_000, config: () => undefined, onLost: () => {} },
-  });
-  const state = { config: { database: 'shop', members } } as unknown as GroupState;
+  const config = { database: 'shop', members, acks: { level: { kind: 'quorum' } } } as unknown as GroupConfig;
+  const term = new PrimaryTerm(
+    {
+      store: {} as GroupStore,
+      local: local as unknown as MemberDatabase,
+      peers,
+      runtime: createNodeRuntime(nullLogger),
+      nodeId: 'anna',
+      lease: {} as PrimaryLease,
+      config: () => config,
+    },
+    config,
+  );
+  const state = { config } as GroupState;
   return (await term.switchOver(state, { to: 'bert', dryRun: true })).lag;
 }
 

@@ -1,9 +1,11 @@
 import { isDeepStrictEqual } from 'node:util';
 import { asQuorateError, isQuorateError, QuorateError } from '../errors/interface.ts';
-import { answerInTime, holdsInTime, type Runtime, Schedule } from '../runtime/interface.ts';
-import type { GroupState, GroupStore } from './group-store.ts';
+import { answerInTime, holdsInTime, type Runtime } from '../runtime/interface.ts';
+import type { GroupState } from './group-state.ts';
+import type { GroupStore } from './group-store.ts';
+import type { PrimaryLease } from './leases/primary-lease.ts';
 import { checkConfig, countsForAcks, leaderAcks, promotionNumbers } from './promotion-rules.ts';
-import type { GroupConfig, GroupMember, GroupPeers, LeaderHeartbeat, MemberDatabase, PlannedSwitch } from './types.ts';
+import type { GroupConfig, GroupMember, GroupPeers, MemberDatabase, PlannedSwitch } from './types.ts';
 
 export interface SwitchoverRequest {
   /** Name or id of the new primary. */
@@ -29,20 +31,10 @@ interface PrimaryTermOptions {
   readonly local: MemberDatabase;
   readonly runtime: Runtime;
   readonly nodeId: string;
-  readonly database: string;
-  /** Revision at which this member acquired the role. */
-  readonly acquiredRevision: number;
-  readonly term: number;
-  /** Monotonic time before the role was acquired. */
-  readonly sinceMs: number;
-  readonly leaseMs: number;
+  readonly lease: PrimaryLease;
   readonly config: () => GroupConfig | undefined;
-  /** Called when another member has become primary. */
-  readonly onLost: () => void;
 }
 
-/** Heartbeats per lease. */
-const heartbeatsPerLease = 4;
 /** Maximum time in milliseconds until an unused primary has committed everything and its replicas have it, and between two checks. */
 const restWaits = { limitMs: 1_000, tickMs: 5 };
 /** Maximum time in milliseconds that writes wait while the group or its primary changes, and between two checks. */
@@ -53,179 +45,59 @@ const connectLimitMs = 2_000;
 const plannedMs = 5_000;
 /** Maximum number of transactions that the target may lack at the start; it catches up on them while writes are paused. */
 const maxLag = 10_000;
-/** Unused fraction of a lease, because clocks may run at different speeds. */
-const clockMargin = 0.1;
 
-/**
- * The term of this member as primary: sends heartbeats to the coordinator, and lets the database commit only until the lease of
- * the last successful heartbeat expires. Without the coordinator, it continues only while all other members confirm it.
- */
+/** The term of this member as primary: changes the group, and hands the role over or gives it up. */
 export class PrimaryTerm {
   readonly #options: PrimaryTermOptions;
-  #untilMs: number;
-  #count = 0;
-  readonly #schedule: Schedule;
-  #sending: Promise<void> = Promise.resolve();
-  #isFailsafe = false;
+  /** The acknowledgement settings that the database has. */
   #acks: unknown;
-  #leaseMs: number;
-  #startTxId: number | undefined;
 
-  constructor(options: PrimaryTermOptions) {
+  /** @param config with which the database begins to lead */
+  constructor(options: PrimaryTermOptions, config: GroupConfig) {
     this.#options = options;
-    this.#schedule = new Schedule(options.runtime.timers);
-    this.#leaseMs = options.leaseMs;
-    this.#untilMs = this.#leaseFrom(options.sinceMs);
-    options.local.setLease(this.#untilMs);
+    this.#acks = leaderAcks(config, options.nodeId);
+  }
+
+  get lease(): PrimaryLease {
+    return this.#options.lease;
   }
 
   get number(): number {
-    return this.#options.term;
+    return this.lease.term;
   }
 
   get acquiredRevision(): number {
-    return this.#options.acquiredRevision;
+    return this.lease.acquiredRevision;
   }
 
   /** Whether this member is primary with a valid lease. */
   get isValid(): boolean {
-    return !this.#schedule.hasEnded && this.#options.runtime.clock.monotonicMs() < this.#untilMs;
+    return this.lease.isValid;
   }
 
-  /** Also true if the database was reopened since, because it opens as a replica. */
+  /** Also true if the database was closed or has failed since, because it then opens as a replica. Only an idle one keeps its role. */
   get hasEnded(): boolean {
-    return this.#schedule.hasEnded || this.#options.local.role === 'replica';
-  }
-
-  /** Whether it continues without the coordinator. */
-  get isFailsafe(): boolean {
-    return this.#isFailsafe;
-  }
-
-  /** Starts sending heartbeats. */
-  begin(): void {
-    this.#sending = this.#sendHeartbeat();
+    return this.lease.isWithdrawn || this.#options.local.role === 'replica';
   }
 
   /** Applies changes of the group. */
   async refresh(config: GroupConfig): Promise<void> {
+    if (!this.hasEnded && !isDeepStrictEqual(leaderAcks(config, this.#options.nodeId), this.#acks)) {
+      await this.#configureAcks(config);
+    }
+  }
+
+  async #configureAcks(config: GroupConfig): Promise<void> {
     const { local, nodeId } = this.#options;
     const acks = leaderAcks(config, nodeId);
-    if (!this.#schedule.hasEnded && local.role === 'primary' && !isDeepStrictEqual(acks, this.#acks)) {
-      await local.configureAcks(acks);
-      this.#acks = acks;
-    }
-  }
-
-  #leaseFrom(startMs: number): number {
-    return startMs + this.#leaseMs * (1 - clockMargin);
-  }
-
-  #scheduleHeartbeat(): void {
-    this.#schedule.after(this.#leaseMs / heartbeatsPerLease, () => this.begin());
-  }
-
-  async #sendHeartbeat(): Promise<void> {
-    const { runtime, local, onLost } = this.#options;
-    if (this.#schedule.hasEnded) {
-      return;
-    }
-    const startMs = runtime.clock.monotonicMs();
-    try {
-      // A primary with a stalled writer stops renewing its lease, so that another member takes over.
-      if (local.silentMs() < this.#leaseMs / 2) {
-        await this.#renew(startMs);
-      }
-    } catch (error) {
-      if (isQuorateError(error) && error.code === 'LEASE_LOST') {
-        this.withdraw();
-        onLost();
-        return;
-      }
-    }
-    this.#scheduleHeartbeat();
-  }
-
-  async #renew(startMs: number): Promise<void> {
-    const { store, runtime, acquiredRevision } = this.#options;
-    this.#count += 1;
-    try {
-      const call = store.heartbeat(acquiredRevision, this.#newHeartbeat());
-      await answerInTime(runtime.timers, this.#leaseMs / 2, 'the coordinator', call);
-      this.#noteFailsafe(false);
-      this.#extend(startMs);
-    } catch (error) {
-      if (isQuorateError(error) && error.code === 'LEASE_LOST') {
-        throw error;
-      }
-      await this.#askMembers(asQuorateError(error));
-    }
-  }
-
-  /** Only if all members confirm can no other member become primary. */
-  async #askMembers(reason: QuorateError): Promise<void> {
-    const { peers, runtime, nodeId, database, term, config } = this.#options;
-    const others = config()?.members.filter((member) => member.nodeId !== nodeId) ?? [];
-    const startMs = runtime.clock.monotonicMs();
-    const calls = others.map((member) => peers.confirm(member, database, term, this.#leaseMs));
-    await answerInTime(runtime.timers, this.#leaseMs / 4, 'confirmation by all members', Promise.all(calls));
-    this.#noteFailsafe(true, reason);
-    this.#extend(startMs);
-  }
-
-  #noteFailsafe(isFailsafe: boolean, reason?: QuorateError): void {
-    const { runtime, database } = this.#options;
-    if (isFailsafe !== this.#isFailsafe) {
-      this.#isFailsafe = isFailsafe;
-      const message = isFailsafe
-        ? 'the coordinator is unreachable; this primary continues because all members confirm it'
-        : 'the coordinator is reachable again';
-      runtime.logger.warn({ database, error: reason?.message }, message);
-    }
-  }
-
-  #newHeartbeat(): LeaderHeartbeat {
-    const { nodeId, term, local, runtime } = this.#options;
-    const tip = local.position()?.durable ?? { txId: 0, term };
-    if (tip.term < term) {
-      this.#startTxId = tip.txId;
-    }
-    const [tipTxId, startTxId, atMs] = [tip.txId, this.#startTxId, runtime.clock.nowMs()];
-    return { nodeId, term, tipTxId, startTxId, atMs, count: this.#count, resigned: false };
-  }
-
-  #extend(startMs: number): void {
-    const { local, runtime } = this.#options;
-    if (this.#schedule.hasEnded) {
-      return;
-    }
-    this.#untilMs = this.#leaseFrom(startMs);
-    local.setLease(this.#untilMs);
-    this.#schedule.after(this.#untilMs - runtime.clock.monotonicMs(), () => this.#expire(), 'lease');
-  }
-
-  /** The writer rejects writes by itself. Ending the streams tells the replicas that there is no primary. */
-  #expire(): void {
-    const { local, runtime, database, term } = this.#options;
-    if (!this.isValid && !this.#schedule.hasEnded) {
-      runtime.logger.warn(
-        { database, term },
-        'the lease of this primary has expired; it rejects writes until the lease is renewed',
-      );
-      local.endStreams();
-    }
-  }
-
-  /** Stops all commits immediately. */
-  withdraw(): void {
-    this.#schedule[Symbol.dispose]();
-    this.#untilMs = -Infinity;
-    this.#options.local.setLease(-Infinity);
+    this.#acks = undefined;
+    await local.configureAcks(acks);
+    this.#acks = acks;
   }
 
   /** Gives up the role in the coordinator. Stops all commits immediately. */
   async resign(planned?: PlannedSwitch): Promise<void> {
-    await this.#resign(this.#newHeartbeat(), planned);
+    await this.lease.resign({ planned });
   }
 
   /**
@@ -248,18 +120,7 @@ export class PrimaryTerm {
       await local.resumeWrites();
       throw error;
     }
-    await this.#resign({ ...this.#newHeartbeat(), idleAt: local.position()?.durable });
-  }
-
-  async #resign(last: LeaderHeartbeat, planned?: PlannedSwitch): Promise<void> {
-    await this.#stopHeartbeats();
-    await this.#options.store.resign(this.acquiredRevision, last, planned);
-  }
-
-  async #stopHeartbeats(): Promise<void> {
-    this.withdraw();
-    this.#options.store.flush();
-    await this.#sending;
+    await this.lease.resign({ idleAt: local.position()?.durable });
   }
 
   /**
@@ -269,32 +130,26 @@ export class PrimaryTerm {
    * @throws QuorateError INVALID_ARGUMENT; WAIT_TIMEOUT if the members do not catch up in time; LEASE_LOST
    */
   async reconfigure(state: GroupState, change: (config: GroupConfig) => GroupConfig): Promise<GroupConfig> {
-    const { store, local, nodeId } = this.#options;
+    const { store, local, lease } = this.#options;
     const before = state.config as GroupConfig;
     const next = change(before);
     checkConfig(next);
     const { leaseMs } = next.failover;
     // A shorter lease applies before the other members know about it, a longer one afterwards.
-    this.#changeLease(Math.min(leaseMs, this.#leaseMs));
+    lease.changeDuration(Math.min(leaseMs, lease.leaseMs));
     if (isDeepStrictEqual(rulesOf(before), rulesOf(next))) {
       await store.configure(this.acquiredRevision, state, next);
     } else {
       try {
         const txId = await local.pauseWrites(changeWaits.limitMs, 'logged');
         await this.#waitForHolders(next, txId);
-        await local.configureAcks(leaderAcks(await this.#configure(state, next), nodeId));
+        await this.#configureAcks(await this.#configure(state, next));
       } finally {
         await local.resumeWrites();
       }
     }
-    this.#changeLease(leaseMs);
+    lease.changeDuration(leaseMs);
     return next;
-  }
-
-  #changeLease(leaseMs: number): void {
-    this.#untilMs -= Math.max(0, this.#leaseMs - leaseMs);
-    this.#leaseMs = leaseMs;
-    this.#options.local.setLease(this.#untilMs);
   }
 
   async #waitForHolders(next: GroupConfig, txId: number): Promise<void> {
@@ -398,8 +253,8 @@ export class PrimaryTerm {
 
   /** Ends the term on this node: the database becomes a replica. */
   async end(): Promise<void> {
-    this.withdraw();
-    const { local } = this.#options;
+    const { local, lease } = this.#options;
+    lease.withdraw();
     local.endStreams();
     if (local.role === 'primary') {
       await local.stepDown();

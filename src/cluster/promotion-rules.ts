@@ -1,7 +1,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import { type AckSettings, type Position, replicaIdOf } from '../database/interface.ts';
 import { QuorateError } from '../errors/interface.ts';
-import type { GroupConfig, GroupMember, LeaderHeartbeat, MemberDatabase, MemberPosition, MemberView } from './types.ts';
+import type { GroupConfig, GroupMember, LeaderEntry, MemberDatabase, MemberPosition, MemberView } from './types.ts';
 
 /** Numbers that decide whether a member can become primary; docs/failover.md explains them. */
 export interface PromotionNumbers {
@@ -39,9 +39,14 @@ export function whyIneligible(
   return isEligible ? undefined : `${name} cannot become primary${nofailover ? ' automatically' : ''}`;
 }
 
-/** Whether a member without transactions has lost them. In a new group, the primary may have ended before the first one. */
-export function lacksData(own: MemberPosition | undefined, last: LeaderHeartbeat | undefined): boolean {
-  return own === undefined || (own.durable.txId === 0 && last !== undefined && last.tipTxId > 0);
+/**
+ * Whether a member without transactions has lost them. In a new group, the primary may have ended before the first one. The entry of a
+ * primary with a node lease does not show its later transactions, so only that primary itself may have none.
+ */
+export function lacksData(own: MemberPosition | undefined, last: LeaderEntry | undefined, nodeId: string): boolean {
+  const mayHaveWritten =
+    last !== undefined && (last.tipTxId > 0 || (last.lease !== undefined && last.nodeId !== nodeId));
+  return own === undefined || (own.durable.txId === 0 && mayHaveWritten);
 }
 
 export function promotionNumbers({ members, acks }: Pick<GroupConfig, 'members' | 'acks'>): PromotionNumbers {
@@ -57,7 +62,7 @@ export function promotionNumbers({ members, acks }: Pick<GroupConfig, 'members' 
  * @param last transaction of the candidate
  */
 export function numbersAfter(
-  { config, leader }: { readonly config: GroupConfig; readonly leader: LeaderHeartbeat | undefined },
+  { config, leader }: { readonly config: GroupConfig; readonly leader: LeaderEntry | undefined },
   last: Position | undefined,
 ): PromotionNumbers {
   const numbers = promotionNumbers(config);
@@ -148,7 +153,7 @@ export function isAhead(one: MemberPosition, other: MemberPosition): boolean {
  */
 export function missingFrom(
   ends: readonly Position[],
-  { term, tipTxId, startTxId = Infinity }: Pick<LeaderHeartbeat, 'term' | 'tipTxId' | 'startTxId'>,
+  { term, tipTxId, startTxId = Infinity }: Pick<LeaderEntry, 'term' | 'tipTxId' | 'startTxId'>,
 ): number {
   const common = ends.map((end) => (end.term < term ? Math.min(end.txId, startTxId) : end.txId));
   return Math.max(0, tipTxId - Math.max(...common));
@@ -209,6 +214,8 @@ export interface Decision {
   readonly answered: number;
   /** Transactions in the last heartbeat of the old primary that the new one lacks. */
   readonly mayLose: number;
+  /** Too few members have answered, and the old primary had no heartbeats that show how much they lack. */
+  readonly isLossUnknown?: boolean | undefined;
   /** Duration of each step in milliseconds. */
   readonly timings: Readonly<Record<string, number>>;
 }

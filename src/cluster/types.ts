@@ -60,17 +60,27 @@ export interface GroupConfig {
   readonly moved?: { readonly automatic: boolean; readonly termBase: number } | undefined;
 }
 
-/** Heartbeat of a primary in the coordinator. */
-export interface LeaderHeartbeat {
+/** Names one epoch of a node's lease. */
+export interface LeaseEpoch {
+  /** Duration of the lease in milliseconds. A node has one lease for each duration that its groups use. */
+  readonly leaseMs: number;
+  /** Revision at which the epoch began. */
+  readonly epoch: number;
+}
+
+/** The entry of a group's primary in the coordinator. It either names the lease of its node, or is rewritten as a heartbeat. */
+export interface LeaderEntry {
   readonly nodeId: string;
   readonly term: number;
-  /** Last transaction of its log. */
+  /** The primary has its role as long as this epoch lasts. Absent in a heartbeat, and after a resignation. */
+  readonly lease?: LeaseEpoch | undefined;
+  /** Last transaction of its log when the entry was written. */
   readonly tipTxId: number;
   /** Last transaction of its log before its term, as far as known. Previous releases do not send it. */
   readonly startTxId?: number | undefined;
   /** Milliseconds since 1970. */
   readonly atMs: number;
-  /** Grows with every heartbeat. */
+  /** Grows with every heartbeat; 0 with a node lease. */
   readonly count: number;
   /** The primary has resigned, so the others need not wait for its lease to expire. */
   readonly resigned: boolean;
@@ -103,7 +113,7 @@ export interface MemberPosition {
 export interface MemberView {
   readonly nodeId: string;
   readonly role: 'primary' | 'replica' | 'witness';
-  /** Undefined on a witness, and while its database is closed. */
+  /** Undefined on a witness, and while its database is neither open nor idle. */
   readonly position: MemberPosition | undefined;
   /** Term of the primary that it receives data from, and milliseconds since it last did; absent after a longer silence. */
   readonly hears?: { readonly term: number; readonly ageMs: number } | undefined;
@@ -113,23 +123,52 @@ export interface MemberView {
   readonly unusedMs?: number | undefined;
 }
 
+/**
+ * - `election`: the caller wants a primary. The member opens the database, and runs its own election before those of other groups.
+ * - `status`: the member leaves an idle database closed.
+ */
+export type AskPurpose = 'election' | 'status';
+
+/** Where a node can be called. */
+export type NodeContact = Pick<GroupMember, 'nodeId' | 'host' | 'port'>;
+
+/** The request of a node that cannot renew its lease in the coordinator. */
+export interface LeaseConfirmation extends LeaseEpoch {
+  readonly nodeId: string;
+  /** Whether the lease still holds for all groups of the node. Only then is it worth keeping the epoch. */
+  readonly isHeld: boolean;
+}
+
 /** Calls between the members of a group. Each has a timeout, and throws UNAVAILABLE if the member does not answer. */
 export interface GroupPeers {
-  /** Asks a member for its view. */
-  ask(member: GroupMember, database: string): Promise<MemberView>;
+  /** Asks a member for its view. Without a purpose, the member opens the database if it is idle. */
+  ask(member: GroupMember, database: string, purpose?: AskPurpose): Promise<MemberView>;
   /** Makes a member promise a term: from then on it confirms nothing of a lower one. @throws QuorateError STALE_TERM */
   promise(member: GroupMember, database: string, term: number, candidate: string): Promise<MemberPosition>;
   /** Asks a member to endorse the primary of a term for some time while the coordinator is unreachable. @throws STALE_TERM */
   confirm(member: GroupMember, database: string, term: number, forMs: number): Promise<void>;
+  /**
+   * Asks a node to endorse a node lease for its duration.
+   * @throws QuorateError STALE_TERM if the epoch has ended; COORDINATOR_UNAVAILABLE if the node has not seen any epoch since it started
+   */
+  confirmLease(node: NodeContact, confirmation: LeaseConfirmation): Promise<void>;
+  /** Resolves if a node runs. */
+  probe(node: NodeContact, limitMs: number): Promise<void>;
   /** Asks a member to become primary now. Resolves when it is. */
   takeOver(member: GroupMember, database: string): Promise<void>;
 }
 
 /** The local database of a group member. */
 export interface MemberDatabase {
-  /** Undefined while the database is closed. */
+  /** Undefined while the database is neither open nor idle. */
   position(): MemberPosition | undefined;
+  /** An idle database is `primary` only if it will reopen in its term. */
   readonly role: 'primary' | 'replica';
+  readonly isOpen: boolean;
+  /** Whether it was closed cleanly because nobody used it. */
+  readonly isIdle: boolean;
+  /** Opens the database if it is idle. */
+  wake(): Promise<void>;
   /** Whether it has only a part of another database, and cannot become primary. */
   readonly lacksSource: boolean;
   /** Term of the primary, and milliseconds since its last message on the replication stream; undefined without a stream. */
@@ -150,7 +189,7 @@ export interface MemberDatabase {
   stepDown(): Promise<void>;
   /** Ends the streams to replicas immediately, even if the writer is busy. */
   endStreams(): void;
-  /** Follows a member; does nothing if it already does. */
+  /** Follows a member; does nothing if it already does. An idle database stays closed, and waits for changes there. */
   follow(member: GroupMember): Promise<void>;
   /** Stops following. */
   unfollow(): Promise<void>;

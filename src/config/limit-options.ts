@@ -185,7 +185,7 @@ export const nodeLimitOptions = defineOptions('Limits of a node', {
   ),
   maxGroups: option.integer(
     { default: 250, min: 1, max: 900 },
-    'Maximum number of replication groups that are not idle on this node. Beyond half of it, unused ones become idle soon.',
+    'Unused databases close soon while more than half as many groups have a heartbeat of their own instead of the lease of the node. It does not limit the databases in use.',
   ),
   groupWriteWaitMs: option.duration(
     { default: 10 * second, max: 10 * minute },

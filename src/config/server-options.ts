@@ -133,6 +133,10 @@ export const clusterOptions = defineOptions('Replication groups', {
     { default: false },
     'Join the cluster at the first start: all databases get automatic failover. The first node creates the cluster. Members ignore this option.',
   ),
+  nodeLease: option.boolean(
+    { default: true },
+    'Let one lease of a node stand for all its primaries. Without it, each open database of this node has a heartbeat of its own, as earlier versions need.',
+  ),
   advertiseAddress: option.address(
     'Address that other members and clients use to reach this node (default: the listen address; if that is 0.0.0.0, the one with which this machine reaches etcd).',
   ),

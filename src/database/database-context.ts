@@ -2,6 +2,7 @@ import type { DatabaseLimits } from '../config/interface.ts';
 import type { QuorateError } from '../errors/interface.ts';
 import type { Logger, Runtime } from '../runtime/interface.ts';
 import type { FileWork } from './file-work.ts';
+import type { DatabaseSettings } from './types.ts';
 import type { DataThreadStart } from './writer/data-thread-messages.ts';
 import type { WriterClient } from './writer/writer-client.ts';
 import type { WriterEvent, WriterStart } from './writer/writer-messages.ts';
@@ -23,6 +24,8 @@ export interface DatabaseContext {
   readonly feedModule?: string | undefined;
   /** Whether a reader will call `ReplicationSource.keep` soon after the database is opened; until then, no log is deleted. */
   readonly awaitsReader?: boolean | undefined;
+  /** For a member of a group: its settings when this process closed it cleanly. See `resumedSettings`. */
+  readonly resumes?: DatabaseSettings | undefined;
   /** Runs long work on whole files. Default: on separate threads. */
   readonly fileWork?: FileWork | undefined;
   /** Called when the writer of an open database has crashed: close the database, and reopen it if wanted. */

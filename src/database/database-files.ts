@@ -44,6 +44,24 @@ export function settingsAtOpening(settings: DatabaseSettings): DatabaseSettings 
   return settings.group === undefined ? settings : withoutUpstream(settings);
 }
 
+/**
+ * The settings with which an idle member of a group opens again; undefined if it must wait for a role. A primary continues in its term
+ * unless it has promised another, and commits nothing until it gets its lease. A replica follows the same upstream.
+ */
+function resumedSettings(
+  stored: DatabaseSettings,
+  promise: TermPromise | undefined,
+  resumes: DatabaseSettings | undefined,
+): DatabaseSettings | undefined {
+  if (stored.group === undefined || resumes?.role !== stored.role) {
+    return undefined;
+  }
+  if (stored.role === 'replica') {
+    return { ...stored, replication: resumes.replication };
+  }
+  return stored.term === resumes.term && promise?.term === resumes.term ? stored : undefined;
+}
+
 /** The same settings, as a replica without an upstream and its schedule. */
 export function withoutUpstream({ replication, ...settings }: DatabaseSettings): DatabaseSettings {
   const { upstream, snapshotSchedule, ...lasting } = replication;
@@ -126,7 +144,7 @@ export class DatabaseFiles {
     const stored = readSettings(context.runtime.files, context.directory);
     const { settings, content, replaceThrough, promise } = stored;
     this.#context = context;
-    this.#settings = settingsAtOpening(settings);
+    this.#settings = resumedSettings(settings, promise, context.resumes) ?? settingsAtOpening(settings);
     this.#hasCommittedAll = this.#settings.role === 'replica' && isAsyncPrimary(settings);
     this.#promise = promise;
     this.#promotedFrom = stored.promotedFrom;

@@ -218,7 +218,7 @@ interface GroupViewOptions {
   readonly runtime: Runtime;
   readonly status: (database: string) => StatusResponse;
   readonly membership: (database: string) => Pick<Membership, 'config' | 'leader'> | undefined;
-  /** Opens a database whose group is idle. */
+  /** Makes a group without a primary elect one, even if its database is idle. */
   readonly wake: (database: string) => Promise<unknown>;
 }
 
@@ -237,13 +237,11 @@ export class GroupView implements ClusterView {
     const { runtime, status, membership, wake } = this.#options;
     const { config, leader } = membership(name) ?? {};
     if (config === undefined) {
-      const report = await this.#standalone.report(name);
-      const { state = 'unreachable' } = report.members.find(({ nodeId }) => nodeId === report.primary) ?? {};
-      if (state === 'unreachable') {
-        // The client may need a primary, which an idle group elects when it wakes.
-        await wake(name).catch(() => {});
-      }
-      return report;
+      return await this.#standalone.report(name);
+    }
+    if (leader === undefined) {
+      // The client may need a primary, which an idle group elects only on first use.
+      await wake(name).catch(() => {});
     }
     const own = status(name);
     return {

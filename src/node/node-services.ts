@@ -1,3 +1,4 @@
+import type { CloseRule } from '../cluster/interface.ts';
 import type {
   Database,
   DatabaseContext,
@@ -69,10 +70,16 @@ export interface NodeServices {
 
 /** The groups of this node, as its databases see them. */
 export interface GroupsOfDatabases {
-  /** `awaitCapacity` waits until this node can take part in another group. @throws QuorateError OVERLOADED */
-  readonly idle: { awaitCapacity(): Promise<void> };
   /** Call this when a database of a group was opened. */
   opened(database: string): void;
+  /** Call this when a database was closed, or could not be opened. */
+  closed(database: string): void;
+  /** Undefined if this node takes part in no group of the database. */
+  closeRule(database: string): CloseRule | undefined;
+  /** Whether the database is in a group whose primary sends heartbeats for it alone. */
+  hasHeartbeat(database: string): boolean;
+  /** Whether the primary of the database's group waits for acknowledgements, and counts those of this node. */
+  isSyncReplica(database: string): boolean;
   /** Lets all members close a database whose primary is here, if none has used it for `unusedMs`. Returns whether they may. */
   becomeIdle(database: string, unusedMs: number): Promise<boolean>;
 }

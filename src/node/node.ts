@@ -264,7 +264,7 @@ export class Node implements AsyncDisposable {
     const membership = (name: string) => this.#groups?.find(name);
     const zone = this.options.cluster?.zone;
     const standalone = new StandaloneView({ databases, upstreams, runtime, status, zone });
-    const wake = async (name: string) => await this.#groups?.idle.wake(name);
+    const wake = async (name: string) => await this.#groups?.requestPrimary(name);
     return new GroupView(standalone, { runtime, status, membership, wake });
   }
 
@@ -374,7 +374,6 @@ export class Node implements AsyncDisposable {
       isSecure: this.certificate !== undefined,
       onPrimary: (database) => this.#nowPrimary(database),
       onRole: options.onRole,
-      maxGroups: options.limits.maxGroups,
       etcd: this.#etcd,
       history: this.history,
     });

@@ -34,7 +34,7 @@ export {
   type ListeningProcess,
   type ProcessLink,
 } from './process-links.ts';
-export { BoundedQueue, countUsers, exceedsShare, hardFactor, MessageBatch, Slots } from './queues.ts';
+export { BoundedQueue, countUsers, exceedsShare, hardFactor, MessageBatch, mapConcurrently, Slots } from './queues.ts';
 export { type IssuedToken, SharedTokens } from './shared-tokens.ts';
 export {
   createSeededRandom,

@@ -168,3 +168,24 @@ export function countUsers(users: readonly string[]): Map<string, number> {
   }
   return counts;
 }
+
+/** Like `Promise.all` over `items.map`, with at most `limit` calls running at a time. After a failure, no further ones start. */
+export async function mapConcurrently<Item, Result>(
+  items: readonly Item[],
+  limit: number,
+  run: (item: Item) => Promise<Result>,
+): Promise<Result[]> {
+  const results: Result[] = [];
+  let next = 0;
+  const work = async () => {
+    try {
+      for (let index = next++; index < items.length; index = next++) {
+        results[index] = await run(items[index] as Item);
+      }
+    } finally {
+      next = items.length;
+    }
+  };
+  await Promise.all(Array.from({ length: Math.min(limit, items.length) }, work));
+  return results;
+}

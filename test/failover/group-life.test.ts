@@ -82,16 +82,18 @@ test('a database whose group cannot be made is not made either', async (t) => {
   await assert.rejects(one.query('second', 'SELECT 1'), { code: 'DATABASE_NOT_FOUND' });
 });
 
-test('a node takes part in no more groups than max-groups says', async (t) => {
+test('max-groups does not limit the groups that a node takes part in', async (t) => {
   const fixture = new GroupFixture(t);
   const [one, two] = [await fixture.start('one'), await fixture.start('two', '--max-groups=1')];
-  await Promise.all(['first', 'second'].map((name) => createItems(one, name)));
-  await formGroup([one, two], 'first');
-  await (await one.client()).groups.create({ database: 'second', leaseMs: 0 });
-  const refused = { code: 'OVERLOADED', message: /limit of 1 groups/ };
-  await assert.rejects((await two.client()).groups.join({ database: 'second', self: undefined }), refused);
-  await createItems(two, 'third');
-  await assert.rejects((await two.client()).groups.create({ database: 'third', leaseMs: 0 }), refused);
+  for (const name of ['first', 'second']) {
+    await createItems(one, name);
+    await formGroup([one, two], name);
+  }
+  const groups = await (await two.client()).groups.list();
+  assert.deepEqual(
+    groups.map(({ database }) => database),
+    ['first', 'second'],
+  );
 });
 
 test('a member that others take out follows no longer and says so, also when it was away', async (t) => {

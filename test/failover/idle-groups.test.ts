@@ -9,8 +9,8 @@ import { eventually, until } from '../until.ts';
 import { GroupFixture, patientWrites, untilGroup } from './group-fixture.ts';
 
 /** Fewer than there are databases. */
-const maxGroups = 8;
-const limits = ['--join', `--max-groups=${maxGroups}`, '--min-open-databases=1'];
+const maxOpen = 4;
+const limits = ['--join', `--max-open-databases=${maxOpen}`, '--min-open-databases=1'];
 const names = Array.from({ length: 12 }, (_, index) => `tenant-${index}`);
 const members = ['one', 'two', 'three'] as const;
 
@@ -24,7 +24,7 @@ const count = 'SELECT count(*) FROM t';
 async function untilIdle(servers: readonly ServerProcess[], database: string): Promise<void> {
   const [first] = servers as [ServerProcess];
   await until(`${database} is idle`, async () => {
-    await Promise.all(names.slice(-maxGroups / 2).map((name) => first.query(name, count)));
+    await Promise.all(names.slice(-maxOpen).map((name) => first.query(name, count)));
     return (await states(servers, database)).every((state) => state === 'idle');
   });
 }

@@ -1,6 +1,8 @@
 /** Databases whose creation or deletion a member does not finish. */
 import assert from 'node:assert/strict';
+import { once } from 'node:events';
 import { mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import { type AddressInfo, createServer } from 'node:net';
 import path from 'node:path';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -225,8 +227,13 @@ test('a database whose creation or restore is refused leaves no backup', async (
 
 test('nobody writes to a database whose group is not made yet', async (t) => {
   const fixture = new GroupFixture(t);
-  // There is no room for another group, so the creation waits for a while.
-  const one = await fixture.start('one', '--join', '--max-groups=2');
+  await (await fixture.start('one', '--join')).stop();
+  // The coordinator never answers, so the creation waits for a while.
+  const silent = createServer((socket) => t.after(() => socket.destroy())).listen(0, '127.0.0.1');
+  t.after(() => silent.close());
+  await once(silent, 'listening');
+  const { port } = silent.address() as AddressInfo;
+  const one = await fixture.start('one', '--join', '--coordinator=etcd', `--etcd-endpoints=http://127.0.0.1:${port}`);
   const creating = create(one, 'early');
   const written = await eventually(
     () => one.execute('early', 'CREATE TABLE t (a)').then(String, ({ message }) => message as string),
@@ -234,6 +241,6 @@ test('nobody writes to a database whose group is not made yet', async (t) => {
   );
   assert.match(written, /early is being created/);
   await assert.rejects((await one.client()).deleteDatabase('early'), { code: 'UNAVAILABLE', message: /being created/ });
-  assert.equal(await creating, 'OVERLOADED');
+  assert.equal(await creating, 'UNAVAILABLE');
   await assert.rejects(one.database('early'), { code: 'DATABASE_NOT_FOUND' });
 });

@@ -154,7 +154,7 @@ export function latestDecisions(all: readonly Decision[]): readonly Decision[] {
 
 /** Explains an election. */
 function explainDecision(decision: Decision): string {
-  const { database, kind, candidate, atMs, numbers, votes, term, refusal, mayLose, timings } = decision;
+  const { database, kind, candidate, atMs, numbers, votes, term, refusal, timings } = decision;
   const outcome =
     refusal === undefined
       ? term === undefined
@@ -166,9 +166,7 @@ function explainDecision(decision: Decision): string {
     `${isoTime(atMs)} ${database}: ${candidate} ${outcome}`,
     `type: ${kind}; ${silenceText(decision)}`,
     `members with data: ${dataMembers}; acknowledged writes are on at least ${holders}, so ${answers} must answer`,
-    mayLose === 0
-      ? 'no known data loss'
-      : `possible data loss: ${mayLose} transactions of the old primary are on no member that answered`,
+    riskText(decision),
     `duration: ${Object.entries(timings)
       .map(([step, ms]) => `${step} ${ms} ms`)
       .join(', ')}`,
@@ -176,6 +174,13 @@ function explainDecision(decision: Decision): string {
   const table =
     votes.length === 0 ? '' : renderTable(['member', 'log position', 'promised', 'answer'], votes.map(voteRow));
   return `${lines.join('\n')}\n${table}`;
+}
+
+function riskText({ mayLose, isLossUnknown }: Decision): string {
+  if (mayLose > 0) {
+    return `possible data loss: ${mayLose} transactions of the old primary are on no member that answered`;
+  }
+  return isLossUnknown ? 'possible data loss: too few members answered to tell how much' : 'no known data loss';
 }
 
 function silenceText({ previousTerm, silentMs, resigned }: Decision): string {

@@ -43,6 +43,9 @@ export class Leadership {
     this.#options = options;
     this.#lease = new Lease(options.positions, options.context.runtime.clock);
     options.positions.set('promised', options.files.promise?.term ?? 0);
+    if (this.#settings.group !== undefined && this.#settings.role === 'primary') {
+      this.#lease.set(-Infinity);
+    }
   }
 
   get #settings(): DatabaseSettings {

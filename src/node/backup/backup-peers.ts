@@ -22,7 +22,7 @@ interface BackupPeersOptions {
 }
 
 interface MemberGroups {
-  readonly idle: { awaitPrimary(database: string): Promise<void> };
+  awaitPrimary(database: string): Promise<void>;
   readonly commands: { others(database: string): readonly { readonly upstream: Upstream }[] };
 }
 
@@ -56,7 +56,7 @@ export class BackupPeers {
     if (!managed.specification.isInGroup) {
       return undefined;
     }
-    await groups()?.idle.awaitPrimary(managed.name);
+    await groups()?.awaitPrimary(managed.name);
     // The leader is known a moment before this copy follows it or leads.
     const isSettled = () =>
       managed.specification.upstream !== undefined || managed.specification.settings?.role === 'primary';

@@ -458,12 +458,12 @@ async function readAt<T>(
   }
   const managed = node.databases.get(database);
   if (consistency.level === 'linearizable') {
-    // An idle group gets a primary after its database was opened.
-    await node.groups?.idle.awaitPrimary(database);
+    // An idle group whose primary has failed elects one after its database was opened.
+    await node.groups?.awaitPrimary(database);
   }
   const isPrimary = managed.require().settings.role === 'primary';
   if (!isPrimary && consistency.level === 'bounded') {
-    checkLag(managed, consistency);
+    checkLag(managed, consistency, node.groups?.find(database)?.leaseSilentMs ?? 0);
     return await read();
   }
   if (!isPrimary) {
@@ -481,6 +481,7 @@ async function readAt<T>(
 function checkLag(
   { name, replicatorStatus, path }: ManagedDatabase,
   { maxLagMs = Infinity, maxLagTransactions = Infinity }: Extract<ReadConsistency, { level: 'bounded' }>,
+  leaseSilentMs: number,
 ): void {
   const isConnected = replicatorStatus !== undefined && hasContact(replicatorStatus);
   if (!isConnected && maxLagTransactions !== Infinity) {
@@ -489,7 +490,9 @@ function checkLag(
   if (path.length > knownPathLength) {
     throw tooStale(`replica ${name} follows another replica, so its lag is unknown`);
   }
-  const { staleMs = Infinity, lagTransactions = Infinity } = replicatorStatus ?? {};
+  const { state, staleMs: streamStaleMs = Infinity, lagTransactions = Infinity } = replicatorStatus ?? {};
+  // An idle primary keeps telling its waiting replicas that nothing has changed, even after it has lost its lease.
+  const staleMs = Math.max(streamStaleMs, state === 'idle' ? leaseSilentMs : 0);
   if (staleMs > maxLagMs || lagTransactions > maxLagTransactions) {
     const age = Number.isFinite(staleMs) ? `${Math.ceil(staleMs)} ms` : 'an unknown time';
     throw tooStale(`replica ${name} may lag by ${age} and ${lagTransactions} transactions`);

@@ -1,3 +1,4 @@
+import type { CloseRule } from '../../cluster/interface.ts';
 import {
   Database,
   type DatabaseContext,
@@ -57,6 +58,7 @@ export class ManagedDatabase {
   #state: DatabaseState;
   #opened: Opened | undefined;
   #idle: IdleDatabase | undefined;
+  #keepsTerm = false;
   /** What its content said when it last became a primary. */
   #part: MultiPart | undefined;
   /** Why it could not be opened, or does not replicate. */
@@ -126,6 +128,14 @@ export class ManagedDatabase {
   /** What is known about the database while it is idle. */
   get idle(): IdleDatabase | undefined {
     return this.#idle;
+  }
+
+  /**
+   * Whether it is the idle primary of a group, and will reopen in the same term. This is never stored. Replicas get records before they
+   * are durable here, so after any failure the log may lack some, and their numbers must not be used again in this term (I5).
+   */
+  get keepsTerm(): boolean {
+    return this.#keepsTerm;
   }
 
   /** 16 bytes; undefined if unknown. */
@@ -235,7 +245,6 @@ export class ManagedDatabase {
   /** The same within a turn. */
   async #wake(): Promise<Opened> {
     if (this.#state === 'idle') {
-      await (this.specification.isInGroup ? this.#services.groups()?.idle.awaitCapacity() : undefined);
       await this.#services.open.opening(() => this.#open());
       if (this.#opened === undefined) {
         // It could be opened before, so the cause may be temporary, for example too many open files.
@@ -277,6 +286,21 @@ export class ManagedDatabase {
       const { name, settings } = database;
       await database.updateSettings(change(settings));
       await this.following.handOver({ name, settings }, database.settings);
+    });
+  }
+
+  /**
+   * Changes the settings of an idle member of a group in memory, without opening it; a primary gives up its term. Returns false if the
+   * database is not idle.
+   */
+  updateIdle(change: (current: DatabaseSettings) => DatabaseSettings): Promise<boolean> {
+    return this.#turns.run(async () => {
+      if (this.#idle !== undefined) {
+        this.#idle = { ...this.#idle, settings: change(this.#idle.settings) };
+        this.#keepsTerm = false;
+        this.awaitChanges();
+      }
+      return this.#idle !== undefined;
     });
   }
 
@@ -428,25 +452,46 @@ export class ManagedDatabase {
   /** See `Closable`. */
   unusedSinceMs(latestMs?: number): number | undefined {
     const usedAtMs = this.#lastUseMs(latestMs);
-    if (usedAtMs === undefined || this.#opened?.exporter.mayEnd === false || !this.following.mayPause) {
+    if (usedAtMs === undefined || this.#opened?.exporter.mayEnd === false) {
       return undefined;
     }
-    const { isInGroup, kind } = this.specification;
-    // The primary of a group decides when all members close the database.
-    return isInGroup && kind === 'replica' ? undefined : usedAtMs;
+    const rule = this.#closeRule;
+    return rule === 'leaderless' || (rule !== 'not now' && this.following.mayPause) ? usedAtMs : undefined;
+  }
+
+  get #closeRule(): CloseRule {
+    return this.#services.groups()?.closeRule(this.name) ?? 'alone';
+  }
+
+  /** See `Closable`. */
+  get hasHeartbeat(): boolean {
+    return this.#services.groups()?.hasHeartbeat(this.name) === true;
   }
 
   /** Closes the database until it is used again, unless something has used it after `sinceMs`. */
   async closeUnused(sinceMs: number): Promise<void> {
-    if (!this.specification.isInGroup) {
-      return await this.#turns.run(async () =>
-        this.unusedSinceMs() === sinceMs ? await this.#end('idle') : undefined,
-      );
+    if (this.#closeRule !== 'with the group') {
+      const mayClose = () => this.unusedSinceMs() === sinceMs && this.#closeRule !== 'with the group';
+      return await this.#turns.run(async () => (mayClose() ? await this.#closeAlone() : undefined));
     }
     const unusedMs = this.#services.runtime.clock.monotonicMs() - sinceMs;
     // The others may have opened it a moment later.
     if ((await this.#services.groups()?.becomeIdle(this.name, unusedMs / 2)) !== true) {
       this.#use.note();
+    }
+  }
+
+  async #closeAlone(): Promise<void> {
+    const database = this.opened;
+    const { tip } = database?.positions() ?? {};
+    let isClean = false;
+    this.#keepsTerm = this.specification.isInGroup && database?.settings.role === 'primary';
+    try {
+      await this.#end('idle');
+      isClean = database?.positions().tip === tip && database?.failure() === undefined;
+    } finally {
+      this.#keepsTerm &&= isClean;
+      this.#services.groups()?.closed(this.name);
     }
   }
 
@@ -515,7 +560,9 @@ export class ManagedDatabase {
     this.#state = 'opening';
     this.#failure = undefined;
     try {
-      const context = { ...this.#context(), awaitsReader: this.backup.targets.length > 0 };
+      const { settings } = this.#idle ?? {};
+      const resumes = settings?.role === 'replica' || this.#keepsTerm ? settings : undefined;
+      const context = { ...this.#context(), awaitsReader: this.backup.targets.length > 0, resumes };
       this.#forgetIdle(context);
       this.#begin(await Database.open(context));
     } catch (error) {
@@ -580,6 +627,7 @@ export class ManagedDatabase {
     this.#opened = { database, exporter: newExporter(database, services, () => this.path) };
     this.#state = 'open';
     this.#idle = undefined;
+    this.#keepsTerm = false;
     services.open.add(this);
     this.#follow(database);
     this.backup.update(database);
@@ -593,6 +641,7 @@ export class ManagedDatabase {
     const { runtime } = this.#services;
     this.#state = 'failed';
     this.#idle = undefined;
+    this.#keepsTerm = false;
     this.#failure = failureOf(error, runtime.clock.nowMs());
     const level = error.code === 'CANCELLED' ? 'info' : 'error';
     runtime.logger[level]({ database: this.name, code: error.code }, `could not open the database: ${error.message}`);
@@ -603,6 +652,7 @@ export class ManagedDatabase {
   async #end(state: DatabaseState): Promise<void> {
     const opened = this.#opened;
     this.#state = state;
+    this.#keepsTerm &&= state === 'idle';
     if (opened === undefined) {
       this.#idle = undefined;
       return this.#closed();
@@ -646,6 +696,7 @@ export class ManagedDatabase {
   #closed(): void {
     this.awaitChanges();
     this.#services.waiting.check(this.name);
+    this.#services.groups()?.closed(this.name);
   }
 
   /** Lets the upstream of an idle replica open it when there is something new. Call this once this node has an address. */

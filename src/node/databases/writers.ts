@@ -9,7 +9,7 @@ import type {
   Writer,
 } from '../../database/interface.ts';
 import { errorCodes, isQuorateError, QuorateError } from '../../errors/interface.ts';
-import type { Runtime } from '../../runtime/interface.ts';
+import { type Backoff, createBackoff, type Runtime } from '../../runtime/interface.ts';
 import type { Statement } from '../../sqlite/interface.ts';
 import { resolveUpstream } from '../following/follow-settings.ts';
 import type { UpstreamClients } from '../following/upstream-clients.ts';
@@ -173,8 +173,8 @@ interface GroupWriterOptions {
   readonly shownMs: number;
 }
 
-/** Milliseconds between checks for a primary. */
-const tickMs = 10;
+/** Backoff between attempts in milliseconds. Hundreds of writes may wait during a failover; a change of the group ends their pauses. */
+const backoffMs = { initial: 10, max: 250 };
 
 /** Writes to a database of a group, on whichever member is primary. Writes wait during a failover. */
 export class GroupWriter implements Writer {
@@ -197,12 +197,13 @@ export class GroupWriter implements Writer {
    * @throws QuorateError COMMIT_IN_DOUBT if any attempt may have taken effect, whatever became of later ones
    */
   async #retried<T>(action: (writer: Writer) => Promise<T>, isKeyed = false): Promise<T> {
-    const { clock, timers } = this.#options.runtime;
+    const { clock, random } = this.#options.runtime;
     const untilMs = clock.monotonicMs() + this.#options.waitMs;
+    let backoff: Backoff | undefined;
     let doubt: QuorateError | undefined;
     for (;;) {
       try {
-        return await action(await this.#nextWriter(untilMs));
+        return await action(this.#writer());
       } catch (error) {
         doubt ??= isInDoubt(error) ? error : undefined;
         const mayRepeat = isInDoubt(error) ? isKeyed : isForNextPrimary(error);
@@ -210,34 +211,27 @@ export class GroupWriter implements Writer {
           throw doubt ?? error;
         }
       }
-      await timers.sleep(tickMs);
+      backoff ??= createBackoff(random, backoffMs.initial, backoffMs.max);
+      await this.#awaitChange(backoff.nextDelayMs());
     }
   }
 
-  /** Waits until a primary is known. */
-  async #nextWriter(untilMs: number): Promise<Writer> {
-    const { clock, timers } = this.#options.runtime;
-    for (;;) {
-      const writer = this.#writer();
-      if (writer !== undefined) {
-        return writer;
-      }
-      if (clock.monotonicMs() > untilMs) {
-        throw this.#leaderless();
-      }
-      await timers.sleep(tickMs);
-    }
+  /** Puts the election of this group ahead of those that no request waits for. */
+  async #awaitChange(limitMs: number): Promise<void> {
+    const membership = this.#options.membership();
+    membership?.request();
+    await (membership?.changed(limitMs) ?? this.#options.runtime.timers.sleep(limitMs));
   }
 
-  /** Undefined while no primary is known. @throws QuorateError DATABASE_NOT_FOUND after the deletion of the database */
-  #writer(): Writer | undefined {
+  /** @throws QuorateError UNAVAILABLE while no primary is known; DATABASE_NOT_FOUND after the deletion of the database */
+  #writer(): Writer {
     const { database, own, upstreams, shownMs } = this.#options;
     const { config, leader } = this.#options.membership() ?? {};
     if (config?.deleted) {
       throw new QuorateError('DATABASE_NOT_FOUND', `database ${database.name} was deleted`);
     }
     if (leader === undefined) {
-      return undefined;
+      throw this.#leaderless();
     }
     if (leader.isSelf) {
       return own?.() ?? database.writer;
@@ -245,8 +239,10 @@ export class GroupWriter implements Writer {
     this.#options.checkDisk?.();
     // Writes are forwarded to the upstream of this database, which may still be the previous primary.
     const { upstream } = database.settings.replication;
-    const isFollowed = upstream?.host === leader.member.host && upstream.port === leader.member.port;
-    return isFollowed ? new ForwardingWriter(database, upstreams, shownMs, leader.gone) : undefined;
+    if (upstream?.host !== leader.member.host || upstream.port !== leader.member.port) {
+      throw this.#leaderless();
+    }
+    return new ForwardingWriter(database, upstreams, shownMs, leader.gone);
   }
 
   #leaderless(): QuorateError {

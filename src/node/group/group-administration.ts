@@ -8,12 +8,15 @@ import { changedConfig, isPause } from './group-changes.ts';
 import { GroupHealthCheck } from './group-health.ts';
 import { type GrpcGroupPeers, requireGone } from './group-peers.ts';
 import { wireGroup, wireView } from './group-wire.ts';
-import type { IdleGroups } from './idle-groups.ts';
 import type { LocalMember } from './local-member.ts';
 import type { OwnGroupsOptions } from './own-groups.ts';
+import { maxViews } from './view-batches.ts';
 
 interface GroupCommandsOptions {
-  readonly idle: Pick<IdleGroups, 'wake' | 'lead'>;
+  /** @throws QuorateError NOT_IN_GROUP, NODE_ID_IN_USE */
+  readonly get: (database: string) => Membership;
+  /** The same after opening the database if it is idle, and waiting for its primary then. */
+  readonly lead: (database: string) => Promise<Membership>;
   /** Undefined if this node is in no group of the database. */
   readonly config: (database: string) => GroupConfig | undefined;
   readonly peers: GrpcGroupPeers;
@@ -36,10 +39,19 @@ export class GroupAdministration {
     this.health = new GroupHealthCheck({ runtime, view });
   }
 
-  /** This member's view of its group. @throws QuorateError NOT_IN_GROUP */
+  /** This member's views of many groups; an empty one where it does not take part. @throws QuorateError INVALID_ARGUMENT */
+  async views(databases: readonly string[]): Promise<wire.MemberView[]> {
+    if (databases.length > maxViews) {
+      throw new QuorateError('INVALID_ARGUMENT', `at most ${maxViews} views can be requested at once`);
+    }
+    const none = wireView({ nodeId: '', role: 'replica', position: undefined }, { quorum: undefined, diskFull: false });
+    return await Promise.all(databases.map((database) => this.view(database).catch(() => none)));
+  }
+
+  /** This member's view of its group. An idle database stays closed. @throws QuorateError NOT_IN_GROUP */
   async view(database: string): Promise<wire.MemberView> {
-    const { idle, local } = this.#options;
-    const view = await (await idle.wake(database)).view();
+    const { get, local } = this.#options;
+    const view = await get(database).view();
     const { quorum, lagMs, isDiskFull: diskFull = false } = view.role === 'witness' ? {} : local(database);
     return wireView(view, { quorum: view.role === 'primary' ? quorum : undefined, lagMs, diskFull });
   }
@@ -53,8 +65,8 @@ export class GroupAdministration {
 
   /** Moves the primary role to another member. @throws QuorateError WRONG_ROLE, WAIT_TIMEOUT, INVALID_ARGUMENT … */
   async switchOver(database: string, to: string, dryRun: boolean, reason?: string): Promise<SwitchoverReport> {
-    const { peers, idle } = this.#options;
-    const membership = await idle.lead(database);
+    const { peers, lead } = this.#options;
+    const membership = await lead(database);
     const { leader } = membership;
     if (leader === undefined) {
       throw new QuorateError('WRONG_ROLE', `the group ${database} has no primary to switch over from`, {
@@ -74,7 +86,7 @@ export class GroupAdministration {
   async failOver(request: wire.FailoverRequest): Promise<Decision> {
     const { peers, nodeId } = this.#options;
     const { database, to, force, dryRun } = request;
-    const membership = await this.#options.idle.lead(database);
+    const membership = await this.#options.lead(database);
     const target = membership.config?.members.find((member) => member.nodeId === to || member.name === to);
     if (target === undefined) {
       throw new QuorateError('INVALID_ARGUMENT', `${to} is not a member of the group`, {
@@ -116,6 +128,7 @@ export async function changeGroup(context: ChangeContext, request: wire.ChangeGr
         hint: 'Try again.',
       });
     }
+    membership.reload();
     return wireGroup(paused, leader);
   }
   const local = context.local();

@@ -8,7 +8,6 @@ import {
   promotionNumbers,
 } from '../../cluster/interface.ts';
 import { asQuorateError, QuorateError } from '../../errors/interface.ts';
-import type { ChangeGroupRequest } from '../../proto/interface.ts';
 import { positionOf } from './group-wire.ts';
 import type { LocalMember } from './local-member.ts';
 import type { OwnGroupsOptions } from './own-groups.ts';
@@ -16,15 +15,18 @@ import type { OwnGroupsOptions } from './own-groups.ts';
 export interface GroupMaintenanceOptions
   extends Pick<OwnGroupsOptions, 'databases' | 'identity' | 'peers' | 'runtime'> {
   readonly local: (database: string) => LocalMember;
-  readonly change: (change: Partial<ChangeGroupRequest> & { readonly database: string }) => Promise<unknown>;
+  /** Changes a group as its primary. */
+  readonly reconfigure: (database: string, change: (config: GroupConfig) => GroupConfig) => Promise<unknown>;
+  /** See `LeaseMonitor.isAlive`. */
+  readonly isAlive: (nodeId: string) => boolean | undefined;
   /** Moves the primary role to another member, for a reason that its history shows. */
   readonly switchOver: (database: string, to: string, reason: string) => Promise<unknown>;
 }
 
 /** How many transactions a learner may lag when it becomes a full member. */
 const learnerLag = 100;
-/** Milliseconds between two calls to members that are not connected. */
-const callIntervalMs = 2_000;
+/** Milliseconds between two checks for members that are not connected, and for a full disk. */
+const checkIntervalMs = 1_000;
 /** Milliseconds for which the disk of a primary is full before another member takes over, and between two attempts. */
 const fullDiskMs = 10_000;
 
@@ -32,8 +34,8 @@ const fullDiskMs = 10_000;
 export class GroupMaintenance {
   readonly #options: GroupMaintenanceOptions;
   readonly #promoting = new Set<string>();
-  /** When missing members were called, by database, in milliseconds of the monotonic clock. */
-  readonly #calledAtMs = new Map<string, number>();
+  /** The time of the last check, by database, in milliseconds of the monotonic clock. */
+  readonly #checkedAtMs = new Map<string, number>();
 
   /** Since when the disk is full, or the last attempt to hand over, by database; and why that one failed. */
   readonly #full = new Map<string, { readonly sinceMs: number; readonly refusal?: string }>();
@@ -45,50 +47,58 @@ export class GroupMaintenance {
   /** Call this regularly while this node is primary. */
   run(name: string, config: GroupConfig): void {
     this.#promoteLearners(name, config);
-    this.#callMissing(name, config);
-    this.#leaveFullDisk(name, config);
+    const nowMs = this.#options.runtime.clock.monotonicMs();
+    // The members of a new primary need a moment to connect by themselves.
+    const checkedAtMs = this.#checkedAtMs.get(name) ?? nowMs;
+    const isDue = nowMs - checkedAtMs >= checkIntervalMs;
+    this.#checkedAtMs.set(name, isDue ? nowMs : checkedAtMs);
+    if (isDue) {
+      this.#callMissing(name, config);
+      this.#leaveFullDisk(name, config);
+    }
   }
 
-  /** Call this when this node has left a group. */
+  /** Call this when this node has left a group, or has closed its database. */
   forget(name: string): void {
-    this.#calledAtMs.delete(name);
+    this.#checkedAtMs.delete(name);
     this.#full.delete(name);
   }
 
   /** Turns learners that have caught up into full members. */
   #promoteLearners(name: string, config: GroupConfig): void {
-    const { databases, runtime, local, change } = this.#options;
+    const { databases, runtime, local, reconfigure } = this.#options;
     const { opened } = databases.find(name) ?? {};
     const learners = config.members.filter((member) => member.learner && !member.witness);
     if (opened === undefined || learners.length === 0 || this.#promoting.has(name)) {
       return;
     }
-    const { durable } = opened.positions();
-    const held = ({ nodeId }: GroupMember) => local(name).heldBy(nodeId);
-    const learner = learners.find((member) => held(member) > 0 && held(member) + learnerLag >= durable);
-    if (learner === undefined) {
+    const hasCaughtUp = ({ nodeId, learner, witness }: GroupMember) => {
+      const heldTxId = learner && !witness ? local(name).heldBy(nodeId) : 0;
+      return heldTxId > 0 && heldTxId + learnerLag >= opened.positions().durable;
+    };
+    const ready = learners.filter(hasCaughtUp);
+    if (ready.length === 0) {
       return;
     }
     this.#promoting.add(name);
-    change({ database: name, member: { ...learner, learner: false } })
+    const promoted = (member: GroupMember) => (hasCaughtUp(member) ? { ...member, learner: false } : member);
+    reconfigure(name, (current) => ({ ...current, members: current.members.map(promoted) }))
       .catch((error: unknown) => {
         const { code, message } = asQuorateError(error);
-        runtime.logger.warn({ database: name, code }, `${learner.name} stays a learner: ${message}`);
+        const names = ready.map((member) => member.name).join(', ');
+        runtime.logger.warn({ database: name, code }, `${names} stays a learner: ${message}`);
       })
       .finally(() => this.#promoting.delete(name));
   }
 
-  /** A member that could not be reached when the group became active again may still have the database closed. A question opens it. */
+  /**
+   * A member may have the database closed although it is needed: it could not be reached when the group became active, or it has
+   * thousands of other databases to catch up with. A question opens the database at once.
+   */
   #callMissing(name: string, { members }: GroupConfig): void {
-    const { identity, peers, runtime, local } = this.#options;
-    const nowMs = runtime.clock.monotonicMs();
-    const calledAtMs = this.#calledAtMs.get(name);
-    if (calledAtMs !== undefined && nowMs - calledAtMs < callIntervalMs) {
-      return;
-    }
-    this.#calledAtMs.set(name, nowMs);
+    const { identity, peers, local, isAlive } = this.#options;
     const others = members.filter(({ nodeId, witness }) => nodeId !== identity.nodeId && !witness);
-    for (const member of others.filter(({ nodeId }) => local(name).heldBy(nodeId) === 0)) {
+    for (const member of others.filter(({ nodeId }) => local(name).heldBy(nodeId) === 0 && isAlive(nodeId) !== false)) {
       peers.ask(member, name).catch(() => {});
     }
   }

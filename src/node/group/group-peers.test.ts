@@ -24,9 +24,9 @@ test('a member that has moved answers at the address that its name has now', {
   await once(former, 'listening');
   const { port } = former.address() as AddressInfo;
   const server = new Server();
-  const ask: MembershipServer['ask'] = (_, answer) =>
-    answer(null, { ...MemberView.decode(Buffer.of()), nodeId: 'two' });
-  server.addService(MembershipService, { ask });
+  const views: MembershipServer['views'] = (_, answer) =>
+    answer(null, { nodeId: 'two', views: [{ ...MemberView.decode(Buffer.of()), nodeId: 'two' }] });
+  server.addService(MembershipService, { views });
   await promisify(server.bindAsync.bind(server))(`127.0.0.1:${port}`, ServerCredentials.createInsecure());
   t.after(() => server.forceShutdown());
 

@@ -1,11 +1,14 @@
 import { Metadata } from '@grpc/grpc-js';
 import type {
+  AskPurpose,
   Decision,
   GroupMember,
   GroupPeers,
+  LeaseConfirmation,
   MemberDatabase,
   MemberPosition,
   MemberView,
+  NodeContact,
 } from '../../cluster/interface.ts';
 import type { Upstream } from '../../database/interface.ts';
 import { isQuorateError, QuorateError } from '../../errors/interface.ts';
@@ -16,11 +19,13 @@ import {
   type FailoverRequest,
   type Group,
   GroupsClient,
+  type MemberRequest,
   MembershipClient,
   type RelayRequest,
   type RelayResponse,
   type SwitchoverRequest,
   type SwitchoverResponse,
+  type ViewsResponse,
   type MemberPosition as WirePosition,
   type MemberView as WireView,
 } from '../../proto/interface.ts';
@@ -29,6 +34,7 @@ import type { Clock } from '../../runtime/interface.ts';
 import { channelSecurity } from '../../tls/interface.ts';
 import { clusterUserName } from '../auth/user-directory.ts';
 import { positionOf, viewOf } from './group-wire.ts';
+import { ViewBatches } from './view-batches.ts';
 
 /** Timeout of queries in milliseconds; callers may use a shorter one. */
 const callLimitMs = 3_000;
@@ -74,6 +80,7 @@ export class GrpcGroupPeers implements GroupPeers, Disposable {
   readonly #clock: Clock;
   readonly #secret: string;
   readonly #connections = new Map<string, Connection>();
+  readonly #batches = new ViewBatches((node, databases) => this.#views(node, databases, callLimitMs));
 
   constructor(transport: GrpcReplicationTransport, clock: Clock, secret: string) {
     this.#transport = transport;
@@ -86,19 +93,56 @@ export class GrpcGroupPeers implements GroupPeers, Disposable {
     return { host, port, database, username: clusterUserName, password: this.#secret };
   }
 
-  async ask(member: GroupMember, database: string): Promise<MemberView> {
-    return viewOf(await this.view(member, database));
+  async ask(member: GroupMember, database: string, purpose?: AskPurpose): Promise<MemberView> {
+    const isCandidate = purpose === 'election';
+    return viewOf(
+      await (purpose === 'status' ? this.view(member, database) : this.#ask(member, { database, isCandidate })),
+    );
   }
 
-  /** A member's own view in its wire form, for display. */
+  /** A member's own view in its wire form, for display. It leaves an idle database closed, unless the member has an earlier version. */
   async view(member: GroupMember, database: string): Promise<WireView> {
+    try {
+      return await this.#batches.view(member, database);
+    } catch (error) {
+      if (isQuorateError(error) && error.code === 'NOT_IMPLEMENTED') {
+        return await this.#ask(member, { database });
+      }
+      throw error;
+    }
+  }
+
+  async #ask(member: GroupMember, request: MemberRequest): Promise<WireView> {
     const view = await this.#call<WireView>(
       member,
       callLimitMs,
-      (client, metadata, options) => (callback) => client.ask({ database }, metadata, options, callback),
+      (client, metadata, options) => (callback) => client.ask(request, metadata, options, callback),
     );
     checkMember(member.nodeId, view.nodeId);
     return view;
+  }
+
+  async #views(node: NodeContact, databases: string[], limitMs: number): Promise<WireView[]> {
+    const { nodeId, views } = await this.#call<ViewsResponse>(
+      node,
+      limitMs,
+      (client, metadata, options) => (callback) => client.views({ databases }, metadata, options, callback),
+    );
+    checkMember(node.nodeId, nodeId);
+    return views;
+  }
+
+  async probe(node: NodeContact, limitMs: number): Promise<void> {
+    await this.#views(node, [], limitMs);
+  }
+
+  async confirmLease(node: NodeContact, confirmation: LeaseConfirmation): Promise<void> {
+    const request = { ...confirmation, member: node.nodeId };
+    await this.#call<unknown>(
+      node,
+      callLimitMs,
+      (client, metadata, options) => (callback) => client.confirmLease(request, metadata, options, callback),
+    );
   }
 
   async promise(member: GroupMember, database: string, term: number, candidate: string): Promise<MemberPosition> {
@@ -170,7 +214,7 @@ export class GrpcGroupPeers implements GroupPeers, Disposable {
   }
 
   async #call<Response>(
-    member: GroupMember,
+    member: NodeContact,
     limitMs: number,
     start: Start<MembershipClient, Response>,
   ): Promise<Response> {
@@ -192,7 +236,7 @@ export class GrpcGroupPeers implements GroupPeers, Disposable {
     }
   }
 
-  #connection({ nodeId, host, port }: GroupMember): Connection {
+  #connection({ nodeId, host, port }: NodeContact): Connection {
     const address = `${host.includes(':') ? `[${host}]` : host}:${port}`;
     const known = this.#connections.get(nodeId);
     if (known?.address === address) {
@@ -227,7 +271,7 @@ type Asking = Pick<GrpcGroupPeers, 'ask'>;
 
 /** Whether a member answers at its known address, which may belong to another node by now. */
 async function answers(peers: Asking, database: string, member: GroupMember): Promise<boolean> {
-  const view = await peers.ask(member, database).catch(() => undefined);
+  const view = await peers.ask(member, database, 'status').catch(() => undefined);
   return view?.nodeId === member.nodeId;
 }
 

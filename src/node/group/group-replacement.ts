@@ -28,7 +28,7 @@ export async function replaceInGroup(
   if (groups === undefined || !databases.isInGroup(name)) {
     return await swap();
   }
-  const membership = await groups.idle.lead(name);
+  const membership = await groups.lead(name);
   if (!membership.isLeading) {
     await groups.commands.switchOver(name, nodeId, false);
     await holdsInTime(runtime, waits, () => membership.isLeading);

@@ -6,6 +6,9 @@ import { QuorateError } from '../../errors/interface.ts';
 import { createNodeRuntime } from '../../runtime/interface.ts';
 import { GroupWriter } from '../databases/writers.ts';
 
+/** What a write needs of a membership to wait for a primary. */
+const waiting = { request: () => {}, changed: () => new Promise((resolve) => setImmediate(resolve)) };
+
 const result: TransactResult = { results: [], position: { txId: 7, term: 2 }, acks: 1 };
 
 test('a write waits until this node knows its groups, and follows the primary of the group', async () => {
@@ -22,7 +25,7 @@ test('a write waits until this node knows its groups, and follows the primary of
     },
   } as unknown as Database;
   const leader = { isSelf: false, term: 2, member: { host: 'present', port: 3322 } };
-  const known = [undefined, { leader }, { leader }] as unknown as Membership[];
+  const known = [undefined, { ...waiting, leader }, { ...waiting, leader }] as unknown as Membership[];
   const membership = () => (known.length > 1 ? known.shift() : known[0]);
   const sentTo: string[] = [];
   const writer = (): Writer => ({
@@ -44,7 +47,8 @@ test('a write waits until this node knows its groups, and follows the primary of
 test('a write whose outcome is unknown is repeated only with an idempotency key', async () => {
   const upstream = { host: 'primary', port: 3322 };
   const database = { waitFor: async () => {}, settings: { replication: { upstream } } } as unknown as Database;
-  const membership = () => ({ leader: { isSelf: false, term: 2, member: upstream } }) as unknown as Membership;
+  const membership = () =>
+    ({ ...waiting, leader: { isSelf: false, term: 2, member: upstream } }) as unknown as Membership;
   let attempts = 0;
   const writer = (): Writer => ({
     begin: () => Promise.reject(new Error('not asked for')),
@@ -68,7 +72,8 @@ test('a write whose outcome is unknown is repeated only with an idempotency key'
 test('a write that may have taken effect is not reported as refused because repeating it fails', async () => {
   const upstream = { host: 'primary', port: 3322 };
   const database = { waitFor: async () => {}, settings: { replication: { upstream } } } as unknown as Database;
-  const membership = () => ({ leader: { isSelf: false, term: 2, member: upstream } }) as unknown as Membership;
+  const membership = () =>
+    ({ ...waiting, leader: { isSelf: false, term: 2, member: upstream } }) as unknown as Membership;
   for (const code of ['DISK_FULL', 'CONSTRAINT_VIOLATION', 'QUORUM_UNAVAILABLE', 'STEPPED_DOWN'] as const) {
     const errors = [new QuorateError('COMMIT_IN_DOUBT', 'the connection broke', { details: { txId: 7, term: 2 } })];
     const transact = async () => {
@@ -86,7 +91,8 @@ test('a write that may have taken effect is not reported as refused because repe
 test('a transaction that a stalled primary has not started begins on the next one', async () => {
   const upstream = { host: 'primary', port: 3322 };
   const database = { settings: { replication: { upstream } } } as unknown as Database;
-  const membership = () => ({ leader: { isSelf: false, term: 2, member: upstream } }) as unknown as Membership;
+  const membership = () =>
+    ({ ...waiting, leader: { isSelf: false, term: 2, member: upstream } }) as unknown as Membership;
   const begun = { position: { txId: 7, term: 3 } };
   let attempts = 0;
   const writer = () => ({

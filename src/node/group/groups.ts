@@ -1,23 +1,22 @@
 import {
+  type CloseRule,
   type CoordinatorClient,
   type CoordinatorUsage,
   countsForAcks,
-  type Decision,
   type GroupConfig,
   type GroupMember,
   type GroupState,
   GroupStore,
-  groupNames,
-  HeartbeatBatch,
   type KnownLeader,
+  type LeaseConfirmation,
   Membership,
+  NodeCoordination,
 } from '../../cluster/interface.ts';
-import { asQuorateError, QuorateError } from '../../errors/interface.ts';
+import { QuorateError } from '../../errors/interface.ts';
 import type * as wire from '../../proto/interface.ts';
 import type { Runtime } from '../../runtime/interface.ts';
 import { systemDatabaseName } from '../auth/permissions.ts';
 import type { DatabaseCatalog } from '../databases/database-catalog.ts';
-import { electionEvent } from '../history/election-event.ts';
 import type { NodeHistory } from '../history/node-history.ts';
 import type { NodeIdentity } from '../node-directory.ts';
 import { checkExport } from './export-rule.ts';
@@ -25,11 +24,11 @@ import { changeGroup, GroupAdministration } from './group-administration.ts';
 import { newConfig, noChange, noGroup, sameGroup } from './group-changes.ts';
 import { cleanUp, deleteOnAllMembers, deleteOwnCopy } from './group-deletion.ts';
 import { enterGroup } from './group-entry.ts';
+import { GroupEvents, roleEvent } from './group-events.ts';
 import { checkSharedUsers, groupOfAll, majorityCounts, withoutGroup } from './group-joining.ts';
 import { GroupMaintenance } from './group-maintenance.ts';
 import type { GrpcGroupPeers } from './group-peers.ts';
 import { wireGroup } from './group-wire.ts';
-import { IdleGroups } from './idle-groups.ts';
 import { LocalMember } from './local-member.ts';
 import { OwnGroups, type OwnGroupsOptions } from './own-groups.ts';
 import type { RoleEvent, RoleHooks } from './role-hooks.ts';
@@ -44,14 +43,20 @@ export interface GroupsOptions {
   readonly self: () => Pick<GroupMember, 'host' | 'port' | 'httpUrl' | 'zone'>;
   readonly hooks: RoleHooks;
   readonly history: Pick<NodeHistory, 'record'>;
-  readonly maxGroups: number;
+  /** See `NodeCoordinationOptions`. */
+  readonly nodeLease: boolean;
   /** Called when this node has become primary. */
   readonly onPrimary: (database: string) => void;
   /** Called when this node has deleted its copy of a database that was deleted on all members. */
   readonly onDeleted: (database: string) => Promise<void>;
 }
 
-/** Memberships of this node in its groups. */
+/** Milliseconds that a request waits until a group that was idle has a primary, and that a new copy keeps others waiting for their turn. */
+const wakeLimitMs = 5_000;
+/** Milliseconds between two checks of such a wait, unless the group changes. */
+const wakeTickMs = 250;
+
+/** Memberships of this node in its groups, whether their databases are open or idle. */
 export class Groups implements AsyncDisposable {
   readonly #options: GroupsOptions;
   readonly #memberships = new Map<string, Membership>();
@@ -63,8 +68,7 @@ export class Groups implements AsyncDisposable {
   readonly #forgetting = new WeakMap<Membership, Promise<void>>();
   readonly #own: OwnGroups;
   readonly #maintenance: GroupMaintenance;
-  readonly #heartbeats: HeartbeatBatch;
-  readonly idle: IdleGroups;
+  readonly #coordination: NodeCoordination;
   readonly #events: GroupEvents;
 
   /** Group commands from users. */
@@ -73,13 +77,19 @@ export class Groups implements AsyncDisposable {
   constructor(options: GroupsOptions) {
     const { peers, identity, runtime } = options;
     this.#options = options;
-    this.#heartbeats = new HeartbeatBatch(options.coordinator, runtime);
+    this.#coordination = new NodeCoordination({
+      ...options,
+      nodeId: identity.nodeId,
+      self: () => ({ name: identity.nodeName, ...options.self() }),
+      onGroupsChanged: (change) => this.#own.changed(change),
+    });
     this.#events = new GroupEvents(options);
     const local = (database: string) => this.#local(database);
     this.#own = new OwnGroups({
       ...options,
+      coordination: this.#coordination,
       takesPart: (name) => [this.#memberships, this.#refusals, this.#leaving].some((names) => names.has(name)),
-      awaitCapacity: () => this.idle.awaitCapacity(),
+      awaitPromotion: (name) => this.#awaitPromotion(name),
       join: (name) => void this.#join(name),
       keepOut: (name, refusal) => this.#keepOut(name, refusal),
       deleted: (config) => deleteOwnCopy(options, config),
@@ -87,18 +97,14 @@ export class Groups implements AsyncDisposable {
     this.#maintenance = new GroupMaintenance({
       ...options,
       local,
-      change: (change) => this.change(change),
+      reconfigure: (database, change) => this.get(database).asPrimary((term, state) => term.reconfigure(state, change)),
+      isAlive: (nodeId) => this.isAlive(nodeId),
       switchOver: (database, to, reason) => this.commands.switchOver(database, to, false, reason),
-    });
-    this.idle = new IdleGroups({
-      ...options,
-      memberships: this.#memberships,
-      get: (name) => this.get(name),
-      join: (name) => this.#join(name),
     });
     const config = (database: string) => this.find(database)?.config;
     this.commands = new GroupAdministration({
-      idle: this.idle,
+      get: (database) => this.get(database),
+      lead: (database) => this.lead(database),
       config,
       peers,
       runtime,
@@ -109,16 +115,19 @@ export class Groups implements AsyncDisposable {
 
   /** Joins the groups of this node's databases, and those where it is a witness. */
   start(): void {
-    for (const { name } of this.#options.databases.list()) {
-      this.opened(name);
+    for (const { name } of this.#options.databases.list().filter(({ specification }) => specification.isInGroup)) {
+      this.#join(name);
     }
-    this.#own.start();
+    this.#coordination.start();
   }
 
   /** Stops taking part in a group because another node uses this node's id, or because it has no usable replica. */
   async #keepOut(database: string, refusal: QuorateError): Promise<void> {
     const { code, message, hint } = refusal;
     const { runtime, databases } = this.#options;
+    if (this.#refusals.has(database)) {
+      return;
+    }
     runtime.logger.error({ database, code, hint }, `${message}; this node does not take part in the group`);
     this.#refusals.set(database, refusal);
     const membership = this.#memberships.get(database);
@@ -130,36 +139,157 @@ export class Groups implements AsyncDisposable {
   }
 
   #join(name: string): Membership {
-    const { coordinator, peers, databases, identity, runtime } = this.#options;
+    const { peers, databases, identity, runtime } = this.#options;
     const known = this.#memberships.get(name);
     if (known !== undefined) {
       return known;
     }
-    const store = new GroupStore(coordinator, name, this.#heartbeats);
     const membership: Membership = new Membership({
-      ...{ database: name, nodeId: identity.nodeId, store, peers, runtime },
+      database: name,
+      nodeId: identity.nodeId,
+      coordination: this.#coordination,
+      peers,
+      runtime,
       local: databases.isInGroup(name) ? this.#local(name) : undefined,
-      onDecision: (decision) => this.#events.decided(store, decision),
+      onDecision: (decision) => this.#events.decided(membership.store, decision),
       onLeading: (config) => this.#maintenance.run(name, config),
-      onLeader: (leader) => this.#events.led(name, leader),
+      onLeader: (leader) => this.#onLeader(name, membership, leader),
       onRemoved: () => this.#removed(name, membership),
-      onIdle: () => void this.idle.close(name, membership),
+      onIdle: () => void this.#closeWithGroup(name, membership),
     });
     this.#memberships.set(name, membership);
     return membership;
   }
 
-  /** Takes part in the group of a database that is open. */
-  opened(name: string): void {
-    const { opened, specification } = this.#options.databases.find(name) ?? {};
-    if (opened !== undefined && specification?.isInGroup && !this.#refusals.has(name)) {
-      this.#join(name).resume();
+  /** When a node fails, thousands of idle databases lose their primary. Hooks learn of each when it is used again. */
+  #onLeader(name: string, membership: Membership, leader: KnownLeader | undefined): void {
+    if (!membership.isIdle) {
+      this.#events.led(name, leader);
     }
+  }
+
+  async #closeWithGroup(name: string, membership: Membership): Promise<void> {
+    const database = this.#options.databases.find(name);
+    // Even if closing fails, the database is closed afterwards.
+    const isClosed = await database?.closeWithGroup().catch(() => true);
+    if (!isClosed) {
+      membership.resume();
+    }
+  }
+
+  /** See `GroupsOfDatabases`. */
+  opened(name: string): void {
+    if (!this.#refusals.has(name)) {
+      const membership = this.#join(name);
+      membership.opened();
+      membership.leader && this.#events.led(name, membership.leader);
+      this.#own.prioritize(name);
+    }
+  }
+
+  /** See `GroupsOfDatabases`. */
+  closed(name: string): void {
+    this.#maintenance.forget(name);
+    this.find(name)?.wake();
+  }
+
+  /** See `GroupsOfDatabases`. */
+  closeRule(name: string): CloseRule | undefined {
+    return this.find(name)?.closeRule;
+  }
+
+  /** See `GroupsOfDatabases`. */
+  hasHeartbeat(name: string): boolean {
+    const membership = this.find(name);
+    return membership?.leader !== undefined && !membership.hasNodeLease;
+  }
+
+  /** See `GroupsOfDatabases`. */
+  isSyncReplica(name: string): boolean {
+    const { config } = this.find(name) ?? {};
+    const own = config?.members.find(({ nodeId }) => nodeId === this.#options.identity.nodeId);
+    return own !== undefined && countsForAcks(own) && config?.acks.level.kind !== 'async';
   }
 
   /** See `GroupsOfDatabases`. */
   async becomeIdle(name: string, unusedMs: number): Promise<boolean> {
     return (await this.find(name)?.becomeIdle(unusedMs)) === true;
+  }
+
+  /** See `LeaseMonitor.isAlive`. */
+  isAlive(nodeId: string): boolean | undefined {
+    return this.#coordination.monitor.isAlive(nodeId);
+  }
+
+  /** See `LeaseMonitor.confirm`. */
+  confirmLease(confirmation: LeaseConfirmation): void {
+    this.#coordination.monitor.confirm(confirmation);
+  }
+
+  /**
+   * Opens the database of a group if it is idle, because another member or a user needs this one.
+   * @throws QuorateError NOT_IN_GROUP, NODE_ID_IN_USE
+   */
+  async wake(name: string): Promise<Membership> {
+    this.#own.prioritize(name);
+    if (this.get(name).isIdle && this.#options.databases.isInGroup(name)) {
+      await this.#options.databases.wake(name);
+    }
+    const membership = this.get(name);
+    membership.resume();
+    return membership;
+  }
+
+  /** The same for a client that needs a primary. It does not wait for one. */
+  async requestPrimary(name: string): Promise<Membership> {
+    const membership = await this.wake(name);
+    membership.request();
+    return membership;
+  }
+
+  /** The same for a command: if the group was idle, also waits for a limited time until it has a primary. */
+  async lead(name: string): Promise<Membership> {
+    const { isIdle, isDormant } = this.get(name);
+    const membership = await this.requestPrimary(name);
+    await (isIdle || isDormant ? this.awaitPrimary(name) : undefined);
+    return membership;
+  }
+
+  /** Waits until the group of an open database has a primary, for a limited time. Returns at once if it has no group. */
+  async awaitPrimary(name: string): Promise<void> {
+    await this.#until(name, (membership) => {
+      const { leader, term } = membership;
+      // A primary whose node has begun a new epoch must attach its term first.
+      const isDetached = term !== undefined && !term.lease.hasHeartbeat && !membership.hasNodeLease;
+      if (leader === undefined || isDetached) {
+        membership.request();
+      }
+      return leader !== undefined && !isDetached;
+    });
+  }
+
+  async #awaitPromotion(name: string): Promise<void> {
+    const { nodeId } = this.#options.identity;
+    await this.#until(name, ({ config, leader }) => {
+      const isLearner = config?.members.some((member) => member.nodeId === nodeId && member.learner) ?? true;
+      return !isLearner && leader !== undefined;
+    });
+  }
+
+  async #until(name: string, condition: (membership: Membership) => boolean): Promise<void> {
+    const { clock } = this.#options.runtime;
+    const untilMs = clock.monotonicMs() + wakeLimitMs;
+    for (let membership = this.find(name); membership !== undefined; membership = this.find(name)) {
+      if (condition(membership) || clock.monotonicMs() >= untilMs) {
+        return;
+      }
+      await membership.changed(wakeTickMs);
+    }
+  }
+
+  /** The memberships whose databases are not idle. */
+  get #active(): [string, Membership][] {
+    return [...this.#memberships].filter(([, { isIdle }]) => !isIdle);
   }
 
   /** Another member has removed this node from the group or deleted the database, perhaps while this node was offline. */
@@ -195,13 +325,13 @@ export class Groups implements AsyncDisposable {
 
   /** State of the groups, the hooks and the coordinator, for metrics. */
   report(): GroupsReport {
-    const groups = [...this.#memberships].map(([database, membership]) => ({
+    const groups = this.#active.map(([database, membership]) => ({
       database,
       term: membership.leader?.term ?? 0,
       members: membership.config?.members.length ?? 0,
       hasLeader: membership.leader !== undefined,
       isLeading: membership.isLeading,
-      isFailsafe: membership.term?.isFailsafe === true,
+      isFailsafe: membership.term?.lease.isFailsafe === true,
     }));
     const { hooks, coordinator } = this.#options;
     return { groups, hooks: hooks.counts(), coordinator: coordinator.usage() };
@@ -209,7 +339,7 @@ export class Groups implements AsyncDisposable {
 
   /** The role of this node in each group that is in use. */
   roles(): readonly RoleEvent[] {
-    return [...this.#memberships].map(([database, { leader }]) => roleEvent(database, leader));
+    return this.#active.map(([database, { leader }]) => roleEvent(database, leader));
   }
 
   /** @throws QuorateError NOT_IN_GROUP, NODE_ID_IN_USE */
@@ -293,7 +423,6 @@ export class Groups implements AsyncDisposable {
   }
 
   async #make(config: GroupConfig): Promise<wire.Group> {
-    await this.idle.awaitCapacity();
     const { databases, runtime } = this.#options;
     const name = config.database;
     const sinceMs = runtime.clock.monotonicMs();
@@ -307,12 +436,12 @@ export class Groups implements AsyncDisposable {
 
   /** Adds this node to a group on request of a user. @throws QuorateError as `enterGroup` does; OVERLOADED, PERMISSION_DENIED */
   async join(request: wire.JoinGroupRequest, isSysadmin: boolean): Promise<wire.Group> {
-    this.idle.checkCapacity();
+    await this.#coordination.announce();
     const checkLeader = (leader: GroupMember) =>
       isSysadmin || checkSharedUsers(this.#memberships.get(systemDatabaseName)?.config, leader);
-    const alone = (action: () => Promise<void>) => this.#own.alone(action);
+    const alone = (action: () => Promise<void>) => this.#own.alone(request.database, action);
     const group = await enterGroup({ ...this.#options, alone, checkLeader }, request);
-    this.#join(request.database).wake();
+    this.#join(request.database).reload();
     return group;
   }
 
@@ -327,7 +456,7 @@ export class Groups implements AsyncDisposable {
     if (await new GroupStore(coordinator, name).forget((one) => [one.nodeId, one.name].includes(leaving))) {
       return wireGroup(noGroup(name), undefined);
     }
-    const membership = await this.idle.lead(name);
+    const membership = await this.lead(name);
     const isSelf = leaving === identity.nodeId || leaving === identity.nodeName;
     const { config } = await new GroupStore(coordinator, name).read();
     const isMember = config?.members.some(({ nodeId }) => nodeId === identity.nodeId) === true;
@@ -386,23 +515,20 @@ export class Groups implements AsyncDisposable {
 
   /** Changes a group; forwards the change to its primary. */
   async change(change: Partial<wire.ChangeGroupRequest> & { readonly database: string }): Promise<wire.Group> {
-    const membership = await this.idle.lead(change.database);
+    const membership = await this.lead(change.database);
     const local = () => this.#local(change.database);
     return await changeGroup({ ...this.#options, membership, local }, { ...noChange, ...change });
   }
 
   /** The group of a database or, if the name is empty, all that are not idle. */
   async list(name: string): Promise<wire.Group[]> {
-    if (this.idle.has(name)) {
-      return await this.idle.show([name]);
-    }
-    const wanted = name === '' ? [...this.#memberships.keys()].sort() : [name];
+    const wanted = name === '' ? this.#active.map(([database]) => database).sort() : [name];
     return wanted.flatMap((one) => (this.get(one).config === undefined ? [] : [this.#wireGroup(one)]));
   }
 
   /** The other nodes in the groups of this one. */
   others(): readonly GroupMember[] {
-    const all = [...this.#memberships.values()].flatMap(({ config }) => config?.members ?? []);
+    const all = this.#active.flatMap(([, { config }]) => config?.members ?? []);
     const { nodeId: own } = this.#options.identity;
     return [...new Map(all.map((one) => [one.nodeId, one])).values()].filter(({ nodeId }) => nodeId !== own);
   }
@@ -424,23 +550,41 @@ export class Groups implements AsyncDisposable {
 
   /** All groups in the coordinator, including those that this node is not a member of. */
   async listAll(): Promise<wire.Group[]> {
-    return await this.idle.show(await groupNames(this.#options.coordinator));
+    const { map } = this.#coordination;
+    await map.catchUp();
+    return map
+      .databases()
+      .sort()
+      .flatMap((name) => {
+        const { config } = map.group(name);
+        return config === undefined ? [] : [this.#describe(config)];
+      });
+  }
+
+  /** An idle group is shown with its last primary. */
+  #describe(config: GroupConfig): wire.Group {
+    const membership = this.find(config.database);
+    const { leader } = this.#coordination.map.group(config.database);
+    const isIdle = membership?.isIdle ?? leader?.idleAt !== undefined;
+    const last = isIdle ? leader && { member: leader, term: leader.term } : undefined;
+    return wireGroup(config, last ?? membership?.leader, isIdle);
   }
 
   #wireGroup(name: string): wire.Group {
-    const { config, leader } = this.get(name);
+    const { config } = this.get(name);
     if (config === undefined) {
       throw new QuorateError('UNAVAILABLE', `the group ${name} is still loading`, {
         hint: 'Try again in a moment.',
       });
     }
-    return wireGroup(config, leader);
+    return this.#describe(config);
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
     this.#own[Symbol.dispose]();
+    await this.#coordination.release();
     await Promise.all([...this.#memberships.values()].map((membership) => membership[Symbol.asyncDispose]()));
-    this.#heartbeats[Symbol.dispose]();
+    await this.#coordination[Symbol.asyncDispose]();
     this.#options.peers[Symbol.dispose]();
     await this.#options.coordinator[Symbol.asyncDispose]();
   }
@@ -463,68 +607,6 @@ export interface GroupsReport {
   readonly groups: readonly GroupReport[];
   readonly hooks: ReturnType<RoleHooks['counts']>;
   readonly coordinator: CoordinatorUsage;
-}
-
-function roleEvent(database: string, leader: KnownLeader | undefined): RoleEvent {
-  const { member, term = 0, isSelf = false } = leader ?? {};
-  const role = leader === undefined ? 'none' : isSelf ? 'primary' : 'replica';
-  return { database, role, term, primary: member?.name ?? '' };
-}
-
-interface GroupEventsOptions {
-  readonly runtime: Runtime;
-  readonly hooks: RoleHooks;
-  readonly history: Pick<NodeHistory, 'record'>;
-  /** Called when this node has become primary. */
-  readonly onPrimary: (database: string) => void;
-}
-
-/** Reports elections and new primaries: to the log, to the user's hooks, and to the journal of the group. */
-class GroupEvents {
-  readonly #options: GroupEventsOptions;
-  /** The last role of this node, and the last primary, by database. */
-  readonly #told = new Map<string, string>();
-
-  constructor(options: GroupEventsOptions) {
-    this.#options = options;
-  }
-
-  /** Call this when a different primary, or none, is known. */
-  led(database: string, leader: KnownLeader | undefined): void {
-    const { hooks, runtime } = this.#options;
-    const event = roleEvent(database, leader);
-    const { role, term, primary } = event;
-    // After an idle time, the same member continues.
-    if (this.#told.get(database) !== `${role} ${primary}`) {
-      this.#told.set(database, `${role} ${primary}`);
-      runtime.logger.info({ database, role, term, primary }, 'the primary of a group changed');
-      hooks.tell(event);
-    }
-    if (role === 'primary') {
-      this.#options.onPrimary(database);
-    }
-  }
-
-  /** Call this for an election of this node. */
-  decided(store: GroupStore, decision: Decision): void {
-    const { logger } = this.#options.runtime;
-    const { database, kind, term, refusal, timings } = decision;
-    if (refusal === undefined) {
-      logger.warn({ database, kind, term, timings }, 'this node has become primary');
-    } else {
-      logger.info({ database, kind, rule: refusal.rule }, `this node did not become primary: ${refusal.message}`);
-    }
-    const event = electionEvent(decision);
-    event && this.#options.history.record(event);
-    store.record(decision).catch((error: unknown) => {
-      logger.warn({ database, error: asQuorateError(error).message }, 'could not record the election');
-    });
-  }
-
-  /** Call this when this node has left a group. */
-  forget(database: string): void {
-    this.#told.delete(database);
-  }
 }
 
 type Context = Pick<OwnGroupsOptions, 'coordinator' | 'identity'>;

@@ -1,6 +1,12 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { GroupMember, MemberDatabase, MemberPosition } from '../../cluster/interface.ts';
-import { type AckSettings, type PauseUntil, replicaIdOf, type Upstream } from '../../database/interface.ts';
+import {
+  type AckSettings,
+  type DatabaseSettings,
+  type PauseUntil,
+  replicaIdOf,
+  type Upstream,
+} from '../../database/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import type { ReplicaQuorum } from '../../proto/interface.ts';
 import type { ManagedDatabase } from '../databases/managed-database.ts';
@@ -12,6 +18,10 @@ export type GroupedDatabase = Pick<
   ManagedDatabase,
   | 'name'
   | 'opened'
+  | 'idle'
+  | 'keepsTerm'
+  | 'wake'
+  | 'updateIdle'
   | 'specification'
   | 'replicatorStatus'
   | 'attachedReplicas'
@@ -46,7 +56,19 @@ export class LocalMember implements MemberDatabase {
   }
 
   get role(): 'primary' | 'replica' {
-    return this.#managed.opened?.settings.role ?? 'replica';
+    return this.#managed.opened?.settings.role ?? (this.#managed.keepsTerm ? 'primary' : 'replica');
+  }
+
+  get isOpen(): boolean {
+    return this.#managed.opened !== undefined;
+  }
+
+  get isIdle(): boolean {
+    return this.#managed.idle !== undefined;
+  }
+
+  async wake(): Promise<void> {
+    await (this.isIdle ? this.#managed.wake() : undefined);
   }
 
   get lacksSource(): boolean {
@@ -69,7 +91,17 @@ export class LocalMember implements MemberDatabase {
   }
 
   position(): MemberPosition | undefined {
-    const { opened } = this.#managed;
+    const { opened, idle } = this.#managed;
+    if (idle !== undefined) {
+      // Its promise is on disk. A member opens the database before it answers a candidate.
+      const { shown, positions } = idle;
+      return {
+        promisedTerm: shown.term,
+        durable: shown,
+        committedTxId: positions.commit,
+        appliedTxId: positions.applied,
+      };
+    }
     if (opened === undefined || opened.failure() !== undefined) {
       return undefined;
     }
@@ -95,7 +127,7 @@ export class LocalMember implements MemberDatabase {
   }
 
   unusedMs(): number | undefined {
-    return this.#managed.unusedMs;
+    return this.isIdle ? Infinity : this.#managed.unusedMs;
   }
 
   async promise(term: number, candidate: string): Promise<MemberPosition> {
@@ -120,7 +152,9 @@ export class LocalMember implements MemberDatabase {
   }
 
   async stepDown(): Promise<void> {
-    await this.#managed.reconfigure((database) => database.leadership.stepDown());
+    if (!(await this.#managed.updateIdle((current) => current))) {
+      await this.#managed.reconfigure((database) => database.leadership.stepDown());
+    }
   }
 
   endStreams(): void {
@@ -132,11 +166,15 @@ export class LocalMember implements MemberDatabase {
 
   async follow(member: GroupMember): Promise<void> {
     const upstream = this.#options.upstream(member);
-    if (!isDeepStrictEqual(this.#managed.specification.upstream, upstream)) {
-      await this.#managed.update((current) => ({
-        ...current,
-        replication: { ...current.replication, enabled: true, upstream },
-      }));
+    if (isDeepStrictEqual(this.#managed.specification.upstream, upstream)) {
+      return;
+    }
+    const following = (current: DatabaseSettings): DatabaseSettings => ({
+      ...current,
+      replication: { ...current.replication, enabled: true, upstream },
+    });
+    if (!(await this.#managed.updateIdle((current) => ({ ...following(current), role: 'replica' })))) {
+      await this.#managed.update(following);
     }
   }
 

@@ -46,6 +46,16 @@ const cases: [string, Partial<MemberPlanInput>, MemberStep][] = [
   ['nobody uses the database, and all is here', { local: idle, idleAt: { txId: 5, term: 2 } }, 'stay idle'],
   ['others have written meanwhile, and rest again', { local: idle, idleAt: { txId: 6, term: 2 } }, 'open'],
   ['others use the database', { local: idle }, 'open'],
+  [
+    'a primary with a node lease calls an idle copy when it is needed',
+    { local: idle, hasNodeLease: true },
+    'stay idle',
+  ],
+  [
+    'a learner is promoted only while it is connected',
+    { config: group({ learner: true }), local: idle, hasNodeLease: true },
+    'open',
+  ],
   ['the database was deleted while it was idle here', { config: group({}, { deleted: true }), local: idle }, 'open'],
   [
     'the database was deleted while this node was away',
@@ -77,6 +87,7 @@ for (const [name, input, step] of cases) {
       nodeId: 'a',
       config: group(),
       idleAt: undefined,
+      hasNodeLease: false,
       local: copy,
       creation: undefined,
       takesPart: false,

@@ -8,8 +8,10 @@ export interface MemberPlanInput {
   readonly nodeId: string;
   /** Undefined if the database has no group. */
   readonly config: GroupConfig | undefined;
-  /** Last transaction of the group while nobody uses its database. */
+  /** Last transaction of the group if its primary has resigned because nobody uses the database. */
   readonly idleAt: Position | undefined;
+  /** Whether the last primary has a node lease. It then calls idle members when they lack something. */
+  readonly hasNodeLease: boolean;
   /** Undefined if this node has no database of that name. */
   readonly local: LocalCopy | undefined;
   /** Of the database on this node. */
@@ -32,7 +34,7 @@ export type MemberStep =
   /** For the request that creates the database: it has made this group, or is refused. */
   | 'wait'
   | 'take part'
-  /** Nobody uses the database, and this node has all of it. */
+  /** Nobody uses the database here, and this node has all of it or learns when it does not. */
   | 'stay idle'
   /** Others have used or deleted the database while this node was away. */
   | 'open'
@@ -60,15 +62,9 @@ export function nextMemberStep(input: MemberPlanInput): MemberStep {
   if (config.deleted && local?.isInGroup !== true) {
     return 'delete the copy';
   }
-  if (
-    !config.deleted &&
-    input.idleAt !== undefined &&
-    (own.witness || isDeepStrictEqual(local?.idleAt, input.idleAt))
-  ) {
-    return 'stay idle';
-  }
-  if (local?.idleAt !== undefined) {
-    return 'open';
+  if (local?.idleAt !== undefined && !own.witness) {
+    const isCurrent = input.hasNodeLease ? !own.learner : isDeepStrictEqual(local.idleAt, input.idleAt);
+    return isCurrent && local.isInGroup && !config.deleted ? 'stay idle' : 'open';
   }
   return takesPart ? 'nothing' : entryStep(input, own);
 }

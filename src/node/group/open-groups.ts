@@ -22,7 +22,6 @@ export interface GroupSurroundings {
   readonly isSecure: boolean;
   readonly onPrimary: (database: string) => void;
   readonly onRole: ((event: RoleEvent) => void) | undefined;
-  readonly maxGroups: number;
   readonly onDeleted: GroupsOptions['onDeleted'];
   /** For the coordinator `managed`. */
   readonly etcd: ManagedEtcd | undefined;
@@ -61,5 +60,5 @@ export async function openGroups(
   const peers = new GrpcGroupPeers(transport, runtime.clock, clusterSecret);
   const { onRoleChange: command, roleChangeWebhook: webhook } = settings;
   const hooks = new RoleHooks({ command, webhook, listener, nodeName: identity.nodeName, runtime });
-  return new Groups({ ...surroundings, coordinator, peers, self, hooks });
+  return new Groups({ ...surroundings, coordinator, peers, self, hooks, nodeLease: settings.nodeLease });
 }

@@ -1,11 +1,11 @@
-import {
-  type Coordinator,
-  type GroupConfig,
-  type GroupMember,
-  type GroupState,
+import type {
+  Coordinator,
+  GroupConfig,
+  GroupMember,
+  GroupState,
   GroupStore,
-  groupNames,
-  watchGroupNames,
+  MapChange,
+  NodeCoordination,
 } from '../../cluster/interface.ts';
 import { asQuorateError, isQuorateError, QuorateError } from '../../errors/interface.ts';
 import { type Runtime, Schedule } from '../../runtime/interface.ts';
@@ -19,6 +19,7 @@ import { type MemberStep, nextMemberStep } from './member-plan.ts';
 
 export interface OwnGroupsOptions {
   readonly coordinator: Coordinator;
+  readonly coordination: Pick<NodeCoordination, 'map' | 'storeOf'>;
   readonly peers: GrpcGroupPeers;
   readonly databases: DatabaseCatalog;
   readonly identity: NodeIdentity;
@@ -27,8 +28,8 @@ export interface OwnGroupsOptions {
   readonly self: () => Pick<GroupMember, 'host' | 'port' | 'httpUrl' | 'zone'>;
   /** Whether this node takes part in the group of a database. */
   readonly takesPart: (database: string) => boolean;
-  /** Waits until this node can take part in another group. @throws QuorateError OVERLOADED */
-  readonly awaitCapacity: () => Promise<void>;
+  /** Resolves when a new copy has become a full member, or after a time limit. */
+  readonly awaitPromotion: (database: string) => Promise<void>;
   /** Makes this node take part in a group. */
   readonly join: (database: string) => void;
   /** Ends the part of this node in the group of a deleted database whose copy is in no group here. */
@@ -37,108 +38,145 @@ export interface OwnGroupsOptions {
   readonly keepOut: (database: string, refusal: QuorateError) => Promise<void>;
 }
 
-/** Milliseconds until the next attempt after an error of the coordinator. */
+/** Milliseconds until the next attempt after an error. */
 const retryMs = 1_000;
+
+/** A check starts only while fewer than so many run. After a start or a long absence, thousands of groups may need one. */
+const maxChecks = { urgent: 8, background: 4 } as const;
+
+const finalSteps: ReadonlySet<MemberStep> = new Set(['nothing', 'stay idle']);
 
 /**
  * Makes this node have what the coordinator says: publishes its address in all groups that list it as a member, and takes the steps of
- * `nextMemberStep` for each database.
+ * `nextMemberStep` for each database. A group is checked when the map shows a change that matters here. Most checks need no request.
  */
 export class OwnGroups implements Disposable {
   readonly #options: OwnGroupsOptions;
-  #watch: Disposable | undefined;
   readonly #schedule: Schedule;
-  #checking: Promise<void> = Promise.resolve();
-  #isDue = false;
-  /** Groups that need no further check until they are deleted. */
-  #checked = new Set<string>();
+  /** Databases that wait for a check. Urgent ones are open, or have just changed. */
+  readonly #due = { urgent: new Set<string>(), background: new Set<string>() };
+  readonly #failed = new Set<string>();
+  /** The last check or exclusive action of each database that has one running. */
+  readonly #running = new Map<string, Promise<void>>();
+  #checks = 0;
+  /** For each database, the `versionOf` its group at the last check. */
+  readonly #checked = new Map<string, string>();
+  /** Groups in which this node has reported that it cannot have its name. */
+  readonly #reportedNames = new Set<string>();
 
   constructor(options: OwnGroupsOptions) {
     this.#options = options;
     this.#schedule = new Schedule(options.runtime.timers);
   }
 
-  /** Checks the groups now and whenever a group is created or deleted. */
-  start(): void {
-    this.#watch = watchGroupNames(this.#options.coordinator, () => this.#checkAgain());
-    this.#checkAgain();
+  /** Call this with the groups that have changed in the map, and with all of them when it was loaded. */
+  changed({ databases: names, isComplete }: Pick<MapChange, 'databases' | 'isComplete'>): void {
+    const { databases } = this.#options;
+    for (const name of isComplete ? [...databases.creations.interrupted, ...names] : names) {
+      const isUrgent = !isComplete || databases.find(name)?.opened !== undefined;
+      if (this.#checked.get(name) !== this.#versionOf(name)) {
+        this.#due[isUrgent ? 'urgent' : 'background'].add(name);
+      }
+    }
+    this.#startChecks();
   }
 
-  /** Runs an action exclusively: no database is prepared for its group meanwhile. */
-  async alone(action: () => Promise<void>): Promise<void> {
-    const done = this.#checking.then(action);
-    this.#checking = done.catch(() => {});
-    await done;
+  /** Checks a database that is needed now before the others. */
+  prioritize(name: string): void {
+    if (this.#due.background.has(name)) {
+      this.#due.urgent.add(name);
+      this.#startChecks();
+    }
   }
 
   /** Checks the group of a database that this node has left. */
-  checkAgain(database: string): void {
-    this.#checked.delete(database);
-    this.#checkAgain();
+  checkAgain(name: string): void {
+    this.#due.urgent.add(name);
+    this.#startChecks();
   }
 
-  #checkAgain(): void {
-    if (!this.#isDue) {
-      this.#isDue = true;
-      this.#checking = this.#checking.then(() => this.#checkGroups());
+  /** Runs an action exclusively: the database is not prepared for its group meanwhile. */
+  async alone(name: string, action: () => Promise<void>): Promise<void> {
+    const done = (this.#running.get(name) ?? Promise.resolve()).then(action);
+    const settled = done.catch(() => {});
+    this.#running.set(name, settled);
+    try {
+      await done;
+    } finally {
+      this.#running.get(name) === settled && this.#running.delete(name);
+      this.#startChecks();
     }
   }
 
-  async #checkGroups(): Promise<void> {
-    this.#isDue = false;
-    const { coordinator, databases } = this.#options;
+  /** Changes when a check may have another result, but not with each heartbeat. */
+  #versionOf(name: string): string {
     try {
-      const names = new Set([...databases.creations.interrupted, ...(await groupNames(coordinator))]);
-      this.#checked = new Set([...this.#checked].filter((name) => names.has(name)));
-      for (const name of names) {
-        await this.#checkOnce(name);
-      }
-    } catch (error) {
-      this.#failed(asQuorateError(error));
+      const { revisions, leader } = this.#options.coordination.map.group(name);
+      return `${revisions.config} ${leader?.lease !== undefined} ${leader?.idleAt?.txId}`;
+    } catch {
+      // The check reports it.
+      return 'unreadable';
     }
   }
 
-  /** @throws QuorateError COORDINATOR_UNAVAILABLE. Other errors, such as a damaged database, must not keep this node out of other groups. */
-  async #checkOnce(name: string): Promise<void> {
-    try {
-      if (!this.#schedule.hasEnded && !this.#checked.has(name) && (await this.#checkGroup(name))) {
-        this.#checked.add(name);
+  #startChecks(): void {
+    for (const priority of ['urgent', 'background'] as const) {
+      for (const name of this.#due[priority]) {
+        if (
+          this.#checks >= maxChecks[priority] ||
+          this.#schedule.hasEnded ||
+          !this.#options.coordination.map.isLoaded
+        ) {
+          return;
+        }
+        if (!this.#running.has(name)) {
+          this.#due.urgent.delete(name);
+          this.#due.background.delete(name);
+          void this.#run(name);
+        }
       }
+    }
+  }
+
+  /** An error, such as a damaged database, must not keep this node out of other groups. */
+  async #run(name: string): Promise<void> {
+    this.#checks += 1;
+    try {
+      await this.alone(name, () => this.#check(name));
     } catch (thrown) {
-      const error = asQuorateError(thrown);
-      if (error.code === 'COORDINATOR_UNAVAILABLE') {
-        throw error;
+      const { code, message } = asQuorateError(thrown);
+      if (!this.#schedule.hasEnded) {
+        const fields = { database: name, code, error: message };
+        this.#options.runtime.logger.warn(fields, 'could not load all groups of this node; retrying');
       }
-      this.#failed(error, name);
+      this.#retryLater(name);
     }
+    this.#checks -= 1;
+    this.#startChecks();
   }
 
-  #failed({ code, message }: QuorateError, database?: string): void {
-    if (!this.#schedule.hasEnded) {
-      const fields = { database, code, error: message };
-      this.#options.runtime.logger.warn(fields, 'could not load all groups of this node; retrying');
-      this.#retryLater();
+  async #check(name: string): Promise<void> {
+    const { coordination, databases } = this.#options;
+    const mapped = coordination.map.group(name);
+    mapped.config === undefined ? this.#checked.delete(name) : this.#checked.set(name, this.#versionOf(name));
+    if (finalSteps.has(this.#nextStep(name, mapped)) && this.#outdatedSelf(mapped) === undefined) {
+      return;
     }
-  }
-
-  /** Returns whether this node takes part in the group, or will when it is used. */
-  async #checkGroup(name: string): Promise<boolean> {
-    const { coordinator, databases, identity, takesPart } = this.#options;
-    const store = new GroupStore(coordinator, name);
+    // The map may lag, and some steps delete a database.
+    const store = coordination.storeOf(name);
     const state = await store.read();
-    const { config } = state;
-    const own = config?.members.find(({ nodeId }) => nodeId === identity.nodeId);
-    if (this.#schedule.hasEnded) {
-      return false;
-    }
-    while (databases.creations.of(name) === 'interrupted') {
+    while (databases.creations.of(name) === 'interrupted' && !this.#schedule.hasEnded) {
       await this.#carryOut(this.#nextStep(name, state), name, state);
     }
-    const mustAnnounce = config !== undefined && own !== undefined && config.deleted !== true;
-    const isAnnounced = !mustAnnounce || (await this.#announce(store, state, config, own));
-    const step = this.#nextStep(name, state);
+    await this.#announce(store, state);
+    const step = this.#schedule.hasEnded ? 'nothing' : this.#nextStep(name, state);
     await this.#carryOut(step, name, state);
-    return own !== undefined && isAnnounced && (step === 'stay idle' || takesPart(name));
+    if (step === 'open') {
+      await this.#carryOut(this.#nextStep(name, state), name, state);
+    }
+    if (step === 'open' || step === 'copy from the primary') {
+      await this.#options.awaitPromotion(name);
+    }
   }
 
   #nextStep(name: string, { config, leader }: GroupState): MemberStep {
@@ -148,6 +186,7 @@ export class OwnGroups implements Disposable {
       nodeId: identity.nodeId,
       config,
       idleAt: leader?.idleAt,
+      hasNodeLease: leader?.lease !== undefined,
       local: local && {
         databaseId: hexId(local),
         isInGroup: local.specification.isInGroup,
@@ -162,7 +201,7 @@ export class OwnGroups implements Disposable {
     const { databases, join, deleted } = this.#options;
     switch (step) {
       case 'wait':
-        return this.#retryLater();
+        return this.#retryLater(name);
       case 'take part':
         return join(name);
       case 'open':
@@ -194,41 +233,51 @@ export class OwnGroups implements Disposable {
     runtime.logger.warn({ database: name }, 'deleted a database whose creation was interrupted');
   }
 
-  /** Publishes this node's address in the group, unless another node uses the same id. Returns whether others know it. */
-  async #announce(store: GroupStore, state: GroupState, config: GroupConfig, own: GroupMember): Promise<boolean> {
-    const { self, identity, peers, runtime, keepOut } = this.#options;
-    const name = freeName(config, own, identity.nodeName);
-    if (name !== identity.nodeName) {
-      const message = `another member is already named ${identity.nodeName}; in this group, this node keeps the name ${name}`;
-      runtime.logger.warn({ database: config.database }, message);
+  /** This node as the group lists it, and as it should; undefined if that is the same, or the group does not list it. */
+  #outdatedSelf({ config }: GroupState): { readonly listed: GroupMember; readonly present: GroupMember } | undefined {
+    const { self, identity } = this.#options;
+    const listed = config?.members.find(({ nodeId }) => nodeId === identity.nodeId);
+    if (config === undefined || listed === undefined || config.deleted) {
+      return undefined;
     }
-    const present: GroupMember = { ...own, ...self(), name };
-    if (JSON.stringify(present) === JSON.stringify(own)) {
-      return true;
+    const present: GroupMember = { ...listed, ...self(), name: freeName(config, listed, identity.nodeName) };
+    const mustReportName = present.name !== identity.nodeName && !this.#reportedNames.has(config.database);
+    return mustReportName || JSON.stringify(present) !== JSON.stringify(listed) ? { listed, present } : undefined;
+  }
+
+  /** Publishes this node's address in the group, unless another node uses the same id. */
+  async #announce(store: GroupStore, state: GroupState): Promise<void> {
+    const { identity, peers, runtime, keepOut } = this.#options;
+    const { config } = state;
+    const { listed, present } = this.#outdatedSelf(state) ?? {};
+    if (config === undefined || listed === undefined || present === undefined) {
+      return;
     }
-    const refusal = await nodeIdInUse(peers, config.database, own, present);
+    const { database } = config;
+    if (present.name !== identity.nodeName && !this.#reportedNames.has(database)) {
+      this.#reportedNames.add(database);
+      const message = `another member is already named ${identity.nodeName}; in this group, this node keeps the name ${present.name}`;
+      runtime.logger.warn({ database }, message);
+    }
+    const refusal = await nodeIdInUse(peers, database, listed, present);
     if (refusal !== undefined) {
-      await keepOut(config.database, refusal);
-      return false;
+      return await keepOut(database, refusal);
     }
-    const members = config.members.map((member) => (member.nodeId === own.nodeId ? present : member));
-    const isAnnounced = await store.amend(state, { ...config, members });
-    if (!isAnnounced) {
+    const members = config.members.map((member) => (member === listed ? present : member));
+    if (JSON.stringify(present) !== JSON.stringify(listed) && !(await store.amend(state, { ...config, members }))) {
       runtime.logger.info(
-        { database: config.database },
+        { database },
         'the group changed at the same time; publishing the address of this node again',
       );
-      this.#retryLater();
+      this.#retryLater(database);
     }
-    return isAnnounced;
   }
 
   /** Copies the database as a learner. Returns whether this node can take part in the group. */
   async #copy(config: GroupConfig, leaderId: string | undefined): Promise<boolean> {
     const { database: name, members } = config;
-    const { keepOut, awaitCapacity } = this.#options;
+    const { keepOut } = this.#options;
     const primary = members.find(({ nodeId }) => nodeId === leaderId) ?? members[0];
-    await awaitCapacity();
     try {
       await prepareReplica(this.#options, name, config, primary as GroupMember);
       return true;
@@ -241,12 +290,18 @@ export class OwnGroups implements Disposable {
     }
   }
 
-  #retryLater(): void {
-    this.#schedule.after(retryMs, () => this.#checkAgain());
+  #retryLater(name: string): void {
+    this.#failed.add(name);
+    this.#schedule.within(retryMs, () => {
+      for (const failed of this.#failed) {
+        this.#due.background.add(failed);
+      }
+      this.#failed.clear();
+      this.#startChecks();
+    });
   }
 
   [Symbol.dispose](): void {
     this.#schedule[Symbol.dispose]();
-    this.#watch?.[Symbol.dispose]();
   }
 }

@@ -14,21 +14,25 @@ export function electionEvent(decision: Decision): NewEvent | undefined {
     return { kind: 'refused', level: 'note', text, detail: `${refusal.message}.`, databases };
   }
   const previous = votes.find(({ nodeId }) => nodeId === previousLeader)?.name;
-  if (previous === undefined && mayLose === 0) {
+  const isSafe = mayLose === 0 && decision.isLossUnknown !== true;
+  if (previous === undefined && isSafe) {
     return undefined;
   }
   const tookMs = Object.values(timings).reduce((sum, ms) => sum + ms, 0);
-  const loss =
-    mayLose === 0
-      ? 'Nothing was lost.'
-      : `Up to ${mayLose} ${mayLose === 1 ? 'transaction' : 'transactions'} may be lost.`;
   return {
     kind: 'elected',
-    level: mayLose === 0 ? 'note' : 'at-risk',
+    level: isSafe ? 'note' : 'at-risk',
     text: previous === undefined ? `${candidate} became primary` : `${candidate} replaced ${previous} as primary`,
-    detail: `${causeText(decision, previous)} The election took ${spanText(tookMs)}. ${loss}`,
+    detail: `${causeText(decision, previous)} The election took ${spanText(tookMs)}. ${lossText(decision)}`,
     databases,
   };
+}
+
+function lossText({ mayLose, isLossUnknown }: Decision): string {
+  if (mayLose > 0) {
+    return `Up to ${mayLose} ${mayLose === 1 ? 'transaction' : 'transactions'} may be lost.`;
+  }
+  return isLossUnknown ? 'Transactions that only the missing members have are lost.' : 'Nothing was lost.';
 }
 
 function causeText({ kind, silentMs, resigned, reason }: Decision, previous = 'The old primary'): string {

@@ -22,12 +22,12 @@ function simulated(): { readonly runtime: Runtime; pass: (ms: number) => Promise
 }
 
 /** A database that nobody needs. */
-const specification = { isInGroup: false, sources: [] };
-const unused = { opened: undefined, specification, scrubber: undefined, unusedMs: minuteMs };
+const specification = { sources: [] };
+const unused = { opened: undefined, specification, hasHeartbeat: false, scrubber: undefined, unusedMs: minuteMs };
 
 test('databases close soon while too many are open, and others after a minute without use', async () => {
   const { runtime, pass } = simulated();
-  using open = new OpenDatabases(runtime, { most: 6, least: 2, mostInGroups: 6 });
+  using open = new OpenDatabases(runtime, { most: 6, least: 2, mostWithHeartbeat: 6 });
   const add = (index: number, unusedSinceMs: number | undefined) => {
     const database: Closable = {
       ...{ ...unused, name: String(index), unusedSinceMs: () => unusedSinceMs },
@@ -49,7 +49,7 @@ test('databases close soon while too many are open, and others after a minute wi
   assert.equal(open.size, 2);
 });
 
-test('databases in groups close soon while half of the possible groups are in use', async () => {
+test('databases whose groups have heartbeats close soon while they are more than half of max-groups', async () => {
   const { runtime, pass } = simulated();
   using open = new OpenDatabases(runtime, openLimits({ maxOpenDatabases: 100, minOpenDatabases: 100, maxGroups: 4 }));
   const inGroup = {} as Database;
@@ -58,7 +58,7 @@ test('databases in groups close soon while half of the possible groups are in us
       ...{
         ...unused,
         opened,
-        specification: { isInGroup: opened !== undefined, sources: [] },
+        hasHeartbeat: opened !== undefined,
         name: String(index),
         unusedSinceMs: () => index,
       },
@@ -74,7 +74,7 @@ test('databases in groups close soon while half of the possible groups are in us
 
 test('replicas that have changed are compared with their upstream before they close', async () => {
   const { runtime, pass } = simulated();
-  using open = new OpenDatabases(runtime, { most: 100, least: 1, mostInGroups: 100 });
+  using open = new OpenDatabases(runtime, { most: 100, least: 1, mostWithHeartbeat: 100 });
   const done: string[] = [];
   for (const name of ['one', 'two', 'three']) {
     // The upstream of the second is gone.

@@ -32,22 +32,24 @@ export interface OpenLimits {
   readonly most: number;
   /** So many stay open, however long nobody has used them. */
   readonly least: number;
-  /** The same as `most`, for databases in groups, whose heartbeats take processor time. */
-  readonly mostInGroups: number;
+  /** The same as `most`, for databases whose groups have heartbeats of their own, which take processor time. */
+  readonly mostWithHeartbeat: number;
 }
 
 type LimitOptions = Pick<NodeOptions['limits'], 'maxOpenDatabases' | 'minOpenDatabases' | 'maxGroups'>;
 
 export function openLimits({ maxOpenDatabases: most, minOpenDatabases: least, maxGroups }: LimitOptions): OpenLimits {
-  // Half of the groups stay free for databases that are opened suddenly.
-  return { most, least, mostInGroups: Math.floor(maxGroups / 2) };
+  // Members of earlier versions refuse more groups than the option says. Half stay free for databases that are opened suddenly.
+  return { most, least, mostWithHeartbeat: Math.floor(maxGroups / 2) };
 }
 
 /** An open database, as the node closes it when nobody uses it. */
 export interface Closable {
   readonly opened: Database | undefined;
   readonly name: string;
-  readonly specification: Pick<DatabaseSpecification, 'isInGroup' | 'sources'>;
+  readonly specification: Pick<DatabaseSpecification, 'sources'>;
+  /** Whether its group has a heartbeat of its own instead of a node lease. */
+  readonly hasHeartbeat: boolean;
   /** When it was last used, by the monotonic clock; undefined if that was after `latestMs`, or while it must stay open. */
   unusedSinceMs(latestMs?: number): number | undefined;
   /** Milliseconds since it was last used, even if other members of its group decide when it closes; undefined while it is in use. */
@@ -74,9 +76,9 @@ export class OpenDatabases implements Disposable {
   readonly #open = new Set<Closable>();
   readonly #opening = new Slots(atOnce);
 
-  constructor(runtime: Runtime, { most, least, mostInGroups }: OpenLimits) {
+  constructor(runtime: Runtime, { most, least, mostWithHeartbeat }: OpenLimits) {
     this.#runtime = runtime;
-    this.limits = { most, mostInGroups, least: Math.min(most, least) };
+    this.limits = { most, mostWithHeartbeat, least: Math.min(most, least) };
     this.#schedule = new Schedule(runtime.timers);
   }
 
@@ -115,7 +117,7 @@ export class OpenDatabases implements Disposable {
     const { size } = this.#open;
     const { least } = this.limits;
     const close = () => void this.#closeUnused().then(() => this.#closeSoon());
-    if (this.#tooMany > 0 || this.#tooManyInGroups > 0) {
+    if (this.#tooMany > 0 || this.#tooManyWithHeartbeat > 0) {
       this.#schedule.within(Math.max(intervalMs, size * intervalPerDatabaseMs), close, 'soon');
     } else if (size > least) {
       const work = () => {
@@ -138,8 +140,8 @@ export class OpenDatabases implements Disposable {
     return this.#open.size - this.limits.most;
   }
 
-  get #tooManyInGroups(): number {
-    return [...this.#open].filter(({ specification }) => specification.isInGroup).length - this.limits.mostInGroups;
+  get #tooManyWithHeartbeat(): number {
+    return [...this.#open].filter(({ hasHeartbeat }) => hasHeartbeat).length - this.limits.mostWithHeartbeat;
   }
 
   async #closeUnused(): Promise<void> {
@@ -150,11 +152,11 @@ export class OpenDatabases implements Disposable {
       nowMs - sinceMs >= (database.scrubber?.awaitsFirst ? maxCompareMs : longRestMs);
     const all = this.#unused();
     const tooMany = all.slice(0, Math.max(0, this.#tooMany));
-    const inGroups = all
-      .filter(({ database }) => database.specification.isInGroup)
-      .slice(0, Math.max(0, this.#tooManyInGroups));
+    const withHeartbeat = all
+      .filter(({ database }) => database.hasHeartbeat)
+      .slice(0, Math.max(0, this.#tooManyWithHeartbeat));
     const longUnused = all.filter(isLong).slice(0, Math.max(0, size - least));
-    const unused = [...new Set([...longUnused, ...tooMany, ...inGroups])];
+    const unused = [...new Set([...longUnused, ...tooMany, ...withHeartbeat])];
     const work = async () => {
       for (let next = unused.shift(); next !== undefined && !this.#schedule.hasEnded; next = unused.shift()) {
         const { database, sinceMs } = next;

@@ -41,7 +41,7 @@ export function groupsService({ node }: RpcContext): Methods<GroupsServer> {
     explain: {
       may: onDatabase('read'),
       async run({ database }) {
-        const { store } = await node.requireGroups().idle.wake(database);
+        const { store } = node.requireGroups().get(database);
         const decisions = await store.decisions();
         return { decisions: decisions.map((decision) => JSON.stringify(decision)) };
       },
@@ -67,9 +67,23 @@ export function membershipService({ node }: RpcContext): Omit<Methods<Membership
   const may = sysadminOnly;
   /** Older nodes do not send the id of the member that they call. */
   const checkTarget = (member: string) => member === '' || checkMember(member, node.identity.nodeId);
-  const wake = (database: string) => node.requireGroups().idle.wake(database);
+  const wake = (database: string) => node.requireGroups().wake(database);
   return {
-    ask: { may, run: ({ database }) => node.requireGroups().commands.view(database) },
+    ask: {
+      may,
+      async run({ database, isCandidate }) {
+        const membership = await wake(database);
+        isCandidate && membership.askedByCandidate();
+        return await node.requireGroups().commands.view(database);
+      },
+    },
+    views: {
+      may,
+      run: async ({ databases }) => ({
+        nodeId: node.identity.nodeId,
+        views: await node.requireGroups().commands.views(databases),
+      }),
+    },
     promise: {
       may,
       async run({ database, term, candidate, member }) {
@@ -82,6 +96,14 @@ export function membershipService({ node }: RpcContext): Omit<Methods<Membership
       async run({ database, term, forMs, member }) {
         checkTarget(member);
         (await wake(database)).confirm(term, forMs);
+        return {};
+      },
+    },
+    confirmLease: {
+      may,
+      run({ member, ...confirmation }) {
+        checkTarget(member);
+        node.requireGroups().confirmLease(confirmation);
         return {};
       },
     },

@@ -51,8 +51,8 @@ function onDatabase(misfit: Misfit): HealthCheck {
     const reason =
       unready(node) ?? unusable(status) ?? misfit(status as DatabaseStatus, lag) ?? leaderless(node, name, status);
     if (status?.state === 'idle' && status.role === 'replica' && status.replicator?.reason !== '') {
-      // It has no upstream now. A balancer sends no request without a primary, and an idle group elects one when it wakes.
-      node.groups?.idle.wake(name).catch(() => {});
+      // It has no upstream now. A balancer sends no request without a primary, and an idle group elects one only on first use.
+      node.groups?.requestPrimary(name).catch(() => {});
     }
     return verdict(reason, status?.role);
   };
@@ -100,10 +100,11 @@ function unusable(status: DatabaseStatus | undefined): string | undefined {
   return status?.state === 'open' || status?.state === 'idle' ? undefined : 'the database is not open on this node';
 }
 
-/** A primary of a group without a valid lease does not count as primary. */
+/** A primary of a group without a valid lease does not count as primary, unless it is idle and continues at the next request. */
 function leaderless(node: Node, name: string, status: DatabaseStatus | undefined): string | undefined {
   const membership = node.groups?.find(name);
-  const mayLead = membership === undefined || membership.isLeading || status?.role !== 'primary';
+  const mayLead =
+    membership === undefined || membership.isLeading || membership.mayContinue || status?.role !== 'primary';
   return mayLead ? undefined : 'the lease of this primary has expired';
 }
 

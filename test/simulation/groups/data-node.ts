@@ -1,5 +1,5 @@
 import path from 'node:path';
-import { type GroupConfig, type GroupMember, GroupStore, Membership } from '../../../src/cluster/interface.ts';
+import { type GroupConfig, type GroupMember, Membership, NodeCoordination } from '../../../src/cluster/interface.ts';
 import {
   type Database,
   defaultAckSettings,
@@ -38,6 +38,7 @@ export class DataNode implements Member, Host {
   readonly name: string;
   readonly node: SimulatedNode;
   readonly #world: GroupWorld;
+  coordination: NodeCoordination | undefined;
   #member: MemberProcess | undefined;
   #isPromoting = false;
   /** The highest term that this member was heard to promise. */
@@ -120,12 +121,26 @@ export class DataNode implements Member, Host {
     const { nodes, calls } = this.#world;
     const { runtime, life } = process;
     const self = { name: this.name, process: life };
-    const store = new GroupStore(simulatedCoordinator(this.#world, self), databaseName);
+    const node = {
+      nodeId: this.name,
+      runtime,
+      peers: new SimulatedPeers(calls, self, (name) => this.#world.member(name)),
+    };
+    const coordination = new NodeCoordination({
+      ...node,
+      coordinator: simulatedCoordinator(this.#world, self),
+      nodeLease: true,
+      self: () => ({ name: this.name, host: this.name, port: 1, httpUrl: '', zone: '' }),
+    });
+    this.coordination = coordination;
+    coordination.start();
+    const store = coordination.storeOf(databaseName);
     this.#isPromoting = false;
     const trace = (what: string) => life.alive && nodes.trace.add(this.name, what);
     return new Membership({
-      ...{ database: databaseName, nodeId: this.name, store, runtime },
-      peers: new SimulatedPeers(calls, self, (name) => this.#world.member(name)),
+      ...node,
+      database: databaseName,
+      coordination,
       local: this.#local(process),
       onDecision: (decision) => {
         const { kind, term, refusal } = decision;

@@ -36,6 +36,8 @@ export class MemberProcess implements RunningProcess, GroupedDatabase {
   readonly lacksSource = false;
   readonly unusedMs = undefined;
   readonly isDiskFull = false;
+  readonly idle = undefined;
+  readonly keepsTerm = false;
   readonly #options: NodeProcessOptions;
   readonly #world: NodeWorld;
   readonly #hooks: MemberHooks;
@@ -142,6 +144,14 @@ export class MemberProcess implements RunningProcess, GroupedDatabase {
   }
 
   announce(): void {}
+
+  async wake(): Promise<Database> {
+    return this.require();
+  }
+
+  async updateIdle(): Promise<boolean> {
+    return false;
+  }
 
   has(): boolean {
     return this.#database !== undefined;

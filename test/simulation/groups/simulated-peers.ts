@@ -1,9 +1,13 @@
 import type {
+  AskPurpose,
   GroupMember,
   GroupPeers,
+  LeaseConfirmation,
   MemberPosition,
   Membership,
   MemberView,
+  NodeContact,
+  NodeCoordination,
 } from '../../../src/cluster/interface.ts';
 import { QuorateError } from '../../../src/errors/interface.ts';
 import type { Calls, Endpoint } from './calls.ts';
@@ -12,6 +16,7 @@ import type { Calls, Endpoint } from './calls.ts';
 export interface Member extends Endpoint {
   /** Undefined while it is down or only starts. */
   readonly membership: Membership | undefined;
+  readonly coordination: NodeCoordination | undefined;
 }
 
 /** As over gRPC. */
@@ -30,8 +35,19 @@ export class SimulatedPeers implements GroupPeers {
     this.#find = find;
   }
 
-  ask(member: GroupMember): Promise<MemberView> {
-    return this.#call(member, (membership) => membership.view());
+  ask(member: GroupMember, _database: string, purpose?: AskPurpose): Promise<MemberView> {
+    return this.#call(member, (membership) => {
+      purpose === 'election' && membership.askedByCandidate();
+      return membership.view();
+    });
+  }
+
+  probe(node: NodeContact): Promise<void> {
+    return this.#call(node, () => {});
+  }
+
+  confirmLease(node: NodeContact, confirmation: LeaseConfirmation): Promise<void> {
+    return this.#call(node, () => this.#find(node.host).coordination?.monitor.confirm(confirmation));
   }
 
   promise(member: GroupMember, _database: string, term: number, candidate: string): Promise<MemberPosition> {
@@ -47,7 +63,7 @@ export class SimulatedPeers implements GroupPeers {
   }
 
   #call<T>(
-    { host }: GroupMember,
+    { host }: NodeContact,
     run: (membership: Membership) => T | Promise<T>,
     limitMs: number = callLimitMs,
   ): Promise<T> {

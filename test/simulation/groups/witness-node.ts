@@ -1,4 +1,4 @@
-import { GroupStore, Membership } from '../../../src/cluster/interface.ts';
+import { Membership, NodeCoordination } from '../../../src/cluster/interface.ts';
 import { SimulatedFileSystem } from '../../../src/runtime/interface.ts';
 import { Chance } from '../chance.ts';
 import { Life, simulatedRuntime, traceLogger } from '../node-life.ts';
@@ -10,6 +10,7 @@ import { type Member, SimulatedPeers } from './simulated-peers.ts';
 /** A member without data: it only votes. */
 export class WitnessNode implements Member {
   readonly name: string;
+  coordination: NodeCoordination | undefined;
   readonly #world: GroupWorld;
   readonly #chance: Chance;
   #life: Life | undefined;
@@ -40,10 +41,20 @@ export class WitnessNode implements Member {
       clockErrorMs: () => 0,
     });
     this.#life = life;
+    const peers = new SimulatedPeers(calls, self, (name) => this.#world.member(name));
+    const node = { nodeId: this.name, runtime: nodes.mutation.runtime(runtime), peers };
+    this.coordination = new NodeCoordination({
+      ...node,
+      coordinator: simulatedCoordinator(this.#world, self),
+      nodeLease: true,
+      self: () => ({ name: this.name, host: this.name, port: 1, httpUrl: '', zone: '' }),
+    });
+    this.coordination.start();
     this.#membership = new Membership({
-      ...{ database, nodeId: this.name, runtime: nodes.mutation.runtime(runtime), local: undefined },
-      store: new GroupStore(simulatedCoordinator(this.#world, self), database),
-      peers: new SimulatedPeers(calls, self, (name) => this.#world.member(name)),
+      ...node,
+      database,
+      coordination: this.coordination,
+      local: undefined,
       onDecision: () => {},
       onLeader: () => {},
     });

@@ -193,6 +193,30 @@ export interface ReplicaQuorum {
 
 export interface MemberRequest {
   database: string;
+  /** The caller wants a primary: the member runs its own election for this database before others. */
+  isCandidate?: boolean | undefined;
+}
+
+export interface ViewsRequest {
+  /** At most 1,000. */
+  databases: string[];
+}
+
+export interface ViewsResponse {
+  nodeId: string;
+  /** In the order of the request. The node id of a view is empty if the node does not take part in that group. */
+  views: MemberView[];
+}
+
+export interface ConfirmLeaseRequest {
+  /** Id of the node that holds the lease. */
+  nodeId: string;
+  leaseMs: number;
+  epoch: number;
+  /** Whether the lease still holds for all groups of that node. */
+  isHeld: boolean;
+  /** Id of the intended member; a different node at its address rejects the call. */
+  member: string;
 }
 
 export interface MemberView {
@@ -2029,13 +2053,16 @@ export const ReplicaQuorum: MessageFns<ReplicaQuorum> = {
 };
 
 function createBaseMemberRequest(): MemberRequest {
-  return { database: "" };
+  return { database: "", isCandidate: undefined };
 }
 
 export const MemberRequest: MessageFns<MemberRequest> = {
   encode(message: MemberRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.database !== "") {
       writer.uint32(10).string(message.database);
+    }
+    if (message.isCandidate !== undefined) {
+      writer.uint32(16).bool(message.isCandidate);
     }
     return writer;
   },
@@ -2061,6 +2088,14 @@ export const MemberRequest: MessageFns<MemberRequest> = {
             message.database = reader.string();
             continue;
           }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.isCandidate = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2074,7 +2109,248 @@ export const MemberRequest: MessageFns<MemberRequest> = {
   },
 
   fromJSON(object: any): MemberRequest {
-    return { database: isSet(object.database) ? globalThis.String(object.database) : "" };
+    return {
+      database: isSet(object.database) ? globalThis.String(object.database) : "",
+      isCandidate: isSet(object.isCandidate)
+        ? globalThis.Boolean(object.isCandidate)
+        : isSet(object.is_candidate)
+        ? globalThis.Boolean(object.is_candidate)
+        : undefined,
+    };
+  },
+};
+
+function createBaseViewsRequest(): ViewsRequest {
+  return { databases: [] };
+}
+
+export const ViewsRequest: MessageFns<ViewsRequest> = {
+  encode(message: ViewsRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.databases) {
+      writer.uint32(10).string(v!);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ViewsRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseViewsRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.databases.push(reader.string());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): ViewsRequest {
+    return {
+      databases: globalThis.Array.isArray(object?.databases)
+        ? object.databases.map((e: any) => globalThis.String(e))
+        : [],
+    };
+  },
+};
+
+function createBaseViewsResponse(): ViewsResponse {
+  return { nodeId: "", views: [] };
+}
+
+export const ViewsResponse: MessageFns<ViewsResponse> = {
+  encode(message: ViewsResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.nodeId !== "") {
+      writer.uint32(10).string(message.nodeId);
+    }
+    for (const v of message.views) {
+      MemberView.encode(v!, writer.uint32(18).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ViewsResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseViewsResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.nodeId = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.views.push(MemberView.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): ViewsResponse {
+    return {
+      nodeId: isSet(object.nodeId)
+        ? globalThis.String(object.nodeId)
+        : isSet(object.node_id)
+        ? globalThis.String(object.node_id)
+        : "",
+      views: globalThis.Array.isArray(object?.views) ? object.views.map((e: any) => MemberView.fromJSON(e)) : [],
+    };
+  },
+};
+
+function createBaseConfirmLeaseRequest(): ConfirmLeaseRequest {
+  return { nodeId: "", leaseMs: 0, epoch: 0, isHeld: false, member: "" };
+}
+
+export const ConfirmLeaseRequest: MessageFns<ConfirmLeaseRequest> = {
+  encode(message: ConfirmLeaseRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.nodeId !== "") {
+      writer.uint32(10).string(message.nodeId);
+    }
+    if (message.leaseMs !== 0) {
+      writer.uint32(16).uint64(message.leaseMs);
+    }
+    if (message.epoch !== 0) {
+      writer.uint32(24).uint64(message.epoch);
+    }
+    if (message.isHeld !== false) {
+      writer.uint32(32).bool(message.isHeld);
+    }
+    if (message.member !== "") {
+      writer.uint32(42).string(message.member);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ConfirmLeaseRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseConfirmLeaseRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.nodeId = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.leaseMs = longToNumber(reader.uint64());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.epoch = longToNumber(reader.uint64());
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.isHeld = reader.bool();
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.member = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): ConfirmLeaseRequest {
+    return {
+      nodeId: isSet(object.nodeId)
+        ? globalThis.String(object.nodeId)
+        : isSet(object.node_id)
+        ? globalThis.String(object.node_id)
+        : "",
+      leaseMs: isSet(object.leaseMs)
+        ? globalThis.Number(object.leaseMs)
+        : isSet(object.lease_ms)
+        ? globalThis.Number(object.lease_ms)
+        : 0,
+      epoch: isSet(object.epoch) ? globalThis.Number(object.epoch) : 0,
+      isHeld: isSet(object.isHeld)
+        ? globalThis.Boolean(object.isHeld)
+        : isSet(object.is_held)
+        ? globalThis.Boolean(object.is_held)
+        : false,
+      member: isSet(object.member) ? globalThis.String(object.member) : "",
+    };
   },
 };
 
@@ -3740,6 +4016,15 @@ export const MembershipDefinition = {
       responseStream: false,
       options: {},
     },
+    /** Views of a node in many groups. Unlike Ask, it opens no idle database. */
+    views: {
+      name: "Views",
+      requestType: ViewsRequest as typeof ViewsRequest,
+      requestStream: false,
+      responseType: ViewsResponse as typeof ViewsResponse,
+      responseStream: false,
+      options: {},
+    },
     /** Makes a member promise a term: from then on it confirms nothing of a lower one. The promise is durable before the response. */
     promise: {
       name: "Promise",
@@ -3753,6 +4038,15 @@ export const MembershipDefinition = {
     confirm: {
       name: "Confirm",
       requestType: ConfirmRequest as typeof ConfirmRequest,
+      requestStream: false,
+      responseType: ConfirmResponse as typeof ConfirmResponse,
+      responseStream: false,
+      options: {},
+    },
+    /** Asks a node to endorse the lease of another one, for all their groups, while the coordinator is unreachable. */
+    confirmLease: {
+      name: "ConfirmLease",
+      requestType: ConfirmLeaseRequest as typeof ConfirmLeaseRequest,
       requestStream: false,
       responseType: ConfirmResponse as typeof ConfirmResponse,
       responseStream: false,
@@ -3801,6 +4095,16 @@ export const MembershipService = {
     responseSerialize: (value: MemberView): Buffer => Buffer.from(MemberView.encode(value).finish()),
     responseDeserialize: (value: Buffer): MemberView => MemberView.decode(value),
   },
+  /** Views of a node in many groups. Unlike Ask, it opens no idle database. */
+  views: {
+    path: "/quorate.v1.Membership/Views" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: ViewsRequest): Buffer => Buffer.from(ViewsRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): ViewsRequest => ViewsRequest.decode(value),
+    responseSerialize: (value: ViewsResponse): Buffer => Buffer.from(ViewsResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): ViewsResponse => ViewsResponse.decode(value),
+  },
   /** Makes a member promise a term: from then on it confirms nothing of a lower one. The promise is durable before the response. */
   promise: {
     path: "/quorate.v1.Membership/Promise" as const,
@@ -3818,6 +4122,16 @@ export const MembershipService = {
     responseStream: false as const,
     requestSerialize: (value: ConfirmRequest): Buffer => Buffer.from(ConfirmRequest.encode(value).finish()),
     requestDeserialize: (value: Buffer): ConfirmRequest => ConfirmRequest.decode(value),
+    responseSerialize: (value: ConfirmResponse): Buffer => Buffer.from(ConfirmResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): ConfirmResponse => ConfirmResponse.decode(value),
+  },
+  /** Asks a node to endorse the lease of another one, for all their groups, while the coordinator is unreachable. */
+  confirmLease: {
+    path: "/quorate.v1.Membership/ConfirmLease" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: ConfirmLeaseRequest): Buffer => Buffer.from(ConfirmLeaseRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): ConfirmLeaseRequest => ConfirmLeaseRequest.decode(value),
     responseSerialize: (value: ConfirmResponse): Buffer => Buffer.from(ConfirmResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): ConfirmResponse => ConfirmResponse.decode(value),
   },
@@ -3856,10 +4170,14 @@ export const MembershipService = {
 export interface MembershipServer extends UntypedServiceImplementation {
   /** View of a member. */
   ask: handleUnaryCall<MemberRequest, MemberView>;
+  /** Views of a node in many groups. Unlike Ask, it opens no idle database. */
+  views: handleUnaryCall<ViewsRequest, ViewsResponse>;
   /** Makes a member promise a term: from then on it confirms nothing of a lower one. The promise is durable before the response. */
   promise: handleUnaryCall<PromiseRequest, MemberPosition>;
   /** Asks a member to endorse a primary while the coordinator is unreachable. */
   confirm: handleUnaryCall<ConfirmRequest, ConfirmResponse>;
+  /** Asks a node to endorse the lease of another one, for all their groups, while the coordinator is unreachable. */
+  confirmLease: handleUnaryCall<ConfirmLeaseRequest, ConfirmResponse>;
   /** Asks a member to become primary now. */
   takeOver: handleUnaryCall<TakeOverRequest, DecisionResponse>;
   /** Changes a group; must be sent to its primary. */
@@ -3882,6 +4200,22 @@ export interface MembershipClient extends Client {
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: MemberView) => void,
   ): ClientUnaryCall;
+  /** Views of a node in many groups. Unlike Ask, it opens no idle database. */
+  views(
+    request: ViewsRequest,
+    callback: (error: ServiceError | null, response: ViewsResponse) => void,
+  ): ClientUnaryCall;
+  views(
+    request: ViewsRequest,
+    metadata: Metadata,
+    callback: (error: ServiceError | null, response: ViewsResponse) => void,
+  ): ClientUnaryCall;
+  views(
+    request: ViewsRequest,
+    metadata: Metadata,
+    options: Partial<CallOptions>,
+    callback: (error: ServiceError | null, response: ViewsResponse) => void,
+  ): ClientUnaryCall;
   /** Makes a member promise a term: from then on it confirms nothing of a lower one. The promise is durable before the response. */
   promise(
     request: PromiseRequest,
@@ -3910,6 +4244,22 @@ export interface MembershipClient extends Client {
   ): ClientUnaryCall;
   confirm(
     request: ConfirmRequest,
+    metadata: Metadata,
+    options: Partial<CallOptions>,
+    callback: (error: ServiceError | null, response: ConfirmResponse) => void,
+  ): ClientUnaryCall;
+  /** Asks a node to endorse the lease of another one, for all their groups, while the coordinator is unreachable. */
+  confirmLease(
+    request: ConfirmLeaseRequest,
+    callback: (error: ServiceError | null, response: ConfirmResponse) => void,
+  ): ClientUnaryCall;
+  confirmLease(
+    request: ConfirmLeaseRequest,
+    metadata: Metadata,
+    callback: (error: ServiceError | null, response: ConfirmResponse) => void,
+  ): ClientUnaryCall;
+  confirmLease(
+    request: ConfirmLeaseRequest,
     metadata: Metadata,
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: ConfirmResponse) => void,

@@ -1,0 +1,95 @@
+import type { Runtime } from '../runtime/interface.ts';
+
+/**
+ * Why an election should run, most urgent first.
+ * - `peer`: a candidate on another node waits for this one, which may be the better candidate.
+ * - `client`: a request waits for a primary.
+ * - `background`: the database is open, but nothing waits for it.
+ */
+export const electionPriorities = ['peer', 'client', 'background'] as const;
+export type ElectionPriority = (typeof electionPriorities)[number];
+
+/**
+ * An election starts only while fewer than so many run. Each priority has room that the lower ones cannot take; otherwise, two nodes whose
+ * candidates all wait for the other node would block each other.
+ */
+const maxRunning: Readonly<Record<ElectionPriority, number>> = { peer: 20, client: 12, background: 4 };
+
+/** Milliseconds until a refused election is repeated: at least, and at most. */
+const retryMs = { min: 200, max: 10_000 } as const;
+
+/** Milliseconds between the repetitions of all groups together. They bound the work of a node that cannot win any election. */
+const retrySpacingMs: Readonly<Record<ElectionPriority, number>> = { peer: 20, client: 5, background: 20 };
+
+/** The election of one group, or another change of its primary in the coordinator. It must not throw. */
+export type ElectionJob = (priority: ElectionPriority) => Promise<void>;
+
+/**
+ * Runs the elections of a node a few at a time. When a node with hundreds of primaries fails, elections that all ran at once would delay
+ * each other beyond their time limits, and the renewals of leases with them. Each group has at most one job here.
+ */
+export class ElectionQueue {
+  readonly #runtime: Pick<Runtime, 'clock' | 'random'>;
+  readonly #waiting: Readonly<Record<ElectionPriority, Set<ElectionJob>>> = {
+    peer: new Set(),
+    client: new Set(),
+    background: new Set(),
+  };
+  readonly #running = new Set<ElectionJob>();
+  /** The time of the latest repetition that was planned, by the monotonic clock. */
+  readonly #lastRetryMs: Record<ElectionPriority, number> = {
+    peer: -Infinity,
+    client: -Infinity,
+    background: -Infinity,
+  };
+
+  constructor(runtime: Pick<Runtime, 'clock' | 'random'>) {
+    this.#runtime = runtime;
+  }
+
+  /** Queues a job, or raises its priority. A job that is running runs again afterwards. */
+  add(job: ElectionJob, priority: ElectionPriority): void {
+    this.#waiting[priority].add(job);
+    this.#startNext();
+  }
+
+  /** Removes a job that has not started. */
+  delete(job: ElectionJob): void {
+    for (const priority of electionPriorities) {
+      this.#waiting[priority].delete(job);
+    }
+  }
+
+  /** Plans the repetition of a refused election. Returns its time by the monotonic clock. */
+  planRetry(priority: ElectionPriority): number {
+    const { clock, random } = this.#runtime;
+    const nowMs = clock.monotonicMs();
+    const spacedMs = Math.max(nowMs + retryMs.min, this.#lastRetryMs[priority] + retrySpacingMs[priority]);
+    this.#lastRetryMs[priority] = Math.min(spacedMs, nowMs + retryMs.max);
+    return this.#lastRetryMs[priority] + (random.next() * retryMs.min) / 2;
+  }
+
+  #startNext(): void {
+    for (const priority of electionPriorities) {
+      for (const job of this.#waiting[priority]) {
+        if (this.#running.size >= maxRunning[priority]) {
+          return;
+        }
+        if (!this.#running.has(job)) {
+          this.delete(job);
+          this.#running.add(job);
+          void this.#run(job, priority);
+        }
+      }
+    }
+  }
+
+  async #run(job: ElectionJob, priority: ElectionPriority): Promise<void> {
+    try {
+      await job(priority);
+    } finally {
+      this.#running.delete(job);
+      this.#startNext();
+    }
+  }
+}

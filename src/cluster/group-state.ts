@@ -1,0 +1,172 @@
+/** The format of a group's entries in the coordinator. */
+import * as v from 'valibot';
+import { QuorateError } from '../errors/interface.ts';
+import type { CoordinatorEntry } from './coordinator.ts';
+import type { GroupConfig, LeaderEntry, PlannedSwitch } from './types.ts';
+
+const count = v.pipe(v.number(), v.safeInteger(), v.minValue(0));
+const text = v.pipe(v.string(), v.maxLength(1_000));
+
+/** Members rewrite the configuration of their group. The objects are loose to keep the fields of later versions. */
+const memberSchema = v.looseObject({
+  nodeId: text,
+  name: text,
+  host: text,
+  port: count,
+  httpUrl: text,
+  zone: text,
+  priority: v.pipe(v.number(), v.safeInteger()),
+  nofailover: v.boolean(),
+  nosync: v.boolean(),
+  witness: v.boolean(),
+  learner: v.boolean(),
+});
+
+const levelSchema = v.variant('kind', [
+  v.looseObject({ kind: v.literal('async') }),
+  v.looseObject({ kind: v.literal('sync'), acks: count }),
+  v.looseObject({ kind: v.literal('quorum') }),
+  v.looseObject({ kind: v.literal('applied'), acks: count }),
+]);
+
+const configSchema = v.looseObject({
+  database: text,
+  databaseId: text,
+  termBase: count,
+  members: v.pipe(v.array(memberSchema), v.maxLength(100)),
+  acks: v.looseObject({
+    level: levelSchema,
+    whenShort: v.picklist(['block', 'degrade']),
+    degradeAfterMs: v.number(),
+    timeoutMs: v.number(),
+  }),
+  failover: v.looseObject({ automatic: v.boolean(), maxLag: v.optional(count), leaseMs: count }),
+  pausedUntilMs: v.optional(v.number()),
+  newDatabases: v.optional(v.boolean()),
+  deleted: v.optional(v.boolean()),
+  moved: v.optional(v.object({ automatic: v.boolean(), termBase: count })),
+});
+
+const heartbeatSchema = v.object({
+  nodeId: text,
+  term: count,
+  tipTxId: count,
+  startTxId: v.optional(count),
+  atMs: v.number(),
+  count,
+  resigned: v.boolean(),
+  idleAt: v.optional(v.object({ term: count, txId: count })),
+});
+
+/**
+ * The entry of a primary with a node lease. It has no `count`, so that earlier versions refuse it: they would see no heartbeats, and
+ * replace a primary whose lease holds. The commit that acquires a role cannot know its own revision, so it stores `termBase`, to which
+ * that revision is added; later commits store `term`.
+ */
+const nodeLeaseSchema = v.object({
+  nodeId: text,
+  lease: v.object({ leaseMs: count, epoch: count }),
+  term: v.optional(count),
+  termBase: v.optional(count, 0),
+  tipTxId: count,
+  atMs: v.number(),
+});
+
+export type NodeLeaseEntry = v.InferInput<typeof nodeLeaseSchema>;
+
+const leaderSchema = v.union([nodeLeaseSchema, heartbeatSchema]);
+const switchSchema = v.object({ from: text, to: text, txId: count, untilMs: v.number(), reason: v.optional(text) });
+
+/** State of one group in the coordinator, at one revision. */
+export interface GroupState {
+  readonly config: GroupConfig | undefined;
+  /** Absent until a new primary has written it. */
+  readonly leader: LeaderEntry | undefined;
+  readonly planned: PlannedSwitch | undefined;
+  /** When each entry was last changed; 0 if it does not exist. */
+  readonly revisions: Readonly<Record<StateKey, number>>;
+}
+
+export const groupsPrefix = 'groups/';
+
+/** The last parts of the keys that a `GroupState` has revisions of. */
+export const stateKeys = ['config', 'leader', 'term', 'planned'] as const;
+export type StateKey = (typeof stateKeys)[number];
+
+/**
+ * Key that marks the database of the group as deleted, together with the field in the configuration. Members of the first versions
+ * drop the field when they rewrite the configuration, and do not know the key.
+ */
+export const deletionMark = 'deleted';
+
+/** Key of the group's latest elections. */
+export const journalKey = 'journal';
+
+/** The entries of one group, by the last parts of their keys. */
+export type GroupEntries = ReadonlyMap<string, CoordinatorEntry>;
+
+/** Splits a key under `groupsPrefix`. */
+export function splitGroupKey(key: string): { readonly database: string; readonly name: string } {
+  const slash = key.lastIndexOf('/');
+  return { database: key.slice(groupsPrefix.length, slash), name: key.slice(slash + 1) };
+}
+
+/** @throws QuorateError DATABASE_CORRUPT for an unreadable value */
+export function groupStateOf(entries: GroupEntries): GroupState {
+  const revision = (name: string) => entries.get(name)?.changedRevision ?? 0;
+  const config = parseOnce(configSchema, entries.get('config'));
+  // A mark that is older than the group belongs to a previous group of the same name.
+  const deleted = revision(deletionMark) > (entries.get('config')?.createdRevision ?? Infinity);
+  return {
+    config: config && deleted ? { ...config, deleted } : config,
+    leader: leaderOf(entries.get('leader')),
+    planned: parseOnce(switchSchema, entries.get('planned')),
+    revisions: {
+      config: revision('config'),
+      leader: revision('leader'),
+      term: revision('term'),
+      planned: revision('planned'),
+    },
+  };
+}
+
+function leaderOf(entry: CoordinatorEntry | undefined): LeaderEntry | undefined {
+  if (entry === undefined) {
+    return undefined;
+  }
+  const stored = parseEntry(leaderSchema, entry);
+  if (!('lease' in stored)) {
+    return stored;
+  }
+  const { termBase, term = termBase + entry.changedRevision, ...rest } = stored;
+  return { ...rest, term, count: 0, resigned: false };
+}
+
+/** Each heartbeat changes one entry of a group; the others need not be parsed again. */
+const parsedValues = new WeakMap<CoordinatorEntry, unknown>();
+
+function parseOnce<T extends v.GenericSchema>(
+  schema: T,
+  entry: CoordinatorEntry | undefined,
+): v.InferOutput<T> | undefined {
+  if (entry !== undefined && !parsedValues.has(entry)) {
+    parsedValues.set(entry, parseEntry(schema, entry));
+  }
+  return entry && (parsedValues.get(entry) as v.InferOutput<T>);
+}
+
+/** @throws QuorateError DATABASE_CORRUPT */
+export function parseEntry<T extends v.GenericSchema>(schema: T, entry: CoordinatorEntry): v.InferOutput<T> {
+  try {
+    return v.parse(schema, JSON.parse(entry.value));
+  } catch (cause) {
+    throw new QuorateError(
+      'DATABASE_CORRUPT',
+      `invalid entry ${entry.key} in the coordinator: ${(cause as Error).message}`,
+      {
+        cause,
+        hint: 'A newer version may have written it. Run the same version of Quorate on all members.',
+      },
+    );
+  }
+}

@@ -1,0 +1,105 @@
+import { isDeepStrictEqual } from 'node:util';
+import { asQuorateError } from '../errors/interface.ts';
+import { answerInTime, type Runtime } from '../runtime/interface.ts';
+import type { GroupState } from './group-state.ts';
+import { promotionNumbers } from './promotion-rules.ts';
+import type { GroupConfig, GroupMember, GroupPeers, MemberDatabase } from './types.ts';
+
+interface IdleGroupOptions {
+  readonly database: string;
+  readonly nodeId: string;
+  readonly peers: GroupPeers;
+  readonly local: MemberDatabase | undefined;
+  readonly runtime: Runtime;
+  readonly onIdle?: (() => void) | undefined;
+}
+
+/** Milliseconds for a member to say whether it uses the database. */
+const useLimitMs = 1_000;
+
+/**
+ * Whether the primary of a group must resign when its database closes, although it has a node lease. If writes need no replica, only the
+ * last transaction that it names then lets another member take over without loss.
+ */
+export function needsIdlePosition(config: GroupConfig): boolean {
+  const { holders, dataMembers } = promotionNumbers(config);
+  return holders === 1 && dataMembers > 1;
+}
+
+/**
+ * What a member does in a group whose primary resigns while nobody uses the database: one with a heartbeat, or with `needsIdlePosition`.
+ * All members then close the database. The member that opens it again lets the last primary continue or, if that one is gone, starts an
+ * election.
+ */
+export class IdleGroup {
+  readonly #options: IdleGroupOptions;
+  /** Whether this member has known a primary since its database was opened. If not, a request has opened it and needs one. */
+  #wasAwake = false;
+  #isResting = false;
+
+  constructor(options: IdleGroupOptions) {
+    this.#options = options;
+  }
+
+  /** Whether the database is being closed with its group. */
+  get isResting(): boolean {
+    return this.#isResting;
+  }
+
+  notePrimary(): void {
+    this.#wasAwake = true;
+  }
+
+  /** Takes part again. Returns false if this member was not idle. */
+  resume(): boolean {
+    const wasResting = this.#isResting;
+    this.#wasAwake &&= !wasResting;
+    this.#isResting = false;
+    return wasResting;
+  }
+
+  /** Call this when the database was opened. */
+  opened(): void {
+    this.#wasAwake = false;
+    this.#isResting = false;
+  }
+
+  /** Whether the group is idle, and this member lacks nothing but has not closed its database yet. Reports it once. */
+  rests(state: GroupState): boolean {
+    const { local, onIdle } = this.#options;
+    const idleAt = state.leader?.idleAt;
+    if (onIdle === undefined || idleAt === undefined || local?.isOpen !== true) {
+      this.#isResting = false;
+    } else if (!this.#isResting && this.#wasAwake && isDeepStrictEqual(local.position()?.durable, idleAt)) {
+      this.#isResting = true;
+      onIdle();
+    }
+    return this.#isResting;
+  }
+
+  /** Whether another member has used the database in the last `unusedMs` milliseconds. */
+  async isUsed({ members }: GroupConfig, unusedMs: number): Promise<boolean> {
+    const { peers, database, nodeId, runtime } = this.#options;
+    const isUsedBy = async (member: GroupMember) => {
+      const call = peers.ask(member, database, 'status');
+      const answer = answerInTime(runtime.timers, useLimitMs, `the answer of ${member.name}`, call);
+      // One that does not answer wakes the group when it needs the database. Previous releases always need it.
+      return await answer.then((view) => (view.unusedMs ?? 0) < unusedMs).catch(() => false);
+    };
+    const others = members.filter((member) => member.nodeId !== nodeId);
+    return (await Promise.all(others.map(isUsedBy))).includes(true);
+  }
+
+  /** Asks the last primary of an idle group to continue. Returns whether it does. */
+  async wakePrimary(last: GroupMember, limitMs: number): Promise<boolean> {
+    const { peers, database, runtime } = this.#options;
+    try {
+      await answerInTime(runtime.timers, limitMs, `the answer of ${last.name}`, peers.takeOver(last, database));
+      return true;
+    } catch (thrown) {
+      const { code, message: error } = asQuorateError(thrown);
+      runtime.logger.info({ database, code, error }, 'the last primary of an idle group does not continue');
+      return false;
+    }
+  }
+}

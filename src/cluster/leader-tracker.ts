@@ -1,0 +1,89 @@
+import { type Clock, Schedule, type Timers } from '../runtime/interface.ts';
+import type { GroupState } from './group-state.ts';
+import type { GroupMember } from './types.ts';
+
+/** The primary, as known to a member. */
+export interface KnownLeader {
+  readonly member: GroupMember;
+  readonly term: number;
+  readonly isSelf: boolean;
+  /** Aborted when it is no longer primary and will not answer pending requests. */
+  readonly gone: AbortSignal;
+}
+
+/** Tracks the known primary of a group. */
+export class LeaderTracker implements Disposable {
+  readonly #schedule: Schedule;
+  readonly #onChange: (leader: KnownLeader | undefined) => void;
+  #leader: KnownLeader | undefined;
+  #gone = new AbortController();
+  /** Ends the grace period of the previous primary. */
+  #leaving: (() => void) | undefined;
+
+  /** @param onChange called when a different primary, or none, is known */
+  constructor(timers: Timers, onChange: (leader: KnownLeader | undefined) => void) {
+    this.#schedule = new Schedule(timers);
+    this.#onChange = onChange;
+  }
+
+  get leader(): KnownLeader | undefined {
+    return this.#leader;
+  }
+
+  /** @param graceMs milliseconds for which the previous primary may still answer pending requests */
+  learn(leader: Omit<KnownLeader, 'gone'> | undefined, graceMs: number): void {
+    const before = this.#leader;
+    const isNew = before?.term !== leader?.term || before?.member.nodeId !== leader?.member.nodeId;
+    if (isNew && before !== undefined) {
+      this.#leave(graceMs);
+    }
+    this.#leader = leader && { ...leader, gone: this.#gone.signal };
+    if (isNew) {
+      this.#onChange(this.#leader);
+    }
+  }
+
+  #leave(graceMs: number): void {
+    this.#leaving?.();
+    const gone = this.#gone;
+    this.#gone = new AbortController();
+    this.#leaving = () => gone.abort();
+    this.#schedule.after(graceMs, this.#leaving);
+  }
+
+  [Symbol.dispose](): void {
+    this.#schedule[Symbol.dispose]();
+    this.#leaving?.();
+    this.#gone.abort();
+  }
+}
+
+/**
+ * Measures the time since the last heartbeat of a group's primary with the monotonic clock of this node, so that wall clocks of
+ * different nodes are never compared. A new watch grants the primary a full lease.
+ */
+export class LeaderWatch {
+  readonly #clock: Clock;
+  #seen = '';
+  #seenAtMs: number;
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+    this.#seenAtMs = clock.monotonicMs();
+  }
+
+  /** Processes a state that has just arrived from the coordinator. */
+  observe({ revisions }: GroupState): void {
+    const seen = `${revisions.term}/${revisions.leader}`;
+    if (seen !== this.#seen) {
+      this.#seen = seen;
+      // The heartbeat may be older than this response, but never newer, so counting from the response is safe.
+      this.#seenAtMs = this.#clock.monotonicMs();
+    }
+  }
+
+  /** Milliseconds since the last new heartbeat. */
+  get silentMs(): number {
+    return this.#clock.monotonicMs() - this.#seenAtMs;
+  }
+}

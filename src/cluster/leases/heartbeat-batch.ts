@@ -1,0 +1,73 @@
+import { type Runtime, Schedule } from '../../runtime/interface.ts';
+import {
+  type CommitAnswer,
+  type Coordinator,
+  type CoordinatorChange,
+  type CoordinatorCondition,
+  maxCommitParts,
+} from '../coordinator.ts';
+
+/** How long a heartbeat waits for those of other groups, in milliseconds. Afterwards, they have the same rhythm. */
+const waitMs = 50;
+
+interface Heartbeat {
+  /** That this node is still primary. */
+  readonly condition: CoordinatorCondition;
+  readonly change: CoordinatorChange;
+  readonly resolve: (answer: CommitAnswer) => void;
+  readonly reject: (error: unknown) => void;
+}
+
+/** Sends the heartbeats of a node's groups that have no node lease in one commit, because each commit costs the coordinator an fsync. */
+export class HeartbeatBatch implements Disposable {
+  readonly #coordinator: Pick<Coordinator, 'commit'>;
+  readonly #schedule: Schedule;
+  #waiting: Heartbeat[] = [];
+
+  constructor(coordinator: Pick<Coordinator, 'commit'>, { timers }: Pick<Runtime, 'timers'>) {
+    this.#coordinator = coordinator;
+    this.#schedule = new Schedule(timers);
+  }
+
+  /** The answer is the same as for a commit of this heartbeat alone. */
+  add(condition: CoordinatorCondition, change: CoordinatorChange): Promise<CommitAnswer> {
+    return new Promise((resolve, reject) => {
+      this.#waiting.push({ condition, change, resolve, reject });
+      if (this.#waiting.length === maxCommitParts) {
+        this.flush();
+      } else {
+        this.#schedule.within(waitMs, () => this.flush());
+      }
+    });
+  }
+
+  /** Sends what waits now. */
+  flush(): void {
+    const heartbeats = this.#waiting;
+    this.#waiting = [];
+    if (heartbeats.length > 0) {
+      this.#commit(heartbeats).catch((error: unknown) => {
+        for (const { reject } of heartbeats) {
+          reject(error);
+        }
+      });
+    }
+  }
+
+  async #commit(heartbeats: readonly Heartbeat[]): Promise<void> {
+    const conditions = heartbeats.map(({ condition }) => condition);
+    const changes = heartbeats.map(({ change }) => change);
+    const answer = await this.#coordinator.commit(conditions, changes);
+    const isMixed = !answer.done && heartbeats.length > 1;
+    // If it is refused, this node has lost one of the groups, but perhaps not the others.
+    for (const { condition, change, resolve } of heartbeats) {
+      resolve(isMixed ? await this.#coordinator.commit([condition], [change]) : answer);
+    }
+  }
+
+  /** Sends no more heartbeats. */
+  [Symbol.dispose](): void {
+    this.#schedule[Symbol.dispose]();
+    this.flush();
+  }
+}

@@ -1,0 +1,223 @@
+import { asQuorateError, QuorateError } from '../../errors/interface.ts';
+import { answerInTime, type Runtime, Schedule } from '../../runtime/interface.ts';
+import type { ClusterMap } from '../cluster-map.ts';
+import type { GroupPeers, LeaseConfirmation, LeaseEpoch } from '../types.ts';
+import { type LeaseName, type LeaseState, leaseKey, type NodeStore } from './node-store.ts';
+import { renewalsPerLease } from './term-lease.ts';
+
+export interface LeaseMonitorOptions {
+  readonly store: NodeStore;
+  readonly map: Pick<ClusterMap, 'lease' | 'leasesOf' | 'node' | 'isLoaded' | 'revision'>;
+  readonly peers: Pick<GroupPeers, 'probe'>;
+  readonly runtime: Runtime;
+  /** That of this process, whose own epochs are not monitored. */
+  readonly incarnation: string;
+  /** Since when the coordinator has answered this node in time, by the monotonic clock. */
+  readonly reachableSinceMs: () => number;
+  /** Extra milliseconds for answers, because this node is slow itself. */
+  readonly slackMs: () => number;
+  /** Called when `statusOf` or `isAlive` may return something else for a node. */
+  readonly onChanged: (nodeId: string) => void;
+}
+
+/** `released`: its node has stopped cleanly. */
+export type EpochStatus = 'held' | 'ended' | 'released';
+
+/** Times are by the monotonic clock of this node, so that the clocks of different nodes are never compared. */
+interface Observation {
+  revision: number;
+  beatRevision: number;
+  /** When this node first saw these revisions. The beat is older, so counting from here is safe. */
+  seenAtMs: number;
+  /** Until when this node has promised to replace no primary under the lease. */
+  endorsedUntilMs: number;
+  /** When it last confirmed a lease that held for all groups of its node. */
+  confirmedAtMs: number;
+}
+
+/** Milliseconds for a suspected node to answer. */
+const probeLimitMs = 400;
+
+/**
+ * For how many leases a node that still answers keeps its epoch without beats. It is probably overloaded, and elections in all its groups
+ * would add to the load.
+ */
+const graceLeases = 3;
+
+/** Watches the leases of other nodes, and ends the epochs of those that have stopped renewing them. */
+export class LeaseMonitor implements Disposable {
+  readonly #options: LeaseMonitorOptions;
+  readonly #schedule: Schedule;
+  /** By `leaseKey`. */
+  readonly #observations = new Map<string, Observation>();
+  readonly #startedAtMs: number;
+
+  constructor(options: LeaseMonitorOptions) {
+    this.#options = options;
+    this.#schedule = new Schedule(options.runtime.timers);
+    this.#startedAtMs = this.#nowMs;
+  }
+
+  get #nowMs(): number {
+    return this.#options.runtime.clock.monotonicMs();
+  }
+
+  /** Whether a primary may still commit under an epoch. */
+  statusOf(nodeId: string, { leaseMs, epoch }: LeaseEpoch): EpochStatus {
+    const { map } = this.#options;
+    const lease = map.lease({ nodeId, leaseMs });
+    if (lease === undefined ? map.revision < epoch : lease.revision <= epoch) {
+      return 'held';
+    }
+    if (lease?.entry.state === 'released') {
+      return lease.entry.releasedEpoch === epoch ? 'released' : 'ended';
+    }
+    // A node that has begun another epoch no longer relies on this one, nor on its confirmations.
+    return lease?.entry.state === 'held' || this.#nowMs >= this.#endorsedUntilMs({ nodeId, leaseMs })
+      ? 'ended'
+      : 'held';
+  }
+
+  /** This node may have confirmed the lease just before it restarted. */
+  #endorsedUntilMs(name: LeaseName): number {
+    const { endorsedUntilMs = -Infinity } = this.#observations.get(leaseKey(name)) ?? {};
+    return Math.max(endorsedUntilMs, this.#startedAtMs + name.leaseMs);
+  }
+
+  /** Milliseconds since the last sign that a lease holds. */
+  silentMs(name: LeaseName): number {
+    const { seenAtMs = this.#startedAtMs, confirmedAtMs = -Infinity } = this.#observations.get(leaseKey(name)) ?? {};
+    return this.#nowMs - Math.max(seenAtMs, confirmedAtMs);
+  }
+
+  /** Whether a node holds a lease; undefined for nodes that use none. */
+  isAlive(nodeId: string): boolean | undefined {
+    const { map } = this.#options;
+    const leases = map.node(nodeId)?.nodeLease === true ? map.leasesOf(nodeId) : [];
+    return leases.length === 0 ? undefined : leases.some(({ entry }) => entry.state === 'held');
+  }
+
+  /**
+   * Endorses the lease of a node that cannot reach the coordinator. A member is elected only after it has seen the end of the epoch, so one
+   * that has not seen it knows that it has not replaced that node.
+   * @throws QuorateError STALE_TERM, COORDINATOR_UNAVAILABLE
+   */
+  confirm(confirmation: LeaseConfirmation): void {
+    const { map } = this.#options;
+    const { nodeId, epoch, leaseMs, isHeld } = confirmation;
+    const observation = this.#observations.get(leaseKey(confirmation));
+    const lease = map.lease(confirmation);
+    if (lease === undefined || observation === undefined) {
+      throw new QuorateError('COORDINATOR_UNAVAILABLE', `this node has not seen the lease of node ${nodeId}`);
+    }
+    if (lease.revision > epoch) {
+      throw new QuorateError('STALE_TERM', `epoch ${epoch} of node ${nodeId} has ended`);
+    }
+    observation.endorsedUntilMs = this.#nowMs + leaseMs;
+    if (isHeld) {
+      observation.confirmedAtMs = this.#nowMs;
+    }
+  }
+
+  /** Call this when the map has another state of a lease. */
+  onMapChanged(name: LeaseName): void {
+    const { map, onChanged } = this.#options;
+    const key = leaseKey(name);
+    const { revision = 0, beatRevision = 0, entry } = map.lease(name) ?? {};
+    const before = this.#observations.get(key);
+    if (before?.revision === revision && before.beatRevision === beatRevision) {
+      return;
+    }
+    const isHeld = entry?.state === 'held';
+    this.#observations.set(key, {
+      revision,
+      beatRevision,
+      seenAtMs: isHeld ? this.#nowMs : (before?.seenAtMs ?? this.#nowMs),
+      endorsedUntilMs: before?.endorsedUntilMs ?? -Infinity,
+      confirmedAtMs: before?.confirmedAtMs ?? -Infinity,
+    });
+    if (isHeld) {
+      this.#checkAfter(name, name.leaseMs);
+    } else {
+      this.#reportWhenUnendorsed(name);
+    }
+    if (before?.revision !== revision) {
+      onChanged(name.nodeId);
+    }
+  }
+
+  #reportWhenUnendorsed(name: LeaseName): void {
+    const leftMs = this.#endorsedUntilMs(name) - this.#nowMs;
+    const report = () => {
+      this.#reportWhenUnendorsed(name);
+      this.#options.onChanged(name.nodeId);
+    };
+    if (leftMs > 0) {
+      this.#schedule.after(leftMs + 1, report, leaseKey(name));
+    } else {
+      this.#schedule.cancel(leaseKey(name));
+    }
+  }
+
+  #checkAfter(name: LeaseName, delayMs: number): void {
+    this.#schedule.after(delayMs + 1, () => void this.#check(name), leaseKey(name));
+  }
+
+  async #check(name: LeaseName): Promise<void> {
+    const { map, store, runtime, incarnation } = this.#options;
+    const lease = map.lease(name);
+    if (lease?.entry.state !== 'held' || lease.entry.incarnation === incarnation) {
+      return;
+    }
+    const observation = this.#observations.get(leaseKey(name));
+    // A beat that arrives meanwhile replaces the observation, and schedules the next check.
+    const isUnchanged = () => this.#observations.get(leaseKey(name)) === observation && !this.#schedule.hasEnded;
+    try {
+      if ((await this.#hasFailed(lease)) && isUnchanged()) {
+        const silentMs = Math.round(this.silentMs(name));
+        if ((await store.replaceEpoch(name, lease, { state: 'ended' })) !== undefined) {
+          const node = map.node(name.nodeId)?.name ?? name.nodeId;
+          runtime.logger.warn({ node, silentMs }, 'ended the lease of a node that has not renewed it');
+        }
+      }
+    } catch (error) {
+      runtime.logger.debug({ error: asQuorateError(error).message }, 'could not end the lease of a node');
+    }
+    if (isUnchanged()) {
+      const leftMs = name.leaseMs - this.silentMs(name);
+      this.#checkAfter(name, leftMs > 0 ? leftMs : name.leaseMs / renewalsPerLease / 2);
+    }
+  }
+
+  async #hasFailed(lease: LeaseState): Promise<boolean> {
+    const { leaseMs } = lease;
+    if (this.silentMs(lease) <= leaseMs) {
+      return false;
+    }
+    if (!(await this.#answers(lease))) {
+      return this.silentMs(lease) > leaseMs;
+    }
+    // While the coordinator was unreachable, that node could not have renewed its lease either.
+    const silentMs = Math.min(this.silentMs(lease), this.#nowMs - this.#options.reachableSinceMs());
+    return silentMs > graceLeases * leaseMs;
+  }
+
+  async #answers({ nodeId, entry }: LeaseState): Promise<boolean> {
+    const { peers, runtime, slackMs } = this.#options;
+    if (entry.state !== 'held') {
+      return false;
+    }
+    const limitMs = probeLimitMs + slackMs();
+    try {
+      const probe = peers.probe({ nodeId, host: entry.host, port: entry.port }, limitMs);
+      await answerInTime(runtime.timers, limitMs, 'the answer of a node', probe);
+      return true;
+    } catch {
+      return false;
+    }
+  }
+
+  [Symbol.dispose](): void {
+    this.#schedule[Symbol.dispose]();
+  }
+}

@@ -1,0 +1,311 @@
+/**
+ * The lease under which a node is the primary of many groups.
+ *
+ * A heartbeat for each group makes the load on the coordinator grow with the number of databases, and when heartbeats are late, the
+ * elections that follow delay more of them. Instead, a node renews one lease, and each of its groups names the epoch of that lease in
+ * an entry that is written once. Another node that sees no beat for a whole lease ends the epoch (`LeaseMonitor`), which makes all these
+ * groups vacant. Beats are conditional on the epoch, so the lease of an ended epoch never returns: the node begins a new epoch, and each
+ * group must be attached to it by a commit that fails if another member has been elected (I5).
+ */
+import { asQuorateError, isQuorateError, type QuorateError } from '../../errors/interface.ts';
+import { answerInTime, type Runtime, Schedule } from '../../runtime/interface.ts';
+import type { ClusterMap } from '../cluster-map.ts';
+import type { GroupPeers, LeaseEpoch, NodeContact } from '../types.ts';
+import type { LeaseName, LeaseState, NodeStore } from './node-store.ts';
+import { leaseEnd, renewalsPerLease, type TermLease } from './term-lease.ts';
+
+export interface NodeLeaseOptions extends LeaseName {
+  readonly store: NodeStore;
+  readonly map: Pick<ClusterMap, 'lease' | 'isLoaded'>;
+  readonly peers: Pick<GroupPeers, 'confirmLease'>;
+  readonly runtime: Runtime;
+  /** Random for each start of the node. */
+  readonly incarnation: string;
+  readonly address: () => Pick<NodeContact, 'host' | 'port'>;
+  /** Called when the coordinator has renewed a lease that was not valid. */
+  readonly onValid: () => void;
+}
+
+/** The primary of one group, as the lease of its node sees it. */
+export interface LeaseHolder {
+  readonly isOpen: boolean;
+  /** The other members of its group. */
+  others(): readonly NodeContact[];
+  /** Called when the end of its lease may have moved. */
+  onChanged(): void;
+  /** Called when the epoch has ended. Its lease has ended with it. */
+  onEpochEnded(): void;
+  /** Makes the group renew a lease of its own. */
+  useHeartbeat(): void;
+}
+
+/** Maximum number of open groups that fall back to their own heartbeats when a member cannot confirm the lease of this node. */
+const maxFallbacks = 50;
+
+/** See the top of this file. */
+export class NodeLease {
+  readonly #options: NodeLeaseOptions;
+  readonly #schedule: Schedule;
+  readonly #holders = new Set<LeaseHolder>();
+  #epoch: number | undefined;
+  #hasBegunBefore = false;
+  #count = 0;
+  /** The end of the lease according to the coordinator. Like the following times, by the monotonic clock. */
+  #renewedUntilMs = -Infinity;
+  /** The end of the lease for groups without other members, and for each other node that has confirmed it. */
+  #unopposedUntilMs = -Infinity;
+  readonly #confirmedUntilMs = new Map<string, number>();
+  /** Groups that have changed to a heartbeat may rely on confirmations of the last epoch until then. A new epoch would void them. */
+  #nextEpochFromMs = -Infinity;
+  #renewsSinceMs = Infinity;
+  #isRunning = false;
+  #isFailsafe = false;
+  #isExpired = false;
+
+  constructor(options: NodeLeaseOptions) {
+    this.#options = options;
+    this.#schedule = new Schedule(options.runtime.timers);
+  }
+
+  start(): void {
+    void this.#run();
+  }
+
+  /** The current epoch while the coordinator's renewal holds. Only then can more groups be attached. */
+  get current(): LeaseEpoch | undefined {
+    const { leaseMs } = this.#options;
+    return this.#epoch !== undefined && this.#nowMs < this.#renewedUntilMs
+      ? { leaseMs, epoch: this.#epoch }
+      : undefined;
+  }
+
+  get renewedUntilMs(): number {
+    return this.#renewedUntilMs;
+  }
+
+  /** Since when all renewals have reached the coordinator in time; Infinity after one that has not. */
+  get renewsSinceMs(): number {
+    return this.#renewsSinceMs;
+  }
+
+  get #nowMs(): number {
+    return this.#options.runtime.clock.monotonicMs();
+  }
+
+  /** Lets a primary commit under an epoch. Returns undefined if that epoch has ended. */
+  hold(epoch: number, holder: LeaseHolder): TermLease | undefined {
+    if (epoch !== this.#epoch) {
+      return undefined;
+    }
+    this.#holders.add(holder);
+    const lease = this;
+    return {
+      get untilMs() {
+        return epoch === lease.#epoch ? lease.#untilMsOf(holder) : -Infinity;
+      },
+      get isFailsafe() {
+        return lease.#isFailsafe && lease.#nowMs < lease.#untilMsOf(holder);
+      },
+      stop: async () => void this.#holders.delete(holder),
+    };
+  }
+
+  /** Without the coordinator, a group continues only if all its members confirm the lease, because then none of them can be elected. */
+  #untilMsOf(holder: LeaseHolder): number {
+    if (this.#unopposedUntilMs <= this.#renewedUntilMs) {
+      return this.#renewedUntilMs;
+    }
+    const confirmed = holder.others().map(({ nodeId }) => this.#confirmedUntilMs.get(nodeId) ?? -Infinity);
+    return Math.max(this.#renewedUntilMs, Math.min(this.#unopposedUntilMs, ...confirmed));
+  }
+
+  get #isHeldByAll(): boolean {
+    const nowMs = this.#nowMs;
+    return [...this.#holders].every((holder) => nowMs < this.#untilMsOf(holder));
+  }
+
+  /** Call this when the map has another state of this lease. */
+  onMapChanged(): void {
+    const { revision = 0 } = this.#options.map.lease(this.#options) ?? {};
+    if (this.#epoch !== undefined && revision > this.#epoch) {
+      this.#endEpoch(this.#epoch);
+    }
+    if (this.#epoch === undefined && !this.#isRunning) {
+      this.#schedule.after(0, () => void this.#run());
+    }
+  }
+
+  async #run(): Promise<void> {
+    this.#isRunning = true;
+    await (this.#epoch === undefined ? this.#beginEpoch() : this.#renew(this.#epoch));
+    this.#isRunning = false;
+    this.#schedule.within(this.#options.leaseMs / renewalsPerLease, () => void this.#run());
+  }
+
+  async #beginEpoch(): Promise<void> {
+    const { store, map, runtime, incarnation, address } = this.#options;
+    const seen = map.lease(this.#options);
+    const startMs = this.#nowMs;
+    try {
+      if (!map.isLoaded || startMs < this.#nextEpochFromMs || !this.#mayReplace(seen)) {
+        return;
+      }
+      const { host, port } = address();
+      const epoch = await store.replaceEpoch(this.#options, seen, { state: 'held', host, port, incarnation });
+      if (epoch !== undefined && !this.#schedule.hasEnded) {
+        this.#epoch = epoch;
+        this.#hasBegunBefore = true;
+        this.#extend(epoch, startMs);
+      }
+    } catch (error) {
+      runtime.logger.debug({ error: asQuorateError(error).message }, 'could not begin the lease of this node');
+    }
+  }
+
+  /**
+   * An epoch that another process holds is left to `LeaseMonitor`, because a copy of the data folder may run with the same node id. A
+   * process that listened at this node's address has ended.
+   */
+  #mayReplace(seen: LeaseState | undefined): boolean {
+    const { incarnation, address } = this.#options;
+    if (seen?.entry.state !== 'held' || seen.entry.incarnation === incarnation) {
+      return true;
+    }
+    const { host, port } = address();
+    return !this.#hasBegunBefore && seen.entry.host === host && seen.entry.port === port;
+  }
+
+  async #renew(epoch: number): Promise<void> {
+    const { store, runtime, leaseMs } = this.#options;
+    const startMs = this.#nowMs;
+    this.#count += 1;
+    // An answer that comes after the time limit still extends the lease, from the time at which the beat was sent.
+    const beat = store
+      .beat(this.#options, epoch, this.#count)
+      .then((isCurrent) => (isCurrent ? this.#extend(epoch, startMs) : this.#endEpoch(epoch)));
+    try {
+      await answerInTime(runtime.timers, leaseMs / 2, 'the coordinator', beat);
+      this.#renewsSinceMs = Math.min(this.#renewsSinceMs, this.#nowMs);
+      this.#setFailsafe(undefined);
+    } catch (error) {
+      this.#renewsSinceMs = Infinity;
+      await this.#askMembers(epoch, asQuorateError(error));
+    }
+  }
+
+  #extend(epoch: number, startMs: number): void {
+    if (epoch !== this.#epoch) {
+      return;
+    }
+    const wasValid = this.current !== undefined;
+    this.#renewedUntilMs = Math.max(this.#renewedUntilMs, leaseEnd(startMs, this.#options.leaseMs));
+    this.#notifyHolders();
+    if (!wasValid) {
+      this.#options.onValid();
+    }
+  }
+
+  /** Asks each node that is a member of any of the groups once. */
+  async #askMembers(epoch: number, reason: QuorateError): Promise<void> {
+    const { peers, runtime, nodeId, leaseMs } = this.#options;
+    if (epoch !== this.#epoch || this.#holders.size === 0) {
+      return;
+    }
+    const others = new Map([...this.#holders].flatMap((holder) => holder.others()).map((node) => [node.nodeId, node]));
+    const confirmation = { nodeId, leaseMs, epoch, isHeld: this.#isHeldByAll };
+    const untilMs = leaseEnd(this.#nowMs, leaseMs);
+    this.#unopposedUntilMs = untilMs;
+    const calls = [...others.values()].map(async (node) => {
+      await peers.confirmLease(node, confirmation).catch((error: unknown) => this.#refused(error));
+      if (epoch === this.#epoch) {
+        this.#confirmedUntilMs.set(node.nodeId, Math.max(untilMs, this.#confirmedUntilMs.get(node.nodeId) ?? untilMs));
+      }
+    });
+    await answerInTime(runtime.timers, leaseMs / 4, 'confirmation by all members', Promise.allSettled(calls)).catch(
+      () => {},
+    );
+    if (epoch === this.#epoch) {
+      this.#notifyHolders();
+      const isConfirmed = [...this.#holders].some((holder) => this.#untilMsOf(holder) >= untilMs);
+      isConfirmed && this.#setFailsafe(reason);
+    }
+  }
+
+  /** A member that has started without the coordinator knows no epochs. It can confirm single groups, because it has their promises on disk. */
+  #refused(error: unknown): never {
+    if (isQuorateError(error) && error.code === 'COORDINATOR_UNAVAILABLE') {
+      const open = [...this.#holders].filter(({ isOpen }) => isOpen);
+      for (const holder of open.length <= maxFallbacks ? open : []) {
+        holder.useHeartbeat();
+      }
+    }
+    throw error;
+  }
+
+  #notifyHolders(): void {
+    for (const holder of this.#holders) {
+      holder.onChanged();
+    }
+    const latestMs = Math.max(this.#renewedUntilMs, this.#unopposedUntilMs);
+    const isConfirming = latestMs > this.#renewedUntilMs;
+    this.#setExpired(isConfirming ? !this.#isHeldByAll : this.#nowMs >= latestMs);
+    this.#schedule.after(latestMs - this.#nowMs + 1, () => this.#setExpired(!this.#isHeldByAll), 'expiry');
+  }
+
+  #setExpired(isExpired: boolean): void {
+    const { runtime, leaseMs } = this.#options;
+    const groups = this.#holders.size;
+    if (isExpired && !this.#isExpired && groups > 0) {
+      const message = 'the lease of this node has expired; its primaries reject writes until the lease is renewed';
+      runtime.logger.warn({ leaseMs, groups }, message);
+    }
+    this.#isExpired = isExpired;
+  }
+
+  /** @param reason why the coordinator is unreachable; undefined if it has answered */
+  #setFailsafe(reason: QuorateError | undefined): void {
+    const isFailsafe = reason !== undefined;
+    if (isFailsafe !== this.#isFailsafe) {
+      this.#isFailsafe = isFailsafe;
+      const message = isFailsafe
+        ? 'the coordinator is unreachable; the primaries of this node continue because all members confirm them'
+        : 'the coordinator is reachable again';
+      this.#options.runtime.logger.warn({ error: reason?.message }, message);
+    }
+  }
+
+  #endEpoch(epoch: number): void {
+    if (epoch !== this.#epoch) {
+      return;
+    }
+    const holders = [...this.#holders];
+    this.#forgetEpoch();
+    if (holders.length > 0) {
+      const message =
+        'another node has ended the lease of this node; it stays primary where no other member was elected';
+      this.#options.runtime.logger.warn({ epoch, groups: holders.length }, message);
+    }
+    for (const holder of holders) {
+      holder.onEpochEnded();
+    }
+  }
+
+  #forgetEpoch(): void {
+    this.#nextEpochFromMs = Math.max(this.#renewedUntilMs, ...this.#confirmedUntilMs.values());
+    this.#epoch = undefined;
+    this.#renewedUntilMs = -Infinity;
+    this.#unopposedUntilMs = -Infinity;
+    this.#confirmedUntilMs.clear();
+    this.#holders.clear();
+  }
+
+  /** Ends the epoch when the node stops. Its primaries must have stopped committing. @throws QuorateError COORDINATOR_UNAVAILABLE */
+  async release(): Promise<void> {
+    const epoch = this.#epoch;
+    this.#schedule[Symbol.dispose]();
+    this.#forgetEpoch();
+    if (epoch !== undefined) {
+      await this.#options.store.release(this.#options, epoch);
+    }
+  }
+}

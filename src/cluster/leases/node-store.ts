@@ -1,0 +1,115 @@
+/** The entries of nodes in the coordinator: their descriptions, and the epochs and beats of their leases. */
+import * as v from 'valibot';
+import type { Coordinator, CoordinatorCondition, CoordinatorEntry } from '../coordinator.ts';
+import { parseEntry } from '../group-state.ts';
+
+export const nodesPrefix = 'nodes/';
+export const epochsPrefix = 'epochs/';
+export const beatsPrefix = 'beats/';
+
+const nodeSchema = v.object({
+  name: v.string(),
+  host: v.string(),
+  port: v.number(),
+  httpUrl: v.string(),
+  zone: v.string(),
+  /** Whether the node takes part in groups whose primary has a node lease. */
+  nodeLease: v.boolean(),
+});
+
+/** What a node publishes about itself. Nodes of earlier versions publish nothing. */
+export type NodeEntry = v.InferOutput<typeof nodeSchema>;
+
+const epochSchema = v.variant('state', [
+  // `incarnation` is random for each start of the node.
+  v.object({ state: v.literal('held'), host: v.string(), port: v.number(), incarnation: v.string() }),
+  // Another node has seen no beat for a whole lease.
+  v.object({ state: v.literal('ended') }),
+  // The node has stopped cleanly.
+  v.object({ state: v.literal('released'), releasedEpoch: v.number() }),
+]);
+
+export type EpochEntry = v.InferOutput<typeof epochSchema>;
+
+/** Names one lease of one node. */
+export interface LeaseName {
+  readonly nodeId: string;
+  readonly leaseMs: number;
+}
+
+/** A lease as the coordinator has it. */
+export interface LeaseState extends LeaseName {
+  /** Revision of `entry`. While the lease is held, this is its epoch. */
+  readonly revision: number;
+  readonly entry: EpochEntry;
+  /** Revision of the last beat; 0 before the first. */
+  readonly beatRevision: number;
+}
+
+/** The part of the keys of a lease after their prefix. */
+export function leaseKey({ nodeId, leaseMs }: LeaseName): string {
+  return `${nodeId}/${leaseMs}`;
+}
+
+export function leaseNameOf(key: string): LeaseName {
+  const slash = key.lastIndexOf('/');
+  return { nodeId: key.slice(0, slash), leaseMs: Number(key.slice(slash + 1)) };
+}
+
+/** @throws QuorateError DATABASE_CORRUPT */
+export function nodeEntryOf(entry: CoordinatorEntry): NodeEntry {
+  return parseEntry(nodeSchema, entry);
+}
+
+/** @throws QuorateError DATABASE_CORRUPT */
+export function epochEntryOf(entry: CoordinatorEntry): EpochEntry {
+  return parseEntry(epochSchema, entry);
+}
+
+/** Changes the entries of nodes. All calls can throw COORDINATOR_UNAVAILABLE. */
+export class NodeStore {
+  readonly #coordinator: Pick<Coordinator, 'commit' | 'renew'>;
+
+  constructor(coordinator: Pick<Coordinator, 'commit' | 'renew'>) {
+    this.#coordinator = coordinator;
+  }
+
+  async announce(nodeId: string, node: NodeEntry): Promise<void> {
+    await this.#coordinator.commit([], [{ key: nodesPrefix + nodeId, value: JSON.stringify(node) }]);
+  }
+
+  /**
+   * Replaces the epoch of a lease that has had no beat since it was `seen`. This one commit takes the lease from all groups that name
+   * the old epoch. Returns its revision, or undefined if the lease has changed.
+   */
+  async replaceEpoch(name: LeaseName, seen: LeaseState | undefined, entry: EpochEntry): Promise<number | undefined> {
+    const beat = { key: beatsPrefix + leaseKey(name), changedRevision: seen?.beatRevision ?? 0 };
+    return await this.#writeEpoch(name, [epochIs(name, seen?.revision ?? 0), beat], entry);
+  }
+
+  /** Ends an epoch of this node, so that the others need not wait for its lease to expire. */
+  async release(name: LeaseName, epoch: number): Promise<void> {
+    await this.#writeEpoch(name, [epochIs(name, epoch)], { state: 'released', releasedEpoch: epoch });
+  }
+
+  async #writeEpoch(
+    name: LeaseName,
+    conditions: readonly CoordinatorCondition[],
+    entry: EpochEntry,
+  ): Promise<number | undefined> {
+    const change = { key: epochsPrefix + leaseKey(name), value: JSON.stringify(entry) };
+    const { done, revision } = await this.#coordinator.commit(conditions, [change]);
+    return done ? revision : undefined;
+  }
+
+  /** Renews a lease of this node. Returns false if its epoch has ended. */
+  async beat(name: LeaseName, epoch: number, count: number): Promise<boolean> {
+    const change = { key: beatsPrefix + leaseKey(name), value: String(count) };
+    const { done } = await this.#coordinator.renew([epochIs(name, epoch)], [change]);
+    return done;
+  }
+}
+
+function epochIs(name: LeaseName, changedRevision: number): CoordinatorCondition {
+  return { key: epochsPrefix + leaseKey(name), changedRevision };
+}

@@ -1,0 +1,231 @@
+import type { Position } from '../../database/interface.ts';
+import type { Runtime } from '../../runtime/interface.ts';
+import type { GroupState } from '../group-state.ts';
+import type { GroupStore } from '../group-store.ts';
+import type { GroupConfig, GroupMember, GroupPeers, LeaderEntry, MemberDatabase, PlannedSwitch } from '../types.ts';
+import { GroupHeartbeat } from './group-heartbeat.ts';
+import type { LeaseHolder, NodeLease } from './node-lease.ts';
+import { fixedLease, leaseEnd, type TermLease } from './term-lease.ts';
+
+export interface PrimaryLeaseOptions {
+  readonly store: GroupStore;
+  readonly peers: Pick<GroupPeers, 'confirm'>;
+  readonly local: MemberDatabase;
+  readonly runtime: Runtime;
+  readonly nodeId: string;
+  readonly database: string;
+  readonly term: number;
+  /** Revision at which this member acquired the role. */
+  readonly acquiredRevision: number;
+  /** Monotonic time before the role was acquired. */
+  readonly sinceMs: number;
+  readonly leaseMs: number;
+  readonly config: () => GroupConfig | undefined;
+  /** See `NodeCoordination.slackMs`. */
+  readonly slackMs: () => number;
+  /** Called when another member has become primary, or the epoch of the node has ended. */
+  readonly onLost: () => void;
+}
+
+/**
+ * Decides until when the primary of one group may commit. During a term, it can change between the lease of its node and a heartbeat
+ * of its own, or have neither for a while. Other members judge the primary by the entry in the coordinator, and while that entry is being
+ * replaced, either kind may be there. So a change begins with the earlier of both ends, and only the coordinator's answer extends it.
+ */
+export class PrimaryLease implements LeaseHolder {
+  readonly #options: PrimaryLeaseOptions;
+  #lease: TermLease;
+  #nodeLease: NodeLease | undefined;
+  #acquiredRevision: number;
+  #leaseMs: number;
+  #isWithdrawn = false;
+  #startTxId: number | undefined;
+  /** Resolves when the renewals of earlier leases have ended. */
+  #stopped: Promise<unknown> = Promise.resolve();
+
+  /** Call `useHeartbeat`, `hold` or `attach` next. */
+  constructor(options: PrimaryLeaseOptions) {
+    this.#options = options;
+    this.#acquiredRevision = options.acquiredRevision;
+    this.#leaseMs = options.leaseMs;
+    this.#lease = fixedLease(leaseEnd(options.sinceMs, options.leaseMs));
+    options.local.setLease(this.#lease.untilMs);
+  }
+
+  get term(): number {
+    return this.#options.term;
+  }
+
+  /** The revision of the group's key `term` while this member is primary. */
+  get acquiredRevision(): number {
+    return this.#acquiredRevision;
+  }
+
+  /** The duration that heartbeats have. */
+  get leaseMs(): number {
+    return this.#leaseMs;
+  }
+
+  get isValid(): boolean {
+    return this.#options.runtime.clock.monotonicMs() < this.#lease.untilMs;
+  }
+
+  get isWithdrawn(): boolean {
+    return this.#isWithdrawn;
+  }
+
+  /** Whether it continues without the coordinator. */
+  get isFailsafe(): boolean {
+    return this.#lease.isFailsafe;
+  }
+
+  /** The lease of the node while this primary holds it. */
+  get nodeLease(): NodeLease | undefined {
+    return this.#nodeLease;
+  }
+
+  get hasHeartbeat(): boolean {
+    return this.#lease instanceof GroupHeartbeat;
+  }
+
+  /** Whether the writer is stuck, so that another member should take over. */
+  get isStalled(): boolean {
+    const { local, slackMs } = this.#options;
+    return local.silentMs() >= this.#leaseMs / 2 + slackMs();
+  }
+
+  /** Whether a state of the group shows this term. An `attach` whose answer was lost may have given it another revision. */
+  recognizes({ leader, revisions }: GroupState): boolean {
+    const { nodeId, term } = this.#options;
+    const isAttached = leader?.lease !== undefined && revisions.leader === revisions.term;
+    if (isAttached && leader.nodeId === nodeId && leader.term === term && revisions.term > this.#acquiredRevision) {
+      this.#acquiredRevision = revisions.term;
+    }
+    return revisions.term === this.#acquiredRevision;
+  }
+
+  /** Starts heartbeats, unless they run. */
+  useHeartbeat(): void {
+    const { store, peers, local, runtime, database, term, onLost } = this.#options;
+    if (this.#isWithdrawn || this.hasHeartbeat) {
+      return;
+    }
+    const heartbeat = new GroupHeartbeat({
+      runtime,
+      database,
+      leaseMs: this.#leaseMs,
+      untilMs: Math.min(this.#lease.untilMs, leaseEnd(runtime.clock.monotonicMs(), this.#leaseMs)),
+      send: (count) => store.heartbeat(this.#acquiredRevision, { ...this.#entry(), count }),
+      flush: () => store.flush(),
+      confirm: (forMs) => Promise.all(this.others().map((member) => peers.confirm(member, database, term, forMs))),
+      isStalled: () => this.isStalled,
+      onChanged: () => this.onChanged(),
+      onExpired: () => {
+        const message = 'the lease of this primary has expired; it rejects writes until the lease is renewed';
+        runtime.logger.warn({ database, term }, message);
+        // The writer rejects writes by itself. Ending the streams tells replicas of earlier versions that there is no primary.
+        local.endStreams();
+      },
+      onLost: () => {
+        this.withdraw();
+        onLost();
+      },
+    });
+    this.#replace(heartbeat);
+    heartbeat.start();
+  }
+
+  /** Commits under an epoch that the entry in the coordinator names. It must not hold a node lease yet. */
+  hold(nodeLease: NodeLease, epoch: number): void {
+    const lease = this.#isWithdrawn ? undefined : nodeLease.hold(epoch, this);
+    this.#replace(lease ?? fixedLease(-Infinity));
+    this.#nodeLease = lease && nodeLease;
+  }
+
+  /**
+   * Changes to the current epoch of a node lease, if the role has not changed since `seen`. If that fails, nothing renews the lease
+   * until the next attempt or `useHeartbeat`.
+   * @throws QuorateError COORDINATOR_UNAVAILABLE
+   */
+  async attach(seen: GroupState, nodeLease: NodeLease): Promise<void> {
+    const lease = nodeLease.current;
+    if (lease === undefined || this.#isWithdrawn) {
+      return;
+    }
+    this.#replace(fixedLease(Math.min(this.#lease.untilMs, nodeLease.renewedUntilMs)));
+    await this.#stopped;
+    const { nodeId, term, tipTxId, atMs } = this.#entry();
+    const revision = await this.#options.store.attachLease(seen, { nodeId, lease, term, tipTxId, atMs });
+    if (revision !== undefined) {
+      this.#acquiredRevision = revision;
+      this.hold(nodeLease, lease.epoch);
+    }
+  }
+
+  /** Changes the duration of heartbeats. A node lease has its own, so another duration needs another `attach`. */
+  changeDuration(leaseMs: number): void {
+    this.#leaseMs = leaseMs;
+    if (this.#lease instanceof GroupHeartbeat) {
+      this.#lease.changeDuration(leaseMs);
+    }
+  }
+
+  /** Stops all commits immediately and for good. */
+  withdraw(): void {
+    this.#isWithdrawn = true;
+    this.#replace(fixedLease(-Infinity));
+  }
+
+  /** Withdraws, and gives up the role in the coordinator. @throws QuorateError LEASE_LOST, COORDINATOR_UNAVAILABLE */
+  async resign({ planned, idleAt }: Resignation = {}): Promise<void> {
+    const last = { ...this.#entry(), idleAt };
+    this.withdraw();
+    await this.#stopped;
+    await this.#options.store.resign(this.#acquiredRevision, last, planned);
+  }
+
+  #replace(lease: TermLease): void {
+    this.#stopped = Promise.all([this.#stopped, this.#lease.stop()]);
+    this.#lease = lease;
+    this.#nodeLease = undefined;
+    this.#options.local.setLease(lease.untilMs);
+  }
+
+  #entry(): LeaderEntry {
+    const { nodeId, term, local, runtime } = this.#options;
+    const tip = local.position()?.durable ?? { txId: 0, term };
+    if (tip.term < term) {
+      this.#startTxId = tip.txId;
+    }
+    const atMs = runtime.clock.nowMs();
+    return { nodeId, term, tipTxId: tip.txId, startTxId: this.#startTxId, atMs, count: 0, resigned: false };
+  }
+
+  get isOpen(): boolean {
+    return this.#options.local.isOpen;
+  }
+
+  others(): readonly GroupMember[] {
+    const { config, nodeId } = this.#options;
+    return config()?.members.filter((member) => member.nodeId !== nodeId) ?? [];
+  }
+
+  /** Passes the end of the lease to the database. Also call this when it was reopened. */
+  onChanged(): void {
+    const { local } = this.#options;
+    if (local.isOpen) {
+      local.setLease(this.#lease.untilMs);
+    }
+  }
+
+  onEpochEnded(): void {
+    this.#replace(fixedLease(-Infinity));
+    this.#options.onLost();
+  }
+}
+
+interface Resignation {
+  readonly planned?: PlannedSwitch | undefined;
+  /** See `LeaderEntry`. */
+  readonly idleAt?: Position | undefined;
+}

@@ -1,0 +1,26 @@
+/** What both kinds of lease have in common: that of a node, and the heartbeat of a single group. */
+
+/** Until when the primary of one group may commit. */
+export interface TermLease {
+  /** By the monotonic clock. */
+  readonly untilMs: number;
+  /** Whether it is extended without the coordinator, because all members confirm it. */
+  readonly isFailsafe: boolean;
+  /** Ends the renewals. Resolves when none is running. */
+  stop(): Promise<void>;
+}
+
+export const renewalsPerLease = 4;
+
+/** Unused fraction of a lease, because clocks may run at different speeds. */
+const clockMargin = 0.1;
+
+/** The end of a lease whose renewal was sent at `startMs`. Other nodes measure from the time at which they see it, which is later. */
+export function leaseEnd(startMs: number, leaseMs: number): number {
+  return startMs + leaseMs * (1 - clockMargin);
+}
+
+/** A lease that nothing extends. */
+export function fixedLease(untilMs: number): TermLease {
+  return { untilMs, isFailsafe: false, stop: () => Promise.resolve() };
+}

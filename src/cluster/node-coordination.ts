@@ -1,0 +1,244 @@
+import { isDeepStrictEqual } from 'node:util';
+import { asQuorateError, assertInvariant } from '../errors/interface.ts';
+import { type Runtime, Schedule } from '../runtime/interface.ts';
+import { ClusterMap, type MapChange } from './cluster-map.ts';
+import type { Coordinator } from './coordinator.ts';
+import { ElectionQueue } from './election-queue.ts';
+import { GroupStore } from './group-store.ts';
+import { HeartbeatBatch } from './leases/heartbeat-batch.ts';
+import { LeaseMonitor } from './leases/lease-monitor.ts';
+import { NodeLease } from './leases/node-lease.ts';
+import { type NodeEntry, NodeStore } from './leases/node-store.ts';
+import type { GroupConfig, GroupPeers, LeaseEpoch } from './types.ts';
+
+export interface NodeCoordinationOptions {
+  readonly coordinator: Coordinator;
+  readonly peers: GroupPeers;
+  readonly runtime: Runtime;
+  readonly nodeId: string;
+  /** Without it, all groups of this node have heartbeats of their own. */
+  readonly nodeLease: boolean;
+  /** Name and addresses of this node. @throws QuorateError UNAVAILABLE if it does not listen */
+  readonly self: () => Omit<NodeEntry, 'nodeLease'>;
+  /** Called when groups have changed in the map, and with all of them when it was loaded. */
+  readonly onGroupsChanged?: (change: Pick<MapChange, 'databases' | 'isComplete'>) => void;
+}
+
+/** The membership of this node in one group, as the node drives it. */
+export interface CoordinatedMembership {
+  /** Called when its group has changed in the map. */
+  wake(): void;
+  /** Called when a lease has begun or ended, or a node has announced something new. */
+  onNodeChanged(nodeId: string): void;
+  /** Called several times a second. It must return at once for an idle database. */
+  tick(): void;
+  /** Stops all commits and elections for good. */
+  halt(): void;
+}
+
+const tickMs = 250;
+/** Milliseconds between attempts to announce this node. */
+const announceRetryMs = 1_000;
+
+/** Maximum number of leases of a node. Groups with further durations have heartbeats of their own. */
+const maxLeases = 4;
+
+/** A node whose timers are late waits `factor` times that delay longer for others, up to `maxMs`. The extra time shrinks with each tick. */
+const slack = { ignoredMs: 50, factor: 4, maxMs: 4_000, decay: 0.9 } as const;
+
+/**
+ * Everything that the groups of a node share, so that the work for the coordinator does not grow with their number: the map, the node's
+ * leases, the monitor of other nodes' leases, the queue of elections, and one timer.
+ */
+export class NodeCoordination implements AsyncDisposable {
+  readonly map: ClusterMap;
+  readonly monitor: LeaseMonitor;
+  readonly elections: ElectionQueue;
+  readonly #options: NodeCoordinationOptions;
+  readonly #schedule: Schedule;
+  readonly #store: NodeStore;
+  readonly #heartbeats: HeartbeatBatch;
+  readonly #incarnation: string;
+  /** By duration. */
+  readonly #leases = new Map<number, NodeLease>();
+  /** By database. */
+  readonly #memberships = new Map<string, CoordinatedMembership>();
+  #announcing: Promise<void> | undefined;
+  #slackMs = 0;
+
+  constructor(options: NodeCoordinationOptions) {
+    const { coordinator, peers, runtime } = options;
+    this.#options = options;
+    this.#schedule = new Schedule(runtime.timers);
+    this.#store = new NodeStore(coordinator);
+    this.#heartbeats = new HeartbeatBatch(coordinator, runtime);
+    this.#incarnation = Buffer.from(runtime.random.bytes(8)).toString('hex');
+    this.map = new ClusterMap(coordinator, runtime, (change) => this.#onMapChanged(change));
+    this.elections = new ElectionQueue(runtime);
+    this.monitor = new LeaseMonitor({
+      store: this.#store,
+      map: this.map,
+      peers,
+      runtime,
+      incarnation: this.#incarnation,
+      reachableSinceMs: () => this.#reachableSinceMs,
+      slackMs: () => this.#slackMs,
+      onChanged: (nodeId) => this.#onNodeChanged(nodeId),
+    });
+  }
+
+  start(): void {
+    this.map.start();
+    this.#tickLater();
+  }
+
+  /**
+   * Extra milliseconds for the answers of other nodes and threads while this node is short of processor time, which they probably share.
+   * Source: the local health multiplier of Dadgar, Phillips and Currey, "Lifeguard: Local Health Awareness for More Accurate Failure
+   * Detection", 2018.
+   */
+  get slackMs(): number {
+    return this.#slackMs;
+  }
+
+  get #reachableSinceMs(): number {
+    const leases = [...this.#leases.values()];
+    return leases.length === 0 ? -Infinity : Math.min(...leases.map(({ renewsSinceMs }) => renewsSinceMs));
+  }
+
+  storeOf(database: string): GroupStore {
+    return new GroupStore(this.#options.coordinator, database, { map: this.map, heartbeats: this.#heartbeats });
+  }
+
+  /** Drives a membership until the result is disposed of. */
+  register(database: string, membership: CoordinatedMembership): Disposable {
+    this.#memberships.set(database, membership);
+    return {
+      [Symbol.dispose]: () =>
+        void (this.#memberships.get(database) === membership && this.#memberships.delete(database)),
+    };
+  }
+
+  /**
+   * The lease under which this node leads a group; undefined if the group needs a heartbeat of its own. Each member starts its lease when
+   * it first asks, so that the lease is ready for an election, and shows others that this node runs.
+   */
+  leaseFor({ failover, members }: GroupConfig): NodeLease | undefined {
+    const lease = this.#options.nodeLease ? this.#startLease(failover.leaseMs) : undefined;
+    const isSupported = members.every(({ nodeId }) => this.map.node(nodeId)?.nodeLease === true);
+    // With max-lag, candidates need the last transaction of the primary, which only heartbeats have.
+    return isSupported && failover.maxLag === undefined ? lease : undefined;
+  }
+
+  /** Whether the coordinator renews an epoch for this node. */
+  holds({ leaseMs, epoch }: LeaseEpoch): boolean {
+    return this.#leases.get(leaseMs)?.current?.epoch === epoch;
+  }
+
+  /** The lease of this node that an epoch belongs to. */
+  leaseOf({ leaseMs }: LeaseEpoch): NodeLease {
+    const lease = this.#leases.get(leaseMs);
+    assertInvariant(lease !== undefined, 'a node keeps each lease until it stops');
+    return lease;
+  }
+
+  #startLease(leaseMs: number): NodeLease | undefined {
+    const { peers, runtime, nodeId, self } = this.#options;
+    if (!this.#leases.has(leaseMs) && this.#leases.size < maxLeases && !this.#schedule.hasEnded) {
+      const lease = new NodeLease({
+        nodeId,
+        leaseMs,
+        store: this.#store,
+        map: this.map,
+        peers,
+        runtime,
+        incarnation: this.#incarnation,
+        address: self,
+        onValid: () => this.#onNodeChanged(nodeId),
+      });
+      this.#leases.set(leaseMs, lease);
+      lease.start();
+    }
+    return this.#leases.get(leaseMs);
+  }
+
+  /** Publishes this node in the coordinator, unless the map shows that already. Failures are retried in the background. */
+  async announce(): Promise<void> {
+    this.#announcing ??= this.#announce().finally(() => {
+      this.#announcing = undefined;
+    });
+    await this.#announcing;
+  }
+
+  async #announce(): Promise<void> {
+    const { nodeId, nodeLease, self, runtime } = this.#options;
+    try {
+      const node = { ...self(), nodeLease };
+      if (!isDeepStrictEqual(this.map.node(nodeId), node) && !this.#schedule.hasEnded) {
+        await this.#store.announce(nodeId, node);
+      }
+    } catch (error) {
+      runtime.logger.debug({ error: asQuorateError(error).message }, 'could not announce this node');
+      this.#schedule.within(announceRetryMs, () => void this.announce(), 'announce');
+    }
+  }
+
+  #onMapChanged({ databases, leases, nodeIds, isComplete }: MapChange): void {
+    const { nodeId, onGroupsChanged } = this.#options;
+    for (const name of leases) {
+      (name.nodeId === nodeId ? this.#leases.get(name.leaseMs) : undefined)?.onMapChanged();
+      this.monitor.onMapChanged(name);
+    }
+    for (const changedId of nodeIds) {
+      this.#onNodeChanged(changedId);
+    }
+    for (const database of isComplete ? this.#memberships.keys() : databases) {
+      this.#memberships.get(database)?.wake();
+    }
+    if (isComplete) {
+      void this.announce();
+    }
+    if (isComplete || databases.size > 0) {
+      onGroupsChanged?.({ databases, isComplete });
+    }
+  }
+
+  #onNodeChanged(nodeId: string): void {
+    for (const membership of this.#memberships.values()) {
+      membership.onNodeChanged(nodeId);
+    }
+  }
+
+  #tickLater(): void {
+    const { clock } = this.#options.runtime;
+    const dueMs = clock.monotonicMs() + tickMs;
+    this.#schedule.after(tickMs, () => {
+      const lateMs = Math.max(0, clock.monotonicMs() - dueMs - slack.ignoredMs);
+      this.#slackMs = Math.min(slack.maxMs, Math.max(slack.factor * lateMs, slack.decay * this.#slackMs));
+      this.#tickLater();
+      for (const membership of this.#memberships.values()) {
+        membership.tick();
+      }
+    });
+  }
+
+  /** Ends the leases of this node, which makes all groups under them vacant at once. Dispose of the memberships afterwards. */
+  async release(): Promise<void> {
+    this.#schedule[Symbol.dispose]();
+    this.monitor[Symbol.dispose]();
+    for (const membership of this.#memberships.values()) {
+      membership.halt();
+    }
+    const releases = [...this.#leases.values()].map((lease) => lease.release());
+    await Promise.all(releases).catch((error: unknown) => {
+      const { code, message } = asQuorateError(error);
+      this.#options.runtime.logger.warn({ code, error: message }, 'could not give up the lease of this node');
+    });
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.release();
+    this.#heartbeats[Symbol.dispose]();
+    this.map[Symbol.dispose]();
+  }
+}

@@ -1,0 +1,49 @@
+import type { NodeContact } from '../../cluster/interface.ts';
+import { QuorateError } from '../../errors/interface.ts';
+import type { MemberView } from '../../proto/interface.ts';
+
+/** Maximum number of databases in one call of `Membership.Views`. */
+export const maxViews = 1_000;
+
+interface Batch {
+  readonly databases: string[];
+  readonly views: Promise<MemberView[]>;
+}
+
+/** Asks a node for its views of many groups with one call: a status asks about all open databases at the same moment. */
+export class ViewBatches {
+  readonly #send: (node: NodeContact, databases: string[]) => Promise<MemberView[]>;
+  /** The batches that are not sent yet, by node and address. */
+  readonly #open = new Map<string, Batch>();
+
+  constructor(send: (node: NodeContact, databases: string[]) => Promise<MemberView[]>) {
+    this.#send = send;
+  }
+
+  /** @throws QuorateError NOT_IN_GROUP; errors of the call */
+  async view(node: NodeContact, database: string): Promise<MemberView> {
+    const { databases, views } = this.#batchFor(node);
+    const index = databases.push(database) - 1;
+    const view = (await views)[index];
+    if (view?.nodeId !== node.nodeId) {
+      throw new QuorateError('NOT_IN_GROUP', `node ${node.nodeId} is not in a group for database ${database}`);
+    }
+    return view;
+  }
+
+  #batchFor(node: NodeContact): Batch {
+    const key = `${node.nodeId} ${node.host} ${node.port}`;
+    const known = this.#open.get(key);
+    if (known !== undefined && known.databases.length < maxViews) {
+      return known;
+    }
+    const databases: string[] = [];
+    const send = () => {
+      this.#open.delete(key);
+      return this.#send(node, databases);
+    };
+    const batch = { databases, views: Promise.resolve().then(send) };
+    this.#open.set(key, batch);
+    return batch;
+  }
+}
