@@ -6,7 +6,7 @@ import { type Level, pino } from 'pino';
 import { type OptionValues, type ParsedOptions, parseOptions, serverOptions } from '../config/interface.ts';
 import { asQuorateError } from '../errors/interface.ts';
 import { version } from '../node/interface.ts';
-import { createNodeRuntime, type Logger, type Runtime } from '../runtime/interface.ts';
+import { createNodeRuntime, FoldingLogger, type Logger, type Runtime } from '../runtime/interface.ts';
 import { Server, type ServerOptions, serverOptionsOf } from '../server/interface.ts';
 import { tracing } from '../tracing/interface.ts';
 import { outputOptions } from './client-options.ts';
@@ -56,7 +56,9 @@ async function runServer(
   onReady?: (server: Server) => Promise<void>,
 ): Promise<void> {
   const { json, logLevel } = parsed.values;
-  const runtime = createNodeRuntime(createServerLogger(logLevel, json));
+  const logger = createServerLogger(logLevel, json);
+  using folding = new FoldingLogger(logger, context.runtime.timers);
+  const runtime = createNodeRuntime(logLevel === 'debug' ? logger : folding);
   using _warnings = logProcessWarnings(runtime.logger);
   let server: Server | undefined;
   using stop = stopSignal(() => reloadCertificate(server));

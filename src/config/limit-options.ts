@@ -275,6 +275,10 @@ export const replicationLimitOptions = defineOptions('Limits of replication', {
     { default: 500, min: 10, max: minute },
     'How often an upstream reports its position while it has no records to send.',
   ),
+  dedicatedStreams: option.integer(
+    { flag: 'replication-dedicated-streams', default: 8, max: 1_000_000 },
+    'So many replicas of one upstream server have a connection and heartbeats of their own. Further ones share them.',
+  ),
   upstreamTimeoutMs: option.duration(
     { default: 10 * second, min: 100 },
     'Time without a message after which a replica reconnects to its upstream.',

@@ -10,6 +10,7 @@ import { ReplicaHolds } from './export/replica-holds.ts';
 import { DatabaseSource } from './export/replication-source.ts';
 import { runMaintenance, workOnFile } from './file-work.ts';
 import { Leadership, type UpdateOptions } from './leadership/leadership.ts';
+import { Lease } from './leadership/terms.ts';
 import { DatabaseMerging } from './merge/merging.ts';
 import { AckRelay, type AckReport } from './primary/ack-relay.ts';
 import { AppliedWaiters, outcomeOf, type TransactionOutcome } from './replica/applied-waiters.ts';
@@ -108,6 +109,7 @@ export class Database implements AsyncDisposable {
     this.#pulse = new WriterPulse(this.#positions, context.runtime.clock);
     const client = () => this.#client;
     this.#waiters = new AppliedWaiters(context, this.#positions);
+    const lease = new Lease(this.#positions, context.runtime.clock);
     this.#source = new DatabaseSource({
       files: context.runtime.files,
       logDirectory: () => this.#files.logPath,
@@ -118,6 +120,7 @@ export class Database implements AsyncDisposable {
       // Appended records are copied to this thread only while a replica is connected.
       onDemand: (wanted) => this.#send('stream', wanted),
       databaseBytes: () => this.#positions.get('fileBytes') || this.#files.sqliteBytes(),
+      isLeaseExpired: () => this.settings.role === 'primary' && !lease.isValid,
       bytesAt: (txId) => client().call('bytesAt', txId),
       offerDirect: (request) => client().call('offerDirect', request),
       holds: () => this.#holds,

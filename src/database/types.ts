@@ -296,6 +296,8 @@ export interface ReplicationSource {
   countsNodesOnly(): boolean;
   /** Whether the settings require acknowledgements and the database has not degraded. */
   asksForAcks(): boolean;
+  /** Whether it is a primary whose lease has ended, so that another one may have later transactions. Absent without leases. */
+  isLeaseExpired?(): boolean;
   /** Lets a replica connect to the writer's thread; see `DirectReplicas`. Absent if that is impossible. */
   offerDirect?(request: DirectRequest): Promise<DirectInvitation>;
 }

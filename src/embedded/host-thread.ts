@@ -21,7 +21,7 @@ import {
   sharePath,
   version,
 } from '../node/interface.ts';
-import { acceptProcesses, createNodeRuntime, type ProcessLink, Schedule } from '../runtime/interface.ts';
+import { acceptProcesses, createNodeRuntime, FoldingLogger, type ProcessLink, Schedule } from '../runtime/interface.ts';
 import {
   dialable,
   GrpcServer,
@@ -75,9 +75,8 @@ function postAll(message: HostMessage): void {
   }
 }
 
-const runtime = createNodeRuntime(
-  forwardingLogger((entry) => application.postMessage({ kind: 'log', entry } satisfies HostMessage)),
-);
+const forwarding = forwardingLogger((entry) => application.postMessage({ kind: 'log', entry } satisfies HostMessage));
+const runtime = createNodeRuntime(new FoldingLogger(forwarding, createNodeRuntime().timers));
 
 function postRole(event: RoleEvent): void {
   application.postMessage({ kind: 'role', event } satisfies HostMessage);

@@ -1,4 +1,12 @@
-import { type ChannelOptions, type ClientOptions, connectivityState, Metadata, type ServiceError } from '@grpc/grpc-js';
+import {
+  Channel,
+  ChannelCredentials,
+  type ChannelOptions,
+  type ClientOptions,
+  connectivityState,
+  Metadata,
+  type ServiceError,
+} from '@grpc/grpc-js';
 import { QuorateError } from '../errors/interface.ts';
 import type { Position } from '../position/interface.ts';
 import {
@@ -30,7 +38,7 @@ import {
   UsersClient,
   VerificationClient,
 } from '../proto/interface.ts';
-import { errorFromGrpc } from '../replication/interface.ts';
+import { type ConnectionPool, errorFromGrpc, type PooledConnection } from '../replication/interface.ts';
 import { type Clock, createNodeRuntime } from '../runtime/interface.ts';
 import type { Statement, TransactionPragmas } from '../sqlite/interface.ts';
 import { type ConnectionSecurity, channelSecurity } from '../tls/interface.ts';
@@ -77,6 +85,8 @@ export interface NodeClientOptions {
   readonly clock?: Clock | undefined;
   /** Default: plain text, allowed only on this machine. */
   readonly security?: ConnectionSecurity | undefined;
+  /** For short-lived clients that share their connections. Default: it has a channel of its own. */
+  readonly connections?: ConnectionPool | undefined;
 }
 
 export interface ExecuteOptions {
@@ -128,16 +138,22 @@ export class NodeClient implements Disposable {
   readonly publications: RemotePublications;
   readonly recovery: RemoteRecovery;
   readonly #clock: Clock;
+  readonly #pooled: PooledConnection | undefined;
 
   /** @throws QuorateError INVALID_ARGUMENT for plain text to another machine; TLS_FAILED, IO_ERROR */
   constructor(options: NodeClientOptions) {
     const { host, port, token, security } = options;
     this.#clock = options.clock ?? createNodeRuntime().clock;
     const address = `${host.includes(':') ? `[${host}]` : host}:${port}`;
-    const { credentials, options: secureOptions } = channelSecurity(host, security);
-    this.#admin = new AdminClient(address, credentials, { ...channelOptions, ...secureOptions });
-    // One TCP connection for all services.
-    const shared = { ...channelOptions, channelOverride: this.#admin.getChannel() };
+    const settings = (): ConstructorParameters<typeof Channel> => {
+      const secure = channelSecurity(host, security);
+      return [address, secure.credentials, { ...channelOptions, ...secure.options }];
+    };
+    this.#pooled = options.connections?.take(address, settings);
+    // One TCP connection for all services. Its channel has the real credentials.
+    const shared = { channelOverride: this.#pooled?.channel ?? new Channel(...settings()) };
+    const credentials = ChannelCredentials.createInsecure();
+    this.#admin = new AdminClient(address, credentials, shared);
     this.#query = new QueryClient(address, credentials, shared);
     this.#replication = new ReplicationClient(address, credentials, shared);
     this.verification = new RemoteVerification(
@@ -383,6 +399,10 @@ export class NodeClient implements Disposable {
   }
 
   [Symbol.dispose](): void {
+    if (this.#pooled !== undefined) {
+      this.#pooled.release();
+      return;
+    }
     this.#query.close();
     this.#replication.close();
     this.verification.close();

@@ -9,6 +9,8 @@ import type {
 } from '../database/interface.ts';
 import type { QuorateError } from '../errors/interface.ts';
 import {
+  type CoalescedHeartbeats,
+  type DirectBudget,
   type GrpcReplicationTransport,
   type NamedReplica,
   type ReplicatorStatus,
@@ -37,6 +39,8 @@ export interface NodeServices {
   /** Run the writers of all databases. */
   readonly threads: DataThreads;
   readonly transport: GrpcReplicationTransport;
+  readonly heartbeats: CoalescedHeartbeats;
+  readonly directBudget: DirectBudget;
   /** Of all replicas here. */
   readonly scrubbers: Set<Scrubber>;
   /** Taken by replicas that copy a snapshot. */

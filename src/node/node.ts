@@ -8,7 +8,7 @@ import type {
   ListDatabasesResponse,
   StatusResponse,
 } from '../proto/interface.ts';
-import { GrpcReplicationTransport } from '../replication/interface.ts';
+import { CoalescedHeartbeats, DirectBudget, GrpcReplicationTransport } from '../replication/interface.ts';
 import { type Runtime, Slots } from '../runtime/interface.ts';
 import { cutsTextAtNul } from '../sqlite/interface.ts';
 import {
@@ -91,6 +91,8 @@ export class Node implements AsyncDisposable {
   readonly open: OpenDatabases;
   /** Replicas on other nodes that wait for changes without a stream of their own. */
   readonly waiting: WaitingReplicas;
+  /** Sends the heartbeats of quiet streams to other nodes. */
+  readonly heartbeats: CoalescedHeartbeats;
   /** Taken by replicas here that copy a snapshot. */
   readonly copies: Slots;
   readonly #upstreamChanges: ChangesOfUpstreams;
@@ -156,8 +158,9 @@ export class Node implements AsyncDisposable {
     });
     this.copies = new Slots(options.replicationLimits.maxSnapshotCopies);
     this.open = new OpenDatabases(runtime, openLimits(limits));
-    this.waiting = new WaitingReplicas((name) => this.databases.find(name));
+    this.waiting = this.#newWaitingReplicas();
     const { replicationLimits } = options;
+    this.heartbeats = new CoalescedHeartbeats(runtime.timers, replicationLimits.heartbeatIntervalMs);
     this.#upstreamChanges = new ChangesOfUpstreams({ runtime, transport: this.#transport, limits: replicationLimits });
     this.writers = new WriterWatch({ runtime, databases: this.open, timeoutMs: limits.writerStallTimeoutMs });
     this.backupPeers = this.#newBackupPeers();
@@ -217,6 +220,14 @@ export class Node implements AsyncDisposable {
     return new BackupPeers({ runtime, nodeId: identity.nodeId, upstreams, groups: () => this.#groups });
   }
 
+  #newWaitingReplicas(): WaitingReplicas {
+    return new WaitingReplicas({
+      timers: this.runtime.timers,
+      find: (name) => this.databases.find(name),
+      membership: (name) => this.#groups?.find(name),
+    });
+  }
+
   #newBackupTester(): BackupTester {
     const { runtime, options } = this;
     return new BackupTester({
@@ -240,6 +251,8 @@ export class Node implements AsyncDisposable {
       directory: this.#directory,
       transport: this.#transport,
       scrubbers: new Set(),
+      heartbeats: this.heartbeats,
+      directBudget: new DirectBudget(runtime.clock),
       upstreams,
       writers,
       signal: this.#signal,

@@ -23,8 +23,10 @@ import type {
 import { type Runtime, Schedule } from '../runtime/interface.ts';
 import { latestOperation } from '../sqlite/interface.ts';
 import { counts } from './acknowledgements.ts';
+import type { CoalescedHeartbeats } from './coalesced-heartbeats.ts';
 import { commonPosition, genesisPosition } from './common-position.ts';
 import { compressedLogShare, compressRecords } from './compression.ts';
+import type { DirectBudget } from './direct/direct-budget.ts';
 import { DirectPath } from './direct/direct-path.ts';
 import { checkPromised, checkReadable, checkRepaired, commonVersion, latestOperationOf } from './handshake.ts';
 import { commitNoticeMs, lingerMs, maxMessageTraces } from './limits.ts';
@@ -55,6 +57,10 @@ export interface ExportSessionOptions {
   readonly onHigherTerm?: ((term: number) => void) | undefined;
   /** See ExporterOptions. */
   readonly lastRepair?: (() => RepairPoint | undefined) | undefined;
+  /** See ExporterOptions. */
+  readonly heartbeats?: CoalescedHeartbeats | undefined;
+  /** See ExporterOptions. */
+  readonly directBudget?: DirectBudget | undefined;
   /** Called when the replica has made progress; throws if its identity belongs to another user. */
   readonly onProgress: () => void;
 }
@@ -94,6 +100,7 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
   #wake: (() => void) | undefined;
   readonly #schedule: Schedule;
   #unsubscribe: () => void = () => {};
+  #stopCoalescing: () => void = () => {};
 
   constructor(options: ExportSessionOptions) {
     this.#options = options;
@@ -256,6 +263,7 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
     this.#ended = true;
     this.#direct?.end();
     this.#unsubscribe();
+    this.#stopCoalescing();
     this.#schedule[Symbol.dispose]();
     this.#wake?.();
     this.#options.onEnd();
@@ -276,17 +284,17 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
     this.#direct = this.#directPath(start);
     this.#unsubscribe = source.subscribe(() => this.#wake?.());
     this.#send({ $case: 'started', value: this.#started(commonVersion(start), from) });
-    this.#scheduleHeartbeat();
+    this.#scheduleHeartbeats(start);
     await this.#stream();
   }
 
   /** Undefined for replicas that do not support it, or that must not get all kinds of records. */
   #directPath(start: ExportStart): DirectPath | undefined {
-    const { source, runtime, directAddress: address } = this.#options;
+    const { source, runtime, directAddress: address, directBudget: budget } = this.#options;
     const mayConnect = start.acceptsDirect === true && !this.refreshes && latestOperationOf(start) >= latestOperation;
     return address === undefined || source.offerDirect === undefined || !mayConnect
       ? undefined
-      : new DirectPath({ source, runtime, address, offer: (value) => this.#send({ $case: 'direct', value }) });
+      : new DirectPath({ source, runtime, address, budget, offer: (value) => this.#send({ $case: 'direct', value }) });
   }
 
   async #agree(start: ExportStart): Promise<LogPosition> {
@@ -350,12 +358,32 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
     this.#commitDueMs = undefined;
   }
 
-  #scheduleHeartbeat(): void {
-    this.#schedule.every(this.#options.limits.heartbeatIntervalMs, () => {
-      if (this.#writable && this.#hasNews()) {
-        this.#send({ $case: 'heartbeat', value: this.#heartbeat() });
-      }
-    });
+  #scheduleHeartbeats({ coalescing }: ExportStart): void {
+    const { limits, heartbeats, user } = this.#options;
+    const sendHeartbeat = () => this.#sendHeartbeat();
+    if (coalescing === undefined || heartbeats === undefined) {
+      this.#schedule.every(limits.heartbeatIntervalMs, sendHeartbeat);
+    } else if (!this.#ended) {
+      const { streamId, number } = coalescing;
+      const session = { number, sendHeartbeat, quietTxId: () => this.#quietTxId() };
+      this.#stopCoalescing = heartbeats.add({ user: user.name, streamId }, session);
+    }
+  }
+
+  /** A heartbeat tells the replica that it is current. A primary whose lease has expired does not know that. */
+  #sendHeartbeat(): void {
+    if (this.#writable && !this.#options.source.isLeaseExpired?.() && this.#hasNews()) {
+      this.#send({ $case: 'heartbeat', value: this.#heartbeat() });
+    }
+  }
+
+  /** See `CoalescedSession`. */
+  #quietTxId(): number | undefined {
+    const { source } = this.#options;
+    const { tip, commit, term } = source.positions();
+    const hasAll = this.#appliedTxId === tip && commit === tip && source.cutCount() === this.#cutCount;
+    const isKnown = hasAll && this.#said.term === term && this.#said.counts === this.#counts();
+    return isKnown && !source.isLeaseExpired?.() ? tip : undefined;
   }
 
   /** Whether a heartbeat would say more than the records that were sent since the last one. */
@@ -382,6 +410,7 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
   /** Lets the replica connect directly while clients wait for it first. What that connection has lost is sent here. */
   async #arrangeDirect(direct: DirectPath): Promise<void> {
     const { source, awaited, isFirst } = this.#options;
+    direct.noteTip(source.positions().tip);
     if (!isFirst()) {
       direct.end();
     } else if (awaited() === 'this' && source.awaitedCount() === 1) {

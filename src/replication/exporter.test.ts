@@ -1,10 +1,11 @@
 import assert from 'node:assert/strict';
-import { test } from 'node:test';
+import { type TestContext, test } from 'node:test';
 import { defaultReplicationLimits } from '../config/interface.ts';
 import type { ConnectedReplicas, ReplicationSource, ReplicaUser } from '../database/interface.ts';
 import { QuorateError } from '../errors/interface.ts';
 import type { ExportTxRequest, ExportTxResponse } from '../proto/interface.ts';
 import { createNodeRuntime } from '../runtime/interface.ts';
+import { CoalescedHeartbeats } from './coalesced-heartbeats.ts';
 import { Exporter } from './exporter.ts';
 import type { AttachedReplica } from './types.ts';
 
@@ -19,6 +20,7 @@ async function exporterWithReplicas(scheduled: readonly string[] = []) {
   const state = {
     ...{ members: [] as string[], nodesOnly: false, cuts: 0, path: ['me/shop'] as readonly string[], tip: 7 },
     waiting: [] as AttachedReplica[],
+    isLeaseExpired: false,
   };
   const source: ReplicationSource = {
     databaseId: new Uint8Array(16),
@@ -35,6 +37,7 @@ async function exporterWithReplicas(scheduled: readonly string[] = []) {
     countsNodesOnly: () => state.nodesOnly,
     traces: () => [],
     asksForAcks: () => true,
+    isLeaseExpired: () => state.isLeaseExpired,
     cutCount: () => state.cuts,
     firstTxId: () => 1,
     logBytes: () => 0,
@@ -54,7 +57,7 @@ async function exporterWithReplicas(scheduled: readonly string[] = []) {
     exporter.accept(peer, 'somewhere', userOf(name)).onMessage(startOf(name, scheduled.includes(name)));
   }
   await new Promise((resolve) => setImmediate(resolve));
-  return { exporter, counted, connected, sent, state };
+  return { source, exporter, counted, connected, sent, state };
 }
 
 /** In berlin is a node of the cluster. */
@@ -154,4 +157,68 @@ test('every replica is told first of all whom its upstream follows, and again wh
   state.path = ['me/shop', 'up/shop'];
   exporter.pathChanged();
   assert.deepEqual(paths().slice(2), ['me/shop up/shop', 'me/shop up/shop']);
+});
+
+/** A replica that accepts coalesced heartbeats. `beat` returns what it gets in the next interval. */
+async function coalescingReplica(t: TestContext) {
+  const { source, state } = await exporterWithReplicas();
+  t.mock.timers.enable({ apis: ['setTimeout'] });
+  const runtime = createNodeRuntime();
+  const limits = defaultReplicationLimits;
+  const heartbeats = new CoalescedHeartbeats(runtime.timers, limits.heartbeatIntervalMs);
+  const heard: string[] = [];
+  const peer = { send: ({ message }: ExportTxResponse) => heard.push(`own ${message?.$case}`) > 0, end: () => {} };
+  const exporter = new Exporter({ source, limits, runtime, maxReplicas: 1, heartbeats });
+  const session = exporter.accept(peer, 'somewhere', userOf('rome'));
+  const { message } = startOf('rome', false);
+  assert.ok(message?.$case === 'start');
+  const coalescing = { streamId: 'stream', number: 3 };
+  session.onMessage({ message: { $case: 'start', value: { ...message.value, coalescing } } });
+  await new Promise(setImmediate);
+  return {
+    state,
+    session,
+    acknowledge: (appliedTxId: number) =>
+      session.onMessage({ message: { $case: 'acknowledgement', value: { durableTxId: 7, appliedTxId } } }),
+    connect: (user: string) =>
+      heartbeats.connect({ user, streamId: 'stream' }, (quiet) => heard.push(`${user} ${JSON.stringify(quiet)}`) > 0),
+    beat: () => {
+      heard.length = 0;
+      t.mock.timers.tick(limits.heartbeatIntervalMs);
+      return [...heard];
+    },
+  };
+}
+
+const ownHeartbeat = ['own heartbeat'];
+const coalescedHeartbeat = ['rome [{"number":3,"txId":7}]'];
+
+test('a heartbeat is coalesced only while it says nothing new, and only on a stream of the same user', async (t) => {
+  const { state, session, acknowledge, connect, beat } = await coalescingReplica(t);
+  acknowledge(7);
+  connect('paris');
+  assert.deepEqual(beat(), ownHeartbeat);
+  const disconnect = connect('rome');
+  assert.deepEqual(beat(), coalescedHeartbeat);
+  state.members = ['paris'];
+  assert.deepEqual([beat(), beat()], [ownHeartbeat, coalescedHeartbeat]);
+  acknowledge(6);
+  assert.deepEqual(beat(), ownHeartbeat);
+  acknowledge(7);
+  disconnect();
+  assert.deepEqual(beat(), ownHeartbeat);
+  connect('rome');
+  session.onEnd(undefined);
+  assert.deepEqual(beat(), []);
+});
+
+test('a primary whose lease has expired sends no heartbeats until the lease is renewed', async (t) => {
+  const { state, acknowledge, connect, beat } = await coalescingReplica(t);
+  acknowledge(7);
+  state.isLeaseExpired = true;
+  assert.deepEqual(beat(), []);
+  connect('rome');
+  assert.deepEqual(beat(), []);
+  state.isLeaseExpired = false;
+  assert.deepEqual(beat(), coalescedHeartbeat);
 });

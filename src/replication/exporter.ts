@@ -10,6 +10,8 @@ import { QuorateError } from '../errors/interface.ts';
 import type { ExportSnapshotRequest, ExportTxRequest, ExportTxResponse, NodeVersions } from '../proto/interface.ts';
 import type { Runtime } from '../runtime/interface.ts';
 import { Acknowledgements, connectedReplicas, counts, FastestReplicas, type NamedReplica } from './acknowledgements.ts';
+import type { CoalescedHeartbeats } from './coalesced-heartbeats.ts';
+import type { DirectBudget } from './direct/direct-budget.ts';
 import { type AwaitedReplica, ExportSession } from './export-session.ts';
 import { exportSnapshot, type SnapshotExportOptions } from './snapshot-export.ts';
 import type { AttachedReplica, ChannelListener, MessageChannel } from './types.ts';
@@ -37,6 +39,10 @@ export interface ExporterOptions {
   readonly onHigherTerm?: ((term: number) => void) | undefined;
   /** The last repair that the content includes. Replicas without it must copy a snapshot. */
   readonly lastRepair?: (() => RepairPoint | undefined) | undefined;
+  /** Shared by the databases of a node. Default: each session sends its own heartbeats. */
+  readonly heartbeats?: CoalescedHeartbeats | undefined;
+  /** Shared by the databases of a node. Default: no limit. */
+  readonly directBudget?: DirectBudget | undefined;
   /** Called when a replica has got all of a snapshot of this database. */
   readonly onSnapshotSent?: ((replicaId: string) => void) | undefined;
 }

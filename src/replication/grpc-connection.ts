@@ -26,7 +26,7 @@ const channelOptions: ChannelOptions = {
   'grpc.max_receive_message_length': 16 * 1024 * 1024,
   'grpc-node.flow_control_window': 4 * 1024 * 1024,
   'grpc.enable_retries': 0,
-  // Each session has its own connection, so that a backoff does not delay other sessions.
+  // Each channel has its own connection, so that the backoff of one does not delay others.
   'grpc.use_local_subchannel_pool': 1,
 };
 
@@ -36,7 +36,7 @@ export function bearer(token: string): Metadata {
   return metadata;
 }
 
-function address({ host, port }: Pick<Upstream, 'host' | 'port'>): string {
+export function addressOf({ host, port }: Pick<Upstream, 'host' | 'port'>): string {
   return host.includes(':') ? `[${host}]:${port}` : `${host}:${port}`;
 }
 
@@ -46,7 +46,7 @@ export function upstreamChannel(
   security: ConnectionSecurity | undefined,
 ): [address: string, credentials: ChannelCredentials, options: ChannelOptions] {
   const { credentials, options } = channelSecurity(upstream.host, security);
-  return [address(upstream), credentials, { ...channelOptions, ...options }];
+  return [addressOf(upstream), credentials, { ...channelOptions, ...options }];
 }
 
 /** The trailer that carries code, message, hint and details as JSON; plain gRPC clients still get status and message. */

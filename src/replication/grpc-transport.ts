@@ -1,4 +1,4 @@
-import { type ClientDuplexStream, Metadata } from '@grpc/grpc-js';
+import { Channel, type ClientDuplexStream, credentials, Metadata } from '@grpc/grpc-js';
 import type { FrameChannel, Upstream } from '../database/interface.ts';
 import { asQuorateError, QuorateError } from '../errors/interface.ts';
 import {
@@ -12,10 +12,11 @@ import {
   ReplicationClient,
   ReplicationService,
 } from '../proto/interface.ts';
-import { type Clock, type IssuedToken, SharedTokens } from '../runtime/interface.ts';
+import { type Clock, createNodeRuntime, type IssuedToken, SharedTokens } from '../runtime/interface.ts';
 import type { ConnectionSecurity } from '../tls/interface.ts';
+import type { ConnectionPool, PooledConnection } from './connection-pool.ts';
 import { connectDirectly } from './direct/direct-connection.ts';
-import { bearer, errorFromGrpc, errorFromUpstream, upstreamChannel } from './grpc-connection.ts';
+import { addressOf, bearer, errorFromGrpc, errorFromUpstream, upstreamChannel } from './grpc-connection.ts';
 import { receiveSnapshot } from './threaded-snapshot.ts';
 import type {
   ChannelListener,
@@ -29,6 +30,9 @@ import type {
 /** Time limit for logins and other short calls, in milliseconds. */
 const shortCallMs = 10_000;
 
+/** How long an upstream has to end a stream on a shared connection before the stream is reset, in milliseconds. */
+const closingMs = 5_000;
+
 interface GrpcTransportOptions {
   readonly clock: Clock;
   /** TLS settings for all connections. Without them, connections use plain text, which is only allowed on this machine. */
@@ -37,6 +41,8 @@ interface GrpcTransportOptions {
   readonly refusedRetryMs: number;
   /** Source of tokens. Default: logins through this transport. */
   readonly tokens?: TokenSource | undefined;
+  /** Connections for streams. Default: each stream has its own. */
+  readonly connections?: ConnectionPool | undefined;
 }
 
 /** Replication over gRPC, authenticated as the user of each upstream. */
@@ -44,8 +50,10 @@ export class GrpcReplicationTransport implements ReplicationTransport, SnapshotT
   readonly #clock: Clock;
   readonly security: ConnectionSecurity | undefined;
   readonly tokens: TokenSource;
+  readonly connections: ConnectionPool | undefined;
 
-  constructor({ clock, security, refusedRetryMs, tokens }: GrpcTransportOptions) {
+  constructor({ clock, security, refusedRetryMs, tokens, connections }: GrpcTransportOptions) {
+    this.connections = connections;
     this.#clock = clock;
     this.security = security;
     const logIn = (upstream: Upstream) => this.#logIn(upstream);
@@ -157,7 +165,7 @@ class GrpcStream<Out, In> implements MessageChannel<Out> {
   readonly #start: StreamCall<Out, In>;
   readonly #transport: GrpcReplicationTransport;
   readonly #early: Out[] = [];
-  #client: ReplicationClient | undefined;
+  #connection: PooledConnection | undefined;
   #call: ClientDuplexStream<Out, In> | undefined;
   #ended = false;
 
@@ -177,16 +185,30 @@ class GrpcStream<Out, In> implements MessageChannel<Out> {
     if (this.#ended) {
       return;
     }
-    this.#client = new ReplicationClient(...upstreamChannel(this.#upstream, this.#transport.security));
-    const call = this.#start(this.#client, bearer(token));
+    const connection = this.#takeConnection();
+    this.#connection = connection;
+    // The channel has the address and the credentials.
+    const client = new ReplicationClient('', credentials.createInsecure(), { channelOverride: connection.channel });
+    const call = this.#start(client, bearer(token));
     this.#call = call;
-    call.on('data', (message: In) => this.#listener.onMessage(message));
-    call.on('drain', () => this.#listener.onDrain());
+    call.on('status', () => connection.release());
+    call.on('data', (message: In) => this.#ended || this.#listener.onMessage(message));
+    call.on('drain', () => this.#ended || this.#listener.onDrain());
     call.on('error', (error) => this.#refuse(errorFromUpstream(error), token));
     call.on('end', () => this.#finish(undefined));
     for (const request of this.#early.splice(0)) {
       call.write(request);
     }
+  }
+
+  #takeConnection(): PooledConnection {
+    const { connections, security } = this.#transport;
+    const settings = () => upstreamChannel(this.#upstream, security);
+    if (connections !== undefined) {
+      return connections.take(addressOf(this.#upstream), settings);
+    }
+    const channel = new Channel(...settings());
+    return { channel, retire: () => {}, release: () => channel.close() };
   }
 
   send(request: Out): boolean {
@@ -208,10 +230,21 @@ class GrpcStream<Out, In> implements MessageChannel<Out> {
     this.#call?.resume();
   }
 
-  end(_error?: QuorateError): void {
+  end(error?: QuorateError): void {
+    const call = this.#call;
+    const isOpen = !this.#ended && call !== undefined;
     this.#ended = true;
-    this.#call?.cancel();
-    this.#client?.close();
+    if (error?.details?.['isSilent'] === true) {
+      this.#connection?.retire();
+    } else if (isOpen && this.#transport.connections !== undefined) {
+      // An HTTP/2 server closes a connection on which more than 33 streams a second are reset, and with it all other streams.
+      const timer = createNodeRuntime().timers.after(closingMs, () => call.cancel());
+      call.once('status', () => timer.cancel());
+      call.resume().end();
+      return;
+    }
+    call?.cancel();
+    this.#connection?.release();
   }
 
   /** An expired token does not mean that the password is wrong; the next attempt logs in with it. */
@@ -231,7 +264,7 @@ class GrpcStream<Out, In> implements MessageChannel<Out> {
       return;
     }
     this.#ended = true;
-    this.#client?.close();
+    this.#connection?.release();
     this.#listener.onEnd(error);
   }
 }

@@ -1,6 +1,9 @@
 /** Interface of the `replication` layer: following a database, and serving replicas. */
 export { connectedReplicas, type NamedReplica } from './acknowledgements.ts';
+export { CoalescedHeartbeats } from './coalesced-heartbeats.ts';
 export { type ForkPoint, findForkPoint, type HashedHistory } from './common-position.ts';
+export { ConnectionPool, type PooledConnection } from './connection-pool.ts';
+export { DirectBudget } from './direct/direct-budget.ts';
 export { Exporter, type ExporterOptions } from './exporter.ts';
 export { connectionReason, errorFromGrpc, errorToGrpc, isConnected, provesRefusal } from './grpc-connection.ts';
 export { GrpcReplicationTransport } from './grpc-transport.ts';
@@ -18,6 +21,7 @@ export type {
   ChangeWait,
   ChannelListener,
   ExportStream,
+  HeartbeatSubscription,
   LagReport,
   MessageChannel,
   RefreshStatus,
@@ -26,5 +30,6 @@ export type {
   ReplicatorStatus,
   SnapshotProgress,
   SnapshotTransport,
+  StreamSharing,
   UpstreamDirectory,
 } from './types.ts';

@@ -76,6 +76,11 @@ export class LagMeter {
     this.#upstreamMoved(commitTxId);
   }
 
+  /** A coalesced heartbeat has said that this transaction is still the upstream's last one. */
+  heardQuiet(txId: number): void {
+    this.heard({ tipTxId: txId, commitTxId: txId, unsentBytes: 0, counts: this.#counts });
+  }
+
   arrived(sizeBytes: number, commitTxId: number): void {
     this.#unsentBytes = Math.max(0, this.#unsentBytes - sizeBytes);
     this.#arrivedBytes += sizeBytes;

@@ -30,7 +30,7 @@ import { DirectConnection, ReceivedRecords } from './direct/direct-connection.ts
 import { checkPath, commonVersion, latestTermOf, protocolVersions } from './handshake.ts';
 import { type LagMeter, newLagMeter } from './lag-meter.ts';
 import { acknowledgeMs, maxMessageTraces } from './limits.ts';
-import type { ChannelListener, ExportStream } from './types.ts';
+import type { ChannelListener, CoalescedStream, ExportStream } from './types.ts';
 
 export interface ReplicaIdentity {
   /** Acknowledgements are counted by this id. */
@@ -67,6 +67,8 @@ export interface ReplicaSessionOptions {
   readonly indirectReplicas?: readonly IndirectReplica[] | undefined;
   /** See `ExportStart`. Absent if the replica cannot take part in repairs. */
   readonly repairGeneration?: number | undefined;
+  /** Absent if all heartbeats must arrive on this stream. */
+  readonly coalesced?: CoalescedStream | undefined;
   /** Connects to the writer of the upstream. Absent if that is impossible. */
   readonly openDirect?: ((offer: DirectOffer, listener: FrameListener) => FrameChannel) | undefined;
   /** Called with the replica ids of the upstream and of its upstreams, and with its versions; with none when it is refused as a loop. */
@@ -127,7 +129,7 @@ export class ReplicaSession implements ChannelListener<ExportTxResponse> {
 
   /** Starts on a channel whose messages go to this session. */
   async start(channel: ExportStream): Promise<void> {
-    const { sink, database, identity, wantsSnapshot = false } = this.#options;
+    const { sink, database, identity, wantsSnapshot = false, coalesced } = this.#options;
     this.#channel = channel;
     this.#watch();
     try {
@@ -152,6 +154,7 @@ export class ReplicaSession implements ChannelListener<ExportTxResponse> {
         indirectReplicas: [...(this.#options.indirectReplicas ?? [])],
         repairGeneration: this.#options.repairGeneration,
         acceptsDirect: this.#options.openDirect !== undefined,
+        coalescing: coalesced && { streamId: coalesced.streamId, number: coalesced.number },
       };
       this.#send({ $case: 'start', value: start });
     } catch (error) {
@@ -447,20 +450,32 @@ export class ReplicaSession implements ChannelListener<ExportTxResponse> {
     this.#writable = this.#channel?.send({ message }) ?? false;
   }
 
-  /** Treats an upstream without a heartbeat for too long as dead, even if its socket is open. */
+  /**
+   * Treats an upstream without a heartbeat for too long as dead, even if its socket is open. This thread must have been free during the
+   * last quarter of that time, or messages of the upstream may still be unread.
+   */
   #watch(): void {
     const { runtime, limits } = this.#options;
-    const waitMs = limits.upstreamTimeoutMs / 4;
-    let dueMs = runtime.clock.monotonicMs() + waitMs;
-    this.#schedule.every(waitMs, () => {
-      const nowMs = runtime.clock.monotonicMs();
-      // If this thread itself was busy, messages of the upstream may still be unread.
-      const isLate = nowMs - dueMs > waitMs;
-      dueMs = nowMs + waitMs;
-      if (nowMs - this.#heardAtMs > limits.upstreamTimeoutMs && !isLate) {
-        this.end(new QuorateError('UNAVAILABLE', `no heartbeat from the upstream for ${limits.upstreamTimeoutMs} ms`));
+    const { upstreamTimeoutMs } = limits;
+    const quarterMs = upstreamTimeoutMs / 4;
+    const untilLastQuarterMs = upstreamTimeoutMs - quarterMs - this.#silenceMs;
+    const watchedAtMs = runtime.clock.monotonicMs();
+    this.#schedule.after(untilLastQuarterMs > 0 ? Math.ceil(untilLastQuarterMs) : quarterMs, () => {
+      const wasFree = untilLastQuarterMs <= 0 && runtime.clock.monotonicMs() - watchedAtMs <= 2 * quarterMs;
+      if (wasFree && this.#silenceMs >= upstreamTimeoutMs) {
+        const message = `no heartbeat from the upstream for ${upstreamTimeoutMs} ms`;
+        this.end(new QuorateError('UNAVAILABLE', message, { details: { isSilent: true } }));
+      } else {
+        this.#watch();
       }
     });
+  }
+
+  get #silenceMs(): number {
+    const { runtime, coalesced } = this.#options;
+    const coalescedAtMs =
+      coalesced === undefined ? Number.NEGATIVE_INFINITY : Number(Atomics.load(coalesced.heardAtMs, 0));
+    return runtime.clock.monotonicMs() - Math.max(this.#heardAtMs, coalescedAtMs);
   }
 }
 

@@ -13,10 +13,12 @@ import { Seeding } from './seeding.ts';
 import { feedSession, localSession, type OpenSession, type SessionListener } from './session-feed.ts';
 import type {
   ChangeWait,
+  CoalescedStream,
   ReplicationTransport,
   ReplicatorState,
   ReplicatorStatus,
   SnapshotTransport,
+  StreamSharing,
 } from './types.ts';
 
 export interface ReplicatorOptions {
@@ -42,10 +44,14 @@ export interface ReplicatorOptions {
   readonly onUpstreamPath?: ((path: readonly string[], versions?: NodeVersions) => void) | undefined;
   /** For an upstream that is closed while it is not used. */
   readonly changes?: ChangeWait | undefined;
+  /** Without it, the replica has its own connection and heartbeats. */
+  readonly sharing?: StreamSharing | undefined;
   /** Whether no other replica has given the same reason lately: all of an upstream lose their connections together. Default: always */
   readonly isNews?: ((reason: string) => boolean) | undefined;
   /** Whether the replica had everything when it was closed, so that it begins with `changes`. Default: false */
   readonly isCurrent?: boolean | undefined;
+  /** Whether its acknowledgements counted then. Default: false */
+  readonly wasSync?: boolean | undefined;
   /** See ReplicaSessionOptions. */
   readonly latestOperation?: (() => number) | undefined;
   /** See ReplicaSessionOptions. Call `reportReplicas` when they may have changed. */
@@ -105,9 +111,16 @@ export class Replicator implements AsyncDisposable {
   #reported: readonly IndirectReplica[];
   /** Aborted to end the current session or wait, and to connect again at once. */
   #reconnect = new AbortController();
+  /** Defined while the replica shares its connection and its heartbeats with others. */
+  #sharing: StreamSharing | undefined;
+  /** Whether its acknowledgements counted when its last stream ended. */
+  #wasSync: boolean;
+  /** Lets the next replica reconnect. */
+  #endTurn: () => void = () => {};
 
   constructor(options: ReplicatorOptions) {
     this.#options = options;
+    this.#wasSync = options.wasSync ?? false;
     this.#reported = options.indirectReplicas?.() ?? [];
     this.#lag = newLagMeter(options.runtime.clock, options.limits);
     const { runtime, limits } = options;
@@ -143,7 +156,7 @@ export class Replicator implements AsyncDisposable {
       retries: this.#retries,
       snapshot: progress && { ...progress, source: snapshots?.transport.backup },
       lastError: this.#lastError,
-      ...(this.#state === 'idle' && this.#options.changes?.status()),
+      ...(this.#state === 'idle' && { ...this.#options.changes?.status(), isSync: this.#wasSync }),
     };
   }
 
@@ -165,6 +178,7 @@ export class Replicator implements AsyncDisposable {
     this.#schedule[Symbol.dispose]();
     this.#session?.end();
     await this.#running;
+    this.#endTurn();
     this.#enter('stopped', 'stopped by this node');
   }
 
@@ -173,20 +187,34 @@ export class Replicator implements AsyncDisposable {
     if (isCurrent) {
       await this.#awaitChanges(changes);
     }
+    while (await this.#followUntilIdle()) {
+      await this.#awaitChanges(changes);
+    }
+  }
+
+  /** Runs one session after the other. Returns true when the upstream has closed the database, and false when the replicator stops. */
+  async #followUntilIdle(): Promise<boolean> {
+    if (this.#schedule.hasEnded) {
+      return false;
+    }
+    const { changes, sharing } = this.#options;
+    using place = sharing?.join();
+    this.#sharing = place?.isShared ? sharing : undefined;
     while (!this.#schedule.hasEnded) {
       const error = await this.#attempt();
       if (error.code === 'DATABASE_IDLE' && changes !== undefined) {
-        await this.#awaitChanges(changes);
-        continue;
+        this.#wasSync = this.#lag.upstream.counts;
+        return true;
       }
       if (error.code === 'UNAVAILABLE' && this.#reconnect.signal.aborted) {
         continue;
       }
       if (this.#schedule.hasEnded || !(await this.#pause(await this.#explained(error)))) {
-        return;
+        break;
       }
       this.#retries += 1;
     }
+    return false;
   }
 
   async #awaitChanges(changes: ChangeWait | undefined): Promise<void> {
@@ -270,8 +298,10 @@ export class Replicator implements AsyncDisposable {
     this.#openedAtMs = this.#options.runtime.clock.nowMs();
     this.#reported = this.#options.indirectReplicas?.() ?? [];
     this.#reconnect = new AbortController();
+    using heartbeats = this.#subscribe();
     const options = {
       ...this.#options,
+      coalesced: heartbeats?.stream,
       indirectReplicas: this.#reported,
       lag: this.#lag,
       acceptsSnapshot: snapshots !== undefined,
@@ -301,6 +331,7 @@ export class Replicator implements AsyncDisposable {
     } catch (error) {
       return asQuorateError(error);
     } finally {
+      this.#endTurn();
       // The path of an upstream stays valid after a lost connection, but not if the upstream never answered.
       if (!reached) {
         onUpstreamPath?.([]);
@@ -308,7 +339,25 @@ export class Replicator implements AsyncDisposable {
     }
   }
 
+  /** Receives the coalesced heartbeats of the next session; undefined if it has its own. */
+  #subscribe(): (Disposable & { readonly stream: CoalescedStream }) | undefined {
+    if (this.#sharing === undefined) {
+      return undefined;
+    }
+    const heardAtMs = new BigInt64Array(new SharedArrayBuffer(BigInt64Array.BYTES_PER_ELEMENT));
+    const subscription = this.#sharing.subscribe((txId) => {
+      if (this.#state === 'streaming') {
+        Atomics.store(heardAtMs, 0, BigInt(Math.floor(this.#options.runtime.clock.monotonicMs())));
+        this.#lag.heardQuiet(txId);
+      }
+    });
+    const { streamId, number } = subscription;
+    return { stream: { streamId, number, heardAtMs }, [Symbol.dispose]: () => subscription[Symbol.dispose]() };
+  }
+
   #streaming(): void {
+    this.#endTurn();
+    this.#options.sharing?.noteStreaming();
     this.#settled.resolve();
     this.#backoff.reset();
     this.#snapshotBackoff.reset();
@@ -355,7 +404,11 @@ export class Replicator implements AsyncDisposable {
     if (state === 'diverged') {
       return false;
     }
-    return await this.#schedule.pause(this.#delayMs(code));
+    const goesOn = await this.#schedule.pause(this.#delayMs(code));
+    if (goesOn && this.#sharing !== undefined) {
+      this.#endTurn = await this.#sharing.awaitTurn(this.#schedule.signal);
+    }
+    return !this.#schedule.hasEnded;
   }
 
   /** A snapshot that was outdated when it arrived is replaced by a newer one, so it needs only a short delay. */
@@ -378,6 +431,7 @@ export class Replicator implements AsyncDisposable {
     const isExpected = reason === '' || expectedStates.has(state);
     const isRepeated = state === 'backing-off' && isNews?.(reason) === false;
     const fields = {
+      database: upstream.database,
       replica: identity.replicaName,
       upstream: `${upstream.host}:${upstream.port}/${upstream.database}`,
       state,

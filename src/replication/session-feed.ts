@@ -6,10 +6,11 @@ import { asQuorateError, type QuorateError } from '../errors/interface.ts';
 import type { IndirectReplica, NodeVersions } from '../proto/interface.ts';
 import { createNodeRuntime, nullLogger, type Runtime, siblingModule } from '../runtime/interface.ts';
 import type { ConnectionSecurity } from '../tls/interface.ts';
+import { ConnectionPool } from './connection-pool.ts';
 import { GrpcReplicationTransport, type TokenSource } from './grpc-transport.ts';
 import type { LagMeter, UpstreamPosition } from './lag-meter.ts';
 import { type ReplicaIdentity, ReplicaSession, type ReplicaSessionOptions } from './replica-session.ts';
-import type { ReplicationTransport } from './types.ts';
+import type { CoalescedStream, ReplicationTransport } from './types.ts';
 
 /** Messages from a session to the node's thread. */
 type SessionEvent =
@@ -32,9 +33,13 @@ const heardIntervalMs = 100;
 /** URL of this module, for the thread of the writer. */
 export const sessionFeedModule = siblingModule('session-feed', import.meta.url).href;
 
+const runtime = createNodeRuntime(nullLogger);
+
+/** The connections of this thread, for all of its databases. */
+const connections = new ConnectionPool(runtime);
+
 /** Called on the writer's thread. */
 export function createFeedRunner(): FeedRunner {
-  const runtime = createNodeRuntime(nullLogger);
   return {
     open(start: unknown, sink: ReplicationSink, owner: FeedOwner) {
       const { token, ...settings } = start as FeedStart;
@@ -47,8 +52,10 @@ export function createFeedRunner(): FeedRunner {
         security,
         refusedRetryMs: limits.refusedRetryMs,
         tokens,
+        connections: settings.coalesced && connections,
       });
       let heardMs = -Infinity;
+      let counts = false;
       const session = localSession(
         { ...settings, sink, transport, runtime },
         {
@@ -56,8 +63,10 @@ export function createFeedRunner(): FeedRunner {
           onStreaming: () => report({ kind: 'streaming' }),
           onHeard: (lag, began) => {
             const nowMs = runtime.clock.monotonicMs();
-            if (began || nowMs - heardMs >= heardIntervalMs) {
+            // Coalesced heartbeats do not repeat whether the replica counts.
+            if (began || nowMs - heardMs >= heardIntervalMs || lag.upstream.counts !== counts) {
               heardMs = nowMs;
+              counts = lag.upstream.counts;
               report({ kind: 'heard', upstream: lag.upstream, began });
             }
           },
@@ -122,7 +131,7 @@ export function feedSession(options: FeedSessionOptions, listener: SessionListen
 }
 
 function openFeed({ feeds, ...options }: FeedSessionOptions, token: string, owner: FeedOwner): RunningFeed {
-  const { upstream, identity, indirectReplicas, limits, repairGeneration, security } = options;
+  const { upstream, identity, indirectReplicas, limits, repairGeneration, security, coalesced } = options;
   const { acceptsSnapshot, wantsSnapshot, discardsLog, maxLogBytes, awaitsChanges, latestOperation } = options;
   const wishes = { acceptsSnapshot, wantsSnapshot, discardsLog, maxLogBytes, awaitsChanges, latestOperation };
   const start: FeedStart = {
@@ -133,6 +142,7 @@ function openFeed({ feeds, ...options }: FeedSessionOptions, token: string, owne
     ...wishes,
     repairGeneration,
     security,
+    coalesced,
     token,
   };
   return feeds.open(start, owner);
@@ -174,6 +184,8 @@ interface SessionSettings {
   readonly indirectReplicas: readonly IndirectReplica[];
   /** See ReplicaSessionOptions. */
   readonly repairGeneration?: number | undefined;
+  /** See ReplicaSessionOptions. On the writer's thread, such a session also shares its connection. */
+  readonly coalesced?: CoalescedStream | undefined;
   /** TLS settings for a session on another thread; a local one uses its transport. */
   readonly security?: ConnectionSecurity | undefined;
 }

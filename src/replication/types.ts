@@ -1,6 +1,7 @@
 import type { DatabaseFailure, FrameChannel, FrameListener, Upstream } from '../database/interface.ts';
 import type { QuorateError } from '../errors/interface.ts';
 import type {
+  Coalescing,
   DirectOffer,
   ExportSnapshotRequest,
   ExportSnapshotResponse,
@@ -39,6 +40,27 @@ export interface ChangeWait {
   wait(signal: AbortSignal): Promise<void>;
   /** Meanwhile. `reason`: why changes may be unknown; empty if they are not. */
   status(): LagReport & Pick<ReplicatorStatus, 'reason' | 'upstreamVersions'>;
+}
+
+/** Receives the coalesced heartbeats of one session until it is disposed of. */
+export interface HeartbeatSubscription extends Coalescing, Disposable {}
+
+/** What a session knows of its coalesced heartbeats. They arrive on the node's thread, and the session may run on another one. */
+export interface CoalescedStream extends Coalescing {
+  /** One number in shared memory: when the last one arrived, by the monotonic clock. */
+  readonly heardAtMs: BigInt64Array;
+}
+
+/** Lets many replicas of one upstream node share connections, heartbeats and attempts to reconnect. */
+export interface StreamSharing {
+  /** Counts a replica that needs a stream, until the result is disposed of. The first few share nothing. */
+  join(): Disposable & { readonly isShared: boolean };
+  /** @param onHeartbeat gets the last transaction of the upstream, which is committed */
+  subscribe(onHeartbeat: (txId: number) => void): HeartbeatSubscription;
+  /** Resolves when a replica may reconnect, or the signal aborts. Call the result when it streams or has failed. */
+  awaitTurn(signal: AbortSignal): Promise<() => void>;
+  /** Call this when a session has started, which shows that the node is reachable. */
+  noteStreaming(): void;
 }
 
 /** The network interface of replication: gRPC in production, a seeded simulation in tests. */

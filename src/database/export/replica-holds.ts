@@ -85,6 +85,8 @@ export class ReplicaHolds {
   readonly #readers = new Map<string, TxId>();
   #awaitsReader: boolean;
   #timer: Timer | undefined;
+  /** Runs instead of `#timer` while nothing changes, so that an unused database seldom wakes its writer. */
+  #slowTimer: Timer | undefined;
   #changed = false;
   #savedAtMs = 0;
   #onChange: (() => void) | undefined;
@@ -279,6 +281,7 @@ export class ReplicaHolds {
         this.#lost.delete(replicaId);
       } else if (!this.#lost.has(replicaId)) {
         this.#lost.add(replicaId);
+        this.#schedule();
         const fields = { database: this.#options.database, replica: replicaName, durableTxId, firstTxId: first };
         this.#options.runtime.logger.warn(fields, 'log that a replica needs was deleted; it will copy a snapshot');
       }
@@ -294,6 +297,7 @@ export class ReplicaHolds {
 
   close(): void {
     this.#timer?.cancel();
+    this.#slowTimer?.cancel();
     if (this.#changed || this.#hasAdvanced()) {
       this.#write();
     }
@@ -306,6 +310,7 @@ export class ReplicaHolds {
   #pass(): void {
     this.#timer?.cancel();
     this.#timer = undefined;
+    this.#slowTimer?.cancel();
     this.#expire();
     const { runtime, source, longLogBytes } = this.#options;
     const isDue = source.logBytes() > longLogBytes || runtime.clock.nowMs() - this.#savedAtMs >= saveIntervalMs;
@@ -317,9 +322,20 @@ export class ReplicaHolds {
     if (hasChanged) {
       this.#onChange?.();
     }
-    if (this.#replicas.size > 0) {
+    if (this.#replicas.size > 0 && hasChanged) {
       this.#schedule();
+    } else if (this.#replicas.size > 0) {
+      this.#slowTimer = runtime.timers.after(this.#untilDueMs(), () => this.#pass());
     }
+  }
+
+  /** Milliseconds until positions must be saved or a replica is forgotten, if no replica reports anything. */
+  #untilDueMs(): number {
+    const { runtime, retentionAgeMs } = this.#options;
+    const expiries = [...this.#replicas.values()].map(({ seenAtMs }) => seenAtMs + retentionAgeMs);
+    const saveAtMs = this.#hasAdvanced() ? this.#savedAtMs + saveIntervalMs : Number.POSITIVE_INFINITY;
+    const dueMs = Math.min(saveAtMs, ...expiries) - runtime.clock.nowMs();
+    return Math.max(intervalMs, Math.min(dueMs, saveIntervalMs));
   }
 
   #expire(): void {

@@ -21,6 +21,7 @@ function newSource() {
   const source = new DatabaseSource({
     files,
     logDirectory: () => '/data/log',
+    isLeaseExpired: () => false,
     databaseBytes: () => 0,
     bytesAt: () => Promise.resolve(0),
     offerDirect: () => Promise.reject(new Error('replicas cannot connect to this writer')),

@@ -28,6 +28,7 @@ interface DatabaseSourceOptions {
   /** Called for the first subscriber that reads records at once, and after the last one has left. */
   readonly onDemand: (wanted: boolean) => void;
   readonly databaseBytes: () => number;
+  readonly isLeaseExpired: () => boolean;
   readonly bytesAt: (txId: number) => Promise<number>;
   readonly offerDirect: (request: DirectRequest) => Promise<DirectInvitation>;
   readonly holds: () => Pick<ReplicaHolds, 'note' | 'keep'>;
@@ -193,6 +194,10 @@ export class DatabaseSource implements ReplicationSource {
 
   asksForAcks(): boolean {
     return this.#options.acks.asksFor(this.#options.settings().acks);
+  }
+
+  isLeaseExpired(): boolean {
+    return this.#options.isLeaseExpired();
   }
 
   offerDirect(request: DirectRequest): Promise<DirectInvitation> {

@@ -721,6 +721,8 @@ function newExporter(database: Database, services: NodeServices, path: () => rea
     maxReplicas: options.limits.maxReplicas,
     path,
     versions,
+    heartbeats: services.heartbeats,
+    directBudget: services.directBudget,
     lastRepair: () => database.lastRepair,
     onSnapshotSent: (replicaId) => database.differences.receive(replicaId, '', []),
     waiting: () => services.waiting.of(database.name),

@@ -25,6 +25,7 @@ import { latestOperation } from '../../sqlite/interface.ts';
 import { BackupSeeding } from '../backup/backup-seeding.ts';
 import { LocalNode, Scrubber } from '../databases/scrubber.ts';
 import type { DatabaseSpecification } from '../databases/specification.ts';
+import { ClosedReplica } from '../idle/closed-replica.ts';
 import { type IdleDatabase, idleDatabase } from '../idle/idle-database.ts';
 import type { UpstreamChanges } from '../idle/upstream-changes.ts';
 import { HubConnection } from '../multi-primary/hub-connection.ts';
@@ -65,14 +66,6 @@ interface FollowingOptions {
   readonly onRepaired: () => void;
 }
 
-/** An idle replica, whose upstream opens it when there is something new. */
-interface WaitingReplica {
-  readonly status: () => ReplicatorStatus;
-  readonly end: () => void;
-  /** Whether its upstream has not called it yet. */
-  isCurrent: boolean;
-}
-
 /**
  * Keeps one database in sync with its upstream, through its own replicator or an external one, and compares the two
  * periodically. A member of a multi-primary database is kept in sync with its hub. While a replica is idle, this waits for changes.
@@ -95,7 +88,7 @@ export class Following {
   #isCollection = false;
   /** Of the upstream. */
   #changes: UpstreamChanges | undefined;
-  #waiting: WaitingReplica | undefined;
+  #waiting: ClosedReplica | undefined;
 
   constructor({ name, services, upstreamPath = [], ...listeners }: FollowingOptions) {
     this.#name = name;
@@ -151,25 +144,35 @@ export class Following {
   }
 
   /** Lets the upstream of an idle replica call `onChanged` once when there is something new. */
-  wait(upstream: Upstream, { databaseId, shown, isSync = false }: IdleDatabase, onChanged: () => void): void {
-    const resolved = resolveUpstream(upstream, this.#services.address());
-    const { host, port, database } = resolved;
-    const changes = this.#services.upstreamChanges.of(resolved);
-    const end = changes.add({ database, databaseId, shown, identity: this.identity }, () => {
-      waiting.isCurrent = false;
-      onChanged();
+  wait(upstream: Upstream, idle: IdleDatabase, onChanged: () => void): void {
+    const { runtime, upstreamChanges } = this.#services;
+    const waiting = new ClosedReplica({
+      runtime,
+      upstreamChanges,
+      upstream: resolveUpstream(upstream, this.#services.address()),
+      idle,
+      identity: this.identity,
+      open: onChanged,
+      isDone: (): boolean =>
+        this.#services.signal?.aborted === true || (this.#waiting !== waiting && !this.#isCatchingUp),
     });
-    const about = { state: 'idle', upstream: `${host}:${port}/${database}`, retries: 0 } as const;
-    const waiting = { status: () => ({ ...about, ...changes.status(shown), isSync }), end, isCurrent: true };
     this.#waiting = waiting;
+  }
+
+  get #isCatchingUp(): boolean {
+    if (!(this.#replicator instanceof Replicator)) {
+      return false;
+    }
+    const { state, receivedLagTransactions } = this.#replicator.status();
+    return state === 'connecting' || state === 'negotiating' || (state === 'streaming' && receivedLagTransactions > 0);
   }
 
   /** Returns whether an idle replica has waited until now. */
   endWaiting(): boolean {
-    const { isCurrent = false, end } = this.#waiting ?? {};
+    const waiting = this.#waiting;
     this.#waiting = undefined;
-    end?.();
-    return isCurrent;
+    waiting?.end();
+    return waiting?.isCurrent === true;
   }
 
   /** See `Replicator.settled`. */
@@ -195,10 +198,11 @@ export class Following {
 
   /** Starts what the database should do. @throws QuorateError if the upstream cannot be used */
   start(database: Database, { part, upstream, sources, isInGroup }: DatabaseSpecification): void {
+    const wasSync = this.#waiting?.status().isSync;
     const isCurrent = this.endWaiting();
     if (upstream !== undefined) {
       const resolved = resolveUpstream(upstream, this.#services.address());
-      this.#replicate(database, resolved, { isInGroup, isCurrent });
+      this.#replicate(database, resolved, { isInGroup, isCurrent, wasSync });
       this.#reportDifferences(database);
       if (this.#services.options.followsGroups === true && !isInGroup) {
         this.#watchUpstream(database);
@@ -278,11 +282,14 @@ export class Following {
     });
   }
 
-  /** @param isCurrent whether the replica had everything until now */
+  /** @param before what was known about the replica while it was closed */
   #replicate(
     database: Database,
     upstream: Upstream,
-    { isInGroup, isCurrent }: Pick<DatabaseSpecification, 'isInGroup'> & Pick<ReplicatorOptions, 'isCurrent'>,
+    {
+      isInGroup,
+      ...before
+    }: Pick<DatabaseSpecification, 'isInGroup'> & Pick<ReplicatorOptions, 'isCurrent' | 'wasSync'>,
   ): void {
     const identity = this.identity;
     const { runtime, transport, upstreams, options, backups } = this.#services;
@@ -318,8 +325,9 @@ export class Following {
         wait: (signal) => changes.wait(current(), signal),
         status: () => changes.status(database.shownPosition()),
       },
+      sharing: changes.streams,
       isNews: (reason) => changes.isNews(reason),
-      isCurrent,
+      ...before,
       repairs: this.#repairOptions(database),
       latestOperation: () => {
         const known = database.gauges.knownReplicas();
@@ -338,7 +346,11 @@ export class Following {
       database.knownReplicas.watch(() => continuous.reportReplicas());
       this.#scrubber = this.#newScrubber(database, continuous);
     } else {
-      this.#replicator = scheduled(database, snapshotSchedule, { ...replicator, changes: undefined });
+      this.#replicator = scheduled(database, snapshotSchedule, {
+        ...replicator,
+        changes: undefined,
+        sharing: undefined,
+      });
     }
     this.#replicator.start();
     this.#scrubber?.start();

@@ -1,7 +1,7 @@
 import type { Database, DatabaseSettings, Upstream, Writer } from '../../database/interface.ts';
 import { isQuorateError, QuorateError } from '../../errors/interface.ts';
 import { NodeClient, RemoteWriter, type WriterConnection } from '../../grpc-client/interface.ts';
-import type { GrpcReplicationTransport } from '../../replication/interface.ts';
+import { ConnectionPool, type GrpcReplicationTransport } from '../../replication/interface.ts';
 import type { Runtime } from '../../runtime/interface.ts';
 import { type NodeAddress, resolveUpstream } from './follow-settings.ts';
 
@@ -27,9 +27,12 @@ interface UpstreamConnection extends WriterConnection {
 /** Sends requests other than replication to the upstreams of replicas, with the same credentials. */
 export class UpstreamClients {
   readonly #options: UpstreamClientsOptions;
+  /** For forwarded writes, which would otherwise each set up a channel. */
+  readonly #connections: ConnectionPool;
 
   constructor(options: UpstreamClientsOptions) {
     this.#options = options;
+    this.#connections = new ConnectionPool(options.runtime);
   }
 
   /**
@@ -55,7 +58,8 @@ export class UpstreamClients {
    */
   writer(database: Replica, gone?: AbortSignal): Writer {
     const { runtime, connectMs } = this.#options;
-    return new RemoteWriter(() => this.connect(database), { timers: runtime.timers, waitMs: connectMs, gone });
+    const connect = async () => await this.#connect(this.#upstreamOf(database), this.#connections);
+    return new RemoteWriter(connect, { timers: runtime.timers, waitMs: connectMs, gone });
   }
 
   /** Returns the writer of a database's primary, which is here or its upstream. */
@@ -65,13 +69,17 @@ export class UpstreamClients {
 
   /** Connects to the upstream of a replica; the caller closes the connection. @throws QuorateError as `use` does */
   async connect(database: Replica): Promise<UpstreamConnection> {
+    return await this.connectTo(this.#upstreamOf(database));
+  }
+
+  #upstreamOf(database: Replica): Upstream {
     const { upstream } = database.settings.replication;
     if (upstream === undefined) {
       throw new QuorateError('WRONG_ROLE', `database ${database.name} has no upstream`, {
         hint: 'A primary has none, and the upstream of a replica fed by an external replicator is unknown here.',
       });
     }
-    return await this.connectTo(this.resolve(upstream));
+    return this.resolve(upstream);
   }
 
   /** Replaces the host of an upstream on this node with an address that can be dialled. */
@@ -80,11 +88,22 @@ export class UpstreamClients {
   }
 
   /** Connects to another node; the caller closes the connection. @throws QuorateError UNAUTHENTICATED, UNAVAILABLE … */
-  async connectTo(upstream: Upstream): Promise<UpstreamConnection> {
+  connectTo(upstream: Upstream): Promise<UpstreamConnection> {
+    return this.#connect(upstream, undefined);
+  }
+
+  async #connect(upstream: Upstream, connections: ConnectionPool | undefined): Promise<UpstreamConnection> {
     const { transport, runtime } = this.#options;
     const { host, port } = upstream;
     const token = await transport.tokens.get(upstream);
-    const client = new NodeClient({ host, port, token, clock: runtime.clock, security: transport.security });
+    const client = new NodeClient({
+      host,
+      port,
+      token,
+      clock: runtime.clock,
+      security: transport.security,
+      connections,
+    });
     return { client, database: upstream.database, tokenRefused: () => transport.tokens.refused(upstream, token) };
   }
 }

@@ -10,7 +10,8 @@ import type {
   ReplicaIdentity,
   ReplicatorStatus,
 } from '../../replication/interface.ts';
-import { type Backoff, createBackoff, type Runtime, Schedule } from '../../runtime/interface.ts';
+import { type Backoff, createBackoff, type Runtime, Schedule, Slots } from '../../runtime/interface.ts';
+import { SharedStreams } from '../following/shared-streams.ts';
 
 /** Time in which new replicas are named together, in milliseconds. */
 const batchMs = 5;
@@ -20,6 +21,9 @@ const maxNamed = 500;
 
 /** After this time, in milliseconds, the same reason is news again. */
 const newsMs = 60_000;
+
+/** Maximum number of outdated idle replicas that are opened to catch up at the same time. Requests need the other slots for opening. */
+export const maxCatchUps = 3;
 
 /** A replica that has everything, as far as known. */
 export interface CurrentReplica {
@@ -33,6 +37,7 @@ export interface CurrentReplica {
 interface Waiting {
   readonly replica: CurrentReplica;
   readonly onChanged: () => void;
+  readonly onOutdated: (() => void) | undefined;
 }
 
 export interface UpstreamChangesOptions {
@@ -46,6 +51,8 @@ export interface UpstreamChangesOptions {
  * connection was lost, all replicas are named again.
  */
 export class UpstreamChanges implements ChannelListener<AwaitChangesResponse>, Disposable {
+  /** The replicas of the same node that have a stream. */
+  readonly streams: SharedStreams;
   readonly #upstream: Upstream;
   readonly #options: UpstreamChangesOptions;
   readonly #schedule: Schedule;
@@ -71,6 +78,12 @@ export class UpstreamChanges implements ChannelListener<AwaitChangesResponse>, D
     this.#schedule = new Schedule(runtime.timers);
     this.#backoff = createBackoff(runtime.random, limits.backoffInitialMs, limits.backoffMaxMs);
     this.#heardAtMs = runtime.clock.monotonicMs();
+    this.streams = new SharedStreams({
+      runtime,
+      limits,
+      connect: () => this.#connect(),
+      connectNow: () => this.#retry(),
+    });
   }
 
   /** Whether replicas can wait now. Earlier versions do not support it. Connects if necessary. */
@@ -79,11 +92,14 @@ export class UpstreamChanges implements ChannelListener<AwaitChangesResponse>, D
     return this.#isConnected;
   }
 
-  /** Calls `onChanged` once when the replica should connect, unless the returned function is called before. */
-  add(replica: CurrentReplica, onChanged: () => void): () => void {
+  /**
+   * Calls `onChanged` once when the replica should connect, unless the returned function is called before.
+   * @param onOutdated called instead while no write needs the replica, which continues to wait; again after each lost connection
+   */
+  add(replica: CurrentReplica, onChanged: () => void, onOutdated?: () => void): () => void {
     this.#lastNumber += 1;
     const number = this.#lastNumber;
-    this.#waiting.set(number, { replica, onChanged });
+    this.#waiting.set(number, { replica, onChanged, onOutdated });
     this.#unnamed.push(number);
     this.#connect();
     this.#schedule.within(batchMs, () => this.#name(), 'name');
@@ -137,6 +153,7 @@ export class UpstreamChanges implements ChannelListener<AwaitChangesResponse>, D
     if (this.#channel === undefined && !this.#isPausing && !this.#schedule.hasEnded) {
       this.#unnamed = [...this.#waiting.keys()];
       this.#channel = this.#options.transport.openChanges(this.#upstream, this);
+      this.#channel.send({ replicas: [], ended: [], streamId: this.streams.streamId });
       this.#name();
       this.#watch();
     }
@@ -147,7 +164,7 @@ export class UpstreamChanges implements ChannelListener<AwaitChangesResponse>, D
     while (this.#channel !== undefined && this.#unnamed.length > 0) {
       const replicas = this.#unnamed.splice(0, maxNamed).flatMap((number) => {
         const waiting = this.#waiting.get(number);
-        return waiting === undefined ? [] : [wireReplica(number, waiting.replica)];
+        return waiting === undefined ? [] : [wireReplica(number, waiting)];
       });
       this.#channel.send({ replicas, ended: [] });
     }
@@ -169,11 +186,16 @@ export class UpstreamChanges implements ChannelListener<AwaitChangesResponse>, D
     this.#schedule.every(limits.upstreamTimeoutMs / 4, look, 'watch');
   }
 
-  onMessage({ changed, versions }: AwaitChangesResponse): void {
+  onMessage({ changed, outdated, quiet, versions }: AwaitChangesResponse): void {
     this.#upstreamVersions = checkedVersions(versions);
     this.#heardAtMs = this.#options.runtime.clock.monotonicMs();
     this.#isConnected = true;
     this.#backoff.reset();
+    this.streams.noteReachable();
+    this.streams.receive(quiet);
+    for (const number of outdated) {
+      this.#waiting.get(number)?.onOutdated?.();
+    }
     for (const number of changed) {
       this.#call(number);
     }
@@ -194,6 +216,11 @@ export class UpstreamChanges implements ChannelListener<AwaitChangesResponse>, D
     this.#isConnected = false;
     this.#error = error ?? new QuorateError('UNAVAILABLE', 'the upstream closed the stream');
     this.#isPausing = true;
+    if (this.#error.code === 'UNAVAILABLE') {
+      this.streams.noteUnreachable();
+    } else {
+      this.streams.noteReachable();
+    }
     const delayMs = isUnsupported ? refusedRetryMs : this.#backoff.nextDelayMs();
     this.#schedule.after(delayMs, () => this.#retry(), 'connect');
     if (isUnsupported) {
@@ -206,26 +233,31 @@ export class UpstreamChanges implements ChannelListener<AwaitChangesResponse>, D
 
   #retry(): void {
     this.#isPausing = false;
-    if (this.#waiting.size > 0) {
+    if (this.#waiting.size > 0 || this.streams.isUsed) {
       this.#connect();
     }
   }
 
   [Symbol.dispose](): void {
     this.#schedule[Symbol.dispose]();
+    this.#isConnected = false;
     this.#waiting.clear();
     this.#channel?.end();
   }
 }
 
-function wireReplica(number: number, { database, databaseId, shown, identity }: CurrentReplica): WaitingReplica {
+function wireReplica(number: number, { replica, onOutdated }: Waiting): WaitingReplica {
+  const { database, databaseId, shown, identity } = replica;
+  const mayDefer = onOutdated !== undefined;
   const { replicaId, replicaName, httpUrl = '', versions } = identity;
   const id = Buffer.from(databaseId ?? []);
-  return { number, database, databaseId: id, ...shown, replicaId, replicaName, httpUrl, versions };
+  return { number, database, databaseId: id, ...shown, replicaId, replicaName, httpUrl, versions, mayDefer };
 }
 
 /** The streams to all upstreams of a node. */
 export class ChangesOfUpstreams implements Disposable {
+  /** Taken by idle replicas while they catch up in the background. */
+  readonly catchUps = new Slots(maxCatchUps);
   readonly #options: UpstreamChangesOptions;
   readonly #streams = new Map<string, UpstreamChanges>();
 

@@ -1,12 +1,17 @@
-import { checkedVersions, type Database } from '../../database/interface.ts';
+import type { Membership } from '../../cluster/interface.ts';
+import { checkedVersions, type Database, type Position, replicaIdOf } from '../../database/interface.ts';
 import type { QuorateError } from '../../errors/interface.ts';
 import type { WaitingReplica } from '../../proto/interface.ts';
 import type { AttachedReplica } from '../../replication/interface.ts';
+import { Schedule, type Timers } from '../../runtime/interface.ts';
 import type { DatabaseState } from '../databases/database-state.ts';
 import type { IdleDatabase } from './idle-database.ts';
 
 /** Maximum number of replicas that wait. Further ones need a stream of their own, whose number is limited, too. */
 export const maxWaitingReplicas = 200_000;
+
+/** How often the leases are checked on which replicas outside of groups rely, in milliseconds. */
+const leaseCheckMs = 500;
 
 interface FollowedDatabase {
   readonly name: string;
@@ -24,6 +29,15 @@ export interface Waiter {
   readonly sinceMs: number;
   /** Called once: the replica should connect, and no longer waits. */
   readonly onChanged: () => void;
+  /** Called instead, at most once, if the replica has `mayDefer` and no write needs it. It continues to wait. */
+  readonly onOutdated: () => void;
+}
+
+interface WaitingReplicasOptions {
+  readonly timers: Timers;
+  readonly find: (database: string) => FollowedDatabase | undefined;
+  /** Undefined for a database without a group. */
+  readonly membership: (database: string) => Pick<Membership, 'config' | 'isLeading'> | undefined;
 }
 
 /** Replicas on other nodes that have everything and wait for changes without a stream of their own. */
@@ -32,12 +46,20 @@ export class WaitingReplicas {
   /** By database. */
   readonly #waiters = new Map<string, Set<Waiter>>();
   #count = 0;
+  readonly #membership: WaitingReplicasOptions['membership'];
+  readonly #schedule: Schedule;
+  /** Waiters that know that they are outdated, with the last transaction that they are known to have of this history. */
+  readonly #deferred = new WeakMap<Waiter, number>();
+  /** Waiters outside of a group whose primary is here. Unlike members, they cannot see that its lease has expired. */
+  readonly #outsiders = new Set<Waiter>();
   /** Databases whose writers report changes here. */
   readonly #followed = new WeakSet<Database>();
   /** Functions that end the streams of other nodes. */
   readonly #streams = new Set<(reason: QuorateError) => void>();
 
-  constructor(find: (database: string) => FollowedDatabase | undefined) {
+  constructor({ timers, find, membership }: WaitingReplicasOptions) {
+    this.#membership = membership;
+    this.#schedule = new Schedule(timers);
     this.#find = find;
   }
 
@@ -63,13 +85,55 @@ export class WaitingReplicas {
     const waiters = this.#waiters.get(database) ?? new Set();
     this.#waiters.set(database, waiters.add(waiter));
     this.#count += 1;
-    this.#find(database)?.countReplicas();
+    const found = this.#find(database);
+    this.#follow(found?.opened);
+    noteVersions(waiter.replica, found);
     if (this.#count > maxWaitingReplicas) {
       this.#call(waiter);
+    } else if (isOutdated(waiter.replica, found)) {
+      this.#callWhenFree(waiter);
     } else {
-      this.check(database);
+      this.#watchLease(waiter, found);
     }
+    found?.countReplicas();
     return () => void this.#remove(waiter);
+  }
+
+  #watchLease(waiter: Waiter, database: FollowedDatabase | undefined): void {
+    const { database: name, replicaId } = waiter.replica;
+    const { config, isLeading = false } = this.#membership(name) ?? {};
+    const isPrimary = isLeading || (database?.opened ?? database?.idle)?.settings.role === 'primary';
+    const isMember = config?.members.some(({ nodeId }) => replicaIdOf(nodeId, name) === replicaId);
+    if (isPrimary && isMember === false && !this.#deferred.has(waiter)) {
+      this.#outsiders.add(waiter);
+      this.#schedule.every(leaseCheckMs, () => this.#checkLeases());
+    }
+  }
+
+  /** Returns whether to check again. */
+  #checkLeases(): boolean {
+    for (const waiter of this.#outsiders) {
+      if (this.#membership(waiter.replica.database)?.isLeading !== true) {
+        this.#outsiders.delete(waiter);
+        this.#callWhenFree(waiter);
+      }
+    }
+    return this.#outsiders.size > 0;
+  }
+
+  /** Lets a replica connect when its node has time, unless a write waits or the replica is not a copy of this database. */
+  #callWhenFree(waiter: Waiter): void {
+    const { replica } = waiter;
+    const database = this.#find(replica.database);
+    const last = lastPosition(database);
+    const isNeeded = database?.opened?.source.awaited() !== undefined;
+    if (replica.mayDefer !== true || isNeeded || last === undefined || !isCopy(replica, database)) {
+      this.#call(waiter);
+      return;
+    }
+    const isPrefix = replica.term === last.term && replica.txId <= last.txId;
+    this.#deferred.set(waiter, isPrefix ? replica.txId : 0);
+    waiter.onOutdated();
   }
 
   #remove(waiter: Waiter): boolean {
@@ -77,6 +141,7 @@ export class WaitingReplicas {
     const waiters = this.#waiters.get(database);
     const isFound = waiters?.delete(waiter) === true;
     this.#count -= Number(isFound);
+    this.#outsiders.delete(waiter);
     if (waiters?.size === 0) {
       this.#waiters.delete(database);
     }
@@ -108,9 +173,10 @@ export class WaitingReplicas {
     const database = this.#find(name);
     this.#follow(database?.opened);
     for (const waiter of waiters) {
-      const { replicaId, versions } = waiter.replica;
-      database?.opened?.knownReplicas.noteVersions(replicaId, checkedVersions(versions));
-      if (isOutdated(waiter.replica, database)) {
+      noteVersions(waiter.replica, database);
+      if (!isOutdated(waiter.replica, database)) {
+        this.#watchLease(waiter, database);
+      } else if (!this.#deferred.has(waiter) || database?.idle === undefined) {
         this.#call(waiter);
       }
     }
@@ -126,8 +192,10 @@ export class WaitingReplicas {
 
   /** The waiting replicas of a database, for status. */
   of(database: string): AttachedReplica[] {
-    return [...(this.#waiters.get(database) ?? [])].map(({ replica, address, isNode, sinceMs }) => {
-      const { replicaId, replicaName, httpUrl, txId } = replica;
+    return [...(this.#waiters.get(database) ?? [])].map((waiter) => {
+      const { replica, address, isNode, sinceMs } = waiter;
+      const { replicaId, replicaName, httpUrl } = replica;
+      const txId = this.#deferred.get(waiter) ?? replica.txId;
       const positions = { sentTxId: txId, durableTxId: txId, appliedTxId: txId };
       const versions = checkedVersions(replica.versions);
       return { replicaId, replicaName, httpUrl, address, isNode, versions, ...positions, acknowledgedAtMs: sinceMs };
@@ -135,20 +203,29 @@ export class WaitingReplicas {
   }
 }
 
+function noteVersions({ replicaId, versions }: WaitingReplica, database: FollowedDatabase | undefined): void {
+  database?.opened?.knownReplicas.noteVersions(replicaId, checkedVersions(versions));
+}
+
+/** The end of the log; undefined if the database is neither open nor idle. */
+function lastPosition(database: FollowedDatabase | undefined): Position | undefined {
+  const { opened, idle } = database ?? {};
+  // A delayed replica has more than it shows.
+  return opened?.shownPosition(opened.positions().tip) ?? idle?.shown;
+}
+
+function isCopy({ databaseId }: WaitingReplica, database: FollowedDatabase | undefined): boolean {
+  return Buffer.compare(databaseId, (database?.opened ?? database?.idle)?.databaseId ?? new Uint8Array()) === 0;
+}
+
 /** Whether a replica needs a stream of its own, also to learn why it cannot have one. */
-function isOutdated({ txId, term, databaseId }: WaitingReplica, database: FollowedDatabase | undefined): boolean {
-  const { state, opened, idle } = database ?? {};
-  if (state === 'opening' || state === 'importing') {
+function isOutdated(replica: WaitingReplica, database: FollowedDatabase | undefined): boolean {
+  if (database?.state === 'opening' || database?.state === 'importing') {
     // It is compared when it is open.
     return false;
   }
-  const known = opened ?? idle;
-  if (known === undefined) {
-    return true;
-  }
-  // A delayed replica has more than it shows.
-  const last = opened?.shownPosition(opened.positions().tip) ?? idle?.shown;
-  const isSame = last?.txId === txId && last.term === term;
-  const isAwaited = opened?.source.asksForAcks() === true;
-  return !isSame || isAwaited || Buffer.compare(databaseId, known.databaseId ?? new Uint8Array()) !== 0;
+  const last = lastPosition(database);
+  const isSame = last?.txId === replica.txId && last.term === replica.term;
+  const isAwaited = database?.opened?.source.asksForAcks() === true;
+  return !isSame || isAwaited || !isCopy(replica, database);
 }

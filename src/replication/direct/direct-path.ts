@@ -1,6 +1,7 @@
 import { type DirectAddress, DirectPositions, type ReplicationSource } from '../../database/interface.ts';
 import type { DirectOffer } from '../../proto/interface.ts';
 import { type Backoff, createBackoff, type Runtime } from '../../runtime/interface.ts';
+import type { BudgetedConnection, DirectBudget } from './direct-budget.ts';
 
 /** First and longest delay before another offer to the same replica, in milliseconds: it may never reach the port. */
 const firstRetryMs = 1_000;
@@ -9,10 +10,15 @@ const longestRetryMs = 10 * 60_000;
 /** After a connection of this length, the delay is short again, in milliseconds. */
 const steadyMs = 60_000;
 
+/** A database is busy if it logs this many transactions within this time, in milliseconds. */
+export const busyTransactions = 20;
+const busyMs = 1_000;
+
 interface DirectPathOptions {
   readonly source: ReplicationSource;
   readonly runtime: Pick<Runtime, 'clock' | 'random'>;
   readonly address: () => DirectAddress;
+  readonly budget?: DirectBudget | undefined;
   /** Sends an offer to the replica. */
   readonly offer: (offer: DirectOffer) => void;
 }
@@ -21,7 +27,7 @@ interface DirectPathOptions {
  * The direct connection between a replica and the writer's thread, as the node's thread sees it: offers it to the replica, and says
  * which records it has taken over from gRPC.
  */
-export class DirectPath {
+export class DirectPath implements BudgetedConnection {
   readonly #options: DirectPathOptions;
   readonly #backoff: Backoff;
   #offeredAtMs = 0;
@@ -32,6 +38,10 @@ export class DirectPath {
   #sentBefore = 0;
   /** Whether the end of the connection was noticed. */
   #isOver = true;
+  #tipTxId = 0;
+  /** Start of the period in which transactions are counted, and the last transaction before it. */
+  #period = { sinceMs: Number.NEGATIVE_INFINITY, txId: 0 };
+  usedAtMs = Number.NEGATIVE_INFINITY;
 
   constructor(options: DirectPathOptions) {
     const { random } = options.runtime;
@@ -41,6 +51,21 @@ export class DirectPath {
 
   get isOpen(): boolean {
     return this.#positions.isOpen;
+  }
+
+  get hasEnded(): boolean {
+    return this.#positions.hasEnded;
+  }
+
+  /** Call this when the log may have grown. */
+  noteTip(txId: number): void {
+    if (txId !== this.#tipTxId) {
+      this.#tipTxId = txId;
+      this.usedAtMs = this.#options.runtime.clock.monotonicMs();
+      if (this.usedAtMs - this.#period.sinceMs > busyMs) {
+        this.#period = { sinceMs: this.usedAtMs, txId };
+      }
+    }
   }
 
   /** The last record that was sent directly, also over earlier connections. */
@@ -65,10 +90,10 @@ export class DirectPath {
     this.#positions.set('confirmed', txId);
   }
 
-  /** Offers a connection to a replica that has these records, unless it has one or could not use it lately. */
+  /** Offers a connection to a replica that has these records, unless it has one, could not use it lately, or the node has too many. */
   want(durableTxId: number): void {
     const nowMs = this.#options.runtime.clock.monotonicMs();
-    if (this.#isOver && nowMs >= this.#nextOfferMs) {
+    if (this.#isOver && nowMs >= this.#nextOfferMs && this.#isAdmitted()) {
       this.#offeredAtMs = nowMs;
       this.#sentBefore = this.sentTxId;
       this.#isOver = false;
@@ -76,6 +101,11 @@ export class DirectPath {
       this.confirmed(durableTxId);
       void this.#offer(this.#positions);
     }
+  }
+
+  #isAdmitted(): boolean {
+    const isBusy = this.#tipTxId - this.#period.txId >= busyTransactions;
+    return this.#options.budget?.admit(this, { isBusy }) ?? true;
   }
 
   async #offer(positions: DirectPositions): Promise<void> {

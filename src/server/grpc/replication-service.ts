@@ -11,6 +11,7 @@ import {
   type ExportTxResponse,
   encodeExportMessage,
   encodeSnapshotMessage,
+  type QuietStream,
   type ReplicationServer,
   ReplicationService,
   releaseSent,
@@ -147,7 +148,10 @@ export function sendMessage(call: SnapshotCall, message: ExportSnapshotResponse,
   });
 }
 
-type WaitingChannel = ServerChannel<readonly number[], AwaitChangesResponse>;
+type WaitingChannel = ServerChannel<Partial<AwaitChangesResponse>, AwaitChangesResponse>;
+
+/** Maximum length of the name of an AwaitChanges stream. */
+const maxStreamIdLength = 64;
 
 /** Time in which changes are reported together, in milliseconds. */
 const batchMs = 1;
@@ -155,9 +159,12 @@ const batchMs = 1;
 /** Tells another node when its waiting replicas should connect. */
 function awaitChanges(context: RpcContext): ReplicationServer['awaitChanges'] {
   return (call) => {
-    const channel: WaitingChannel = new ServerChannel(context, call, (changed) => ({
-      changed: [...changed],
+    const channel: WaitingChannel = new ServerChannel(context, call, (news) => ({
+      changed: [],
+      outdated: [],
+      quiet: [],
       versions,
+      ...news,
     }));
     serveStream(call, channel, new WaitingNode(context, channel, call.getPeer()));
   };
@@ -172,7 +179,11 @@ class WaitingNode implements ChannelListener<AwaitChangesRequest> {
   /** Functions that end the waiting, by number. */
   readonly #waiting = new Map<number, () => void>();
   readonly #changed: number[] = [];
+  readonly #outdated: number[] = [];
   readonly #leave: () => void;
+  /** Ends the coalesced heartbeats; undefined until the other node has named this stream. */
+  #disconnect: (() => void) | undefined;
+  #isWritable = true;
 
   constructor(context: RpcContext, channel: WaitingChannel, address: string) {
     const { node } = context;
@@ -180,17 +191,47 @@ class WaitingNode implements ChannelListener<AwaitChangesRequest> {
     this.#channel = channel;
     this.#address = address;
     this.#schedule = new Schedule(node.runtime.timers);
-    this.#schedule.every(node.options.replicationLimits.heartbeatIntervalMs, () => void channel.send([]), 'heartbeat');
+    this.#schedule.every(node.options.replicationLimits.heartbeatIntervalMs, () => this.#send(), 'heartbeat');
     this.#leave = node.waiting.join((reason) => channel.end(reason));
   }
 
-  onMessage({ replicas, ended }: AwaitChangesRequest): void {
+  onMessage({ replicas, ended, streamId }: AwaitChangesRequest): void {
+    if (streamId !== undefined) {
+      this.#receiveHeartbeats(streamId);
+    }
     for (const replica of replicas) {
       this.#add(replica);
     }
     for (const number of ended) {
       this.#end(number);
     }
+  }
+
+  /** @throws QuorateError PROTOCOL_ERROR */
+  #receiveHeartbeats(streamId: string): void {
+    if (streamId.length > maxStreamIdLength || this.#disconnect !== undefined) {
+      throw new QuorateError('PROTOCOL_ERROR', `expected one stream_id of at most ${maxStreamIdLength} characters`);
+    }
+    const receiver = { user: this.#channel.identity.user, streamId };
+    this.#disconnect = this.#context.node.heartbeats.connect(receiver, (quiet) => {
+      const isWritable = this.#isWritable;
+      if (isWritable) {
+        this.#send(quiet);
+      }
+      return isWritable;
+    });
+    // Replicas that have lost their connections wait for this answer.
+    this.#sendSoon();
+  }
+
+  /** Each message has all news, because it also confirms that the other waiting replicas are current. */
+  #send(quiet: QuietStream[] = []): void {
+    const news = { changed: this.#changed.splice(0), outdated: this.#outdated.splice(0), quiet };
+    this.#isWritable = this.#channel.send(news);
+  }
+
+  #sendSoon(): void {
+    this.#schedule.within(batchMs, () => this.#send(), 'news');
   }
 
   #end(number: number): void {
@@ -212,7 +253,11 @@ class WaitingNode implements ChannelListener<AwaitChangesRequest> {
       identity.require(database, 'replication');
       const { isNode } = replicaUser(this.#context, identity, replica);
       const sinceMs = node.runtime.clock.nowMs();
-      const waiter: Waiter = { replica, address: this.#address, isNode, sinceMs, onChanged: changed };
+      const onOutdated = () => {
+        this.#outdated.push(number);
+        this.#sendSoon();
+      };
+      const waiter: Waiter = { replica, address: this.#address, isNode, sinceMs, onChanged: changed, onOutdated };
       this.#waiting.set(number, () => {});
       const end = node.waiting.add(waiter);
       if (this.#waiting.has(number)) {
@@ -227,12 +272,15 @@ class WaitingNode implements ChannelListener<AwaitChangesRequest> {
   #report(number: number): void {
     this.#waiting.delete(number);
     this.#changed.push(number);
-    this.#schedule.within(batchMs, () => this.#channel.send(this.#changed.splice(0)), 'changed');
+    this.#sendSoon();
   }
 
-  onDrain(): void {}
+  onDrain(): void {
+    this.#isWritable = true;
+  }
 
   onEnd(): void {
+    this.#disconnect?.();
     this.#leave();
     this.#schedule[Symbol.dispose]();
     for (const end of this.#waiting.values()) {

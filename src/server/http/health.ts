@@ -146,7 +146,7 @@ function behind(replicator: ReplicatorStatus | undefined, limit: LagLimit): stri
  */
 function notSync(status: DatabaseStatus, lag: LagLimit | undefined): string | undefined {
   const { replicator } = status;
-  const isLive = replicator?.state === 'streaming' || (status.state === 'idle' && replicator?.reason === '');
+  const isLive = replicator?.state === 'streaming' || (replicator?.state === 'idle' && replicator.reason === '');
   const isSync = isLive && replicator?.isSync === true;
   return notReplica(status, lag) ?? (isSync ? undefined : 'the primary does not wait for this replica');
 }

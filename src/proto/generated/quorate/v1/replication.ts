@@ -27,6 +27,8 @@ export interface AwaitChangesRequest {
   replicas: WaitingReplica[];
   /** Numbers of replicas that no longer wait. */
   ended: number[];
+  /** In the first message: a random name of this stream, at most 64 characters, to which `ExportStart.coalescing` refers. */
+  streamId?: string | undefined;
 }
 
 export interface WaitingReplica {
@@ -43,7 +45,11 @@ export interface WaitingReplica {
   replicaId: string;
   replicaName: string;
   httpUrl: string;
-  versions?: NodeVersions | undefined;
+  versions?:
+    | NodeVersions
+    | undefined;
+  /** Whether the replica understands `AwaitChangesResponse.outdated`. */
+  mayDefer?: boolean | undefined;
 }
 
 /** Also sent without content, as a heartbeat. */
@@ -54,7 +60,32 @@ export interface AwaitChangesResponse {
    */
   changed: number[];
   /** Of the upstream. */
-  versions?: NodeVersions | undefined;
+  versions?:
+    | NodeVersions
+    | undefined;
+  /**
+   * Numbers of replicas that should connect when their node has time, because no write waits for them. They still wait, and are in
+   * `changed` as soon as they are needed.
+   */
+  outdated: number[];
+  /** Coalesced heartbeats of ExportTx streams. */
+  quiet: QuietStream[];
+}
+
+/** Replaces the heartbeat of an ExportTx stream that has nothing new to say. */
+export interface QuietStream {
+  /** As in `Coalescing`. */
+  number: number;
+  /** The last record of the upstream. It is committed, and the replica has applied it. */
+  txId: number;
+}
+
+/** Lets the upstream send the heartbeats of a quiet ExportTx stream over an AwaitChanges stream of the same user. */
+export interface Coalescing {
+  /** As in `AwaitChangesRequest`. */
+  streamId: string;
+  /** Unique among the ExportTx streams with this `stream_id`. */
+  number: number;
 }
 
 /** The software that a node runs. Earlier versions of Quorate do not send this message. */
@@ -146,7 +177,11 @@ export interface ExportStart {
    * The last repair of the database that the content of the replica includes; 0 for none. An upstream with a later one answers
    * SNAPSHOT_REQUIRED with the detail `repairGeneration`. Earlier versions and external replicators do not send it.
    */
-  repairGeneration?: number | undefined;
+  repairGeneration?:
+    | number
+    | undefined;
+  /** Absent if the replica wants all heartbeats on this stream. Upstreams of earlier versions ignore it. */
+  coalescing?: Coalescing | undefined;
 }
 
 /** Progress of the replica; both numbers only grow within a stream. */
@@ -385,7 +420,7 @@ export interface SnapshotReuse {
 }
 
 function createBaseAwaitChangesRequest(): AwaitChangesRequest {
-  return { replicas: [], ended: [] };
+  return { replicas: [], ended: [], streamId: undefined };
 }
 
 export const AwaitChangesRequest: MessageFns<AwaitChangesRequest> = {
@@ -399,6 +434,9 @@ export const AwaitChangesRequest: MessageFns<AwaitChangesRequest> = {
         writer.uint64(v);
       }
       writer.join();
+    }
+    if (message.streamId !== undefined) {
+      writer.uint32(26).string(message.streamId);
     }
     return writer;
   },
@@ -442,6 +480,14 @@ export const AwaitChangesRequest: MessageFns<AwaitChangesRequest> = {
 
             break;
           }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.streamId = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -460,6 +506,11 @@ export const AwaitChangesRequest: MessageFns<AwaitChangesRequest> = {
         ? object.replicas.map((e: any) => WaitingReplica.fromJSON(e))
         : [],
       ended: globalThis.Array.isArray(object?.ended) ? object.ended.map((e: any) => globalThis.Number(e)) : [],
+      streamId: isSet(object.streamId)
+        ? globalThis.String(object.streamId)
+        : isSet(object.stream_id)
+        ? globalThis.String(object.stream_id)
+        : undefined,
     };
   },
 };
@@ -475,6 +526,7 @@ function createBaseWaitingReplica(): WaitingReplica {
     replicaName: "",
     httpUrl: "",
     versions: undefined,
+    mayDefer: undefined,
   };
 }
 
@@ -506,6 +558,9 @@ export const WaitingReplica: MessageFns<WaitingReplica> = {
     }
     if (message.versions !== undefined) {
       NodeVersions.encode(message.versions, writer.uint32(74).fork()).join();
+    }
+    if (message.mayDefer !== undefined) {
+      writer.uint32(80).bool(message.mayDefer);
     }
     return writer;
   },
@@ -595,6 +650,14 @@ export const WaitingReplica: MessageFns<WaitingReplica> = {
             message.versions = NodeVersions.decode(reader, reader.uint32());
             continue;
           }
+          case 10: {
+            if (tag !== 80) {
+              break;
+            }
+
+            message.mayDefer = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -638,12 +701,17 @@ export const WaitingReplica: MessageFns<WaitingReplica> = {
         ? globalThis.String(object.http_url)
         : "",
       versions: isSet(object.versions) ? NodeVersions.fromJSON(object.versions) : undefined,
+      mayDefer: isSet(object.mayDefer)
+        ? globalThis.Boolean(object.mayDefer)
+        : isSet(object.may_defer)
+        ? globalThis.Boolean(object.may_defer)
+        : undefined,
     };
   },
 };
 
 function createBaseAwaitChangesResponse(): AwaitChangesResponse {
-  return { changed: [], versions: undefined };
+  return { changed: [], versions: undefined, outdated: [], quiet: [] };
 }
 
 export const AwaitChangesResponse: MessageFns<AwaitChangesResponse> = {
@@ -657,6 +725,16 @@ export const AwaitChangesResponse: MessageFns<AwaitChangesResponse> = {
     }
     if (message.versions !== undefined) {
       NodeVersions.encode(message.versions, writer.uint32(18).fork()).join();
+    }
+    if (message.outdated.length !== 0) {
+      writer.uint32(26).fork();
+      for (const v of message.outdated) {
+        writer.uint64(v);
+      }
+      writer.join();
+    }
+    for (const v of message.quiet) {
+      QuietStream.encode(v!, writer.uint32(34).fork()).join();
     }
     return writer;
   },
@@ -700,6 +778,32 @@ export const AwaitChangesResponse: MessageFns<AwaitChangesResponse> = {
             message.versions = NodeVersions.decode(reader, reader.uint32());
             continue;
           }
+          case 3: {
+            if (tag === 24) {
+              message.outdated.push(longToNumber(reader.uint64()));
+
+              continue;
+            }
+
+            if (tag === 26) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.outdated.push(longToNumber(reader.uint64()));
+              }
+
+              continue;
+            }
+
+            break;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.quiet.push(QuietStream.decode(reader, reader.uint32()));
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -716,6 +820,144 @@ export const AwaitChangesResponse: MessageFns<AwaitChangesResponse> = {
     return {
       changed: globalThis.Array.isArray(object?.changed) ? object.changed.map((e: any) => globalThis.Number(e)) : [],
       versions: isSet(object.versions) ? NodeVersions.fromJSON(object.versions) : undefined,
+      outdated: globalThis.Array.isArray(object?.outdated) ? object.outdated.map((e: any) => globalThis.Number(e)) : [],
+      quiet: globalThis.Array.isArray(object?.quiet) ? object.quiet.map((e: any) => QuietStream.fromJSON(e)) : [],
+    };
+  },
+};
+
+function createBaseQuietStream(): QuietStream {
+  return { number: 0, txId: 0 };
+}
+
+export const QuietStream: MessageFns<QuietStream> = {
+  encode(message: QuietStream, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.number !== 0) {
+      writer.uint32(8).uint64(message.number);
+    }
+    if (message.txId !== 0) {
+      writer.uint32(16).uint64(message.txId);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): QuietStream {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseQuietStream();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.number = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.txId = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): QuietStream {
+    return {
+      number: isSet(object.number) ? globalThis.Number(object.number) : 0,
+      txId: isSet(object.txId)
+        ? globalThis.Number(object.txId)
+        : isSet(object.tx_id)
+        ? globalThis.Number(object.tx_id)
+        : 0,
+    };
+  },
+};
+
+function createBaseCoalescing(): Coalescing {
+  return { streamId: "", number: 0 };
+}
+
+export const Coalescing: MessageFns<Coalescing> = {
+  encode(message: Coalescing, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.streamId !== "") {
+      writer.uint32(10).string(message.streamId);
+    }
+    if (message.number !== 0) {
+      writer.uint32(16).uint64(message.number);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): Coalescing {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseCoalescing();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.streamId = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.number = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): Coalescing {
+    return {
+      streamId: isSet(object.streamId)
+        ? globalThis.String(object.streamId)
+        : isSet(object.stream_id)
+        ? globalThis.String(object.stream_id)
+        : "",
+      number: isSet(object.number) ? globalThis.Number(object.number) : 0,
     };
   },
 };
@@ -1050,6 +1292,7 @@ function createBaseExportStart(): ExportStart {
     versions: undefined,
     indirectReplicas: [],
     repairGeneration: undefined,
+    coalescing: undefined,
   };
 }
 
@@ -1111,6 +1354,9 @@ export const ExportStart: MessageFns<ExportStart> = {
     }
     if (message.repairGeneration !== undefined) {
       writer.uint32(160).uint64(message.repairGeneration);
+    }
+    if (message.coalescing !== undefined) {
+      Coalescing.encode(message.coalescing, writer.uint32(170).fork()).join();
     }
     return writer;
   },
@@ -1280,6 +1526,14 @@ export const ExportStart: MessageFns<ExportStart> = {
             message.repairGeneration = longToNumber(reader.uint64());
             continue;
           }
+          case 21: {
+            if (tag !== 170) {
+              break;
+            }
+
+            message.coalescing = Coalescing.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1365,6 +1619,7 @@ export const ExportStart: MessageFns<ExportStart> = {
         : isSet(object.repair_generation)
         ? globalThis.Number(object.repair_generation)
         : undefined,
+      coalescing: isSet(object.coalescing) ? Coalescing.fromJSON(object.coalescing) : undefined,
     };
   },
 };

@@ -1,0 +1,98 @@
+import type { Upstream } from '../../database/interface.ts';
+import type { ReplicaIdentity, ReplicatorStatus } from '../../replication/interface.ts';
+import { holdsInTime, type Runtime } from '../../runtime/interface.ts';
+import type { IdleDatabase } from './idle-database.ts';
+import type { ChangesOfUpstreams, UpstreamChanges } from './upstream-changes.ts';
+
+/** How long a replica that catches up keeps others waiting, and how often it is checked, in milliseconds. */
+const catchUpWaits = { limitMs: 5_000, tickMs: 10 };
+
+interface ClosedReplicaOptions {
+  readonly runtime: Pick<Runtime, 'clock' | 'timers'>;
+  readonly upstreamChanges: Pick<ChangesOfUpstreams, 'of' | 'catchUps'>;
+  readonly upstream: Upstream;
+  readonly idle: Pick<IdleDatabase, 'databaseId' | 'shown' | 'isSync'>;
+  readonly identity: ReplicaIdentity;
+  /** Begins to open the database. */
+  readonly open: () => void;
+  /** Whether the opened replica has everything, or cannot get it now. */
+  readonly isDone: () => boolean;
+}
+
+/**
+ * An idle replica that waits for changes of its upstream. It is opened at once when a write needs it. If it is merely outdated, as
+ * thousands are when a node returns, it waits for its turn.
+ */
+export class ClosedReplica {
+  readonly #options: ClosedReplicaOptions;
+  readonly #changes: UpstreamChanges;
+  readonly #stopWaiting: () => void;
+  readonly #closedAtMs: number;
+  /** Aborted to leave the queue of outdated replicas; undefined outside of it. */
+  #queued: AbortController | undefined;
+  #isOutdated = false;
+  #isCalled = false;
+
+  constructor(options: ClosedReplicaOptions) {
+    const { upstream, idle, identity } = options;
+    this.#options = options;
+    this.#closedAtMs = options.runtime.clock.monotonicMs();
+    this.#changes = options.upstreamChanges.of(upstream);
+    this.#stopWaiting = this.#changes.add(
+      { database: upstream.database, databaseId: idle.databaseId, shown: idle.shown, identity },
+      () => this.#open(),
+      () => void this.#catchUp(),
+    );
+  }
+
+  /** Whether it still has everything, as far as known. */
+  get isCurrent(): boolean {
+    return !this.#isOutdated && !this.#isCalled;
+  }
+
+  status(): ReplicatorStatus {
+    const { upstream, idle, runtime } = this.#options;
+    const status: ReplicatorStatus = {
+      ...this.#changes.status(idle.shown),
+      state: 'idle',
+      upstream: `${upstream.host}:${upstream.port}/${upstream.database}`,
+      retries: 0,
+      isSync: idle.isSync ?? false,
+    };
+    if (!this.#isOutdated) {
+      return status;
+    }
+    const lagMs = runtime.clock.monotonicMs() - this.#closedAtMs;
+    const reason = status.reason || 'waits for its turn to catch up';
+    return { ...status, reason, lagMs, receivedLagMs: lagMs, staleMs: Number.POSITIVE_INFINITY };
+  }
+
+  #open(): void {
+    this.#isCalled = true;
+    this.#queued?.abort();
+    this.#options.open();
+  }
+
+  async #catchUp(): Promise<void> {
+    if (this.#queued !== undefined) {
+      return;
+    }
+    const { runtime, upstreamChanges, isDone } = this.#options;
+    this.#isOutdated = true;
+    this.#queued = new AbortController();
+    const { signal } = this.#queued;
+    using _slot = await upstreamChanges.catchUps.take(signal).catch(() => undefined);
+    this.#queued = undefined;
+    // An upstream that is gone names the replica again when it returns.
+    if (!signal.aborted && this.#changes.isConnected) {
+      this.#open();
+      await holdsInTime(runtime, catchUpWaits, isDone);
+    }
+  }
+
+  /** Call this when the database is open or gone. */
+  end(): void {
+    this.#queued?.abort();
+    this.#stopWaiting();
+  }
+}

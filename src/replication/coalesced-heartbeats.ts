@@ -1,0 +1,84 @@
+import type { QuietStream } from '../proto/interface.ts';
+import { Schedule, type Timers } from '../runtime/interface.ts';
+
+/** An export session whose replica accepts coalesced heartbeats. */
+export interface CoalescedSession {
+  /** Chosen by the replica's node. */
+  readonly number: number;
+  /** The last transaction, if a heartbeat of the session would only repeat it; otherwise undefined. */
+  quietTxId(): number | undefined;
+  /** Sends a heartbeat on the session's own stream, if one is due. */
+  sendHeartbeat(): void;
+}
+
+/** Identifies the AwaitChanges stream of another node. The user is part of it, so that nobody gets the positions of others. */
+export interface HeartbeatReceiver {
+  readonly user: string;
+  readonly streamId: string;
+}
+
+/** Returns false if the stream takes no message now. */
+type SendHeartbeats = (quiet: QuietStream[]) => boolean;
+
+/**
+ * Sends the heartbeats of all quiet streams to a node in one message, from one timer. Each entry has the position of its database, so it
+ * is true even if it overtakes records on their own stream. Sessions send their own heartbeats while their receiver is not connected.
+ */
+export class CoalescedHeartbeats {
+  readonly #schedule: Schedule;
+  readonly #intervalMs: number;
+  /** By receiver. */
+  readonly #sessions = new Map<string, Set<CoalescedSession>>();
+  readonly #receivers = new Map<string, SendHeartbeats>();
+
+  constructor(timers: Timers, intervalMs: number) {
+    this.#schedule = new Schedule(timers);
+    this.#intervalMs = intervalMs;
+  }
+
+  /** Registers the stream of a node, and returns a function that removes it. It replaces an earlier stream with the same id. */
+  connect(receiver: HeartbeatReceiver, send: SendHeartbeats): () => void {
+    const key = keyOf(receiver);
+    this.#receivers.set(key, send);
+    return () => {
+      if (this.#receivers.get(key) === send) {
+        this.#receivers.delete(key);
+      }
+    };
+  }
+
+  /** Takes over the heartbeats of a session until the returned function is called. */
+  add(receiver: HeartbeatReceiver, session: CoalescedSession): () => void {
+    const key = keyOf(receiver);
+    const sessions = this.#sessions.get(key) ?? new Set();
+    this.#sessions.set(key, sessions.add(session));
+    this.#schedule.every(this.#intervalMs, () => this.#send());
+    return () => {
+      if (sessions.delete(session) && sessions.size === 0) {
+        this.#sessions.delete(key);
+      }
+    };
+  }
+
+  /** Returns whether there are still sessions. */
+  #send(): boolean {
+    for (const [key, sessions] of this.#sessions) {
+      const quiet = [...sessions].flatMap((session) => {
+        const txId = session.quietTxId();
+        return txId === undefined ? [] : [{ number: session.number, txId }];
+      });
+      const isSent = quiet.length > 0 && this.#receivers.get(key)?.(quiet) === true;
+      const covered = new Set(isSent ? quiet.map(({ number }) => number) : []);
+      for (const session of sessions) {
+        if (!covered.has(session.number)) {
+          session.sendHeartbeat();
+        }
+      }
+    }
+    return this.#sessions.size > 0;
+  }
+}
+
+function keyOf({ user, streamId }: HeartbeatReceiver): string {
+  return JSON.stringify([user, streamId]);
+}

@@ -1,0 +1,114 @@
+import { Channel, connectivityState } from '@grpc/grpc-js';
+import type { Runtime, Timer } from '../runtime/interface.ts';
+
+/** Maximum number of calls on one connection. Servers allow 1,000 by default. */
+export const maxConnectionCalls = 250;
+
+/** How long an unused connection stays open, in milliseconds. */
+const keepMs = 10_000;
+
+/** How long further calls wait for the same attempt to connect, in milliseconds. TCP repeats a lost handshake ever more slowly. */
+const connectingMs = 1_000;
+
+/** How long further calls fail with an attempt that has failed, in milliseconds, so that they do not each make their own. */
+const failedMs = 20;
+
+/** One call's use of a connection. */
+export interface PooledConnection {
+  readonly channel: Channel;
+  /** Call this when the peer has not answered in time: later calls then get a new connection. */
+  retire(): void;
+  /** Call this when the call has ended. Idempotent. */
+  release(): void;
+}
+
+interface Connection {
+  readonly channel: Channel;
+  readonly createdAtMs: number;
+  calls: number;
+  closing?: Timer | undefined;
+}
+
+/**
+ * Shares gRPC connections among the calls of one thread. A connection that has failed is replaced, because gRPC would reconnect
+ * it after its own backoff, to the addresses and with the certificates that it had at first.
+ */
+export class ConnectionPool {
+  readonly #runtime: Pick<Runtime, 'clock' | 'timers'>;
+  /** The connections that may get further calls, by address. */
+  readonly #connections = new Map<string, Set<Connection>>();
+
+  constructor(runtime: Pick<Runtime, 'clock' | 'timers'>) {
+    this.#runtime = runtime;
+  }
+
+  /** @param settings returns the arguments for a new channel. @throws what it throws */
+  take(address: string, settings: () => ConstructorParameters<typeof Channel>): PooledConnection {
+    const connection = this.#find(address) ?? this.#open(address, settings());
+    connection.calls += 1;
+    connection.closing?.cancel();
+    let isReleased = false;
+    return {
+      channel: connection.channel,
+      retire: () => this.#retire(address, connection),
+      release: () => {
+        if (!isReleased) {
+          isReleased = true;
+          this.#release(address, connection);
+        }
+      },
+    };
+  }
+
+  #find(address: string): Connection | undefined {
+    for (const connection of this.#connections.get(address) ?? []) {
+      if (!this.#isUsable(connection)) {
+        this.#retire(address, connection);
+      } else if (connection.calls < maxConnectionCalls) {
+        return connection;
+      }
+    }
+    return undefined;
+  }
+
+  #isUsable({ channel, createdAtMs }: Connection): boolean {
+    const state = channel.getConnectivityState(false);
+    const ageMs = this.#runtime.clock.monotonicMs() - createdAtMs;
+    return (
+      state === connectivityState.READY || ageMs < (state === connectivityState.CONNECTING ? connectingMs : failedMs)
+    );
+  }
+
+  #open(address: string, [target, credentials, options]: ConstructorParameters<typeof Channel>): Connection {
+    // With gRPC's global pool, a new channel would inherit the socket and the backoff of a failed one.
+    const channel = new Channel(target, credentials, { ...options, 'grpc.use_local_subchannel_pool': 1 });
+    channel.getConnectivityState(true);
+    const connection = { channel, createdAtMs: this.#runtime.clock.monotonicMs(), calls: 0 };
+    this.#connections.set(address, (this.#connections.get(address) ?? new Set()).add(connection));
+    return connection;
+  }
+
+  #release(address: string, connection: Connection): void {
+    connection.calls -= 1;
+    if (connection.calls > 0) {
+      return;
+    }
+    if (this.#connections.get(address)?.has(connection) && this.#isUsable(connection)) {
+      connection.closing = this.#runtime.timers.after(keepMs, () => this.#retire(address, connection));
+    } else {
+      this.#retire(address, connection);
+    }
+  }
+
+  /** The connection is closed after its last call. */
+  #retire(address: string, connection: Connection): void {
+    const connections = this.#connections.get(address);
+    if (connections?.delete(connection) && connections.size === 0) {
+      this.#connections.delete(address);
+    }
+    if (connection.calls === 0) {
+      connection.closing?.cancel();
+      connection.channel.close();
+    }
+  }
+}

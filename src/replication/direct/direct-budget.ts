@@ -1,0 +1,46 @@
+import type { Clock } from '../../runtime/interface.ts';
+
+/** Maximum number of direct connections from the databases of one node. Each costs a TLS handshake, a socket and its buffers. */
+export const maxDirectConnections = 32;
+
+/** So many connections are offered to databases that are not busy. */
+export const freeDirectConnections = 4;
+
+/** A connection that has carried no record for this long, in milliseconds, gives way to that of a busy database. */
+const unusedMs = 10_000;
+
+/** A direct connection, or an offer of one. */
+export interface BudgetedConnection {
+  readonly hasEnded: boolean;
+  /** When its database last wrote, by the monotonic clock. */
+  readonly usedAtMs: number;
+  end(): void;
+}
+
+/** Decides which databases of a node get a direct connection. */
+export class DirectBudget {
+  readonly #clock: Clock;
+  readonly #connections = new Set<BudgetedConnection>();
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
+
+  /** Returns whether the connection may be offered. It then counts until it has ended. */
+  admit(connection: BudgetedConnection, { isBusy }: { readonly isBusy: boolean }): boolean {
+    const latestMs = this.#clock.monotonicMs() - unusedMs;
+    for (const other of this.#connections) {
+      if (isBusy && this.#connections.size >= maxDirectConnections && other.usedAtMs <= latestMs) {
+        other.end();
+      }
+      if (other.hasEnded) {
+        this.#connections.delete(other);
+      }
+    }
+    const hasRoom = this.#connections.size < (isBusy ? maxDirectConnections : freeDirectConnections);
+    if (hasRoom) {
+      this.#connections.add(connection);
+    }
+    return hasRoom;
+  }
+}

@@ -1,0 +1,79 @@
+/** Replicas that share connections and heartbeats, beside replicas that have their own. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { createSeededRandom } from '../src/runtime/interface.ts';
+import { follow, ServerFixture, type ServerProcess, streams } from './server-process.ts';
+import { eventually } from './until.ts';
+
+const names = Array.from({ length: 12 }, (_, i) => `tenant-${i}`);
+const sync = { level: 'sync', acks: 2 } as const;
+
+async function connections(server: ServerProcess): Promise<number> {
+  return Number(/^quorate_grpc_connections (\d+)/m.exec(await server.metrics())?.[1]);
+}
+
+async function untilStreaming(replica: ServerProcess) {
+  const client = await replica.client();
+  const look = async () => (await client.status()).databases.filter(({ database }) => names.includes(database));
+  return await eventually(look, (found) => found.length === names.length && found.every(streams));
+}
+
+test('replicas that share connections and heartbeats get the same as others, also across restarts', async (t) => {
+  const fixture = new ServerFixture(t);
+  const heartbeat = '--heartbeat-interval=50ms';
+  let primary = await fixture.start('primary', heartbeat);
+  for (const database of names) {
+    await (await primary.client()).createDatabase({ database, role: '' });
+    await primary.execute(database, 'CREATE TABLE t (a)');
+  }
+  const followed = follow(primary, heartbeat, '--replication-backoff-max=200ms', '--data-threads=2');
+  const sharing = await fixture.start('sharing', ...followed, '--replication-dedicated-streams=0', '--node-name=one');
+  await untilStreaming(sharing);
+  // One for each of two threads, AwaitChanges, the list of databases, this test, and some that are being closed.
+  await eventually(
+    () => connections(primary),
+    (count) => count <= 5,
+  );
+  const dedicated = await fixture.start('own', ...followed, '--replication-dedicated-streams=100', '--node-name=two');
+  await untilStreaming(dedicated);
+  assert.ok((await connections(primary)) > names.length);
+
+  const seed = Date.now() % 1_000_000;
+  t.diagnostic(`seed ${seed}`);
+  const random = createSeededRandom(seed);
+  const pick = <T>(list: readonly T[]) => list[Math.floor(random.next() * list.length)] as T;
+  for (const signal of ['SIGKILL', 'SIGTERM', undefined] as const) {
+    const writes = Array.from({ length: 60 }, async (_, value) => {
+      const client = await primary.client();
+      const sql = `INSERT INTO t VALUES (${value} || zeroblob(${pick([0, 0, 100_000])}))`;
+      await client.execute(pick(names), [{ sql }], { acks: sync });
+    });
+    await Promise.all(writes);
+    for (const name of names) {
+      const expected = await primary.digest(name);
+      await eventually(
+        () => sharing.digest(name),
+        (digest) => digest === expected,
+      );
+      await eventually(
+        () => dedicated.digest(name),
+        (digest) => digest === expected,
+      );
+    }
+    if (signal !== undefined) {
+      await primary.stop(signal);
+      await sharing.until(pick(names), (status) => !streams(status));
+      primary = await fixture.start('primary', heartbeat, `--port=${primary.port}`, '--min-open-databases=100');
+      await Promise.all([untilStreaming(sharing), untilStreaming(dedicated)]);
+    }
+  }
+
+  // Without heartbeats, the lag would grow after 200 ms, until the replica reconnects.
+  const client = await sharing.client();
+  const before = await client.status('tenant-0');
+  const { databases } = await eventually(
+    () => client.status('tenant-0'),
+    ({ uptimeMs, databases: [status] }) => uptimeMs > before.uptimeMs + 500 && status?.replicator?.lagMs === 0,
+  );
+  assert.equal(databases[0]?.replicator?.retries, before.databases[0]?.replicator?.retries);
+});
