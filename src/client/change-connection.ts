@@ -18,10 +18,16 @@ export interface ChangeConnectionOptions {
   readonly database: string;
   readonly query: URLSearchParams;
   readonly token: string;
+  /** Milliseconds until the stream must have begun, and until the node must have accepted the connection. */
   readonly timeoutMs: number;
+  readonly connectTimeoutMs: number;
   readonly pingIntervalMs: number;
   readonly ca: string | undefined;
   readonly runtime: Runtime;
+  /** Ends the connection; its reason is a `QuorateError`. */
+  readonly signal: AbortSignal;
+  /** Called when the node has not answered a ping. */
+  readonly onSilence: () => void;
 }
 
 /** A change stream from one node over WebSocket. It does not reconnect. */
@@ -40,12 +46,12 @@ export class ChangeConnection {
 
   private constructor(options: ChangeConnectionOptions) {
     this.#options = options;
-    const { url, database, query, token, timeoutMs, ca, runtime } = options;
+    const { url, database, query, token, connectTimeoutMs, ca, runtime } = options;
     this.#schedule = new Schedule(runtime.timers);
     const address = new URL(`/v1/changes/${database}?${query}`, url.replace(/^http/, 'ws'));
     this.#socket = new WebSocket(address, {
       headers: { authorization: `Bearer ${token}` },
-      handshakeTimeout: timeoutMs,
+      handshakeTimeout: connectTimeoutMs,
       perMessageDeflate: false,
       // A change has all columns of its row twice, and blobs in hexadecimal.
       maxPayload: 0,
@@ -61,8 +67,10 @@ export class ChangeConnection {
 
   /** Resolves when the stream has begun. @throws QuorateError the node's error; UNAVAILABLE if it does not answer */
   static async open(options: ChangeConnectionOptions): Promise<ChangeConnection> {
+    const { timeoutMs, url, pingIntervalMs, signal } = options;
+    signal.throwIfAborted();
     const connection = new ChangeConnection(options);
-    const { timeoutMs, url, pingIntervalMs } = options;
+    signal.addEventListener('abort', () => connection.#fail(signal.reason), { signal: connection.#schedule.signal });
     const late = () => connection.#fail(unreachable(url, new Error(`no answer within ${Math.round(timeoutMs)} ms`)));
     connection.#schedule.after(timeoutMs, late);
     await connection.#message();
@@ -141,7 +149,8 @@ export class ChangeConnection {
       return;
     }
     if (!this.#isAlive) {
-      const { url, pingIntervalMs } = this.#options;
+      const { url, pingIntervalMs, onSilence } = this.#options;
+      onSilence();
       this.#fail(unreachable(url, new Error(`no answer to a ping within ${pingIntervalMs} ms`)));
       return;
     }

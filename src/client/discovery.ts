@@ -6,6 +6,7 @@ import { requestJson } from './http-json.ts';
 import { viewsOfNearest } from './nearest-database.ts';
 import { NodeLink, type NodeLinkOptions } from './node-link.ts';
 import type { Candidate } from './node-order.ts';
+import { PrimaryProbe } from './primary-probe.ts';
 import { mergeViews, type NodeView, nodeViewOf, noTopology } from './topology.ts';
 import type { ClientLimits, MemberView, Topology } from './types.ts';
 import { wrongAddress } from './unreachable.ts';
@@ -34,7 +35,10 @@ export class Discovery {
   readonly #asking = new Map<NodeLink, Promise<void>>();
   readonly #askedMs = new WeakMap<NodeLink, number>();
   readonly #schedule: Schedule;
+  readonly probe: PrimaryProbe;
   #topology: Topology = noTopology;
+  /** Id of the last node that was known as primary, also while none is. */
+  #lastPrimary: string | undefined;
   /** Id of the database that is used; there are several if it has several primaries. */
   #databaseId = '';
   /** Highest known term of each database. */
@@ -46,6 +50,12 @@ export class Discovery {
   constructor(options: DiscoveryOptions) {
     this.#options = options;
     this.#schedule = new Schedule(options.runtime.timers);
+    this.probe = new PrimaryProbe({
+      runtime: options.runtime,
+      intervalMs: options.limits.probeIntervalMs,
+      primaryUrl: () => this.primary()?.url,
+      ask: () => this.#askAnother(),
+    });
     for (const url of options.nodes) {
       this.#add(originOf(url));
     }
@@ -102,7 +112,8 @@ export class Discovery {
     const { primary, members } = this.#topology;
     const found: ReadCandidate[] = [];
     for (const link of this.#links.values()) {
-      const { nodeId, databaseId = wanted, isExcluded, latencyMs } = link;
+      const { nodeId, databaseId = wanted, latencyMs } = link;
+      const isExcluded = link.isExcluded || !this.#knowsTerm(link, wanted);
       const member = nodeId === undefined ? undefined : members.find((one) => one.nodeId === nodeId);
       if (databaseId === wanted && member?.role !== 'witness') {
         const isPrimary = nodeId !== undefined && nodeId === primary;
@@ -113,6 +124,12 @@ export class Discovery {
     const isRefused = known.length > 0 && known.every(({ link }) => link.refusesClient);
     // They can tell why. An address that has never answered cannot.
     return isRefused ? known : found.filter(({ link }) => !link.refusesClient);
+  }
+
+  /** Whether a node has answered its last poll, and knew the highest term of a database then. */
+  #knowsTerm(link: NodeLink, databaseId: string): boolean {
+    const view = this.#views.get(link);
+    return view !== undefined && view.term >= (this.#terms.get(databaseId) ?? 0);
   }
 
   /** Starts polling all nodes periodically. */
@@ -140,6 +157,18 @@ export class Discovery {
     };
     await askAll();
     this.#forgetGone();
+  }
+
+  /** Polls one node besides the primary: in turn those that have answered last time, or all if none has. */
+  #askAnother(): void {
+    const primary = this.primary();
+    const others = this.links.filter((link) => link !== primary && !this.#asking.has(link));
+    const answering = others.filter((link) => this.#views.has(link));
+    const askedMs = (link: NodeLink) => this.#askedMs.get(link) ?? 0;
+    const [next] = (answering.length > 0 ? answering : others).sort((a, b) => askedMs(a) - askedMs(b));
+    if (next !== undefined) {
+      void this.#ask(next);
+    }
   }
 
   /** At most one poll per node at a time, with a pause in between: after a failure, many callers ask for a refresh at once. */
@@ -208,8 +237,10 @@ export class Discovery {
     for (const member of [...this.#views.values()].flatMap(({ members }) => members)) {
       this.#discover(member);
     }
-    if (before.primary !== this.#topology.primary) {
-      this.#leave(before.primary);
+    const former = this.#lastPrimary;
+    this.#lastPrimary = this.#topology.primary ?? former;
+    if (former !== undefined && former !== this.#lastPrimary) {
+      this.#leave(former);
     }
     if (!isDeepStrictEqual(identityOf(before), identityOf(this.#topology))) {
       for (const listener of this.#listeners) {
@@ -224,11 +255,23 @@ export class Discovery {
     return viewsOfNearest([...links.keys()], { zone: this.#options.zone, current: this.#databaseId, latencyMs });
   }
 
-  /** Requests to a primary that is gone must not keep waiting for it. */
-  #leave(nodeId: string | null): void {
-    const link = nodeId === null ? undefined : this.#linkOf(nodeId);
-    if (this.#topology.primary !== null && link !== undefined && !this.#views.has(link)) {
-      link.abandon('another node is primary now');
+  /**
+   * Requests must not keep waiting for a former primary that is silent, or cut off from the others. One that knows of its successor, as
+   * after a switchover, answers them itself: it gets one probe interval to show that.
+   */
+  #leave(nodeId: string): void {
+    const link = this.#linkOf(nodeId);
+    if (link === undefined) {
+      return;
+    }
+    const isCutOff = () => link !== this.primary() && !this.#knowsTerm(link, link.databaseId ?? '');
+    const abandon = () => isCutOff() && link.abandon('another node is primary now');
+    if (!this.#views.has(link)) {
+      abandon();
+    } else if (isCutOff()) {
+      const { probeIntervalMs } = this.#options.limits;
+      this.#schedule.after(probeIntervalMs / 4, () => void this.refresh(), 'after an election');
+      this.#schedule.after(probeIntervalMs, abandon, link.url);
     }
   }
 
@@ -251,7 +294,7 @@ export class Discovery {
   #add(url: string): void {
     const { database, credentials, limits, ca, runtime } = this.#options;
     if (!this.#links.has(url)) {
-      const options: NodeLinkOptions = { url, database, credentials, limits, ca, runtime };
+      const options: NodeLinkOptions = { url, database, credentials, limits, ca, runtime, probe: this.probe };
       this.#links.set(url, new NodeLink(options));
     }
   }
@@ -274,6 +317,7 @@ export class Discovery {
 
   close(): void {
     this.#schedule[Symbol.dispose]();
+    this.probe[Symbol.dispose]();
     for (const link of this.links) {
       link.close();
     }

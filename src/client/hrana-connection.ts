@@ -16,6 +16,8 @@ export interface HranaConnectionOptions {
   readonly pingIntervalMs: number;
   readonly ca?: string | undefined;
   readonly runtime: Runtime;
+  /** Ends the connection; its reason is a `QuorateError`. */
+  readonly signal?: AbortSignal | undefined;
   /** Called once, when the connection is lost or closed. */
   readonly onClose: (reason: QuorateError) => void;
 }
@@ -96,8 +98,10 @@ export class HranaConnection {
 
   /** @throws QuorateError UNAVAILABLE, UNAUTHENTICATED */
   static async open(options: HranaConnectionOptions): Promise<HranaConnection> {
+    const { connectTimeoutMs, url, signal } = options;
+    signal?.throwIfAborted();
     const connection = new HranaConnection(options);
-    const { connectTimeoutMs, url } = options;
+    signal?.addEventListener('abort', () => connection.#end(signal.reason), { signal: connection.#schedule.signal });
     connection.#schedule.after(connectTimeoutMs, () =>
       connection.#end(unreachable(url, new Error(`no answer within ${connectTimeoutMs} ms`))),
     );

@@ -1,11 +1,14 @@
+import { setMaxListeners } from 'node:events';
 import type { UndecodedRows } from '../api/interface.ts';
 import { asQuorateError, isQuorateError, QuorateError } from '../errors/interface.ts';
 import { createBackoff, inTime, type Runtime } from '../runtime/interface.ts';
 import { ChangeConnection } from './change-connection.ts';
 import type { Credentials } from './credentials.ts';
 import { HranaConnection, type TextRead } from './hrana-connection.ts';
+import type { PrimaryProbe } from './primary-probe.ts';
 import { StreamPool } from './stream-pool.ts';
 import type { ClientLimits, NodeUse } from './types.ts';
+import { unreachable } from './unreachable.ts';
 import { AnswerLost } from './wire-error.ts';
 
 export interface NodeLinkOptions {
@@ -16,6 +19,7 @@ export interface NodeLinkOptions {
   readonly limits: ClientLimits;
   readonly ca: string | undefined;
   readonly runtime: Runtime;
+  readonly probe: PrimaryProbe;
 }
 
 /** Weight of the latest answer in the moving average of latencies. */
@@ -25,6 +29,13 @@ interface Open {
   readonly connection: HranaConnection;
   readonly streams: StreamPool;
   readonly token: string;
+}
+
+function newAbandonment(): AbortController {
+  const controller = new AbortController();
+  // Each change stream listens.
+  setMaxListeners(0, controller.signal);
+  return controller;
 }
 
 /** A stream, borrowed for one operation. */
@@ -48,6 +59,8 @@ export class NodeLink {
   standsForPrimary = false;
   readonly #options: NodeLinkOptions;
   readonly #exclusion;
+  /** Ends all connections to the node, also those that are being opened. Replaced after each use. */
+  #abandonment = newAbandonment();
   #opening: Promise<Open> | undefined;
   #open: Open | undefined;
   #latencyMs: number | undefined;
@@ -105,7 +118,7 @@ export class NodeLink {
    */
   async stream(timeoutMs: number): Promise<LinkedStream> {
     const open = await this.#connect();
-    const stream = open.streams.takeFree() ?? (await this.#take(open.streams, timeoutMs));
+    const stream = open.streams.takeFree() ?? (await this.#awaited(this.#take(open.streams, timeoutMs)));
     let hasEnded = false;
     return {
       request: (request, limitMs) => this.#answer(open.connection.request({ ...request, stream_id: stream }), limitMs),
@@ -125,13 +138,27 @@ export class NodeLink {
   /** Opens a change stream on a connection of its own. @throws QuorateError as `ChangeConnection.open` does */
   async changes(query: URLSearchParams, timeoutMs: number): Promise<ChangeConnection> {
     const { url, database, credentials, limits, ca, runtime } = this.#options;
+    const { signal } = this.#abandonment;
     const token = await credentials.tokenFor(url);
-    const { pingIntervalMs } = limits;
-    const options = { url, database, query, token, timeoutMs, pingIntervalMs, ca, runtime };
-    return await ChangeConnection.open(options).catch((error: unknown) => {
+    const { pingIntervalMs, connectTimeoutMs } = limits;
+    const onSilence = () => this.failed();
+    const times = { timeoutMs, connectTimeoutMs, pingIntervalMs };
+    const options = { url, database, query, token, ...times, ca, runtime, signal, onSilence };
+    return await this.#awaited(ChangeConnection.open(options)).catch((error: unknown) => {
       this.noteRefusal(error, token);
       throw error;
     });
+  }
+
+  /** Tells the probe that the client waits for this node. */
+  async #awaited<T>(answer: Promise<T>): Promise<T> {
+    const { probe } = this.#options;
+    const wait = probe.begin(this.url);
+    try {
+      return await answer;
+    } finally {
+      probe.end(wait);
+    }
   }
 
   async #take(streams: StreamPool, timeoutMs: number): Promise<number> {
@@ -149,22 +176,26 @@ export class NodeLink {
   }
 
   async #answer<Response>(answer: Promise<Response>, timeoutMs: number): Promise<Response> {
-    const { timers, clock } = this.#options.runtime;
-    const startMs = clock.monotonicMs();
+    const { runtime, probe } = this.#options;
     const late = () => {
       const message = `${this.url} did not answer within ${Math.round(timeoutMs)} ms`;
       return new AnswerLost(new QuorateError('UNAVAILABLE', message));
     };
-    const response = await inTime(timers, timeoutMs, answer, late);
-    this.succeeded(clock.monotonicMs() - startMs);
-    return response;
+    const wait = probe.begin(this.url);
+    try {
+      const response = await inTime(runtime.timers, timeoutMs, answer, late);
+      this.succeeded(runtime.clock.monotonicMs() - wait.sinceMs);
+      return response;
+    } finally {
+      probe.end(wait);
+    }
   }
 
   async #connect(): Promise<Open> {
     if (this.#open?.connection.isOpen) {
       return this.#open;
     }
-    this.#opening ??= this.#dial().finally(() => {
+    this.#opening ??= this.#awaited(this.#dial()).finally(() => {
       this.#opening = undefined;
     });
     return await this.#opening;
@@ -176,13 +207,14 @@ export class NodeLink {
     }
     const { url, database, credentials, limits, ca, runtime } = this.#options;
     const { connectTimeoutMs, pingIntervalMs, maxStreams, maxOperations } = limits;
+    const { signal } = this.#abandonment;
     const token = await credentials.tokenFor(url);
     let open: Open | undefined;
     const onClose = (reason: QuorateError) => {
       open?.streams.close(reason);
       this.#open = this.#open === open ? undefined : this.#open;
     };
-    const options = { url, database, token, ca, runtime, connectTimeoutMs, pingIntervalMs, onClose };
+    const options = { url, database, token, ca, runtime, connectTimeoutMs, pingIntervalMs, signal, onClose };
     const connection = await HranaConnection.open(options).catch((error: unknown) => {
       this.noteRefusal(error, token);
       throw error;
@@ -203,9 +235,11 @@ export class NodeLink {
     }
   }
 
-  /** Closes the connection; requests pending on it fail. */
+  /** Closes all connections; pending requests fail, and change streams continue on another node. */
   abandon(reason: string): void {
-    this.#open?.connection.abandon(reason);
+    const ending = this.#abandonment;
+    this.#abandonment = newAbandonment();
+    ending.abort(unreachable(this.url, new Error(reason)));
   }
 
   close(): void {

@@ -6,13 +6,15 @@ import { createNodeRuntime } from '../runtime/interface.ts';
 import type { Discovery } from './discovery.ts';
 import type { NodeLink } from './node-link.ts';
 import { Operations } from './retries.ts';
+import { noTopology } from './topology.ts';
 import { AnswerLost } from './wire-error.ts';
 
 /** Operations whose primary is each of these nodes in turn, and then always the last. */
 function operationsOn(links: readonly Partial<NodeLink>[]): Operations {
   const waiting = [...links];
   const primary = () => ({ failed: () => {}, ...(waiting.length > 1 ? waiting.shift() : waiting[0]) });
-  const discovery = { primary, refresh: async () => {}, subscribe: () => () => {} };
+  const probe = { begin: () => {}, end: () => {} };
+  const discovery = { primary, topology: noTopology, probe, refresh: async () => {}, subscribe: () => () => {} };
   return new Operations({
     ...{ discovery: discovery as unknown as Discovery, limits: limitValues(followingOptions, {}) },
     ...{ runtime: createNodeRuntime(), zone: undefined, canLogIn: false },

@@ -35,6 +35,8 @@ interface Progress {
   readonly untilMs: number;
   readonly timeoutMs: number;
   readonly backoff: Backoff;
+  /** The term that was known when the last attempt began. */
+  term: number;
   /** Error of an attempt that may have taken effect. */
   doubt: QuorateError | undefined;
   /** The database on which it may have taken effect. */
@@ -74,8 +76,8 @@ export class Operations {
   onPrimary<T>(operation: PrimaryOperation<T>): Promise<T> {
     return this.#counted(async () => {
       const progress = this.#begin(operation.timeoutMs);
-      for (;;) {
-        const link = this.#options.discovery.primary();
+      const { discovery } = this.#options;
+      for (let link = discovery.primary(); ; ) {
         if (link === undefined) {
           progress.last = this.#noPrimary();
         } else {
@@ -84,7 +86,7 @@ export class Operations {
             return done.value;
           }
         }
-        await this.#pause(progress);
+        link = await this.#nextPrimary(link, progress);
       }
     });
   }
@@ -114,6 +116,22 @@ export class Operations {
         await this.#pause(progress);
       }
     });
+  }
+
+  /** The node for the next attempt. A new primary is tried at once, and delays begin again for it. */
+  async #nextPrimary(failed: NodeLink | undefined, progress: Progress): Promise<NodeLink | undefined> {
+    const { discovery } = this.#options;
+    const { term } = discovery.topology;
+    if (term === progress.term || discovery.primary() === failed) {
+      const wait = discovery.probe.begin(undefined);
+      await this.#pause(progress).finally(() => discovery.probe.end(wait));
+    }
+    this.#checkTime(progress);
+    if (discovery.topology.term !== progress.term) {
+      progress.term = discovery.topology.term;
+      progress.backoff.reset();
+    }
+    return discovery.primary();
   }
 
   #readLinks(preference: ReadPreference, databaseId: string | undefined): NodeLink[] {
@@ -220,8 +238,9 @@ export class Operations {
   }
 
   #begin(timeoutMs = this.#options.limits.timeoutMs): Progress {
-    const { limits, runtime } = this.#options;
+    const { discovery, limits, runtime } = this.#options;
     return {
+      term: discovery.topology.term,
       untilMs: runtime.clock.monotonicMs() + timeoutMs,
       timeoutMs,
       backoff: createBackoff(runtime.random, limits.backoffInitialMs, limits.backoffMaxMs),

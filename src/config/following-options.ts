@@ -20,6 +20,10 @@ export const followingOptions = defineOptions('Limits of the following client', 
     { default: 5 * second, min: 10 },
     'How often all nodes are asked which one is primary, as long as nothing fails.',
   ),
+  probeIntervalMs: option.duration(
+    { default: 300, min: 10 },
+    'While the primary has not answered a request for this long, one other node is asked this often whether it was replaced.',
+  ),
   pingIntervalMs: option.duration(
     { default: 2 * second, min: 10 },
     'How often each connection is pinged; it is closed when the previous ping was not answered.',
