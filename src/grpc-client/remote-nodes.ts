@@ -37,10 +37,10 @@ export class RemoteNodes {
     return revoked;
   }
 
-  /** Returns the databases whose groups the node has left. */
+  /** Returns the databases whose groups the node has left. It has no time limit, because there can be thousands. */
   async remove(name: string): Promise<readonly string[]> {
     const { databases } = await unary<RemoveNodeResponse>((callback) =>
-      this.#client.remove({ name }, this.#metadata, this.#options(), callback),
+      this.#client.remove({ name }, this.#metadata, callback),
     );
     return databases;
   }

@@ -149,7 +149,9 @@ function addJoin(group: Command, context: CommandContext): void {
   );
 }
 
-/** Joins or leaves all groups, even if some fail. @throws QuorateError at the end, with all failures */
+const maxNamedFailures = 10;
+
+/** Joins or leaves all groups, even if some fail. @throws QuorateError at the end, with the first failures */
 async function inEach(
   names: readonly string[],
   verb: 'join' | 'leave',
@@ -166,8 +168,9 @@ async function inEach(
   if (names.length === 1) {
     throw first;
   }
-  const reasons = [...failures].map(([name, { message }]) => `${name} (${message})`).join(', ');
-  const text = `failed to ${verb} ${failures.size} of ${names.length} groups: ${reasons}`;
+  const reasons = [...failures].slice(0, maxNamedFailures).map(([name, { message }]) => `${name} (${message})`);
+  const more = failures.size > reasons.length ? ` and ${failures.size - reasons.length} more` : '';
+  const text = `failed to ${verb} ${failures.size} of ${names.length} groups: ${reasons.join(', ')}${more}`;
   throw new QuorateError(first.code, text, { hint: first.hint });
 }
 

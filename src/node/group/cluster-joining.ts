@@ -1,13 +1,14 @@
 import type { DatabaseSettings } from '../../database/interface.ts';
 import { asQuorateError, errorCodes, QuorateError } from '../../errors/interface.ts';
 import type { Group, GroupMember } from '../../proto/interface.ts';
-import { createBackoff, type Runtime } from '../../runtime/interface.ts';
+import { createBackoff, holdsInTime, type Runtime } from '../../runtime/interface.ts';
 import { systemDatabaseName } from '../auth/permissions.ts';
 import type { Security } from '../auth/security.ts';
 import type { DatabaseCatalog } from '../databases/database-catalog.ts';
 import { builtInDatabases, defaultDatabaseName } from '../databases/database-names.ts';
 import type { NodeIdentity } from '../node-directory.ts';
 import type { NodeOptions } from '../node-options.ts';
+import { forEachGroup } from './each-group.ts';
 import { countedAbsence } from './group-health.ts';
 import type { Groups } from './groups.ts';
 
@@ -15,6 +16,7 @@ import type { Groups } from './groups.ts';
 interface JoiningNode {
   readonly databases: DatabaseCatalog;
   readonly identity: NodeIdentity;
+  readonly options: Pick<NodeOptions, 'limits'>;
   readonly runtime: Runtime;
   readonly security: Pick<Security, 'counts'>;
   requireGroups(): Groups;
@@ -47,6 +49,12 @@ export function wasRemoved({ cluster }: Pick<NodeOptions, 'cluster'>, settings: 
 const firstRetryMs = 200;
 const maxRetryMs = 5_000;
 
+/** While so many databases are being copied, the node joins no further group: each copy keeps a database open on all members. */
+const maxCopies = 8;
+
+/** After this time, copies that have not ended no longer hold up others. */
+const copyWait = { limitMs: 60_000, tickMs: 20 };
+
 /**
  * Makes this node a member of the groups of all databases, as the commands do with `--all`. The first node creates the groups, the
  * others join them; a node takes the place of a lost one with its name. Retries until it succeeds.
@@ -60,12 +68,15 @@ export async function joinCluster(node: JoiningNode, signal: AbortSignal | undef
   let hasCreated = false;
   for (;;) {
     try {
-      hasCreated ||= await createGroups(node);
-      await joinGroups(node);
+      hasCreated ||= await createGroups(node, signal);
+      await joinGroups(node, signal, () => backoff.reset());
       await checkReplicas(node);
       await tellOfAbsence(node);
       return hasCreated;
     } catch (thrown) {
+      if (signal?.aborted) {
+        throw new QuorateError('CANCELLED', 'the node was stopped while it joined its cluster', { cause: thrown });
+      }
       const error = asQuorateError(thrown);
       // The group exists if another node was faster.
       if (errorCodes[error.code].retry === undefined && error.code !== 'GROUP_EXISTS') {
@@ -81,8 +92,8 @@ export async function joinCluster(node: JoiningNode, signal: AbortSignal | undef
  * Creates the groups if there is no cluster yet. Of several nodes, the one that creates the first group creates all; the group of
  * `systemdb` is the last and shows the others that they can join. Databases that collect several sources stay on this node only.
  */
-async function createGroups(node: JoiningNode): Promise<boolean> {
-  const { databases, identity } = node;
+async function createGroups(node: JoiningNode, signal: AbortSignal | undefined): Promise<boolean> {
+  const { databases, identity, runtime } = node;
   const groups = node.requireGroups();
   const known = await groups.listAll();
   const taken = new Set(known.map(({ database }) => database));
@@ -95,25 +106,84 @@ async function createGroups(node: JoiningNode): Promise<boolean> {
   const own = databases
     .list()
     .filter(({ name, specification }) => specification.mayGetGroup && !builtInDatabases.has(name));
-  for (const database of [defaultDatabaseName, ...own.map(({ name }) => name), systemDatabaseName]) {
+  const create = async (database: string) => {
     if (!taken.has(database)) {
       const newDatabases = database === systemDatabaseName || undefined;
       await groups.create({ database, newDatabases, leaseMs: 0 });
     }
-  }
+  };
+  await create(defaultDatabaseName);
+  const names = [...own.map(({ name }) => name), systemDatabaseName];
+  await forEachGroup({ runtime, signal, activity: 'creating the groups of the cluster' }, names, create);
   return true;
 }
 
-async function joinGroups(node: JoiningNode): Promise<void> {
+async function joinGroups(node: JoiningNode, signal: AbortSignal | undefined, onJoined: () => void): Promise<void> {
+  const { identity, runtime } = node;
   const groups = node.requireGroups();
-  const isMissing = (group: Group) => !group.deleted && !memberOf(group, node.identity);
-  const missing = async () => (await groups.listAll()).filter(isMissing);
+  const copies = new RunningCopies(node, signal);
+  const join = async (database: string) => {
+    await copies.untilRoom();
+    await groups.join({ database, self: undefined, replace: true }, true);
+    copies.add(database);
+    onJoined();
+  };
+  const missing = async () => (await groups.listAll()).filter((group) => !group.deleted && !memberOf(group, identity));
   // Databases can be created meanwhile. This node gets them by itself once it is in the group of `systemdb`.
   for (let found = await missing(); found.length > 0; found = await missing()) {
     await checkOwnData(node);
-    for (const { database } of usersLast(found)) {
-      await groups.join({ database, self: undefined, replace: true }, true);
+    checkRoom(node, found);
+    const names = found.map(({ database }) => database);
+    await forEachGroup({ runtime, signal, activity: 'joining the groups of the cluster' }, names, join);
+  }
+}
+
+/** The groups that this node has joined, and in which it is still a learner. */
+class RunningCopies {
+  readonly #node: JoiningNode;
+  readonly #signal: AbortSignal | undefined;
+  #databases: readonly string[] = [];
+
+  constructor(node: JoiningNode, signal: AbortSignal | undefined) {
+    this.#node = node;
+    this.#signal = signal;
+  }
+
+  add(database: string): void {
+    this.#databases = [...this.#databases, database];
+  }
+
+  /** @throws the reason of the signal */
+  async untilRoom(): Promise<void> {
+    const hasRoom = () => {
+      this.#signal?.throwIfAborted();
+      this.#databases = this.#databases.filter((database) => this.#isCopying(database));
+      return this.#databases.length < maxCopies;
+    };
+    if (!(await holdsInTime(this.#node.runtime, copyWait, hasRoom))) {
+      this.#databases = [];
     }
+  }
+
+  #isCopying(database: string): boolean {
+    const membership = this.#node.requireGroups().find(database);
+    const own = membership?.config?.members.find(({ nodeId }) => nodeId === this.#node.identity.nodeId);
+    return membership !== undefined && own?.learner !== false;
+  }
+}
+
+/** Tells of a limit that is too low before anything is copied. @throws QuorateError OVERLOADED */
+function checkRoom({ databases, identity, options }: JoiningNode, missing: readonly Group[]): void {
+  const replacesWitness = ({ members }: Group) =>
+    members.some(({ name, witness }) => witness && name === identity.nodeName);
+  const added = missing.filter((group) => !databases.has(group.database) && !replacesWitness(group));
+  const needed = databases.list().length + added.length;
+  const { maxDatabases } = options.limits;
+  if (needed > maxDatabases) {
+    throw new QuorateError('OVERLOADED', `this node needs ${needed} databases, but its limit is ${maxDatabases}`, {
+      hint: 'Give max-databases the same value as on the other nodes, and start this one again.',
+      details: { limit: maxDatabases },
+    });
   }
 }
 
@@ -149,12 +219,6 @@ async function tellOfAbsence(node: JoiningNode): Promise<void> {
 
 function memberOf({ members }: Group, { nodeId }: NodeIdentity): GroupMember | undefined {
   return members.find((member) => member.nodeId === nodeId);
-}
-
-/** A node that is in the group of `systemdb` has joined the cluster. */
-function usersLast(groups: readonly Group[]): Group[] {
-  const isLast = ({ database }: Group) => Number(database === systemDatabaseName);
-  return groups.toSorted((a, b) => isLast(a) - isLast(b));
 }
 
 /** @throws QuorateError WRONG_DATABASE if this node has databases or users that the cluster does not have */

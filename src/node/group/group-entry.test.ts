@@ -35,7 +35,7 @@ async function join(isDone: boolean, others: readonly GroupMember[] = []) {
   const identity = { nodeId: 'b', nodeName: 'bert' };
   const ask = async ({ nodeId }: GroupMember) => ({ nodeId });
   const given = { coordinator, peers: { change, ask }, identity, self: () => place, checkLeader: () => {} };
-  const context = given as unknown as GroupEntryContext;
+  const context = { ...given, isAlive: () => undefined } as unknown as GroupEntryContext;
   return await enterGroup(context, { database: 'shop', self: { ...anna, witness: true }, replace: true });
 }
 

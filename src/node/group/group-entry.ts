@@ -12,6 +12,8 @@ export interface GroupEntryContext
   extends Pick<OwnGroupsOptions, 'coordinator' | 'peers' | 'databases' | 'identity' | 'runtime' | 'self'> {
   /** Runs an action exclusively: no other database of this node is prepared for its group meanwhile. */
   readonly alone: (action: () => Promise<void>) => Promise<void>;
+  /** Whether a node holds its lease; undefined if it uses none. */
+  readonly isAlive: (nodeId: string) => boolean | undefined;
   /** Checks that the user of this request may copy the database from the primary. @throws QuorateError PERMISSION_DENIED */
   readonly checkLeader: (leader: GroupMember) => void;
 }
@@ -27,37 +29,37 @@ interface Entry {
  * Adds this node to a group and creates its replica. The group is changed first: if the node is killed afterwards, the next
  * start creates the replica. If the replica cannot be created, the change is undone.
  * @throws QuorateError NOT_IN_GROUP if the group does not exist; INVALID_ARGUMENT if another member has this node's name;
- * WRONG_ROLE if the replaced member is still running; NODE_ID_IN_USE, WRONG_DATABASE, DISK_FULL …
+ * WRONG_ROLE if the replaced member is still running; UNAVAILABLE if no member answers; NODE_ID_IN_USE, WRONG_DATABASE, DISK_FULL …
  */
 export async function enterGroup(context: GroupEntryContext, request: wire.JoinGroupRequest): Promise<wire.Group> {
   const { coordinator, databases, peers, alone } = context;
   const { database: name } = request;
   const store = new GroupStore(coordinator, name);
-  const { config, leader } = await ledGroup(store, name);
-  context.checkLeader(leader);
+  const { config, leader: lastLeader } = await store.read();
+  if (config === undefined) {
+    throw new QuorateError('NOT_IN_GROUP', `there is no group for database ${name}`, {
+      hint: `Create the group on the primary: quorate group create ${name}`,
+    });
+  }
+  const contact = await findContact(context, config, lastLeader?.nodeId);
+  context.checkLeader(contact);
   const { member, replaced, undo } = await entryOf(context, config, request);
   if (replaced !== undefined) {
     // A primary of an earlier version does not check it.
     await requireGone(peers, { heldBy: () => 0 }, name, replaced);
-  }
-  if (leader.nodeId === replaced?.nodeId) {
-    throw new QuorateError(
-      'UNAVAILABLE',
-      `${leader.name} was the primary of ${name}, and no new primary is elected yet`,
-      {
-        hint: `Try again in a moment. If it persists: quorate explain failover ${name}`,
-      },
-    );
   }
   if (!member.witness) {
     await checkReplica(databases, name, config);
   }
   const remove = replaced?.nodeId ?? '';
   const change = { ...noChange, database: name, member, remove, onlyIfGone: replaced !== undefined };
-  const group = await peers.change(leader, change).catch((error: unknown) => unlessDone(store, member, error));
+  const group = await peers.change(contact, change).catch((error: unknown) => unlessDone(store, member, error));
+  const leaderId = group.leader || lastLeader?.nodeId;
+  const leader = config.members.find(({ nodeId }) => nodeId === leaderId && nodeId !== remove) ?? contact;
   if (!member.witness) {
     await alone(async () => {
       try {
+        context.checkLeader(leader);
         await prepareReplica(context, name, config, leader);
       } catch (error) {
         await takeBack(context, leader, { ...noChange, database: name, ...undo });
@@ -83,16 +85,30 @@ async function takeBack(
   }
 }
 
-/** @throws QuorateError NOT_IN_GROUP */
-async function ledGroup(store: GroupStore, name: string): Promise<{ config: GroupConfig; leader: GroupMember }> {
-  const { config, leader: heartbeat } = await store.read();
-  const leader = config?.members.find(({ nodeId }) => nodeId === heartbeat?.nodeId);
-  if (config === undefined || leader === undefined) {
-    throw new QuorateError('NOT_IN_GROUP', `there is no group for database ${name}, or it has no primary now`, {
-      hint: `Create the group on the primary: quorate group create ${name}`,
-    });
+/**
+ * A member that answers, if possible the last primary. An idle group replaces a lost primary only when it is used, so another member must
+ * get the change then: it causes the election, and forwards the change to the winner.
+ * @throws QuorateError UNAVAILABLE, or why the first member has not answered
+ */
+async function findContact(
+  { peers, identity, isAlive }: GroupEntryContext,
+  { database, members }: GroupConfig,
+  leaderId: string | undefined,
+): Promise<GroupMember> {
+  const rank = ({ nodeId, witness, learner }: GroupMember) =>
+    isAlive(nodeId) === false ? 3 : nodeId === leaderId ? 0 : witness || learner ? 2 : 1;
+  // A primary changes its own options by joining again.
+  const candidates = members.filter(({ nodeId }) => nodeId !== identity.nodeId || nodeId === leaderId);
+  const failures: unknown[] = [];
+  for (const member of candidates.toSorted((a, b) => rank(a) - rank(b))) {
+    try {
+      await peers.ask(member, database, 'status');
+      return member;
+    } catch (error) {
+      failures.push(error);
+    }
   }
-  return { config, leader };
+  throw failures[0] ?? new QuorateError('UNAVAILABLE', `the group ${database} has no primary now`);
 }
 
 /** @throws QuorateError INVALID_ARGUMENT, NODE_ID_IN_USE */

@@ -440,7 +440,8 @@ export class Groups implements AsyncDisposable {
     const checkLeader = (leader: GroupMember) =>
       isSysadmin || checkSharedUsers(this.#memberships.get(systemDatabaseName)?.config, leader);
     const alone = (action: () => Promise<void>) => this.#own.alone(request.database, action);
-    const group = await enterGroup({ ...this.#options, alone, checkLeader }, request);
+    const isAlive = (nodeId: string) => this.isAlive(nodeId);
+    const group = await enterGroup({ ...this.#options, alone, checkLeader, isAlive }, request);
     this.#join(request.database).reload();
     return group;
   }

@@ -1,0 +1,50 @@
+import { mapConcurrently, type Runtime, Schedule } from '../../runtime/interface.ts';
+import { systemDatabaseName } from '../auth/permissions.ts';
+
+/** Groups that are changed at the same time. Each change opens a database on all members, and may need an election. */
+const maxChanges = 4;
+
+/** Milliseconds between two log lines about the progress. */
+const progressIntervalMs = 5_000;
+
+export interface EachGroupOptions {
+  readonly runtime: Runtime;
+  /** Message of the log lines about the progress. */
+  readonly activity: string;
+  /** No further change starts after it is aborted. */
+  readonly signal?: AbortSignal | undefined;
+}
+
+/**
+ * Changes the groups of many databases, a few at a time. That of `systemdb` is the last: it shows that all others are done.
+ * @throws the first error of `change`, when the changes that were running have ended; the reason of `signal`
+ */
+export async function forEachGroup(
+  { runtime, activity, signal }: EachGroupOptions,
+  databases: readonly string[],
+  change: (database: string) => Promise<unknown>,
+): Promise<void> {
+  const failures: unknown[] = [];
+  let done = 0;
+  using schedule = new Schedule(runtime.timers);
+  schedule.every(progressIntervalMs, () => runtime.logger.info({ done, total: databases.length }, activity));
+  const changeOne = async (database: string) => {
+    try {
+      signal?.throwIfAborted();
+      if (failures.length === 0) {
+        await change(database);
+        done += 1;
+      }
+    } catch (error) {
+      failures.push(error);
+    }
+  };
+  const others = databases.filter((database) => database !== systemDatabaseName);
+  await mapConcurrently(others, maxChanges, changeOne);
+  if (databases.includes(systemDatabaseName)) {
+    await changeOne(systemDatabaseName);
+  }
+  if (failures.length > 0) {
+    throw failures[0];
+  }
+}
