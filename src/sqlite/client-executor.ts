@@ -2,13 +2,13 @@ import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { assertInvariant, QuorateError } from '../errors/interface.ts';
 import type { CaptureStrategy, ScanOrder, WriteSet } from './capture/capture-strategy.ts';
 import { AmbiguousRowid, type ChangeCapture, type WriteResult } from './capture/change-capture.ts';
-import { unkeyedParent } from './capture/foreign-keys.ts';
-import { reorderedByTrigger } from './capture/update-order.ts';
+import { setsLastRowid, unkeyedParent } from './capture/foreign-keys.ts';
+import { contentHash, reorderedByTrigger } from './capture/update-order.ts';
 import type { ClientTransaction } from './client-transaction.ts';
 import type { PrivateSchema } from './merge/private-schema.ts';
 import { operationKinds } from './operations/operation-format.ts';
 import type { PrimaryOptions } from './primary-options.ts';
-import type { SavepointStack } from './savepoint-stack.ts';
+import type { Savepoint, SavepointStack } from './savepoint-stack.ts';
 import { refuseSchema, requireSchemaReaders } from './schema/schema-rules.ts';
 import { legacyAlterText } from './schema/schema-statements.ts';
 import type { SchemaSnapshot, TableCatalogue } from './schema/table-catalogue.ts';
@@ -94,7 +94,11 @@ export class ClientExecutor {
     const parent = unkeyedParent(error, request.sql, this.#catalogue.current);
     if (parent !== undefined) {
       const insert = () => this.#prepareAndRun(client, request, bigint);
-      return this.#savepoints.atomically(() => this.#capture.readingBack(parent, insert));
+      return this.#savepoints.atomically(() =>
+        setsLastRowid(parent, request.sql)
+          ? this.#capture.readingBack(parent, insert)
+          : this.#capture.comparingAllRows(parent, 'unkeyed parent', insert),
+      );
     }
     throw error;
   }
@@ -172,12 +176,15 @@ export class ClientExecutor {
     }
     const reordered = this.#reorderedTable(error, execution);
     if (reordered !== undefined) {
-      return this.#savepoints.atomically(() => capture.comparingAllRows(reordered, again));
+      return this.#savepoints.atomically(() => capture.comparingAllRows(reordered, 'trigger order', again));
     }
     throw error;
   }
 
-  /** The table whose capture triggers have caused an error by changing the order of an UPDATE inside a trigger. */
+  /**
+   * The table whose capture triggers have caused an error by changing the order of an UPDATE inside a trigger.
+   * @throws the error that the statement has in SQLite's own order
+   */
   #reorderedTable(error: unknown, { statement, execute }: Execution): TableShape | undefined {
     const table = reorderedByTrigger(error, statement.effects, this.#catalogue.current);
     if (table === undefined || this.#capture.compares(table)) {
@@ -185,7 +192,8 @@ export class ClientExecutor {
     }
     const savepoint = this.#savepoints.push();
     try {
-      return this.#capture.succeedsWithout(table, execute) ? table : undefined;
+      this.#capture.tryWithout(table, execute);
+      return table;
     } finally {
       this.#savepoints.undo(savepoint);
     }
@@ -227,7 +235,7 @@ export class ClientExecutor {
    * first runs like any other statement.
    */
   #updateInScanOrder(strategy: ScanOrder, execution: Execution): StatementResult {
-    const { writes, table, resolvesConflicts } = strategy;
+    const { writes, resolvesConflicts } = strategy;
     return this.#savepoints.atomically(() => {
       const start = this.#savepoints.top;
       if (!resolvesConflicts) {
@@ -241,12 +249,22 @@ export class ClientExecutor {
       if (result !== undefined) {
         return result;
       }
-      const { holdsTooMuch } = this.#capture;
+      if (this.#capture.holdsTooMuch) {
+        return this.#repeatInRowidOrder(strategy, start, execution);
+      }
       this.#savepoints.rollbackTo(start);
-      const inRowidOrder = () => this.#writeRows(writes, execution);
-      // The statement has just succeeded in SQLite's own order, so a violation now would be false.
-      return holdsTooMuch ? (this.#unlessViolated(inRowidOrder) ?? refuseLargeUpdate(table.name)) : inRowidOrder();
+      return this.#writeRows(writes, execution);
     });
+  }
+
+  /** Undoes an UPDATE that has succeeded in SQLite's own order but was too large to capture, and refuses it if the order matters. */
+  #repeatInRowidOrder(strategy: ScanOrder, start: Savepoint, execution: Execution): StatementResult {
+    const { writes, table, isRepeatable } = strategy;
+    const content = () => (isRepeatable ? contentHash(this.#db, table) : undefined);
+    const expected = content();
+    this.#savepoints.rollbackTo(start);
+    const result = this.#unlessViolated(() => this.#writeRows(writes, execution));
+    return result !== undefined && content() === expected ? result : refuseLargeUpdate(table.name);
   }
 
   #unlessViolated<Result>(action: () => Result): Result | undefined {
@@ -338,7 +356,7 @@ export class ClientExecutor {
 function refuseLargeUpdate(table: string): never {
   throw new QuorateError(
     'TRANSACTION_TOO_LARGE',
-    `the statement moves unique values between too many rows of ${table}`,
+    `the result of the statement depends on the order in which it updates ${table}, and it changes too many rows`,
     {
       hint: 'Split it into several statements, each with fewer rows.',
       details: { table },

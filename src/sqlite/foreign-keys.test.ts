@@ -454,3 +454,34 @@ test('a new row without a parent is refused, also where SQLite would take it for
     ]);
   }
 });
+
+test('single rows can be written to a parent that lacks the key of its children, as in SQLite', () => {
+  using comparison = new SqliteComparison();
+  comparison.runAndCompare(
+    'CREATE TABLE keyed (k PRIMARY KEY, v) WITHOUT ROWID',
+    'CREATE TABLE numbered (k UNIQUE, v)',
+    'CREATE TABLE heap (k, v)',
+    'CREATE TABLE child (a REFERENCES keyed (missing), b REFERENCES numbered (v), c REFERENCES heap (k))',
+  );
+  for (const table of ['keyed', 'numbered']) {
+    const insert = `INSERT INTO ${table} VALUES (1, 1)`;
+    comparison.runAndCompare(insert, `INSERT INTO ${table} VALUES (2, 2)`);
+    comparison.runAndCompare(`${insert} ON CONFLICT DO NOTHING`, `${insert} ON CONFLICT DO UPDATE SET k = 3`);
+    const [replaced] = comparison.run([`REPLACE INTO ${table} VALUES (2, 4)`]);
+    assert.match(String(replaced), /^foreign key mismatch/);
+  }
+  comparison.runAndCompare('INSERT INTO heap VALUES (1, 1)');
+  comparison.runAndCompare('REPLACE INTO heap VALUES (1, 1)');
+});
+
+test('a row that is too large for a parent without the key of its children is reported as too large', () => {
+  using pair = new ReplicatedPair({ maxHeldBytes: 1000 });
+  pair.run(
+    'CREATE TABLE keyed (k PRIMARY KEY) WITHOUT ROWID',
+    'CREATE TABLE heap (k)',
+    'CREATE TABLE child (a REFERENCES keyed (missing), b REFERENCES heap (k))',
+  );
+  for (const table of ['keyed', 'heap']) {
+    assert.throws(() => pair.run(`INSERT INTO ${table} VALUES (zeroblob(2000))`), { code: 'TRANSACTION_TOO_LARGE' });
+  }
+});

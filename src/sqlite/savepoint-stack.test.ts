@@ -158,3 +158,16 @@ test('a savepoint that a transaction has left open is unknown to the next one of
   primary.commit();
   pair.assertEqual();
 });
+
+test('a rollback restores the schema that SQLite has parsed, even after a failed ALTER TABLE', () => {
+  const failedAlter = ['ALTER TABLE item DROP COLUMN name', 'SELECT name FROM item'];
+  const createTrigger = 'CREATE TRIGGER noted AFTER INSERT ON item BEGIN INSERT INTO note VALUES (new.name); END';
+  using pair = new ReplicatedPair();
+  pair.run('CREATE TABLE item (name, price, UNIQUE (name, price))', 'CREATE TABLE note (name)');
+  const created = ['SAVEPOINT s', createTrigger, ...failedAlter, 'ROLLBACK TO s', createTrigger];
+  const dropped = ['SAVEPOINT s', 'DROP TRIGGER noted', ...failedAlter, 'ROLLBACK TO s'];
+  assert.deepEqual(runCatching(pair, ...created), ['SQL_ERROR']);
+  assert.deepEqual(runCatching(pair, ...dropped, "INSERT INTO item VALUES ('tea', 3)"), ['SQL_ERROR']);
+  assert.deepEqual(pair.queryReplica('SELECT name FROM note'), [{ name: 'tea' }]);
+  pair.assertEqual();
+});

@@ -9,6 +9,7 @@
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { assertInvariant, QuorateError } from '../errors/interface.ts';
 import type { CaptureState, ChangeCapture } from './capture/change-capture.ts';
+import { checkParsedSchema } from './schema/sqlite-tables.ts';
 import type { SchemaSnapshot, TableCatalogue } from './schema/table-catalogue.ts';
 
 /** The objects that mirror SQLite's transaction. */
@@ -182,6 +183,7 @@ export class SavepointStack {
       catalogue.restore(state.schema);
       capture.triggers.invalidate();
       statements.clear();
+      checkParsedSchema(this.#db);
     }
   }
 

@@ -41,6 +41,15 @@ const codes: Readonly<Record<number, ErrorCode>> = {
 /** SQLITE_IOERR_SHMSIZE: there was no disk space for the file with the shared memory of the connections. */
 const noRoomForSharedMemory = 4874;
 
+/** SQLITE_LOCKED_VTAB: a statement writes to an R-Tree while it reads it. Unlike other locks, waiting does not help. */
+const lockedByItself = 518;
+
+/** By extended result code, where that of the primary one would mislead. */
+const extendedCodes: Readonly<Record<number, ErrorCode>> = {
+  [noRoomForSharedMemory]: 'DISK_FULL',
+  [lockedByItself]: 'SQL_ERROR',
+};
+
 const hints: Partial<Record<ErrorCode, string>> = {
   DATABASE_LOCKED: 'Another process has opened the file for writing. Only Quorate may write to it.',
   DISK_FULL:
@@ -106,13 +115,20 @@ export function isDiskFull(error: unknown): boolean {
 }
 
 function fromResultCode(error: SqliteError): QuorateError {
-  const code = error.errcode === noRoomForSharedMemory ? 'DISK_FULL' : (codes[error.errcode & 0xff] ?? 'SQL_ERROR');
+  const code = extendedCodes[error.errcode] ?? codes[error.errcode & 0xff] ?? 'SQL_ERROR';
   const sqliteCode = constraintNames[error.errcode] ?? error.errstr;
   return new QuorateError(code, error.message, {
     cause: error,
-    hint: (code === 'DATABASE_CORRUPT' ? newerSqliteHint(error) : undefined) ?? hints[code],
+    hint: hintFor(code, error),
     details: { sqliteCode, sqliteErrorNumber: error.errcode },
   });
+}
+
+function hintFor(code: ErrorCode, error: SqliteError): string | undefined {
+  if (error.errcode === lockedByItself) {
+    return 'The statement or one of its triggers writes to an R-Tree that it reads. Read the rows with a statement of their own.';
+  }
+  return (code === 'DATABASE_CORRUPT' ? newerSqliteHint(error) : undefined) ?? hints[code];
 }
 
 /** A hint if SQLite does not know the syntax or a function in a schema that another node has accepted. */

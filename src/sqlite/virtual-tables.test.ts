@@ -243,3 +243,15 @@ test('the statement after ANALYZE finds its table, also if its trigger connects 
   assert.equal(primary.run({ sql: 'DELETE FROM item WHERE id = 1' }).changes, 0);
   primary.rollback();
 });
+
+test('a statement that writes to an R-Tree while it reads it fails with an error that nobody retries', () => {
+  using pair = new ReplicatedPair();
+  pair.run(
+    'CREATE VIRTUAL TABLE box USING rtree(id, x0, x1)',
+    'INSERT INTO box VALUES (1, 0, 1), (2, 0, 1)',
+    'CREATE TABLE shape (id)',
+    'CREATE TRIGGER boxed AFTER INSERT ON shape BEGIN INSERT INTO box VALUES (NULL, 0, 1); END',
+  );
+  const locked = { code: 'SQL_ERROR', message: 'database table is locked', hint: /R-Tree/ };
+  assert.throws(() => pair.run('INSERT INTO shape SELECT id FROM box LIMIT 1'), locked);
+});

@@ -95,7 +95,7 @@ export class Session implements Disposable {
       case 'compare':
         return this.comparison.assertEqual();
       case 'compact':
-        return this.comparison.pair.compact();
+        return this.comparison.compact();
       case 'swap roles':
         return this.comparison.pair.swapRoles();
       case 'snapshot':

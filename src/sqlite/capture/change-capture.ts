@@ -46,6 +46,20 @@ const heldBlobBytes = 256;
 /** Memory for the net effect of a row after the statement has ended and its values are released, in bytes. */
 const heldNetRowBytes = 128;
 
+/** Why a table can be captured only by comparing all of its rows, and how an application avoids that. */
+const comparisonReasons = {
+  'trigger order': {
+    problem: 'a trigger moves unique values between rows',
+    hint: 'Update these rows with a statement of its own instead of a trigger.',
+  },
+  'unkeyed parent': {
+    problem: 'a foreign key refers to no unique key',
+    hint: 'Create a unique index on the columns that the foreign key refers to, or correct the foreign key.',
+  },
+} as const;
+
+type ComparisonReason = keyof typeof comparisonReasons;
+
 /** What was captured up to a savepoint. */
 export interface CaptureState {
   readonly buffer: CaptureMark;
@@ -92,7 +106,7 @@ export class ChangeCapture {
   /** See `inScanOrder`. */
   #scannedTable: TableShape | undefined;
   /** See `comparingAllRows`. */
-  readonly #comparedTables = new Set<TableShape>();
+  readonly #comparedTables = new Map<TableShape, ComparisonReason>();
   /** See `readingBack`. */
   #readBackTable: TableShape | undefined;
   /** Memory held by trigger arguments since the statement started; SQLite releases it when the statement ends. */
@@ -193,11 +207,11 @@ export class ChangeCapture {
   }
 
   #readComparedRows(item: number): void {
-    for (const table of this.#comparedTables) {
+    for (const [table, reason] of this.#comparedTables) {
       try {
         this.#readAllRows(table, item);
       } catch (error) {
-        throw asQuorateError(error).code === 'TRANSACTION_TOO_LARGE' ? comparisonTooLarge(table, error) : error;
+        throw asQuorateError(error).code === 'TRANSACTION_TOO_LARGE' ? comparisonTooLarge(table, reason, error) : error;
       }
     }
   }
@@ -282,8 +296,9 @@ export class ChangeCapture {
   /** Those of these tables whose changes `throughDisk` can capture now. */
   spillable(names: readonly string[]): TableShape[] {
     const { tables, netTables } = this.#catalogue.current;
+    const hasTriggers = (table: TableShape) => table !== this.#readBackTable && !this.compares(table);
     const isSupported = (table: TableShape) =>
-      !netTables.has(table.name) && !this.compares(table) && spillWidth(table) !== undefined;
+      !netTables.has(table.name) && hasTriggers(table) && spillWidth(table) !== undefined;
     return this.#spill.isOpen ? [] : names.flatMap((name) => tables.get(name) ?? []).filter(isSupported);
   }
 
@@ -324,10 +339,10 @@ export class ChangeCapture {
     }
   }
 
-  /** Whether a statement succeeds without the capture triggers of a table. Call this in a savepoint, and roll it back. */
-  succeedsWithout(table: TableShape, statement: () => unknown): boolean {
+  /** Runs a statement without the capture triggers of a table, to see whether it fails. Call this in a savepoint, and roll it back. */
+  tryWithout(table: TableShape, statement: () => unknown): void {
     this.#beginStatement();
-    return this.#succeeds(() => this.triggers.exchange(table, [], statement));
+    this.triggers.exchange(table, [], statement);
   }
 
   #succeeds(action: () => unknown): boolean {
@@ -344,8 +359,8 @@ export class ChangeCapture {
    * Runs a statement without the capture triggers of a table. All rows of the table are read before and after it instead. Call this in a
    * savepoint.
    */
-  comparingAllRows<Result>(table: TableShape, statement: () => Result): Result {
-    this.#comparedTables.add(table);
+  comparingAllRows<Result>(table: TableShape, reason: ComparisonReason, statement: () => Result): Result {
+    this.#comparedTables.set(table, reason);
     try {
       return this.triggers.exchange(table, [], statement);
     } finally {
@@ -432,11 +447,8 @@ export class ChangeCapture {
   }
 }
 
-function comparisonTooLarge({ name }: TableShape, cause: unknown): QuorateError {
-  const message = `a trigger moves unique values between rows of ${name}, and the table is too large to find all changed rows`;
-  return new QuorateError('TRANSACTION_TOO_LARGE', message, {
-    cause,
-    hint: 'Update these rows with a statement of its own instead of a trigger.',
-    details: { table: name },
-  });
+function comparisonTooLarge({ name }: TableShape, reason: ComparisonReason, cause: unknown): QuorateError {
+  const { problem, hint } = comparisonReasons[reason];
+  const message = `${problem} of ${name}, and the table is too large to find all changed rows`;
+  return new QuorateError('TRANSACTION_TOO_LARGE', message, { cause, hint, details: { table: name } });
 }

@@ -167,10 +167,14 @@ const mismatch = /^foreign key mismatch - ".*" referencing "(.*)"$/s;
  */
 export function unkeyedParent(error: unknown, sql: string, { tables }: SchemaSnapshot): TableShape | undefined {
   const [, quoted] = mismatch.exec(error instanceof Error ? error.message : '') ?? [];
-  // An upsert may change a different row than the one with the last rowid.
-  if (quoted === undefined || verbOf(sql) !== 'INSERT' || tokenize(sql).some(({ text }) => text === 'DO')) {
+  if (quoted === undefined || !['INSERT', 'REPLACE'].includes(verbOf(sql))) {
     return undefined;
   }
   const name = foldCase(quoted.replaceAll('""', '"'));
-  return [...tables.values()].find((table) => table.foldedName === name && !table.keyedByPrimaryKey);
+  return [...tables.values()].find((table) => table.foldedName === name);
+}
+
+/** Whether the row that an INSERT writes has the last rowid afterwards. An upsert may change another row. */
+export function setsLastRowid(table: TableShape, sql: string): boolean {
+  return !table.keyedByPrimaryKey && !tokenize(sql).some(({ text }) => text === 'DO');
 }

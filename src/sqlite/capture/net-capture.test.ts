@@ -300,3 +300,29 @@ test('an update that is too large to capture in the order of its index reports t
   assert.throws(() => comparison.pair.run('UPDATE t SET k = next WHERE next < 2'), { code: 'TRANSACTION_TOO_LARGE' });
   comparison.assertEqual();
 });
+
+test('an update that is too large to capture in the order of its index runs only if that order does not matter', () => {
+  using comparison = new SqliteComparison({ limits: { maxHeldBytes: 600 } });
+  comparison.runAndCompare('CREATE TABLE t (k UNIQUE, position UNIQUE, total)');
+  comparison.runAndCompare(...[3, 2, 1].map((i) => `INSERT INTO t VALUES (${i}, ${i}, ${i})`));
+  for (const sql of [
+    'UPDATE OR IGNORE t SET k = 9 WHERE position < 9',
+    'UPDATE t SET total = (SELECT sum(total) FROM t AS o WHERE o.k <= t.k) WHERE position < 9',
+  ]) {
+    assert.throws(() => comparison.pair.run(sql), { code: 'TRANSACTION_TOO_LARGE', message: /order/ }, sql);
+  }
+  comparison.runAndCompare('UPDATE OR IGNORE t SET k = k + 10 WHERE position < 9');
+});
+
+test('an update inside a trigger fails with the error that it has in the order of its index', () => {
+  using comparison = new SqliteComparison();
+  comparison.runAndCompare(
+    'CREATE TABLE t (position UNIQUE, code NOT NULL UNIQUE, next)',
+    'CREATE TABLE run (at)',
+    'CREATE TRIGGER recode AFTER INSERT ON run BEGIN UPDATE t SET code = next WHERE position > 0; END',
+    "INSERT INTO t VALUES (2, 'a', NULL), (1, 'b', 'a')",
+  );
+  assert.deepEqual(comparison.run(['INSERT INTO run VALUES (1)']), ['UNIQUE constraint failed: t.code', 0]);
+  comparison.runAndCompare("UPDATE t SET next = iif(code = 'a', 'b', NULL)");
+  assert.deepEqual(comparison.run(['INSERT INTO run VALUES (1)']), ['NOT NULL constraint failed: t.code', 0]);
+});

@@ -23,6 +23,8 @@ export class TriggerInstaller {
   readonly #catalogue: TableCatalogue;
   /** Tables with triggers, by name; undefined if SQLite must be asked for them. */
   #installed: Map<string, TableShape> | undefined = new Map();
+  /** Names of the tables for which `exchange` is running. */
+  readonly #exchanged = new Set<string>();
   #version = 0;
 
   constructor(db: DatabaseSync, catalogue: TableCatalogue) {
@@ -40,26 +42,42 @@ export class TriggerInstaller {
   install(names: Iterable<string>): void {
     for (const name of names) {
       const table = this.#catalogue.current.tables.get(name);
-      if (table?.kind === 'ordinary' && !this.#tables().has(name)) {
+      if (table?.kind !== 'ordinary' || this.#tables().has(name)) {
+        continue;
+      }
+      if (this.#exchanged.has(name)) {
+        // The table gets its triggers when the exchange ends. If that fails instead, the rollback must forget the statement.
+        this.#version++;
+      } else {
         this.#create(table);
       }
     }
   }
 
   /**
-   * Runs an action while a table has other triggers, or none, then restores its own. Call this in a savepoint that is rolled back
+   * Runs an action while a table has other triggers, or none, then gives it its own. Call this in a savepoint that is rolled back
    * after an error.
    */
   exchange<Result>(table: TableShape, triggers: readonly CaptureTrigger[], action: () => Result): Result {
-    const wasInstalled = this.#tables().has(table.name);
     removeCaptureTriggers(this.#db, table);
     installCaptureTriggers(this.#db, table, triggers);
-    const result = action();
+    const result = this.#whileExchanged(table, action);
     removeCaptureTriggers(this.#db, table);
-    if (wasInstalled) {
+    if (this.#tables().has(table.name)) {
       installCaptureTriggers(this.#db, table, this.#triggersOf(table));
+    } else {
+      this.#create(table);
     }
     return result;
+  }
+
+  #whileExchanged<Result>({ name }: TableShape, action: () => Result): Result {
+    this.#exchanged.add(name);
+    try {
+      return action();
+    } finally {
+      this.#exchanged.delete(name);
+    }
   }
 
   /**

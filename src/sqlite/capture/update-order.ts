@@ -1,4 +1,7 @@
+import { createHash } from 'node:crypto';
 import type { DatabaseSync } from 'node:sqlite';
+import { readRows } from '../digest/stored-rows.ts';
+import { encodeValues } from '../operations/row-image.ts';
 import { parseDefinition } from '../schema/schema-statements.ts';
 import type { SchemaSnapshot } from '../schema/table-catalogue.ts';
 import { type TableShape, uniqueColumns } from '../schema/table-shape.ts';
@@ -54,7 +57,16 @@ function isUpdateOrReplace(sql: string): boolean {
   return words.some((word, i) => word === 'UPDATE' && words[i + 1] === 'OR' && words[i + 2] === 'REPLACE');
 }
 
-const uniqueViolation = /^UNIQUE constraint failed: (.*)$/s;
+/** A hash of all rows of a table, to compare the results of two orders. */
+export function contentHash(db: DatabaseSync, table: TableShape): string {
+  const hash = createHash('sha256');
+  for (const { key, values } of readRows(db, table)) {
+    hash.update(encodeValues([...key, ...values]));
+  }
+  return hash.digest('hex');
+}
+
+const columnViolation = /^(?:UNIQUE|NOT NULL) constraint failed: (.*)$/s;
 
 /** The table whose rows a trigger of the schema has updated in a different order, if that could have caused an error. */
 export function reorderedByTrigger(
@@ -62,7 +74,7 @@ export function reorderedByTrigger(
   { updatedByTriggers }: StatementEffects,
   { tables }: SchemaSnapshot,
 ): TableShape | undefined {
-  const [, columns] = uniqueViolation.exec(error instanceof Error ? error.message : '') ?? [];
+  const [, columns] = columnViolation.exec(error instanceof Error ? error.message : '') ?? [];
   const [name = ''] = columns?.split(', ').flatMap((column) => updatedByTriggers.get(column) ?? []) ?? [];
   return tables.get(name);
 }

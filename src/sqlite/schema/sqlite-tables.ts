@@ -56,6 +56,15 @@ export function isStatisticsSql(sql: string): boolean {
   return sql.startsWith(emptyStatisticsSql);
 }
 
+/**
+ * Call this after a rollback of schema changes. SQLite keeps the schema that it has parsed if something has made it read the schema since
+ * the changes, such as a failed ALTER TABLE. It notices that only when a statement runs, and prepares statements with the outdated tables
+ * and triggers until then.
+ */
+export function checkParsedSchema(db: DatabaseSync): void {
+  db.exec('SELECT 1 FROM main.sqlite_schema, temp.sqlite_schema LIMIT 0');
+}
+
 /** Makes all connections read the schema and the statistics again, as after a schema change. */
 export function renewSchemaVersion(db: DatabaseSync): void {
   const version = Number(db.prepare('PRAGMA main.schema_version').get()?.schema_version);

@@ -1,5 +1,7 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { DatabaseSync, type StatementSync } from 'node:sqlite';
+import { compactFile } from '../files/compaction.ts';
+import { checkParsedSchema } from '../schema/sqlite-tables.ts';
 import { quoteIdentifier } from '../sql/tokenizer.ts';
 import { mapSqliteError } from '../sqlite-errors.ts';
 import type { SqlValue, Statement, TransactionPragmas } from '../types.ts';
@@ -64,6 +66,7 @@ export class PlainSqlite implements Disposable {
     if (/^(SAVEPOINT|RELEASE|ROLLBACK)/.test(statement.sql)) {
       return attempt(() => this.#execute(statement));
     }
+    checkParsedSchema(db);
     db.exec('SAVEPOINT one');
     let outcome = attempt(() => this.#execute(statement));
     if (db.isTransaction && (onPrimary === violatedKey) !== (outcome === violatedKey)) {
@@ -101,6 +104,15 @@ export class PlainSqlite implements Disposable {
       this.#db.close();
       writeFileSync(this.#file, this.#beforeBatch);
       this.#db = open(this.#file);
+    }
+  }
+
+  /** VACUUM removes sqlite_sequence if no table needs it. It does not run otherwise, so that the model shows which rowids must stay. */
+  compact(): void {
+    const sql = `SELECT 1 FROM sqlite_schema WHERE name = 'sqlite_sequence'
+      AND NOT EXISTS (SELECT 1 FROM sqlite_schema WHERE type = 'table' AND sql LIKE '%AUTOINCREMENT%')`;
+    if (this.#db.prepare(sql).get() !== undefined) {
+      compactFile(this.#db);
     }
   }
 

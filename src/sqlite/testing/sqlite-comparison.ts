@@ -5,7 +5,9 @@ import { inspect, isDeepStrictEqual } from 'node:util';
 import { type ErrorCode, isQuorateError, type QuorateError } from '../../errors/interface.ts';
 import { findDamage } from '../files/database-file.ts';
 import type { PrimaryOptions } from '../primary-options.ts';
+import type { SchemaSnapshot } from '../schema/table-catalogue.ts';
 import type { TableShape } from '../schema/table-shape.ts';
+import { identifierOf, tokenize } from '../sql/tokenizer.ts';
 import type { CapturedTransaction, Statement, TransactionPragmas } from '../types.ts';
 import { assertLoggedValues } from './logged-values.ts';
 import { contentOf, noChanges, type Outcome, PlainSqlite, violatedKey } from './plain-sqlite.ts';
@@ -132,10 +134,14 @@ export class SqliteComparison implements Disposable {
 
   execute(statement: Statement): Outcome {
     this.beginClient();
+    const schema = this.pair.primary.merging.catalogue.current;
     const result = this.#attempt(() => this.pair.primary.run(statement, { bigint: true }));
     const outcome = isQuorateError(result) ? result.message : result;
     if (this.#plain !== undefined && !this.#isRefusal(result)) {
-      this.#compare(this.#plain, outcome, this.#plain.run(statement, outcome));
+      const alone = this.#plain.run(statement, outcome);
+      if (typeof outcome !== 'string' || typeof alone !== 'string' || !this.#mayNameEither(outcome, alone, schema)) {
+        this.#compare(this.#plain, outcome, alone);
+      }
       expectEqual(
         'outcome',
         { inTransaction: this.inBatch },
@@ -233,6 +239,13 @@ export class SqliteComparison implements Disposable {
     this.#inClient = false;
   }
 
+  /** Commits, and runs VACUUM. */
+  compact(): void {
+    this.commit();
+    this.pair.compact();
+    this.#plain?.compact();
+  }
+
   /** From now on, only the primary and its replica are compared. */
   dropPlain(): void {
     this.#plain?.[Symbol.dispose]();
@@ -293,6 +306,28 @@ export class SqliteComparison implements Disposable {
     expectEqual('outcome', { changes, rows }, { changes: alone.changes, rows: alone.rows });
     expectEqual('outcome', { lastInsertRowid }, { lastInsertRowid: alone.lastInsertRowid ?? lastInsertRowid });
   }
+
+  /** Whether a statement has two faults, and SQLite reports the one that comes first in an order that it does not specify. */
+  #mayNameEither(onPrimary: string, alone: string, before: SchemaSnapshot): boolean {
+    const messages = [onPrimary, alone];
+    // ALTER TABLE checks the rows of sqlite_schema one by one. VACUUM and a change of roles sort them by their type.
+    const [type, otherType] = messages.map((message) => /^error in (index|view|trigger) /.exec(message)?.[1]);
+    if (type !== undefined && otherType !== undefined) {
+      return type !== otherType;
+    }
+    // An UPDATE inside a trigger cannot be repeated in SQLite's order after its violation has ended the transaction (DESIGN.md).
+    const [table, otherTable] = messages.map((message) => /^(?:UNIQUE|NOT NULL) .*?: (.*?)\./.exec(message)?.[1]);
+    if (this.inBatch || table === undefined || table !== otherTable) {
+      return false;
+    }
+    return before.rows.triggers.some(({ sql }) => updatedTables(sql ?? '').includes(table));
+  }
+}
+
+/** The names in `UPDATE [OR …] name SET`. */
+function updatedTables(sql: string): string[] {
+  const tokens = tokenize(sql);
+  return tokens.flatMap((token, i) => (tokens[i + 1]?.text === 'SET' ? [identifierOf(sql, token)] : []));
 }
 
 function expectEqual(check: Check, onPrimary: unknown, alone: unknown): void {
