@@ -44,6 +44,21 @@ describe('a simulated file system', () => {
     assert.deepEqual(outcomes(overwrite, content), new Set(['a1024', 'a300b212a512', 'a512b388a124', 'a300b600a124']));
   });
 
+  it('renames a directory with all of its content, or not at all', () => {
+    const rename = (disk: SimulatedFileSystem) => disk.renameSync('/data', '/moved');
+    const found = (disk: SimulatedFileSystem) =>
+      disk
+        .listSync('/')
+        .map((name) => `${name}/${disk.listSync(`/${name}`).join()}`)
+        .join();
+    assert.deepEqual(outcomes(rename, found), new Set(['data/file', 'moved/file']));
+    const renameDurably = (disk: SimulatedFileSystem) => {
+      rename(disk);
+      disk.syncDirectorySync('/');
+    };
+    assert.deepEqual(outcomes(renameDurably, found), new Set(['moved/file']));
+  });
+
   it('keeps everything that was synced', () => {
     const synced = (disk: SimulatedFileSystem) => {
       const handle = disk.openSync(file, 'readwrite');

@@ -25,7 +25,7 @@ type Node = SimulatedFile | 'directory';
 type NameChange =
   | { readonly kind: 'link'; readonly path: string; readonly node: Node }
   | { readonly kind: 'unlink'; readonly path: string }
-  | { readonly kind: 'rename'; readonly path: string; readonly from: string };
+  | { readonly kind: 'rename' | 'rename-directory'; readonly path: string; readonly from: string };
 
 /**
  * Files in memory that behave like a disk with a page cache. A power loss may drop each sector that was not fsynced, and each change
@@ -123,14 +123,24 @@ export class SimulatedFileSystem implements FileSystem {
   }
 
   renameSync(from: string, to: string): void {
+    if (this.#names.get(from) === 'directory') {
+      return this.#renameDirectory(from, to);
+    }
     this.#fileAt(from, this.#names.get(from));
     this.#begin('rename', from);
     this.#change({ kind: 'rename', path: to, from });
   }
 
+  /** As in a file system with a journal, the names inside the directory reach the disk before its new name does. */
+  #renameDirectory(from: string, to: string): void {
+    this.#begin('rename', from);
+    this.#makeDurable((change) => isWithin(change.path, from));
+    this.#change({ kind: 'rename-directory', path: to, from });
+  }
+
   removeSync(filePath: string): void {
     this.#checkPower();
-    const below = [...this.#names.keys()].filter((name) => name === filePath || name.startsWith(`${filePath}/`));
+    const below = [...this.#names.keys()].filter((name) => isWithin(name, filePath));
     for (const name of below.reverse()) {
       this.#begin('remove', name);
       this.#change({ kind: 'unlink', path: name });
@@ -139,7 +149,11 @@ export class SimulatedFileSystem implements FileSystem {
 
   syncDirectorySync(directory: string): void {
     this.#begin('sync-directory', directory);
-    const belongs = (change: NameChange) => path.posix.dirname(change.path) === directory;
+    const isEntry = (name: string) => path.posix.dirname(name) === directory;
+    this.#makeDurable((change) => isEntry(change.path) || (change.kind === 'rename-directory' && isEntry(change.from)));
+  }
+
+  #makeDurable(belongs: (change: NameChange) => boolean): void {
     for (const change of this.#pendingNames.filter(belongs)) {
       applyNameChange(this.#durableNames, change);
     }
@@ -282,6 +296,11 @@ export class SimulatedFileSystem implements FileSystem {
   }
 }
 
+/** Whether a name is that of a directory, or of something below it. */
+function isWithin(name: string, directory: string): boolean {
+  return name === directory || name.startsWith(`${directory}/`);
+}
+
 function hasParent(names: ReadonlyMap<string, Node>, name: string): boolean {
   return name === '/' || (names.has(path.posix.dirname(name)) && hasParent(names, path.posix.dirname(name)));
 }
@@ -291,6 +310,11 @@ function applyNameChange(names: Map<string, Node>, change: NameChange): void {
     names.set(change.path, change.node);
   } else if (change.kind === 'unlink') {
     names.delete(change.path);
+  } else if (change.kind === 'rename-directory') {
+    for (const [name, node] of [...names].filter(([one]) => isWithin(one, change.from))) {
+      names.delete(name);
+      names.set(change.path + name.slice(change.from.length), node);
+    }
   } else {
     const node = names.get(change.from);
     if (node !== undefined) {

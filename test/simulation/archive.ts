@@ -3,6 +3,8 @@ import type { SimulatedNode } from './simulated-node.ts';
 
 const readBytes = 1_000_000;
 
+type WithFolder = Pick<SimulatedNode, 'folder'>;
+
 /** A record with its bytes as they stand in a log. */
 export interface ArchivedRecord extends LogRecord {
   readonly bytes: Buffer;
@@ -56,8 +58,12 @@ export class Archive {
 }
 
 /** Reads a part of the log of a node, as it stands on its disk. */
-export async function recordsOf(node: SimulatedNode, firstTxId: number, lastTxId: number): Promise<ArchivedRecord[]> {
-  const reader = LogReader.open(node.machine.files, node.machine.logDirectory);
+export async function recordsOf(
+  { folder }: WithFolder,
+  firstTxId: number,
+  lastTxId: number,
+): Promise<ArchivedRecord[]> {
+  const reader = LogReader.open(folder.files, folder.logDirectory);
   const records: ArchivedRecord[] = [];
   for (let next = Math.max(firstTxId, 1); next <= lastTxId; ) {
     const batch = await reader.read(next, lastTxId, readBytes);
@@ -74,7 +80,7 @@ export async function recordsOf(node: SimulatedNode, firstTxId: number, lastTxId
 }
 
 /** A place in the log of a node, or right before it, as it stands on its disk. */
-export async function positionIn({ machine }: SimulatedNode, txId: number): Promise<LogPosition | undefined> {
-  using reader = LogReader.open(machine.files, machine.logDirectory);
+export async function positionIn({ folder }: WithFolder, txId: number): Promise<LogPosition | undefined> {
+  using reader = LogReader.open(folder.files, folder.logDirectory);
   return await reader.positionOf(txId);
 }

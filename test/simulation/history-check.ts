@@ -106,7 +106,7 @@ function rebuiltDigests(records: readonly LogRecord[], wanted: ReadonlySet<numbe
 }
 
 function repeatedMarkers(node: SimulatedNode): string[] {
-  using connection = ReadConnection.open(node.database?.filePath ?? node.machine.sqlitePath);
+  using connection = ReadConnection.open(node.database?.filePath ?? node.folder.sqlitePath);
   if (connection.get("SELECT 1 FROM sqlite_schema WHERE name = 'marker'") === undefined) {
     return [];
   }

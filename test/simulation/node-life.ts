@@ -3,6 +3,7 @@ import type { Clock, FileSystem, Logger, Random, Runtime, Timers } from '../../s
 import type { Owner, SimulatedTime } from './simulated-time.ts';
 
 const epochMs = 1_790_000_000_000;
+const tracedFields = ['database', 'upstream', 'node', 'state', 'code', 'role', 'primary', 'term'];
 
 /** One run of a process or of one of its threads, from its start to its end; it never comes back. */
 export class Life implements Owner {
@@ -58,7 +59,8 @@ export function simulatedRuntime(options: LifeOptions): Runtime {
 export function traceLogger(life: Life, write: (what: string) => void): Logger {
   const at = (level: string) => (fields: Readonly<Record<string, unknown>>, message: string) => {
     if (life.alive) {
-      write(`${level}: ${message} ${String(fields['state'] ?? fields['code'] ?? '')}`);
+      const details = tracedFields.flatMap((name) => fields[name] ?? []);
+      write(`${level}: ${message} ${details.join(' ')}`);
     }
   };
   return { debug: () => {}, info: at('info'), warn: at('warn'), error: at('error') };

@@ -6,12 +6,10 @@ import { EagerSource } from './eager-source.ts';
 import type { Life } from './node-life.ts';
 import type { NodeWorld } from './node-world.ts';
 import { databaseContext, followUpstream, type NodeProcessOptions } from './process-parts.ts';
-
-/** What a machine can do with what runs on it. */
-export type RunningProcess = Pick<NodeProcess, keyof NodeProcess>;
+import type { HostedProcess } from './simulated-host.ts';
 
 /** What runs on a machine from one start to the next end: a database, those who follow it, and whom it follows. */
-export class NodeProcess {
+export class NodeProcess implements HostedProcess {
   readonly life: Life;
   readonly thread: Life;
   readonly #options: NodeProcessOptions;
@@ -38,6 +36,10 @@ export class NodeProcess {
     return this.#database;
   }
 
+  get isReady(): boolean {
+    return this.#database !== undefined;
+  }
+
   get replicator(): Replicator | undefined {
     return this.#replicator;
   }
@@ -48,7 +50,7 @@ export class NodeProcess {
 
   /** Opens the database, gives it the settings that it is to have, and only then serves it. */
   async open(settings: DatabaseSettings): Promise<void> {
-    const { watch, machine, name } = this.#options;
+    const { watch, folder, name } = this.#options;
     const context = databaseContext(this.#options, this.#world, 'db');
     const database = Database.exists(context) ? await Database.open(context) : await Database.create(context, settings);
     if (!this.life.alive) {
@@ -58,7 +60,7 @@ export class NodeProcess {
     const { role, acks } = database.settings;
     // What is not acknowledged, and what is committed upstream, a node may have to learn again.
     const knowsAll = role === 'primary' && (acks === undefined || acks.level.kind === 'async');
-    watch.opened(database.positions(), knowsAll || !machine.takeLossOfPower());
+    watch.opened(database.positions(), knowsAll || !folder.takeLossOfPower());
     if (!fits(database.settings, settings)) {
       await database.updateSettings(settings);
     }
@@ -72,9 +74,9 @@ export class NodeProcess {
 
   #serve(database: Database): void {
     const { replicationLimits: limits, sendsEagerly } = this.#world;
-    const { runtime, machine } = this.#options;
+    const { runtime, folder } = this.#options;
     if (sendsEagerly && database.settings.role === 'primary') {
-      this.#eager = new EagerSource(database.source, machine.files, machine.logDirectory);
+      this.#eager = new EagerSource(database.source, folder.files, folder.logDirectory);
     }
     const source = this.#eager ?? database.source;
     this.#exporter = new Exporter({ source, snapshots: database.snapshots, limits, runtime, maxReplicas: 16 });
@@ -85,13 +87,11 @@ export class NodeProcess {
     this.#replicator = followUpstream(this.#options, this.#world, { database, replicaId: this.#options.name });
   }
 
-  /** What was written to the log may be sent. */
-  announce(): void {
-    this.#eager?.announce();
-  }
-
-  get sendsEagerly(): boolean {
-    return this.#eager !== undefined;
+  /** Before an fsync, others may hear of what the writer has written to the log. */
+  beforeSync(): void {
+    if (this.#eager !== undefined) {
+      this.#world.time.after(this.#options.chance.between(0, 0.5), this.life, () => this.#eager?.announce());
+    }
   }
 
   /** Whether the database has these settings. */

@@ -137,7 +137,7 @@ export class NodeWatch {
   }
 
   /** A replica whose history has parted from that of its upstream goes back to what they have in common. */
-  async rewind(txId: number, run: () => Promise<unknown>): Promise<void> {
+  async rewind<T>(txId: number, run: () => Promise<T>): Promise<T> {
     this.#isRewinding = true;
     this.#last = undefined;
     this.#durable = Math.min(this.#durable, txId);
@@ -145,7 +145,7 @@ export class NodeWatch {
     this.#committed = Math.min(this.#committed, txId);
     this.#shown = Math.min(this.#shown, txId);
     try {
-      await run();
+      return await run();
     } finally {
       this.#isRewinding = false;
     }

@@ -1,26 +1,16 @@
-import type { Database, DatabaseContext, ReplicationSink } from '../../src/database/interface.ts';
+import type { Database, DatabaseContext } from '../../src/database/interface.ts';
 import { Replicator } from '../../src/replication/interface.ts';
-import type { Runtime } from '../../src/runtime/interface.ts';
-import type { Chance } from './chance.ts';
+import type { DatabaseFolder } from './database-folder.ts';
 import type { InlineWriter } from './inline-writer.ts';
-import type { Life } from './node-life.ts';
 import type { NodeWatch } from './node-watch.ts';
 import type { NodeWorld } from './node-world.ts';
 import { simulatedFileWork } from './simulated-file-work.ts';
-import type { SimulatedMachine } from './simulated-machine.ts';
+import type { ProcessParts } from './simulated-host.ts';
 
-export interface NodeProcessOptions {
-  readonly name: string;
-  readonly machine: SimulatedMachine;
-  readonly chance: Chance;
+export interface NodeProcessOptions extends ProcessParts {
+  readonly folder: DatabaseFolder;
   readonly watch: NodeWatch;
-  readonly life: Life;
-  /** The writer's thread. */
-  readonly thread: Life;
   readonly writer: InlineWriter;
-  readonly runtime: Runtime;
-  /** Called when a snapshot is about to be installed. */
-  readonly onInstall: () => void;
 }
 
 /** What a database is opened with on a simulated machine. */
@@ -41,15 +31,13 @@ export function databaseContext(options: NodeProcessOptions, nodeWorld: NodeWorl
 export interface FollowOptions {
   readonly database: Database;
   readonly replicaId: string;
-  /** Looks at what comes into the database. */
-  readonly watched?: (sink: ReplicationSink) => ReplicationSink;
 }
 
 /** Follows the upstream that the settings of a database name; undefined when they name none. */
 export function followUpstream(
   { name, runtime, life, watch, onInstall }: NodeProcessOptions,
   { replicationLimits, network, mutation }: NodeWorld,
-  { database, replicaId, watched = (sink) => sink }: FollowOptions,
+  { database, replicaId }: FollowOptions,
 ): Replicator | undefined {
   const { role, replication } = database.settings;
   if (role === 'primary' || !replication.enabled || replication.upstream === undefined) {
@@ -57,7 +45,7 @@ export function followUpstream(
   }
   const transport = network.transport(name, life);
   const replicator = new Replicator({
-    sink: watched(watch.sink(mutation.sink(database.sink))),
+    sink: watch.sink(mutation.sink(database.sink)),
     upstream: replication.upstream,
     transport: watch.transport(mutation.transport(transport), database),
     snapshots: { inbox: watch.inbox(database.inbox, onInstall), transport },

@@ -6,6 +6,7 @@ import { assertInvariant } from '../../src/errors/interface.ts';
 import type { FileHandle, FileSystem } from '../../src/runtime/interface.ts';
 import { type AppliedPosition, checkSnapshot } from '../../src/sqlite/interface.ts';
 import type { Chance } from './chance.ts';
+import { makeReal } from './database-folder.ts';
 import type { SimulatedMachine } from './simulated-machine.ts';
 import type { Owner, SimulatedTime } from './simulated-time.ts';
 
@@ -55,7 +56,7 @@ function run(task: MaintenanceTask, { files, machine }: SimulatedMaintenanceOpti
     case 'snapshot':
       return copySnapshot(task.file, task.target, files);
     case 'check':
-      machine.makeReal(task.file);
+      makeReal(machine.files, task.file);
       return checkSnapshot(task.file);
     case 'compact':
       // No simulation searches free pages.

@@ -1,22 +1,24 @@
 import type { OpenDirectPort } from '../../src/database/export/direct-frames.ts';
 import type { FrameChannel, FrameListener } from '../../src/database/interface.ts';
 import { QuorateError } from '../../src/errors/interface.ts';
-import type {
-  ExportSnapshotRequest,
-  ExportSnapshotResponse,
+import {
+  AwaitChangesRequest,
+  AwaitChangesResponse,
+  type ExportSnapshotRequest,
+  type ExportSnapshotResponse,
   ExportTxRequest,
   ExportTxResponse,
 } from '../../src/proto/interface.ts';
 import type {
   ChannelListener,
-  ExportStream,
+  GrpcReplicationTransport,
   MessageChannel,
   ReplicationTransport,
   SnapshotTransport,
 } from '../../src/replication/interface.ts';
 import type { Chance } from './chance.ts';
 import { SimulatedCopy, type SnapshotSender } from './simulated-copy.ts';
-import { type DirectEnds, SimulatedFrames, SimulatedStream, type Wire } from './simulated-stream.ts';
+import { type DirectEnds, SimulatedFrames, SimulatedStream, type StreamEnds, type Wire } from './simulated-stream.ts';
 import type { Owner, SimulatedTime } from './simulated-time.ts';
 import type { Trace } from './trace.ts';
 
@@ -32,12 +34,39 @@ export interface Host {
   /** The present life of the process; undefined while it is down. */
   readonly process: Owner | undefined;
   accept(peer: MessageChannel<ExportTxResponse>, address: string): ChannelListener<ExportTxRequest>;
+  /** Serves a node whose replicas wait for changes. Absent on a host whose databases never close. */
+  acceptWaiting?(peer: MessageChannel<AwaitChangesResponse>, address: string): ChannelListener<AwaitChangesRequest>;
   /** Sends a snapshot of its database. */
   readonly sendSnapshot: SnapshotSender;
 }
 
+/** The network as one process sees it. */
+export type SimulatedTransport = ReplicationTransport &
+  SnapshotTransport &
+  Pick<GrpcReplicationTransport, 'openChanges'>;
+
+/** A method with a stream in both directions. */
+interface StreamKind<Up, Down> extends Pick<StreamEnds<Up, Down>, 'codecs'> {
+  readonly accept: (host: Host, peer: MessageChannel<Down>, address: string) => ChannelListener<Up>;
+}
+
+const exportTx: StreamKind<ExportTxRequest, ExportTxResponse> = {
+  codecs: { up: ExportTxRequest, down: ExportTxResponse },
+  accept: (host, peer, address) => host.accept(peer, address),
+};
+
+const awaitChanges: StreamKind<AwaitChangesRequest, AwaitChangesResponse> = {
+  codecs: { up: AwaitChangesRequest, down: AwaitChangesResponse },
+  accept(host, peer, address) {
+    if (host.acceptWaiting === undefined) {
+      throw new QuorateError('NOT_IMPLEMENTED', `no replica can wait for ${host.name}`);
+    }
+    return host.acceptWaiting(peer, address);
+  },
+};
+
 /** What can go wrong with a connection of any kind. */
-type Connection = Pick<SimulatedStream, 'upstream' | 'replica' | 'isOver' | 'stall' | 'break'>;
+type Connection = Pick<SimulatedStream<unknown, unknown>, 'upstream' | 'replica' | 'isOver' | 'stall' | 'break'>;
 
 export interface NetworkOptions {
   readonly time: SimulatedTime;
@@ -78,10 +107,10 @@ export class SimulatedNetwork {
     this.#wire.maxDelayMs = delayMs;
   }
 
-  /** The network as one process sees it. */
-  transport(from: string, process: Owner): ReplicationTransport & SnapshotTransport {
+  transport(from: string, process: Owner): SimulatedTransport {
     return {
-      openExport: (upstream, listener) => this.#open({ from, to: upstream.host, process, listener }),
+      openExport: (upstream, listener) => this.#open(exportTx, { from, to: upstream.host, process, listener }),
+      openChanges: (upstream, listener) => this.#open(awaitChanges, { from, to: upstream.host, process, listener }),
       openDirect: (upstream, { port }, listener) =>
         this.#openDirect({ from, to: upstream.host, process, listener }, port),
       openSnapshot: (upstream, request, signal) => this.#copy({ from, to: upstream.host, process, request, signal }),
@@ -103,7 +132,7 @@ export class SimulatedNetwork {
     yield* copy.messages();
   }
 
-  #open(request: OpenRequest): ExportStream {
+  #open<Up, Down>(kind: StreamKind<Up, Down>, request: OpenRequest<Down>): OpenStream<Up> {
     const { time, chance, trace } = this.#options;
     const host = this.#hosts.get(request.to);
     const target = host?.process;
@@ -117,7 +146,8 @@ export class SimulatedNetwork {
       replica: request.process,
       upstream: target,
       replicaListener: request.listener,
-      accept: (peer) => host.accept(peer, request.from),
+      codecs: kind.codecs,
+      accept: (peer) => kind.accept(host, peer, request.from),
     });
     this.#streams.add(stream);
     // It arrives no later than the first message that is sent over it.
@@ -136,7 +166,10 @@ export class SimulatedNetwork {
     };
   }
 
-  #openDirect({ from, to, process, listener }: Omit<OpenRequest, 'listener'> & WithFrames, port: number): FrameChannel {
+  #openDirect(
+    { from, to, process, listener }: Omit<OpenRequest<never>, 'listener'> & WithFrames,
+    port: number,
+  ): FrameChannel {
     const { time, chance, trace } = this.#options;
     const opened = this.#ports.get(port);
     if (opened === undefined || this.#isParted(from, to) || chance.happens(0.1)) {
@@ -149,7 +182,7 @@ export class SimulatedNetwork {
     return frames.channel;
   }
 
-  #refuse({ process, listener }: OpenRequest, delayMs: number): ExportStream {
+  #refuse<Down>({ process, listener }: OpenRequest<Down>, delayMs: number): OpenStream<unknown> {
     this.#options.time.after(delayMs, process, () => listener.onEnd(new QuorateError('UNAVAILABLE', 'no connection')));
     return { send: () => true, end: () => {}, pause: () => {}, resume: () => {} };
   }
@@ -241,11 +274,13 @@ interface CopyRequest {
   readonly signal: AbortSignal;
 }
 
-interface OpenRequest {
+type OpenStream<Up> = Pick<SimulatedStream<Up, unknown>, 'send' | 'end' | 'pause' | 'resume'>;
+
+interface OpenRequest<Down> {
   readonly from: string;
   readonly to: string;
   readonly process: Owner;
-  readonly listener: ChannelListener<ExportTxResponse>;
+  readonly listener: ChannelListener<Down>;
 }
 
 interface WithFrames {

@@ -1,11 +1,10 @@
 import type { FrameChannel, FrameListener } from '../../src/database/interface.ts';
 import { QuorateError, type SerializedError } from '../../src/errors/interface.ts';
-import { ExportTxRequest, ExportTxResponse } from '../../src/proto/interface.ts';
-import type { ChannelListener, ExportStream, MessageChannel } from '../../src/replication/interface.ts';
+import type { ChannelListener, MessageChannel } from '../../src/replication/interface.ts';
 import type { Chance } from './chance.ts';
 import type { Owner, SimulatedTime } from './simulated-time.ts';
 
-interface Codec<T> {
+export interface Codec<T> {
   encode(message: T): { finish(): Uint8Array };
   decode(bytes: Uint8Array): T;
 }
@@ -125,37 +124,38 @@ class Pipe<T> {
 }
 
 /** The two processes that a stream connects, and what they do with what arrives. */
-export interface StreamEnds {
+export interface StreamEnds<Up, Down> {
   readonly replica: Owner;
   readonly upstream: Owner;
-  readonly replicaListener: ChannelListener<ExportTxResponse>;
+  readonly codecs: { readonly up: Codec<Up>; readonly down: Codec<Down> };
+  readonly replicaListener: ChannelListener<Down>;
   /** Called when the stream has reached the upstream. @throws QuorateError when it is refused */
-  readonly accept: (peer: MessageChannel<ExportTxResponse>) => ChannelListener<ExportTxRequest>;
+  readonly accept: (peer: MessageChannel<Down>) => ChannelListener<Up>;
 }
 
-const refusesAll: ChannelListener<ExportTxRequest> = { onMessage: () => {}, onDrain: () => {}, onEnd: () => {} };
+const refusesAll: ChannelListener<unknown> = { onMessage: () => {}, onDrain: () => {}, onEnd: () => {} };
 
-/** One ExportTx stream over the simulated network. */
-export class SimulatedStream implements ExportStream {
-  readonly #ends: StreamEnds;
-  readonly #up: Pipe<ExportTxRequest>;
-  readonly #down: Pipe<ExportTxResponse>;
-  #upstreamListener: ChannelListener<ExportTxRequest> = refusesAll;
+/** One stream over the simulated network. */
+export class SimulatedStream<Up, Down> implements MessageChannel<Up> {
+  readonly #ends: StreamEnds<Up, Down>;
+  readonly #up: Pipe<Up>;
+  readonly #down: Pipe<Down>;
+  #upstreamListener: ChannelListener<Up> = refusesAll;
   #broken = false;
 
-  constructor(wire: Wire, ends: StreamEnds) {
+  constructor(wire: Wire, ends: StreamEnds<Up, Down>) {
     this.#ends = ends;
     this.#up = new Pipe(wire, {
       sender: ends.replica,
       receiver: ends.upstream,
-      codec: ExportTxRequest,
+      codec: ends.codecs.up,
       listener: () => this.#upstreamListener,
       onDrain: () => ends.replicaListener.onDrain(),
     });
     this.#down = new Pipe(wire, {
       sender: ends.upstream,
       receiver: ends.replica,
-      codec: ExportTxResponse,
+      codec: ends.codecs.down,
       listener: () => ends.replicaListener,
       onDrain: () => this.#upstreamListener.onDrain(),
     });
@@ -179,7 +179,7 @@ export class SimulatedStream implements ExportStream {
     if (this.#broken) {
       return;
     }
-    const peer: MessageChannel<ExportTxResponse> = {
+    const peer: MessageChannel<Down> = {
       send: (message) => this.#down.send(message),
       end: (error) => this.#endByUpstream(error),
     };
@@ -190,7 +190,7 @@ export class SimulatedStream implements ExportStream {
     }
   }
 
-  send(message: ExportTxRequest): boolean {
+  send(message: Up): boolean {
     return this.#broken || this.#up.send(message);
   }
 
@@ -228,7 +228,7 @@ export class SimulatedStream implements ExportStream {
 const plainFrames: Codec<Uint8Array> = { encode: (frame) => ({ finish: () => frame }), decode: (frame) => frame };
 
 /** What a direct connection connects: a replica, and the writer of its upstream in that one's process. */
-export interface DirectEnds extends Omit<StreamEnds, 'replicaListener' | 'accept'> {
+export interface DirectEnds extends Pick<StreamEnds<unknown, unknown>, 'replica' | 'upstream'> {
   readonly writer: Owner;
   readonly replicaListener: FrameListener;
   readonly accept: (channel: FrameChannel) => FrameListener;

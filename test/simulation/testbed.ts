@@ -3,7 +3,6 @@ import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { faithful, type Mutation } from './mutation.ts';
 import type { NodeWorld } from './node-world.ts';
-import type { SimulatedNode } from './simulated-node.ts';
 import { SimulatedTime } from './simulated-time.ts';
 import { Trace } from './trace.ts';
 
@@ -80,7 +79,7 @@ export class Testbed {
   }
 
   /** Lets go of all files, and removes them. */
-  async end(nodes: readonly SimulatedNode[]): Promise<void> {
+  async end(nodes: readonly { end(): void }[]): Promise<void> {
     for (const node of nodes) {
       node.end();
     }

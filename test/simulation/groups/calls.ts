@@ -17,7 +17,7 @@ export interface CallOptions {
   readonly limitMs: number;
   /** What the caller is told when nobody answers: what it asked for may be done or not. */
   readonly silence: () => QuorateError;
-  /** Whether single messages get lost. Else only cut links and the ends of processes lose them. */
+  /** Whether single messages get lost or are late. Else only cut links and the ends of processes lose them. */
   readonly isLossy: boolean;
   /** Whether a request may arrive twice. */
   readonly isRepeatable?: boolean;
@@ -30,6 +30,8 @@ interface Pending {
 
 /** Milliseconds within which a call to a machine without the process is refused. */
 const refusalMs = 5;
+/** Milliseconds that a late message takes at most. */
+const maxLateMs = 4_000;
 
 /**
  * Calls with one answer over a network whose messages are slow, overtake each other, get lost, arrive twice, and of whose links
@@ -44,6 +46,8 @@ export class Calls {
   maxDelayMs = 2;
   /** Part of the messages that get lost, or come twice. */
   lossShare = 0;
+  /** Part of the messages that arrive seconds late, perhaps after their sender has given up or ended. */
+  lateShare = 0;
 
   constructor(time: SimulatedTime, chance: Chance) {
     this.#time = time;
@@ -60,10 +64,16 @@ export class Calls {
     this.#cuts.clear();
     this.maxDelayMs = 2;
     this.lossShare = 0;
+    this.lateShare = 0;
   }
 
   isCut(from: string, to: string): boolean {
     return (this.#cuts.get(`${from} ${to}`) ?? 0) > this.#time.nowMs;
+  }
+
+  /** Milliseconds that the next message takes, of those that can be late. */
+  nextDelayMs(): number {
+    return this.#chance.between(0.05, this.#chance.happens(this.lateShare) ? maxLateMs : this.maxDelayMs);
   }
 
   /** A process has ended: its machine tells those who wait for its answers. */
@@ -114,7 +124,7 @@ export class Calls {
     const times = isRepeatable && way === 'there' && this.#chance.happens(this.lossShare) ? 2 : 1;
     for (let copy = 0; copy < times; copy += 1) {
       const isLost = isLossy && this.#chance.happens(this.lossShare);
-      const delayMs = this.#chance.between(0.05, this.maxDelayMs);
+      const delayMs = isLossy ? this.nextDelayMs() : this.#chance.between(0.05, this.maxDelayMs);
       if (!isLost && !this.isCut(from.name, to.name)) {
         this.#time.after(delayMs, receiver, deliver);
       }

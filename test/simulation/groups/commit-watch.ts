@@ -1,8 +1,8 @@
-import type { Database, DatabasePositions } from '../../../src/database/interface.ts';
+import type { Database } from '../../../src/database/interface.ts';
 import type { LogPosition } from '../../../src/log/interface.ts';
 import type { CommitEvent } from '../../histories/commits.ts';
 import { positionIn, recordsOf } from '../archive.ts';
-import type { DataNode } from './data-node.ts';
+import type { MemberCopy } from './member-copy.ts';
 
 /** A commit with the term in which its record was written; `term` is that of whoever committed it. */
 export interface WatchedCommit extends CommitEvent {
@@ -14,22 +14,28 @@ export interface WatchedCommit extends CommitEvent {
 /** Notes what each member commits, as what, and in which term. */
 export class CommitWatch {
   readonly commits: WatchedCommit[] = [];
-  readonly #seen = new Map<DataNode, number>();
+  readonly #seen = new Map<MemberCopy, number>();
 
-  /** To be called after every event. */
-  async look(node: DataNode, database: Database, { commit }: DatabasePositions): Promise<void> {
-    const seen = Math.min(this.#seen.get(node) ?? 0, commit);
-    this.#seen.set(node, commit);
+  /** Whether the commit position of a member has moved since the last `look`. */
+  hasNews(copy: MemberCopy, database: Database): boolean {
+    return database.positions().commit !== this.#seen.get(copy);
+  }
+
+  /** Reads what a member has committed since the last call. */
+  async look(copy: MemberCopy, database: Database): Promise<void> {
+    const { commit } = database.positions();
+    const seen = Math.min(this.#seen.get(copy) ?? 0, commit);
+    this.#seen.set(copy, commit);
     if (commit > seen) {
       const { role, term: reign } = database.settings;
       const firstTxId = database.source.firstTxId();
       const first = Math.max(seen + 1, firstTxId);
-      const records = await recordsOf(node.node, Math.max(first - 1, firstTxId), commit);
-      const previous = first > firstTxId ? records.shift() : await positionIn(node.node, first - 1);
+      const records = await recordsOf(copy, Math.max(first - 1, firstTxId), commit);
+      const previous = first > firstTxId ? records.shift() : await positionIn(copy, first - 1);
       let before = named(previous);
       for (const record of records) {
         const { term, hash } = named(record);
-        const event = { node: node.name, txId: record.txId, hash, role };
+        const event = { node: copy.node.name, txId: record.txId, hash, role };
         this.commits.push({ ...event, term: role === 'primary' ? reign : term, recordTerm: term, before });
         before = { term, hash };
       }

@@ -1,24 +1,27 @@
-import type { Database, TransactResult } from '../../../src/database/interface.ts';
+import type { TransactResult } from '../../../src/database/interface.ts';
 import { type ErrorCode, isQuorateError, QuorateError } from '../../../src/errors/interface.ts';
-import type { ReadConnection, SqlValue, Statement } from '../../../src/sqlite/interface.ts';
+import type { Statement } from '../../../src/sqlite/interface.ts';
 import type { Call, Position, ReadLevel, Step, Value } from '../../histories/operation.ts';
 import { type Answer, HistoryRecorder, type RecordingClient } from '../../histories/recorder.ts';
 import { includes } from '../../histories/sessions.ts';
 import type { Chance } from '../chance.ts';
 import { world } from '../simulated-time.ts';
-import type { DataNode } from './data-node.ts';
-import { type GroupWorld, noAnswer, upstreamOf } from './group-world.ts';
-import type { OpenReaders } from './open-readers.ts';
+import type { CallOptions } from './calls.ts';
+import type { DatabasePlan } from './group-plan.ts';
+import { type GroupWorld, noAnswer, sleep, until, upstreamOf } from './group-world.ts';
+import type { MemberCopy } from './member-copy.ts';
+import type { MemberNode } from './member-node.ts';
 
-export const groupSchema: readonly string[] = [
-  'CREATE TABLE IF NOT EXISTS register (key INTEGER PRIMARY KEY, value INTEGER)',
-  'CREATE TABLE IF NOT EXISTS item (id INTEGER PRIMARY KEY, list INTEGER, element TEXT UNIQUE)',
+const schema: readonly Statement[] = [
+  { sql: 'CREATE TABLE IF NOT EXISTS register (key INTEGER PRIMARY KEY, value INTEGER)' },
+  { sql: 'CREATE TABLE IF NOT EXISTS item (id INTEGER PRIMARY KEY, list INTEGER, element TEXT UNIQUE)' },
 ];
 
 const registers = 2;
 const lists = 3;
+const writers = 2;
 /** Clients that only read: whoever writes waits long where no primary is, and would see little of it. */
-const readers = 2;
+const readers = 1;
 /** Milliseconds after which a client gives a call up. */
 const clientLimitMs = 4_000;
 const readLimitMs = 400;
@@ -26,87 +29,112 @@ const readLimitMs = 400;
 /** Errors that alarm whoever gets them. */
 const alarming: ReadonlySet<ErrorCode> = new Set(['INTERNAL', 'LOG_CORRUPT', 'DATABASE_CORRUPT', 'PROTOCOL_ERROR']);
 
-interface Shown {
-  readonly call: Call;
-  readonly position?: Position;
-  readonly node: string;
+interface Session {
+  readonly client: RecordingClient;
+  seen: Position;
 }
 
-/** Clients that write to, and read from, any member, as the server lets them, and note what they were told. */
+/** The clients of one database. They write to, and read from, any member, and note what they were told. */
 export class GroupClients {
   readonly history = new HistoryRecorder({ capacity: 20_000 });
   readonly #world: GroupWorld;
-  readonly #nodes: readonly DataNode[];
-  readonly #openReaders: OpenReaders;
+  readonly #plan: DatabasePlan;
+  readonly #nodes: readonly MemberNode[];
   readonly #chance: Chance;
+  readonly #running: Promise<void>[] = [];
   #next = 1;
   #isOver = false;
-  #running = 0;
+  #isOnBreak = false;
 
-  constructor(groupWorld: GroupWorld, nodes: readonly DataNode[], openReaders: OpenReaders, chance: Chance) {
+  constructor(groupWorld: GroupWorld, plan: DatabasePlan, copies: readonly MemberCopy[], chance: Chance) {
     this.#world = groupWorld;
-    this.#openReaders = openReaders;
-    this.#nodes = nodes;
+    this.#plan = plan;
+    this.#nodes = copies.map(({ node }) => node);
     this.#chance = chance;
   }
 
-  start(clients: number): void {
-    for (let client = 0; client < clients; client += 1) {
-      this.#running += 1;
-      void this.#run(this.history.client(), client >= clients - readers).finally(() => {
-        this.#running -= 1;
-      });
+  createTables(): Promise<void> {
+    return until(this.#world, () => this.#transact(this.#chance.pick(this.#nodes), schema).then(Boolean, () => false));
+  }
+
+  start(): void {
+    for (let client = 0; client < writers + readers; client += 1) {
+      this.#running.push(this.#run(client < writers ? 'writer' : 'reader'));
+    }
+    if (this.#plan.isRarelyUsed) {
+      void this.#takeBreaks();
     }
   }
 
-  /** No client begins anything more. */
-  stop(): void {
+  /** Resolves when no client waits for an answer any more. */
+  async stop(): Promise<void> {
     this.#isOver = true;
+    await Promise.all(this.#running);
   }
 
-  get isIdle(): boolean {
-    return this.#running === 0;
+  /** Writes at one member until that succeeds. Returns the position of the write. */
+  async probeWrite(node = this.#chance.pick(this.#nodes)): Promise<Position> {
+    const session = this.#newSession();
+    await until(this.#world, () => this.#write(session, node, { f: 'write', key: 1, value: this.#newValue() }));
+    return session.seen;
   }
 
-  async #run(client: RecordingClient, isReader: boolean): Promise<void> {
-    const session: { seen: Position } = { seen: { term: 0, txId: 0 } };
+  /** Writes and reads at each member until that succeeds. */
+  async probeAll(): Promise<void> {
+    const session = this.#newSession();
+    for (const node of this.#nodes) {
+      await this.probeWrite(node);
+      await until(this.#world, () => this.#read(session, node, { f: 'read', key: 1, value: null }, 'linearizable'));
+    }
+  }
+
+  #newSession(): Session {
+    return { client: this.history.client(), seen: { term: 0, txId: 0 } };
+  }
+
+  async #takeBreaks(): Promise<void> {
+    while (!this.#isOver) {
+      await sleep(this.#world, this.#chance.between(100, this.#isOnBreak ? 4_000 : 1_500));
+      this.#isOnBreak = !this.#isOnBreak;
+    }
+  }
+
+  async #run(kind: 'writer' | 'reader'): Promise<void> {
+    const chance = this.#chance;
+    const session = this.#newSession();
     for (;;) {
-      await this.#sleep(this.#chance.happens(0.1) ? this.#chance.between(100, 1_500) : this.#chance.between(0, 120));
+      await sleep(this.#world, chance.happens(0.1) ? chance.between(100, 1_500) : chance.between(0, 120));
       if (this.#isOver) {
         return;
       }
-      const up = this.#nodes.filter(({ membership }) => membership !== undefined);
-      if (up.length > 0 && isReader) {
-        const call: Call = { f: 'read', key: this.#chance.integer(1, registers), value: null };
-        await this.read(client, this.#chance.pick(up), call, 'linearizable', session);
+      const up = this.#isOnBreak ? [] : this.#nodes.filter(({ running }) => running?.isReady);
+      if (up.length > 0 && kind === 'reader') {
+        const call: Call = { f: 'read', key: chance.integer(1, registers), value: null };
+        await this.#read(session, chance.pick(up), call, 'linearizable');
       } else if (up.length > 0) {
-        await this.#act(client, session, this.#chance.pick(up));
+        await this.#act(session, chance.pick(up));
       }
     }
   }
 
-  #sleep(delayMs: number): Promise<void> {
-    return new Promise((resolve) => this.#world.nodes.time.after(delayMs, world, resolve));
-  }
-
-  async #act(client: RecordingClient, session: { seen: Position }, node: DataNode): Promise<void> {
+  async #act(session: Session, node: MemberNode): Promise<void> {
     const chance = this.#chance;
     const kind = chance.between(0, 1);
     const key = chance.integer(1, registers);
     if (kind < 0.22) {
-      await this.write(client, node, { f: 'write', key, value: this.#newValue() }, session);
+      await this.#write(session, node, { f: 'write', key, value: this.#newValue() });
     } else if (kind < 0.3) {
       const expected = chance.integer(Math.max(1, this.#next - 20), this.#next);
-      await this.write(client, node, { f: 'cas', key, expected, replacement: this.#newValue() }, session);
+      await this.#write(session, node, { f: 'cas', key, expected, replacement: this.#newValue() });
     } else if (kind < 0.55) {
-      await this.write(client, node, { f: 'txn', steps: this.#steps() }, session);
+      await this.#write(session, node, { f: 'txn', steps: this.#steps() });
     } else {
       const level = chance.pick(['any', 'session', 'linearizable', 'linearizable'] as const);
       const isList = chance.happens(0.4);
       const call: Call = isList
         ? { f: 'txn', steps: [['r', chance.integer(1, lists), null]] }
         : { f: 'read', key, value: null };
-      await this.read(client, node, call, level, session);
+      await this.#read(session, node, call, level);
     }
   }
 
@@ -124,118 +152,69 @@ export class GroupClients {
     });
   }
 
-  async write(client: RecordingClient, node: DataNode, call: Call, session?: { seen: Position }): Promise<boolean> {
-    const { calls } = this.#world;
-    const options = {
-      ...{ from: { name: 'client', process: world }, to: node, limitMs: clientLimitMs, isLossy: false },
-      silence: noAnswer('COMMIT_IN_DOUBT', node.name),
+  /** Returns whether the write was acknowledged. */
+  async #write(session: Session, node: MemberNode, call: Call): Promise<boolean> {
+    const run = async (): Promise<Answer> => {
+      const result = await this.#transact(node, statementsOf(call));
+      return { call: answered(call, result), node: node.name, position: result.position };
     };
-    const answer = await client.run(
-      call,
-      async (): Promise<Answer> => {
-        const result = await this.#watched(calls.make(options, () => node.write(statementsOf(call))));
-        return { ...answered(call, result), node: node.name, position: result.position };
-      },
-      { ackLevel: this.#world.plan.config.acks.level.kind },
-    );
-    noteSeen(session, answer?.position);
-    this.#traceLast();
-    return answer !== undefined;
+    return this.#note(session, await session.client.run(call, run, { ackLevel: this.#plan.acks.level }));
   }
 
-  #traceLast(): void {
-    const { type, call, error = '', position, process } = this.history.events.at(-1) ?? {};
-    const what = `${process} ${type} ${JSON.stringify(call)} ${error} ${position?.term ?? ''}:${position?.txId ?? ''}`;
-    this.#world.nodes.trace.add('client', what);
+  #transact(node: MemberNode, statements: readonly Statement[]): Promise<TransactResult> {
+    const options = { to: node, limitMs: clientLimitMs, silence: noAnswer('COMMIT_IN_DOUBT', node.name) };
+    return this.#call(options, () => node.requireServer().access(this.#plan.name).transact(statements));
   }
 
-  async #watched<T>(promise: Promise<T>): Promise<T> {
+  /** Returns whether the read was answered. */
+  async #read(session: Session, node: MemberNode, call: Call, level: ReadLevel): Promise<boolean> {
+    const after = level === 'session' && session.seen.txId > 0 ? session.seen : undefined;
+    const run = async () => {
+      const answer = await this.#readAt(node, call, level).catch((error: unknown) => {
+        if (!isQuorateError(error) || error.code !== 'WRONG_ROLE') {
+          throw error;
+        }
+        // A replica refuses linearizable reads, and clients then turn to its primary.
+        return this.#readAt(this.#world.node(upstreamOf(node.copy(this.#plan.name).managed?.settings)), call, level);
+      });
+      if (after !== undefined && !includes(answer.position, after)) {
+        throw new QuorateError('WAIT_TIMEOUT', `${node.name} does not show what the session knows yet`);
+      }
+      return answer;
+    };
+    return this.#note(session, await session.client.run(call, run, { readLevel: level, ...(after && { after }) }));
+  }
+
+  async #readAt(node: MemberNode, call: Call, level: ReadLevel): Promise<Answer & { readonly position: Position }> {
+    const options = { to: node, limitMs: readLimitMs, silence: noAnswer('UNAVAILABLE', node.name) };
+    const consistency = level === 'linearizable' ? { level } : undefined;
+    const read = () => node.requireServer().access(this.#plan.name).read(statementsOf(call), { consistency });
+    const result = await this.#call(options, read);
+    return { call: answered(call, result), node: node.name, position: result.position };
+  }
+
+  async #call<T>(options: Pick<CallOptions, 'to' | 'limitMs' | 'silence'>, run: () => Promise<T>): Promise<T> {
+    const { calls, nodes } = this.#world;
     try {
-      return await promise;
+      return await calls.make({ ...options, from: { name: 'client', process: world }, isLossy: false }, run);
     } catch (error) {
       if (isQuorateError(error) && alarming.has(error.code)) {
-        this.#world.nodes.onDefect(`a client was told ${error.code}: ${error.message}`);
+        nodes.onDefect(`a client of ${this.#plan.name} was told ${error.code}: ${error.message}`);
       }
       throw error;
     }
   }
 
-  async read(
-    client: RecordingClient,
-    node: DataNode,
-    call: Call,
-    level: ReadLevel,
-    session: { seen: Position } = { seen: { term: 0, txId: 0 } },
-  ): Promise<boolean> {
-    const options = {
-      ...{ from: { name: 'client', process: world }, to: node, limitMs: readLimitMs, isLossy: false },
-      silence: noAnswer('UNAVAILABLE', node.name),
-    };
-    const after = level === 'session' ? session.seen : undefined;
-    const run = () => this.#readAt(node, call, level, after);
-    const answer = await client.run(call, () => this.#world.calls.make(options, run), {
-      readLevel: level,
-      ...(after !== undefined && after.txId > 0 && { after }),
-    });
-    noteSeen(session, answer?.position);
-    this.#traceLast();
+  /** Notes the end of a call in its session and in the trace. Returns whether it was answered. */
+  #note(session: Session, answer: Answer | undefined): boolean {
+    if (answer?.position !== undefined && includes(answer.position, session.seen)) {
+      session.seen = answer.position;
+    }
+    const { type, call, error = '', position, process } = this.history.events.at(-1) ?? {};
+    const what = `${process} ${type} ${JSON.stringify(call)} ${error} ${position?.term ?? ''}:${position?.txId ?? ''}`;
+    this.#world.nodes.trace.add('client', `${this.#plan.name} ${what}`);
     return answer !== undefined;
   }
-
-  /** As a server reads: at `linearizable` on the primary, which looks at its lease when it has read. */
-  async #readAt(node: DataNode, call: Call, level: ReadLevel, after: Position | undefined): Promise<Shown> {
-    const { database, membership } = node;
-    if (database === undefined || membership === undefined) {
-      throw new QuorateError('UNAVAILABLE', `${node.name} is not ready`);
-    }
-    if (level === 'linearizable' && database.settings.role === 'replica') {
-      const to = this.#world.dataNode(upstreamOf(database));
-      const from = { name: node.name, process: node.process };
-      const options = { from, to, limitMs: readLimitMs, isLossy: false, silence: noAnswer('UNAVAILABLE', to.name) };
-      return await this.#world.calls.make(options, () => this.#readOnPrimary(to, call));
-    }
-    if (level === 'linearizable') {
-      return await this.#readOnPrimary(node, call);
-    }
-    const shown = await this.#shownBy(node.name, database, call);
-    if (after !== undefined && after.txId > 0 && !(shown.position !== undefined && includes(shown.position, after))) {
-      throw new QuorateError('WAIT_TIMEOUT', `${node.name} does not show what the session knows yet`);
-    }
-    return shown;
-  }
-
-  async #readOnPrimary(node: DataNode, call: Call): Promise<Shown> {
-    const { database } = node;
-    if (database === undefined || database.settings.role === 'replica') {
-      throw new QuorateError('WRONG_ROLE', `${node.name} is no primary`);
-    }
-    const shown = await this.#shownBy(node.name, database, call);
-    if (!database.leadership.isLeaseValid()) {
-      throw new QuorateError('LEASE_LOST', `${node.name} may not answer now`);
-    }
-    return shown;
-  }
-
-  async #shownBy(name: string, database: Database, call: Call): Promise<Shown> {
-    const connection = this.#openReaders.of(database);
-    const { txId } = connection.readPosition();
-    const shown = txId === 0 ? call : shownCall(connection, call);
-    const term = (await database.source.positionOf(txId))?.term;
-    return { node: name, call: shown, ...(term !== undefined && { position: { term, txId } }) };
-  }
-}
-
-function shownCall(connection: ReadConnection, call: Call): Call {
-  if (call.f === 'read') {
-    const row = connection.get('SELECT value FROM register WHERE key = ?', [call.key]);
-    return { ...call, value: (row?.['value'] as Value | undefined) ?? null };
-  }
-  const steps = call.f === 'txn' ? call.steps : [];
-  const listOf = (list: SqlValue) =>
-    connection
-      .all('SELECT element FROM item WHERE list = ? ORDER BY id', [list])
-      .map(({ element }) => element as Value);
-  return { f: 'txn', steps: steps.map(([, list]): Step => ['r', list, listOf(list)]) };
 }
 
 function statementsOf(call: Call): Statement[] {
@@ -261,27 +240,24 @@ function statementsOf(call: Call): Statement[] {
           : { sql: 'SELECT element FROM item WHERE list = ? ORDER BY id', parameters: [list] },
       );
     case 'read':
-      return [];
+      return [{ sql: 'SELECT value FROM register WHERE key = ?', parameters: [call.key] }];
   }
 }
 
-/** What a write answers. @throws QuorateError CONSTRAINT_VIOLATION for a compare-and-set that found another value */
-function answered(call: Call, { results }: TransactResult): { call: Call } {
+/** A call with what it has read. @throws QuorateError CONSTRAINT_VIOLATION for a compare-and-set that found another value */
+function answered(call: Call, { results }: Pick<TransactResult, 'results'>): Call {
   if (call.f === 'cas' && results[0]?.changes === 0) {
     throw new QuorateError('CONSTRAINT_VIOLATION', 'another value was found');
   }
+  if (call.f === 'read') {
+    return { ...call, value: (results[0]?.rows[0]?.[0] as Value | undefined) ?? null };
+  }
   if (call.f !== 'txn') {
-    return { call };
+    return call;
   }
   const steps = call.steps.map(
     (step, index): Step =>
       step[0] === 'append' ? step : ['r', step[1], (results[index]?.rows ?? []).map(([element]) => element as Value)],
   );
-  return { call: { f: 'txn', steps } };
-}
-
-function noteSeen(session: { seen: Position } | undefined, position: Position | undefined): void {
-  if (session !== undefined && position !== undefined && includes(position, session.seen)) {
-    session.seen = position;
-  }
+  return { f: 'txn', steps };
 }

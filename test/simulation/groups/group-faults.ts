@@ -1,20 +1,24 @@
-import type { Chance } from '../chance.ts';
+import { Chance } from '../chance.ts';
 import { pickWeighted } from '../fault-schedule.ts';
 import type { SimulatedNetwork } from '../simulated-network.ts';
 import { world } from '../simulated-time.ts';
-import type { DataNode } from './data-node.ts';
-import type { GroupWorld } from './group-world.ts';
-import type { WitnessNode } from './witness-node.ts';
+import { type GroupWorld, sleep } from './group-world.ts';
+import type { MemberCopy } from './member-copy.ts';
+import type { MemberNode } from './member-node.ts';
+import type { SimulatedGroup } from './simulated-group.ts';
 
 export interface GroupFaultsOptions {
   readonly world: GroupWorld;
-  readonly nodes: readonly DataNode[];
-  readonly witness: WitnessNode | undefined;
+  readonly nodes: readonly MemberNode[];
+  readonly groups: readonly SimulatedGroup[];
   readonly network: SimulatedNetwork;
   readonly chance: Chance;
 }
 
-/** Everything that goes wrong with a group, at random moments, until it is told to stop. */
+/** Longest time between two attempts to close a database, in milliseconds. */
+const closingIntervalMs = 400;
+
+/** Everything that goes wrong with the nodes and their databases, at random moments, until it is told to stop. */
 export class GroupFaults {
   readonly #options: GroupFaultsOptions;
   #stopped = false;
@@ -24,20 +28,43 @@ export class GroupFaults {
   }
 
   start(): void {
-    const { chance, world: shared } = this.#options;
-    const waitMs = -Math.log(1 - chance.random.next()) * shared.plan.faultIntervalMs;
-    shared.nodes.time.after(waitMs, world, () => {
-      if (!this.#stopped) {
-        this.#fault();
-        this.start();
+    const { chance, world: shared, nodes } = this.#options;
+    for (const node of nodes) {
+      node.allowFaults();
+    }
+    const faultWaitMs = () => -Math.log(1 - chance.random.next()) * shared.plan.faultIntervalMs;
+    void this.#repeat(faultWaitMs, () => this.#fault());
+    const closing = new Chance(shared.nodes.seed, 'closing');
+    const closingWaitMs = () => closing.between(0, closingIntervalMs);
+    void this.#repeat(closingWaitMs, () => this.#closeSome(closing));
+    if (shared.plan.losesCoordinator) {
+      this.#loseCoordinator(new Chance(shared.nodes.seed, 'coordinator'));
+    }
+  }
+
+  async #repeat(waitMs: () => number, action: () => void): Promise<void> {
+    const { world: shared } = this.#options;
+    await sleep(shared, waitMs());
+    while (!this.#stopped) {
+      action();
+      await sleep(shared, waitMs());
+    }
+  }
+
+  /** Databases close between any two requests, those that are rarely used more often. */
+  #closeSome(chance: Chance): void {
+    const { groups, world: shared } = this.#options;
+    for (const { plan, copies } of groups) {
+      for (const copy of copies.filter(() => chance.happens(plan.isRarelyUsed ? 0.3 : 0.03))) {
+        shared.nodes.time.after(0, copy.node.process ?? world, () => copy.closeIfUnused());
       }
-    });
+    }
   }
 
   /** Loses what the coordinator has stored in a while. Restoring a copy takes longer than leases last. */
-  loseCoordinator(chance: Chance): void {
+  #loseCoordinator(chance: Chance): void {
     const { plan, coordinator, nodes } = this.#options.world;
-    const outageMs = 3 * plan.config.failover.leaseMs;
+    const outageMs = 3 * Math.max(...plan.databases.map(({ leaseMs }) => leaseMs));
     nodes.time.after(chance.between(0, plan.faultsMs / 3), world, () => {
       const restore = coordinator.copy();
       nodes.time.after(chance.between(100, plan.faultsMs / 3), world, () => {
@@ -50,63 +77,64 @@ export class GroupFaults {
 
   /** From now on everything gets well. */
   stop(): void {
-    const { world: shared, network, nodes, witness } = this.#options;
+    const { world: shared, network, nodes } = this.#options;
     this.#stopped = true;
     network.heal();
     shared.calls.heal();
     shared.coordinator.fail(0);
-    witness?.pause(0);
-    for (const { node } of nodes) {
+    for (const node of nodes) {
       node.heal();
     }
   }
 
-  /** Half of what goes wrong happens to whoever leads. */
-  #victim(): DataNode {
-    const { chance, nodes } = this.#options;
-    const leader = nodes.find(({ leads }) => leads);
-    return leader !== undefined && chance.happens(0.5) ? leader : chance.pick(nodes);
+  /** Half of what goes wrong happens to the primary of some database. */
+  #victim(): MemberCopy {
+    const { chance, groups } = this.#options;
+    const { primary, copies } = chance.pick(groups);
+    return primary !== undefined && chance.happens(0.5) ? primary : chance.pick(copies);
   }
 
   #fault(): void {
-    const { chance, world: shared, witness, network } = this.#options;
-    const victim = this.#victim();
-    const { node, name } = victim;
+    const { chance, world: shared, nodes, network } = this.#options;
+    const copy = this.#victim();
+    // A witness has no copy.
+    const node = chance.happens(0.9) ? copy.node : chance.pick(nodes);
     const faults: readonly (readonly [weight: number, name: string, run: () => void])[] = [
       [3, 'kill', () => node.crash('kill', this.#downMs())],
       [3, 'power', () => node.crash('power', this.#downMs())],
-      [3, 'stop the writer', () => this.#stopWriter(victim)],
+      [3, 'stop the writers', () => this.#stopWriters(node)],
       [2, 'lose an fsync', () => node.planStop({ callsBefore: chance.integer(0, 2), ...lostFsync })],
       [2, 'stop the process', () => node.planEnd(8)],
-      [1, 'stop in order', () => node.stop(this.#downMs())],
+      [2, 'stop in order', () => node.stop(this.#downMs())],
       [5, 'pause', () => node.pause(this.#longMs())],
+      [3, `stalled writer of ${copy.name} on`, () => node.copy(copy.name).stallWriter(this.#longMs())],
+      [3, `crashed writer of ${copy.name} on`, () => node.copy(copy.name).crashWriter()],
       [4, 'clock', () => node.setClockError(chance.between(-60_000, 60_000))],
       [1, 'fail an fsync', () => node.failFsync()],
       [1, 'full disk', () => node.fillDisk(chance.between(50, 3_000))],
       [2, 'network', () => shared.nodes.trace.add('network', network.disturb())],
-      [3, 'partition', () => this.#part(victim, chance.pick(this.#options.nodes))],
-      [3, 'one-way partition', () => this.#partOneWay(victim, chance.pick(this.#options.nodes))],
-      [6, 'isolation', () => this.#isolate([victim], true)],
-      [2, 'isolation of members', () => this.#isolate([victim], false)],
-      [5, 'split', () => this.#isolate(this.#minority(victim), chance.happens(0.8))],
-      [4, 'isolation with a clock that goes back', () => this.#isolateInThePast(victim)],
-      [3, 'coordinator link', () => this.#cutCoordinator(victim)],
+      [3, 'partition', () => this.#part(node, chance.pick(nodes))],
+      [3, 'one-way partition', () => this.#partOneWay(node, chance.pick(nodes))],
+      [6, 'isolation', () => this.#isolate([node], true)],
+      [2, 'isolation of members', () => this.#isolate([node], false)],
+      [5, 'split', () => this.#isolate(this.#minority(node, copy.name), chance.happens(0.8))],
+      [4, 'isolation with a clock that goes back', () => this.#isolateInThePast(node)],
+      [3, 'coordinator link', () => this.#cutCoordinator(node)],
       [3, 'coordinator outage', () => shared.coordinator.fail(this.#longMs())],
-      [2, 'weather', () => this.#weather()],
-      [1, 'witness', () => this.#hurtWitness(witness)],
+      [3, 'weather', () => this.#weather()],
     ];
     const [, what, run] = pickWeighted(chance, faults);
-    shared.nodes.trace.add('fault', `${what} ${name}`);
+    shared.nodes.trace.add('fault', `${what} ${node.name}`);
     run();
   }
 
-  #stopWriter({ node }: DataNode): void {
+  #stopWriters(node: MemberNode): void {
     const { chance } = this.#options;
     const moment = chance.pick(['before', 'within', 'after'] as const);
     node.planStop({ callsBefore: chance.integer(0, 12), moment, crash: chance.pick(['kill', 'power']) });
   }
 
-  #part(one: DataNode, other: DataNode): void {
+  #part(one: MemberNode, other: MemberNode): void {
     const { network, world: shared } = this.#options;
     const durationMs = this.#longMs();
     if (one !== other) {
@@ -116,7 +144,7 @@ export class GroupFaults {
     }
   }
 
-  #partOneWay(from: DataNode, to: DataNode): void {
+  #partOneWay(from: MemberNode, to: MemberNode): void {
     const { network, world: shared } = this.#options;
     const durationMs = this.#longMs();
     if (from !== to) {
@@ -126,9 +154,9 @@ export class GroupFaults {
   }
 
   /** Fewer than half of the nodes, with one of them. */
-  #minority(victim: DataNode): DataNode[] {
+  #minority(victim: MemberNode, database: string): MemberNode[] {
     const { chance, nodes } = this.#options;
-    const durable = ({ database }: DataNode) => database?.positions().durable ?? 0;
+    const durable = (node: MemberNode) => node.copy(database).database?.positions().durable ?? 0;
     const others = nodes.filter((node) => node !== victim).sort((a, b) => durable(b) - durable(a));
     const [furthest] = others;
     const second = chance.happens(0.7) && furthest !== undefined ? furthest : chance.pick(others);
@@ -136,17 +164,17 @@ export class GroupFaults {
   }
 
   /** Somebody sets the clock of a machine that has just been cut off. */
-  #isolateInThePast(victim: DataNode): void {
+  #isolateInThePast(victim: MemberNode): void {
     this.#isolate([victim], true);
-    victim.node.setClockError(this.#options.chance.between(-120_000, -60_000));
+    victim.setClockError(this.#options.chance.between(-120_000, -60_000));
   }
 
   /** Nodes that only each other, clients and perhaps the coordinator still reach. */
-  #isolate(inside: readonly DataNode[], fromCoordinator: boolean): void {
-    const { network, world: shared, nodes, witness, chance } = this.#options;
+  #isolate(inside: readonly MemberNode[], fromCoordinator: boolean): void {
+    const { network, world: shared, nodes, chance } = this.#options;
     const durationMs = chance.happens(0.3) ? this.#longMs() : chance.between(1_500, 8_000);
     const outside = nodes.filter((node) => !inside.includes(node));
-    const beyond = [...(witness === undefined ? [] : [witness]), ...(fromCoordinator ? [shared.coordinator] : [])];
+    const beyond = fromCoordinator ? [shared.coordinator] : [];
     for (const one of inside) {
       for (const other of outside) {
         network.part(one, other, durationMs);
@@ -159,7 +187,7 @@ export class GroupFaults {
   }
 
   /** Requests do not get there, or answers do not come back, or neither. */
-  #cutCoordinator({ name }: DataNode): void {
+  #cutCoordinator({ name }: MemberNode): void {
     const { chance, world: shared } = this.#options;
     const durationMs = this.#longMs();
     const way = chance.pick(['there', 'back', 'both']);
@@ -177,15 +205,7 @@ export class GroupFaults {
     network.maxDelayMs = delayMs;
     shared.calls.maxDelayMs = delayMs;
     shared.calls.lossShare = chance.pick([0, 0.05, 0.3]);
-  }
-
-  #hurtWitness(witness: WitnessNode | undefined): void {
-    const { chance } = this.#options;
-    if (chance.happens(0.5)) {
-      witness?.pause(this.#longMs());
-    } else {
-      witness?.crash(this.#downMs());
-    }
+    shared.calls.lateShare = chance.pick([0, 0.02, 0.1]);
   }
 
   /** Longer than a lease, or not. */

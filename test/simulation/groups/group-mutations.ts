@@ -1,7 +1,11 @@
+import { Candidacy } from '../../../src/cluster/election.ts';
 import { GroupStore } from '../../../src/cluster/interface.ts';
-import { PrimaryTerm as Reign } from '../../../src/cluster/primary-term.ts';
+import { NodeLease } from '../../../src/cluster/leases/node-lease.ts';
+import { NodeStore } from '../../../src/cluster/leases/node-store.ts';
+import { PrimaryLease } from '../../../src/cluster/leases/primary-lease.ts';
 import type { GroupAcks } from '../../../src/cluster/types.ts';
-import { type AckSettings, Leadership } from '../../../src/database/interface.ts';
+import { readSettings } from '../../../src/database/database-files.ts';
+import { type AckSettings, Database, Leadership } from '../../../src/database/interface.ts';
 import { Lease } from '../../../src/database/leadership/terms.ts';
 import { ReplicaRole } from '../../../src/database/replica/replica-role.ts';
 import { LocalMember } from '../../../src/node/group/local-member.ts';
@@ -66,21 +70,15 @@ export const tooFewAnswers: Mutation = {
   name: 'an election with one answer too few',
   install: () =>
     all([
-      patch(GroupStore.prototype, 'read', (read) => {
-        return async function (this: GroupStore) {
-          const state = await read.call(this);
-          const { config } = state;
-          return config === undefined ? state : { ...state, config: { ...config, acks: raised(config.acks) } };
+      patch(Candidacy.prototype, 'run', (run) => {
+        return function (this: Candidacy, { state, ...context }) {
+          const config = { ...state.config, acks: raised(state.config.acks) };
+          return run.call(this, { ...context, state: { ...state, config } });
         };
       }),
       patch(LocalMember.prototype, 'lead', (lead) => {
         return function (this: LocalMember, term, acks) {
           return lead.call(this, term, lowered(acks));
-        };
-      }),
-      patch(LocalMember.prototype, 'configureAcks', (configure) => {
-        return function (this: LocalMember, acks) {
-          return configure.call(this, lowered(acks));
         };
       }),
     ]),
@@ -100,12 +98,80 @@ const lateRenewal: Mutation = {
   install: () =>
     all([
       patchGetter(Lease.prototype, 'isValid', () => () => true),
-      patchGetter(Reign.prototype, 'isValid', () => {
-        return function (this: Reign) {
-          return !this.hasEnded;
+      patchGetter(PrimaryLease.prototype, 'isValid', () => {
+        return function (this: PrimaryLease) {
+          return !this.isWithdrawn;
         };
       }),
     ]),
+};
+
+/** The coordinator takes a beat whatever has become of its epoch. */
+const returningEpoch: Mutation = {
+  ...faithful,
+  name: 'a lease of an old epoch that returns when the node beats again',
+  install: () =>
+    patch(NodeStore.prototype, 'beat', (beat) => {
+      return function (this: NodeStore, ...request) {
+        return beat.apply(this, request).then(() => true);
+      };
+    }),
+};
+
+const lateByMs = 750;
+
+const lateNodeLease: Mutation = {
+  ...faithful,
+  name: 'a node lease that ends too late',
+  install: () =>
+    patch(NodeLease.prototype, 'hold', (hold) => {
+      return function (this: NodeLease, epoch, holder) {
+        const lease = hold.call(this, epoch, holder);
+        return lease && Object.create(lease, { untilMs: { get: () => lease.untilMs + lateByMs } });
+      };
+    }),
+};
+
+/** A database whose writer has crashed reopens as if it had been idle, and its membership waits for that. */
+const termAfterCrash: Mutation = {
+  ...faithful,
+  name: 'a term that is kept after an unclean close',
+  install() {
+    const primaries = new WeakSet<LocalMember>();
+    return all([
+      patchGetter(LocalMember.prototype, 'role', (role) => {
+        return function (this: LocalMember) {
+          if (role.call(this) === 'primary') {
+            primaries.add(this);
+          } else if (this.isOpen || this.isIdle) {
+            primaries.delete(this);
+          }
+          return primaries.has(this) ? 'primary' : 'replica';
+        };
+      }),
+      patch(Database, 'open', (open) => (context) => {
+        const { settings } = readSettings(context.runtime.files, context.directory);
+        return open({ ...context, resumes: settings.role === 'primary' ? settings : context.resumes });
+      }),
+    ]);
+  },
+};
+
+/** A candidate that finds itself as the last primary attaches that term to its new epoch. */
+const termAfterRestart: Mutation = {
+  ...faithful,
+  name: 'a term that is kept after a restart',
+  install: () =>
+    patch(GroupStore.prototype, 'acquire', (acquire) => {
+      return async function (this: GroupStore, seen, nodeId, termBase, withLease) {
+        const { leader } = seen;
+        if (withLease === undefined || leader?.lease === undefined || leader.nodeId !== nodeId) {
+          return await acquire.call(this, seen, nodeId, termBase, withLease);
+        }
+        const revision = await this.attachLease(seen, { ...withLease, nodeId, term: leader.term });
+        return revision && leader.term - termBase;
+      };
+    }),
 };
 
 const staleRead: Mutation = {
@@ -128,6 +194,10 @@ export const groupMutations: readonly Mutation[] = [
   wallClockLease,
   tooFewAnswers,
   lateRenewal,
+  returningEpoch,
+  lateNodeLease,
+  termAfterCrash,
+  termAfterRestart,
   earlyAcknowledgement,
   staleRead,
   tailKept,

@@ -17,7 +17,7 @@ export function summarizeGroup({ seed, counts, defects, traceDigest }: GroupResu
     `${counts.simulatedMs} ms in ${counts.events} events`,
     `${counts.transactions} transactions in ${counts.terms} terms`,
     `${counts.calls} calls, of which ${counts.answered} were answered and ${counts.unknown} are in doubt`,
-    `${counts.switchovers} switchovers, ${counts.changes} changes of the group, ${counts.rests} idle times, ${counts.saved} changes saved`,
+    `${counts.switchovers} switchovers, ${counts.changes} changes of groups, ${counts.closings} closings, ${counts.keptTerms} reopenings in the same term, ${counts.saved} changes saved`,
     `trace ${traceDigest.slice(0, 16)}`,
   ].join(', ');
 }

@@ -1,319 +1,270 @@
-import { logicalDigest } from '../../../src/sqlite/interface.ts';
-import { checkEqualContent } from '../../histories/commits.ts';
-import { operationsOf } from '../../histories/operation.ts';
-import { recordsOf } from '../archive.ts';
 import { Chance } from '../chance.ts';
 import { faithful } from '../mutation.ts';
 import { SimulatedNetwork } from '../simulated-network.ts';
 import { world } from '../simulated-time.ts';
 import { Testbed, type TestbedOptions, type TestbedResult } from '../testbed.ts';
 import { Calls } from './calls.ts';
-import { CommitWatch } from './commit-watch.ts';
 import { CoordinatorServer } from './coordinator-server.ts';
-import { DataNode } from './data-node.ts';
-import { GroupClients, groupSchema } from './group-clients.ts';
 import { GroupFaults } from './group-faults.ts';
-import { finalLists, judge } from './group-judgement.ts';
-import { GroupOperator } from './group-operator.ts';
-import { type GroupPlan, planGroup } from './group-plan.ts';
-import type { GroupWorld } from './group-world.ts';
+import { type DatabasePlan, type GroupPlan, planGroups } from './group-plan.ts';
+import { type GroupWorld, sleep, until } from './group-world.ts';
+import { MemberNode } from './member-node.ts';
 import { OpenReaders } from './open-readers.ts';
-import type { Member } from './simulated-peers.ts';
-import { WitnessNode } from './witness-node.ts';
+import { type GroupCounts, SimulatedGroup } from './simulated-group.ts';
 
 export interface GroupResult extends TestbedResult {
-  readonly counts: {
+  /** Of all groups together. */
+  readonly counts: GroupCounts & {
     readonly events: number;
     readonly simulatedMs: number;
-    readonly transactions: number;
-    readonly calls: number;
-    readonly answered: number;
-    readonly unknown: number;
-    readonly terms: number;
-    readonly switchovers: number;
-    readonly changes: number;
-    readonly rests: number;
-    readonly saved: number;
+    readonly lateDatabases: number;
   };
 }
 
-/** Simulated milliseconds within which a group has a primary again, and all have the same, when nothing goes wrong any more. */
+/** Simulated milliseconds within which each step of a recovery must end, when nothing goes wrong any more. */
 const healingMs = 60_000;
-/** Simulated milliseconds that clients may then need for a write. */
-const probeMs = 20_000;
+/** Simulated milliseconds after the last fault in which messages may still be late, and nodes may still crash. */
+const aftermathMs = 5_000;
+/** Simulated milliseconds within which a primary whose writer is stalled is replaced. */
+const stallMs = 15_000;
 const maxDefects = 3;
-/** A group of members that elect their primary by themselves, from its beginning to equal content. */
+
+/** Nodes with several databases whose groups elect their primaries by themselves, from their creation to equal content. */
 export class GroupSimulation {
-  readonly #options: TestbedOptions;
   readonly #testbed: Testbed;
   readonly #plan: GroupPlan;
   readonly #world: GroupWorld;
-  readonly #network: SimulatedNetwork;
-  readonly #nodes: readonly DataNode[];
-  readonly #witness: WitnessNode | undefined;
-  readonly #commits = new CommitWatch();
-  readonly #clients: GroupClients;
-  readonly #operator: GroupOperator;
+  readonly #nodes: readonly MemberNode[];
+  /** The databases that exist, as far as their users know. */
+  readonly #groups: SimulatedGroup[];
+  readonly #faults: GroupFaults;
+  readonly #chance: Chance;
 
-  private constructor(options: TestbedOptions, openReaders: OpenReaders) {
-    this.#options = options;
+  private constructor(options: TestbedOptions, readers: OpenReaders) {
     const { seed } = options;
     this.#testbed = new Testbed('group', options, maxDefects);
-    this.#plan = planGroup(new Chance(seed, 'group'), new Chance(seed, 'losses'));
-    const calls = new Calls(this.#testbed.time, new Chance(seed, 'calls'));
-    this.#network = new SimulatedNetwork({
-      ...{ time: this.#testbed.time, trace: this.#testbed.trace, chance: new Chance(seed, 'network') },
-      windowBytes: this.#plan.windowBytes,
+    const { time, trace, directory } = this.#testbed;
+    const plan = planGroups(seed);
+    const calls = new Calls(time, new Chance(seed, 'calls'));
+    const network = new SimulatedNetwork({
+      time,
+      trace,
+      chance: new Chance(seed, 'network'),
+      windowBytes: plan.windowBytes,
       onLost: (process) => calls.lose(process),
     });
-    const nodes = this.#testbed.nodeWorld({ ...this.#plan, network: this.#network, sendsEagerly: false });
+    this.#plan = plan;
+    this.#chance = new Chance(seed, 'simulation');
     this.#world = {
-      ...{ nodes, plan: this.#plan, calls, coordinator: new CoordinatorServer(this.#testbed.time) },
-      member: (name) => this.#member(name),
-      dataNode: (name) => this.#dataNode(name),
+      nodes: this.#testbed.nodeWorld({ ...plan, network, sendsEagerly: false }),
+      plan,
+      calls,
+      coordinator: new CoordinatorServer(time),
+      readers,
+      node: (name) => this.#node(name),
     };
-    const { members } = this.#plan.config;
-    this.#nodes = members
-      .filter(({ witness }) => !witness)
-      .map(({ name }) => new DataNode(name, this.#testbed.directory, this.#world));
-    const witness = members.find((member) => member.witness);
-    this.#witness = witness && new WitnessNode(witness.name, this.#world);
+    this.#nodes = plan.nodes.map((name) => new MemberNode(name, directory, this.#world));
     for (const node of this.#nodes) {
-      this.#network.add(node);
+      network.add(node);
     }
-    this.#clients = new GroupClients(this.#world, this.#nodes, openReaders, new Chance(seed, 'clients'));
-    this.#operator = new GroupOperator(
-      this.#world,
-      this.#nodes,
-      new Chance(seed, 'operator'),
-      new Chance(seed, 'closing'),
-    );
+    this.#groups = plan.databases.map((database) => new SimulatedGroup(this.#world, database));
+    const chance = new Chance(seed, 'faults');
+    this.#faults = new GroupFaults({ world: this.#world, nodes: this.#nodes, groups: this.#groups, network, chance });
   }
 
   /** Runs one seed from beginning to end. */
   static async run(options: TestbedOptions): Promise<GroupResult> {
     using _mutated = (options.mutation ?? faithful).install();
-    using openReaders = new OpenReaders();
-    const simulation = new GroupSimulation(options, openReaders);
+    using readers = new OpenReaders();
+    const simulation = new GroupSimulation(options, readers);
+    using _watched = MemberNode.watchDatabases(simulation.#nodes);
     try {
       await simulation.#run();
       return simulation.#result();
     } finally {
-      await simulation.#testbed.end(simulation.#nodes.map(({ node }) => node));
+      await simulation.#testbed.end(simulation.#nodes);
     }
   }
 
-  #dataNode(name: string): DataNode {
+  #node(name: string): MemberNode {
     const node = this.#nodes.find((one) => one.name === name);
     if (node === undefined) {
-      throw new Error(`there is no member ${name}`);
+      throw new Error(`there is no node ${name}`);
     }
     return node;
   }
 
-  #member(name: string): Member {
-    return this.#witness?.name === name ? this.#witness : this.#dataNode(name);
-  }
-
   async #run(): Promise<void> {
-    const { config, faultsMs, clients, ...rest } = this.#plan;
-    const { databaseLimits: _, replicationLimits: __, ...told } = rest;
-    this.#testbed.trace.add('plan', JSON.stringify({ ...told, config, faultsMs, clients }));
+    const { databaseLimits: _, replicationLimits: __, ...told } = this.#plan;
+    const { trace, time } = this.#testbed;
+    trace.add('plan', JSON.stringify(told));
     await this.#begin();
-    const faults = new GroupFaults({
-      ...{ world: this.#world, nodes: this.#nodes, witness: this.#witness, network: this.#network },
-      chance: new Chance(this.#options.seed, 'faults'),
-    });
-    faults.start();
-    if (this.#plan.losesCoordinator) {
-      faults.loseCoordinator(new Chance(this.#options.seed, 'coordinator'));
+    if (!this.#testbed.isFlawless) {
+      return;
     }
-    this.#operator.start();
-    this.#clients.start(clients);
-    await this.#advance(faultsMs, () => false);
-    this.#testbed.trace.add('world', 'everything gets well');
-    faults.stop();
-    this.#operator.finish();
-    await this.#advance(healingMs, () => this.#isWhole());
-    this.#clients.stop();
-    await this.#advance(probeMs, () => this.#clients.isIdle);
-    if (this.#testbed.isFlawless) {
-      await this.#judge();
+    this.#faults.start();
+    for (const group of this.#groups) {
+      void group.operator.run();
+      group.clients?.start();
+    }
+    const creation = this.#plan.lateDatabase && this.#createLate(this.#plan.lateDatabase);
+    await this.#advance(this.#plan.faultsMs, () => !this.#testbed.isFlawless);
+    trace.add('world', 'everything gets well');
+    this.#faults.stop();
+    const calmAtMs = time.nowMs + aftermathMs;
+    await this.#complete('the late database has its tables', async () => await creation);
+    await this.#recover();
+    if (this.#plan.endsWithStall) {
+      await this.#advance(calmAtMs - time.nowMs, () => !this.#testbed.isFlawless);
+      await this.#awaitLevel();
+      await this.#complete('only the group of a stalled writer fails over', () => this.#stallOneWriter());
+    }
+    await this.#awaitLevel();
+    for (const group of this.#testbed.isFlawless ? this.#groups : []) {
+      for (const { rule, message } of (await group.violations()).slice(0, maxDefects)) {
+        this.#testbed.defect(`${group.plan.name}: ${rule}: ${message}`);
+      }
     }
   }
 
-  /** The group is made while all is well. */
+  /** The groups are made while all is well. */
   async #begin(): Promise<void> {
-    this.#witness?.start();
-    for (const { node } of this.#nodes) {
+    for (const node of this.#nodes) {
+      node.heal();
       node.start();
     }
-    await this.#advance(5_000, () => this.#nodes.every(({ membership }) => membership !== undefined));
-    const [first] = this.#nodes;
-    await this.#complete('the group is made', 5_000, async () => await first?.found(this.#plan.config));
-    await this.#complete('tables are made', 15_000, async () => {
-      while (!(await first?.write(groupSchema.map((sql) => ({ sql }))).catch(() => undefined))) {
-        await this.#pause();
-      }
+    await this.#awaitNodes();
+    await this.#completeForAll('the groups are made', async ({ operator, clients }) => {
+      await operator.createGroup();
+      await clients?.createTables();
     });
   }
 
-  /** Lets time pass until something is done, which must be within a limit. */
-  async #complete(what: string, limitMs: number, action: () => Promise<void>): Promise<void> {
-    let state: 'under way' | 'done' | 'failed' = 'under way';
-    this.#testbed.time.after(0, world, () => {
-      action().then(
-        () => {
-          state = 'done';
-        },
-        (error: unknown) => {
-          state = 'failed';
-          this.#testbed.defect(`${what}: ${String(error)}`);
-        },
-      );
+  /** Creates a database during the faults, mostly while a node is away. */
+  async #createLate(plan: DatabasePlan): Promise<void> {
+    const chance = this.#chance;
+    const group = new SimulatedGroup(this.#world, plan);
+    await sleep(this.#world, chance.between(0, this.#plan.faultsMs / 2));
+    const creator = chance.pick(this.#nodes);
+    if (chance.happens(0.7)) {
+      chance.pick(this.#nodes.filter((node) => node !== creator)).crash('kill', chance.between(1_000, 6_000));
+    }
+    if (await group.operator.createInCluster(creator.name)) {
+      this.#groups.push(group);
+      await group.clients?.createTables();
+      group.clients?.start();
+    }
+  }
+
+  /** When all is well, the groups get their members back, and whoever writes to or reads from any member gets an answer. */
+  async #recover(): Promise<void> {
+    await this.#awaitNodes();
+    await this.#completeForAll('all members count', async ({ operator, clients }) => {
+      operator.finish();
+      await clients?.stop();
+      await until(this.#world, () => operator.isWhole);
     });
-    await this.#advance(limitMs, () => state !== 'under way');
-    if ((state as string) === 'under way') {
-      this.#testbed.defect(`${what}: not within ${limitMs} ms`);
+    await this.#completeForAll('a write reaches all members', (group) => group.probeReplication());
+    await this.#completeForAll('all members answer', async ({ clients }) => await clients?.probeAll());
+  }
+
+  #awaitNodes(): Promise<void> {
+    return this.#complete('all nodes run', () => until(this.#world, () => this.#nodes.every((node) => node.isHealthy)));
+  }
+
+  async #awaitLevel(): Promise<void> {
+    const isLevel = () => this.#groups.every((group) => group.isLevel);
+    const useAll = () => this.#useAllUntil(isLevel);
+    // Something can happen between the end of the wait and its report.
+    do {
+      await this.#complete('all members have the same', useAll);
+    } while (this.#testbed.isFlawless && !isLevel());
+  }
+
+  #useAllUntil(condition: () => boolean): Promise<void> {
+    return until(this.#world, () => {
+      for (const group of this.#groups) {
+        group.use();
+      }
+      return condition();
+    });
+  }
+
+  /** The groups that share the lease of its node must keep their primaries and terms. */
+  async #stallOneWriter(): Promise<void> {
+    const { time, trace } = this.#testbed;
+    const group = this.#chance.pick(this.#groups);
+    const stalled = group.primary;
+    if (stalled === undefined || !group.canReplace(stalled)) {
+      return;
+    }
+    const others = this.#groups.filter((other) => other !== group);
+    const terms = () => others.map(({ plan, primary }) => `${plan.name} ${primary?.database?.settings.term}`).join();
+    const before = terms();
+    const endMs = time.nowMs + stallMs;
+    trace.add('fault', `stalled writer of ${stalled.name} on ${stalled.node.name}`);
+    stalled.stallWriter(stallMs);
+    const isReplaced = () => group.primary !== undefined && group.primary !== stalled;
+    await this.#useAllUntil(() => isReplaced() || terms() !== before || time.nowMs >= endMs);
+    if (terms() !== before) {
+      throw new Error(`the terms of other groups were ${before}, and are ${terms()}`);
+    }
+    if (!isReplaced()) {
+      throw new Error(`${group.plan.name} has no new primary`);
+    }
+  }
+
+  #completeForAll(what: string, action: (group: SimulatedGroup) => Promise<void>): Promise<void> {
+    return this.#complete(what, async () => void (await Promise.all(this.#groups.map(action))));
+  }
+
+  /** Lets time pass until something is done, which must be within a limit. Does nothing after a defect. */
+  async #complete(what: string, action: () => Promise<void>): Promise<void> {
+    if (!this.#testbed.isFlawless) {
+      return;
+    }
+    let problem: string | undefined = `not within ${healingMs} ms`;
+    let isOver = false;
+    const run = async () => {
+      problem = await action().then(() => undefined, String);
+      isOver = true;
+    };
+    this.#testbed.time.after(0, world, () => void run());
+    await this.#advance(healingMs, () => isOver || !this.#testbed.isFlawless);
+    if (problem !== undefined && this.#testbed.isFlawless) {
+      const states = this.#groups.flatMap(({ copies }) => copies.map((copy) => `${copy.name}: ${copy.describe()}`));
+      this.#testbed.defect([`${what}: ${problem}`, ...states].join('\n    '));
     }
   }
 
   #advance(durationMs: number, done: () => boolean): Promise<void> {
-    return this.#testbed.advance(durationMs, () => this.#watch(), done);
-  }
-
-  async #watch(): Promise<void> {
-    for (const node of this.#nodes) {
-      const { database } = node;
-      if (database !== undefined && node.node.isHealthy) {
-        const positions = database.positions();
-        node.node.watch.check(positions);
-        node.watchPromise();
-        await this.#commits.look(node, database, positions);
+    const watch = async () => {
+      for (const group of this.#groups) {
+        const reading = group.watch();
+        if (reading !== undefined) {
+          await reading;
+        }
       }
-    }
-  }
-
-  get #primary(): DataNode | undefined {
-    const leading = this.#nodes.filter(({ leads }) => leads);
-    return leading.length === 1 ? leading[0] : undefined;
-  }
-
-  /** Whether one member leads, all are members, and each shows what the primary has. */
-  #isWhole(): boolean {
-    const primary = this.#primary;
-    const isComplete = (node: DataNode) => {
-      const { leader } = node.membership ?? {};
-      return node.node.isHealthy && leader?.member.name === primary?.name && node.database?.failure() === undefined;
     };
-    return primary !== undefined && this.#operator.isWhole && this.#nodes.every(isComplete);
-  }
-
-  #isCaughtUp(): boolean {
-    const tip = this.#primary?.database?.positions().tip;
-    return (
-      this.#isWhole() &&
-      this.#nodes.every(({ database }) => database?.positions().applied === tip && database?.positions().tip === tip)
-    );
-  }
-
-  async #judge(): Promise<void> {
-    // A crash that was under way may have come meanwhile.
-    await this.#advance(healingMs, () => this.#isWhole());
-    if (!this.#isWhole()) {
-      this.#tellStates('no whole group');
-      return;
-    }
-    await this.#probe();
-    await this.#advance(probeMs, () => this.#isCaughtUp());
-    if (!this.#isCaughtUp()) {
-      this.#tellStates('not level');
-      return;
-    }
-    this.#compareContent();
-    const violations = judge({
-      finalTerms: await this.#finalTerms(),
-      ...{ operations: operationsOf(this.#clients.history.events), commits: this.#commits.commits },
-      saved: this.#nodes.flatMap((node) => node.savedChanges()),
-      mayLose: this.#plan.mayLose,
-      final: finalLists(this.#primary?.database?.filePath ?? ''),
-    });
-    for (const { rule, message } of violations.slice(0, maxDefects)) {
-      this.#testbed.defect(`${rule}: ${message}`);
-    }
-  }
-
-  /** From the log of the primary, and before its beginning from what was committed. */
-  async #finalTerms(): Promise<Map<number, number>> {
-    const { node, database } = this.#primary as DataNode;
-    const { firstTxId } = database?.gauges.storage() ?? { firstTxId: 1 };
-    const records = await recordsOf(node, firstTxId, database?.positions().tip ?? 0);
-    const [first] = records;
-    const before = first && this.#commits.termsBefore(first.txId, Buffer.from(first.hash).toString('hex'));
-    return new Map([...(before ?? []), ...records.map(({ txId, term }) => [txId, term] as const)]);
-  }
-
-  /** When all is well, whoever writes to or reads from any member gets an answer. */
-  async #probe(): Promise<void> {
-    const client = this.#clients.history.client();
-    for (const node of this.#nodes) {
-      await this.#complete(`a write at ${node.name}`, probeMs, async () => {
-        const value = () => 1_000_000 + this.#testbed.time.events;
-        while (!(await this.#clients.write(client, node, { f: 'write', key: 1, value: value() }))) {
-          await this.#pause();
-        }
-        while (!(await this.#clients.read(client, node, { f: 'read', key: 1, value: null }, 'linearizable'))) {
-          await this.#pause();
-        }
-      });
-    }
-  }
-
-  #pause(): Promise<void> {
-    return new Promise((resolve) => this.#testbed.time.after(50, world, resolve));
-  }
-
-  #compareContent(): void {
-    const contents = this.#nodes.map(({ name, database }) => {
-      const { txId, digest } = logicalDigest(database?.filePath ?? '');
-      return { node: name, txId, digest: Buffer.from(digest).toString('hex').slice(0, 16) };
-    });
-    for (const { rule, message } of checkEqualContent(contents)) {
-      this.#testbed.defect(`${rule}: ${message}`);
-    }
-  }
-
-  #tellStates(what: string): void {
-    for (const node of this.#nodes) {
-      const { tip, applied } = node.database?.positions() ?? { tip: -1, applied: -1 };
-      const { state = 'no replicator', reason = '' } = node.node.replicator?.status() ?? {};
-      const { leader, term } = node.membership ?? {};
-      const known = `${leader?.member.name ?? 'nobody'} ${leader?.term ?? 0} leads ${node.leads} ${term?.number ?? ''}`;
-      const failure = node.database?.failure()?.message ?? '';
-      this.#testbed.defect(
-        `${what}: ${node.name} knows ${known} role ${node.database?.settings.role} tip ${tip} applied ${applied} ${state} ${reason} ${failure}`,
-      );
-    }
+    return this.#testbed.advance(durationMs, watch, done);
   }
 
   #result(): GroupResult {
-    const { events } = this.#clients.history;
-    const ended = (type: string) => events.filter((event) => event.type === type).length;
-    const { commits } = this.#commits;
+    const { time } = this.#testbed;
     return {
       ...this.#testbed.result(),
       counts: {
-        ...{ events: this.#testbed.time.events, simulatedMs: Math.round(this.#testbed.time.nowMs) },
-        transactions: Math.max(0, ...commits.map(({ txId }) => txId)),
-        ...{ calls: ended('invoke'), answered: ended('ok'), unknown: ended('info') },
-        terms: new Set(commits.filter(({ role }) => role === 'primary').map(({ term }) => term)).size,
-        ...{
-          switchovers: this.#operator.switchovers,
-          changes: this.#operator.changes,
-          rests: this.#operator.rests,
-          saved: this.#nodes.reduce((sum, node) => sum + node.savedChanges().length, 0),
-        },
+        ...this.#groups.map((group) => group.counts()).reduce(addCounts),
+        events: time.events,
+        simulatedMs: Math.round(time.nowMs),
+        lateDatabases: this.#groups.length - this.#plan.databases.length,
       },
     };
   }
+}
+
+/** The sums of two sets of counts. */
+function addCounts(one: GroupCounts, other: GroupCounts): GroupCounts {
+  const names = Object.keys(one) as (keyof GroupCounts)[];
+  return { ...one, ...Object.fromEntries(names.map((name) => [name, one[name] + other[name]])) };
 }

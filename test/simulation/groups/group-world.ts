@@ -1,22 +1,22 @@
-import type { Database } from '../../../src/database/interface.ts';
+import type { DatabaseSettings } from '../../../src/database/interface.ts';
 import { type ErrorCode, QuorateError } from '../../../src/errors/interface.ts';
 import type { NodeWorld } from '../node-world.ts';
-import type { Calls, Endpoint } from './calls.ts';
+import { world } from '../simulated-time.ts';
+import type { Calls } from './calls.ts';
 import type { CoordinatorServer } from './coordinator-server.ts';
-import type { DataNode } from './data-node.ts';
 import type { GroupPlan } from './group-plan.ts';
-import { SimulatedCoordinator } from './simulated-coordinator.ts';
-import type { Member } from './simulated-peers.ts';
+import type { MemberNode } from './member-node.ts';
+import type { OpenReaders } from './open-readers.ts';
 
-/** What all members of a group share, beside what all nodes do. */
+/** What all nodes of a simulation of groups share, beside what those of any simulation do. */
 export interface GroupWorld {
   readonly nodes: NodeWorld;
   readonly plan: GroupPlan;
   readonly calls: Calls;
   readonly coordinator: CoordinatorServer;
-  /** @throws Error for a name that nobody has */
-  member(name: string): Member;
-  dataNode(name: string): DataNode;
+  readonly readers: OpenReaders;
+  /** @throws Error for a name that no node has */
+  node(name: string): MemberNode;
 }
 
 /** A change of a transaction that a member has saved, before it was taken back. */
@@ -27,12 +27,18 @@ export interface SavedChange {
   readonly text: string;
 }
 
-/** The coordinator as one life of a member reaches it. */
-export function simulatedCoordinator({ nodes, calls, coordinator }: GroupWorld, node: Endpoint): SimulatedCoordinator {
-  return new SimulatedCoordinator({
-    ...{ server: coordinator, calls, time: nodes.time, node },
-    onError: (error) => nodes.onDefect(`${node.name}: a watch of the coordinator threw ${String(error)}`),
-  });
+/** Milliseconds between two looks at a condition. */
+const pollMs = 50;
+
+export function sleep({ nodes }: GroupWorld, delayMs: number): Promise<void> {
+  return new Promise((resolve) => nodes.time.after(delayMs, world, resolve));
+}
+
+/** Resolves when a condition holds, or an attempt succeeds. */
+export async function until(groupWorld: GroupWorld, condition: () => boolean | Promise<boolean>): Promise<void> {
+  while (!(await condition())) {
+    await sleep(groupWorld, pollMs);
+  }
 }
 
 export function noAnswer(code: ErrorCode, name: string): () => QuorateError {
@@ -40,10 +46,9 @@ export function noAnswer(code: ErrorCode, name: string): () => QuorateError {
 }
 
 /** Where the followed member of a database runs. @throws QuorateError WRONG_ROLE */
-export function upstreamOf({ settings }: Database): string {
-  const { role, replication } = settings;
-  if (role !== 'replica' || replication.upstream === undefined) {
+export function upstreamOf(settings: DatabaseSettings | undefined): string {
+  if (settings?.role !== 'replica' || settings.replication.upstream === undefined) {
     throw new QuorateError('WRONG_ROLE', 'this database follows no upstream');
   }
-  return replication.upstream.host;
+  return settings.replication.upstream.host;
 }

@@ -1,234 +1,240 @@
-import type { Membership } from '../../../src/cluster/interface.ts';
-import {
-  Database,
-  type DatabaseSettings,
-  type RejoinReport,
-  type ReplicationSink,
-} from '../../../src/database/interface.ts';
+import { mkdirSync } from 'node:fs';
+import path from 'node:path';
+import { CoordinatorClient } from '../../../src/cluster/coordinator-client.ts';
+import { memberReplicas } from '../../../src/cluster/interface.ts';
+import { limitValues, nodeLimitOptions } from '../../../src/config/interface.ts';
+import type { DataThreads, ReaderPool, Upstream } from '../../../src/database/interface.ts';
 import { QuorateError } from '../../../src/errors/interface.ts';
-import { DatabaseSpecification } from '../../../src/node/databases/specification.ts';
-import { ownHistory } from '../../../src/node/following/rejoining.ts';
-import type { GroupedDatabase } from '../../../src/node/group/local-member.ts';
-import { Exporter, findForkPoint, type HashedHistory, type Replicator } from '../../../src/replication/interface.ts';
-import { delegating } from '../mutation-tools.ts';
+import { Activity } from '../../../src/node/activity/activity.ts';
+import { NodeBackups } from '../../../src/node/backup/node-backups.ts';
+import { StandaloneView } from '../../../src/node/cluster-view.ts';
+import { DatabaseCatalog } from '../../../src/node/databases/database-catalog.ts';
+import type { UpstreamClients } from '../../../src/node/following/upstream-clients.ts';
+import type { GrpcGroupPeers } from '../../../src/node/group/group-peers.ts';
+import { Groups } from '../../../src/node/group/groups.ts';
+import { RoleHooks } from '../../../src/node/group/role-hooks.ts';
+import { OpenDatabases, openLimits } from '../../../src/node/idle/open-databases.ts';
+import { ChangesOfUpstreams } from '../../../src/node/idle/upstream-changes.ts';
+import { WaitingReplicas } from '../../../src/node/idle/waiting-replicas.ts';
+import type { Node } from '../../../src/node/interface.ts';
+import { NodeDirectory } from '../../../src/node/node-directory.ts';
+import type { NodeOptions } from '../../../src/node/node-options.ts';
+import type { NodeServices } from '../../../src/node/node-services.ts';
+import {
+  CoalescedHeartbeats,
+  DirectBudget,
+  type GrpcReplicationTransport,
+  type ReplicationTransport,
+} from '../../../src/replication/interface.ts';
+import { Slots } from '../../../src/runtime/interface.ts';
 import type { Life } from '../node-life.ts';
-import type { RunningProcess } from '../node-process.ts';
-import type { NodeWorld } from '../node-world.ts';
-import { databaseContext, followUpstream, type NodeProcessOptions } from '../process-parts.ts';
-import { database as databaseName } from './group-plan.ts';
+import type { HostedProcess, ProcessParts } from '../simulated-host.ts';
+import type { Endpoint } from './calls.ts';
+import { nodeIdOf, nodePort } from './group-plan.ts';
+import type { GroupWorld } from './group-world.ts';
+import { MemberServer, nodeIdentity, partial } from './member-server.ts';
+import { MemberWriters } from './member-writers.ts';
+import { SimulatedCoordinator } from './simulated-coordinator.ts';
+import { SimulatedPeers, SimulatedUpstreams } from './simulated-peers.ts';
 
-/** What a member's process is given by the group around it. */
-export interface MemberHooks {
-  /** Begins to take part, when the database is open. */
-  join(process: MemberProcess): Membership;
-  /** The history of whoever runs on a host, as this process can ask for it. */
-  historyOf(host: string, process: MemberProcess): Promise<HashedHistory>;
-  /** Something that only this member had is about to go; what is called then gets the report. */
-  rejoins(process: MemberProcess, commonTxId: number, run: () => Promise<RejoinReport>): Promise<RejoinReport>;
-}
+/** Milliseconds that a write waits for a primary. */
+const groupWriteWaitMs = 2_000;
 
-/** What runs on the machine of a member: a database in the hands of its group. */
-export class MemberProcess implements RunningProcess, GroupedDatabase {
-  readonly name = databaseName;
+/**
+ * What runs on the machine of a member. It is put together as `Node` is, from the real catalog of databases, the real groups and the
+ * real handlers of requests. Only threads, readers and connections are simulated, and it has no users.
+ */
+export class MemberProcess implements HostedProcess {
   readonly life: Life;
   readonly thread: Life;
-  readonly sendsEagerly = false;
-  readonly lacksSource = false;
-  readonly unusedMs = undefined;
-  readonly isDiskFull = false;
-  readonly idle = undefined;
-  readonly keepsTerm = false;
-  readonly #options: NodeProcessOptions;
-  readonly #world: NodeWorld;
-  readonly #hooks: MemberHooks;
-  #database: Database | undefined;
-  #exporter: Exporter | undefined;
-  #replicator: Replicator | undefined;
-  #membership: Membership | undefined;
-  #tail: Promise<unknown> = Promise.resolve();
+  readonly parts: ProcessParts;
+  readonly writers: MemberWriters;
+  /** How the replica of each open database reaches its upstream. */
+  readonly transports = new Map<string, ReplicationTransport>();
+  readonly #world: GroupWorld;
+  readonly #endpoint: Endpoint;
+  #services: NodeServices | undefined;
+  #databases: DatabaseCatalog | undefined;
+  #groups: Groups | undefined;
+  #server: MemberServer | undefined;
 
-  constructor(options: NodeProcessOptions, nodeWorld: NodeWorld, hooks: MemberHooks) {
-    this.life = options.life;
-    this.thread = options.thread;
-    this.#options = options;
-    this.#world = nodeWorld;
-    this.#hooks = hooks;
+  constructor(parts: ProcessParts, groupWorld: GroupWorld) {
+    this.life = parts.life;
+    this.thread = parts.thread;
+    this.parts = parts;
+    this.writers = new MemberWriters(parts, groupWorld.nodes.time);
+    this.#world = groupWorld;
+    this.#endpoint = { name: parts.name, process: parts.life };
   }
 
-  get database(): Database | undefined {
-    return this.#database;
+  get isReady(): boolean {
+    return this.#server !== undefined;
   }
 
-  get opened(): Database | undefined {
-    return this.#database;
+  /** Undefined while the process starts or stops. */
+  get server(): MemberServer | undefined {
+    return this.#server;
   }
 
-  get exporter(): Exporter | undefined {
-    return this.#exporter;
+  get databases(): DatabaseCatalog | undefined {
+    return this.#databases;
   }
 
-  get replicator(): Replicator | undefined {
-    return this.#replicator;
+  async open(): Promise<void> {
+    const { machine, runtime } = this.parts;
+    // The lock of the folder is a real file.
+    mkdirSync(machine.directory, { recursive: true });
+    const services = this.#newServices(NodeDirectory.open(machine.directory, runtime));
+    this.#services = services;
+    // A server does this when it stores its identity.
+    runtime.files.syncDirectorySync(machine.directory);
+    runtime.files.syncDirectorySync(path.dirname(machine.directory));
+    const databases = new DatabaseCatalog(services);
+    this.#databases = databases;
+    await databases.openAll();
+    const groups = this.#newGroups(services, databases);
+    this.#groups = groups;
+    groups.start();
+    this.#server = new MemberServer(this.#newNode(services, databases, groups));
   }
 
-  get membership(): Membership | undefined {
-    return this.#membership;
-  }
-
-  get specification(): DatabaseSpecification {
-    return new DatabaseSpecification({ name: this.name, settings: this.#database?.settings });
-  }
-
-  get replicatorStatus() {
-    return this.#replicator?.status();
-  }
-
-  get attachedReplicas() {
-    return this.#exporter?.status() ?? [];
-  }
-
-  get runtime() {
-    return this.#options.runtime;
-  }
-
-  /** Name of the machine. */
-  get nodeName(): string {
-    return this.#options.name;
-  }
-
-  require(): Database {
-    if (this.#database === undefined) {
-      throw new QuorateError('UNAVAILABLE', `the database of ${this.nodeName} is not open`);
-    }
-    return this.#database;
-  }
-
-  async open(settings: DatabaseSettings): Promise<void> {
-    const { watch, machine } = this.#options;
-    const context = databaseContext(this.#options, this.#world, databaseName);
-    const opened = Database.exists(context) ? await Database.open(context) : await Database.create(context, settings);
-    if (!this.life.alive) {
-      return;
-    }
-    const { tip, commit, applied } = opened.positions();
-    this.#world.trace.add(this.nodeName, `is open at tip ${tip} commit ${commit} applied ${applied}`);
-    watch.opened(opened.positions(), !machine.takeLossOfPower());
-    this.#database = opened;
-    this.#exporter = new Exporter({
-      ...{ source: opened.source, snapshots: opened.snapshots },
-      ...{ limits: this.#world.replicationLimits, runtime: this.runtime, maxReplicas: 16 },
-    });
-    this.#follow(opened);
-    this.#membership = this.#hooks.join(this);
-  }
-
-  #follow(database: Database): void {
-    this.#replicator = followUpstream(this.#options, this.#world, {
-      database,
-      replicaId: `${this.nodeName}/${databaseName}`,
-      watched: (sink) => this.#termWatch(database, sink),
+  #newOptions(): NodeOptions {
+    const { databaseLimits, replicationLimits, maxOpenDatabases } = this.#world.plan;
+    const limits = limitValues(nodeLimitOptions, {});
+    return partial<NodeOptions>({
+      directory: this.parts.machine.directory,
+      limits: { ...limits, groupWriteWaitMs, maxOpenDatabases, minOpenDatabases: 0, scrubIntervalMs: 0 },
+      databaseLimits,
+      replicationLimits,
     });
   }
 
-  /** Nothing of a term is taken after a later one was promised (invariant I5). */
-  #termWatch(database: Database, sink: ReplicationSink): ReplicationSink {
-    return delegating(sink, {
-      append: async (records, commitTxId, term, ...rest) => {
-        const promisedTerm = database.leadership.promisedTerm;
-        await sink.append(records, commitTxId, term, ...rest);
-        if (promisedTerm > term) {
-          this.#world.onDefect(`${this.nodeName}: took a record of term ${term} after it had promised ${promisedTerm}`);
-        }
+  #newServices(directory: NodeDirectory): NodeServices {
+    const { name, runtime } = this.parts;
+    const options = this.#newOptions();
+    const transport = this.#newTransport();
+    return {
+      runtime,
+      options,
+      directory,
+      transport,
+      identity: { nodeId: nodeIdOf(name), nodeName: name },
+      readers: partial<ReaderPool>({
+        query: async (filePath, statements) => this.#world.readers.query(filePath, statements),
+        replace: () => {},
+        withoutReaders: (_filePath, action) => action(),
+      }),
+      threads: partial<DataThreads>(this.writers),
+      scrubbers: new Set(),
+      copies: new Slots(options.replicationLimits.maxSnapshotCopies),
+      upstreams: partial<UpstreamClients>(new SimulatedUpstreams(this.#world, this.#endpoint)),
+      writers: { failureOf: () => undefined },
+      backups: new NodeBackups(runtime),
+      backupPeers: partial({}),
+      open: new OpenDatabases(runtime, openLimits(options.limits)),
+      upstreamChanges: new ChangesOfUpstreams({ runtime, transport, limits: options.replicationLimits }),
+      waiting: new WaitingReplicas({
+        timers: runtime.timers,
+        find: (database) => this.#databases?.find(database),
+        membership: (database) => this.#groups?.find(database),
+      }),
+      heartbeats: new CoalescedHeartbeats(runtime.timers, options.replicationLimits.heartbeatIntervalMs),
+      directBudget: new DirectBudget(runtime.clock),
+      endReads: async () => {},
+      signal: undefined,
+      address: () => ({ host: name, port: nodePort }),
+      groupReplicas: (database) => {
+        const config = this.#groups?.find(database)?.config;
+        return config === undefined ? [] : memberReplicas(config);
       },
+      otherMembers: (database) => this.#groups?.commands.others(database) ?? [],
+      find: (database) => this.#databases?.findAwake(database),
+      httpUrl: () => undefined,
+      groups: () => this.#groups,
+    };
+  }
+
+  /** It has no tokens, so that streams stay on the main thread. */
+  #newTransport(): GrpcReplicationTransport {
+    const { network, mutation } = this.#world.nodes;
+    const shared = network.transport(this.parts.name, this.life);
+    const of = ({ database }: Upstream) => this.transports.get(database) as Required<ReplicationTransport>;
+    return partial<GrpcReplicationTransport>({
+      openChanges: shared.openChanges,
+      openSnapshot: shared.openSnapshot as GrpcReplicationTransport['openSnapshot'],
+      openExport: (upstream, listener) => of(upstream).openExport(upstream, listener),
+      ...(mutation.transport(shared).openDirect && {
+        openDirect: (upstream, offer, listener) => of(upstream).openDirect(upstream, offer, listener),
+      }),
     });
   }
 
-  announce(): void {}
-
-  async wake(): Promise<Database> {
-    return this.require();
-  }
-
-  async updateIdle(): Promise<boolean> {
-    return false;
-  }
-
-  has(): boolean {
-    return this.#database !== undefined;
-  }
-
-  update(change: DatabaseSettings | ((current: DatabaseSettings) => DatabaseSettings)): Promise<void> {
-    return this.reconfigure((database) =>
-      database.updateSettings(typeof change === 'function' ? change(database.settings) : change),
-    );
-  }
-
-  reconfigure<T>(action: (database: Database) => Promise<T>): Promise<T> {
-    return this.#exclusively(async () => {
-      const database = this.require();
-      await this.#stopReplicator();
-      this.#exporter?.uncount();
-      try {
-        return await action(database);
-      } finally {
-        this.#exporter?.count();
-        this.#follow(database);
-      }
+  #newGroups({ runtime, identity }: NodeServices, databases: DatabaseCatalog): Groups {
+    const { nodes, plan, calls, coordinator: server } = this.#world;
+    const { name, chance } = this.parts;
+    const nodeLease = chance.happens(plan.nodeLeaseShare);
+    nodes.trace.add(name, `runs ${nodeLease ? 'with' : 'without'} a node lease`);
+    const coordinator = new SimulatedCoordinator({
+      server,
+      calls,
+      time: nodes.time,
+      node: this.#endpoint,
+      onError: (error) => nodes.onDefect(`${name}: a watch of the coordinator threw ${String(error)}`),
+    });
+    return new Groups({
+      coordinator: new CoordinatorClient(coordinator, runtime),
+      peers: partial<GrpcGroupPeers>(new SimulatedPeers(this.#world, this.#endpoint)),
+      databases,
+      identity,
+      runtime,
+      self: () => ({ host: name, port: nodePort, httpUrl: '', zone: '' }),
+      hooks: new RoleHooks({ command: undefined, webhook: undefined, nodeName: name, runtime }),
+      history: { record: () => {} },
+      nodeLease,
+      onPrimary: () => {},
+      onDeleted: async () => {},
     });
   }
 
-  async #stopReplicator(): Promise<void> {
-    const replicator = this.#replicator;
-    this.#replicator = undefined;
-    await replicator?.[Symbol.asyncDispose]();
-  }
-
-  endStreams(reason: QuorateError): void {
-    this.#exporter?.close(reason);
-  }
-
-  /** The group asks for no snapshot, and an operator who knows the place does not call. */
-  rejoin(): Promise<RejoinReport> {
-    return this.#exclusively(async () => {
-      const database = this.require();
-      const { upstream } = database.settings.replication;
-      const own = ownHistory(database);
-      const parting = await findForkPoint(own, await this.#hooks.historyOf(upstream?.host ?? '', this));
-      const { commonTxId, certain } = parting;
-      const mayGoBack = certain && commonTxId < database.positions().tip;
-      await this.#stopReplicator();
-      try {
-        return await this.#hooks.rejoins(this, certain ? commonTxId : 0, () =>
-          database.rejoin({ commonTxId: certain ? commonTxId : undefined, mayGoBack }),
-        );
-      } finally {
-        this.#exporter?.close(new QuorateError('UNAVAILABLE', 'this database goes back to what its upstream has'));
-        this.#follow(database);
-      }
+  #newNode(services: NodeServices, databases: DatabaseCatalog, groups: Groups): Node {
+    const { runtime, options, identity, readers, upstreams, waiting, heartbeats } = services;
+    return partial<Node>({
+      runtime,
+      options,
+      identity,
+      readers,
+      upstreams,
+      waiting,
+      heartbeats,
+      databases,
+      groups,
+      requireGroups: () => groups,
+      isReady: true,
+      activity: new Activity(runtime, options.databaseLimits),
+      clusterView: new StandaloneView({ databases, upstreams, runtime, status: () => partial({}), zone: undefined }),
+      authenticator: partial<Node['authenticator']>({ authenticate: () => nodeIdentity }),
+      security: partial<Node['security']>({ streams: partial<Node['security']['streams']>({ add: () => () => {} }) }),
     });
   }
 
-  /** Ends the process in order. */
-  async stop(): Promise<unknown> {
-    await this.#membership?.[Symbol.asyncDispose]();
-    return await this.#exclusively(async () => {
-      const database = this.require();
-      this.#database = undefined;
-      await this.#stopReplicator();
-      this.#exporter?.close(new QuorateError('UNAVAILABLE', 'the node is going down'));
-      await database[Symbol.asyncDispose]();
-    });
-  }
-
-  #exclusively<T>(action: () => Promise<T>): Promise<T> {
-    const run = this.#tail.then(action);
-    this.#tail = run.catch(() => {});
-    return run;
+  async stop(): Promise<void> {
+    const { waiting, open, upstreamChanges } = this.#services as NodeServices;
+    const reason = new QuorateError('UNAVAILABLE', 'the server is stopping');
+    this.#server = undefined;
+    for (const database of this.#databases?.list() ?? []) {
+      database.endStreams(reason);
+    }
+    waiting.endStreams(reason);
+    open[Symbol.dispose]();
+    upstreamChanges[Symbol.dispose]();
+    await this.#groups?.[Symbol.asyncDispose]();
+    await this.#databases?.closeAll();
   }
 
   abandon(): void {
     this.life.alive = false;
     this.thread.alive = false;
-    this.#options.writer.abandon();
+    this.writers.abandon();
+    this.#services?.directory[Symbol.dispose]();
   }
 }

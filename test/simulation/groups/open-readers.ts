@@ -1,6 +1,6 @@
 import { DatabaseSync } from 'node:sqlite';
-import type { Database } from '../../../src/database/interface.ts';
-import { ReadConnection } from '../../../src/sqlite/interface.ts';
+import type { ReaderPool } from '../../../src/database/interface.ts';
+import { ReadConnection, type Statement } from '../../../src/sqlite/interface.ts';
 import { patch } from '../mutation-tools.ts';
 
 /**
@@ -8,7 +8,7 @@ import { patch } from '../mutation-tools.ts';
  * write-ahead log when the last connection to a file is closed, so a reader is closed before any other connection to its file.
  */
 export class OpenReaders implements Disposable {
-  readonly #readers = new Map<string, { readonly database: Database; readonly connection: ReadConnection }>();
+  readonly #readers = new Map<string, ReadConnection>();
   readonly #watch: Disposable;
 
   constructor() {
@@ -21,23 +21,19 @@ export class OpenReaders implements Disposable {
     });
   }
 
-  /** A connection that reads a database as long as it is open; the caller must not close it. */
-  of(database: Database): ReadConnection {
-    const { filePath } = database;
-    const known = this.#readers.get(filePath);
-    if (known?.database === database) {
-      return known.connection;
-    }
-    this.#close(filePath);
-    const connection = ReadConnection.open(filePath);
-    this.#readers.set(filePath, { database, connection });
-    return connection;
+  /** Runs statements on a SQLite file, as the readers of a server do. */
+  query(filePath: string, statements: readonly Statement[]): Awaited<ReturnType<ReaderPool['query']>> {
+    const connection = this.#readers.get(filePath) ?? ReadConnection.open(filePath);
+    this.#readers.set(filePath, connection);
+    const { txId, term } = connection.readPosition();
+    const results = statements.map((statement) => connection.query(statement));
+    return { results, appliedTxId: txId, appliedTerm: term };
   }
 
   #close(filePath: string): void {
     const reader = this.#readers.get(filePath);
     this.#readers.delete(filePath);
-    reader?.connection.close();
+    reader?.close();
   }
 
   [Symbol.dispose](): void {

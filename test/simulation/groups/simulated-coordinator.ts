@@ -80,7 +80,7 @@ export class SimulatedCoordinator implements Coordinator {
       const update = isReachable ? feed.take((key) => listener.wants(key)) : undefined;
       if (update !== undefined || !isReachable) {
         isWaiting = true;
-        time.after(isReachable ? calls.maxDelayMs / 2 : reconnectMs, process, () => deliver(update));
+        time.after(isReachable ? calls.nextDelayMs() : reconnectMs, process, () => deliver(update));
       }
     };
     const feed = this.#server.subscribe(prefix, send);

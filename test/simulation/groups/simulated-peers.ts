@@ -1,84 +1,160 @@
 import type {
   AskPurpose,
+  Decision,
   GroupMember,
-  GroupPeers,
   LeaseConfirmation,
   MemberPosition,
-  Membership,
   MemberView,
   NodeContact,
-  NodeCoordination,
 } from '../../../src/cluster/interface.ts';
+import type { DatabaseSettings, Upstream, Writer } from '../../../src/database/interface.ts';
 import { QuorateError } from '../../../src/errors/interface.ts';
-import type { Calls, Endpoint } from './calls.ts';
-
-/** A node that takes part in a group. */
-export interface Member extends Endpoint {
-  /** Undefined while it is down or only starts. */
-  readonly membership: Membership | undefined;
-  readonly coordination: NodeCoordination | undefined;
-}
+import type { NodeClient } from '../../../src/grpc-client/interface.ts';
+import type { UpstreamClients } from '../../../src/node/following/upstream-clients.ts';
+import type { GrpcGroupPeers } from '../../../src/node/group/group-peers.ts';
+import { positionOf, viewOf } from '../../../src/node/group/group-wire.ts';
+import { ViewBatches } from '../../../src/node/group/view-batches.ts';
+import type * as wire from '../../../src/proto/interface.ts';
+import type { Endpoint } from './calls.ts';
+import { type GroupWorld, noAnswer, upstreamOf } from './group-world.ts';
+import { caller, type MemberServer, partial } from './member-server.ts';
 
 /** As over gRPC. */
 const callLimitMs = 3_000;
-const orderLimitMs = 60_000;
+const commandLimitMs = 60_000;
+/** Milliseconds after which a forwarded write is in doubt. */
+const forwardLimitMs = 1_500;
 
-/** The other members of a group as one life of one node reaches them. */
-export class SimulatedPeers implements GroupPeers {
-  readonly #calls: Calls;
+type Address = Pick<GroupMember, 'host'>;
+type Handle<T> = (server: MemberServer) => T | Promise<T>;
+
+/** The other members of its groups as one life of one node reaches them. The server's own handlers answer. */
+export class SimulatedPeers implements Pick<GrpcGroupPeers, keyof GrpcGroupPeers> {
+  readonly #world: GroupWorld;
   readonly #self: Endpoint;
-  readonly #find: (name: string) => Member;
+  readonly #batches = new ViewBatches((node, databases) => this.#views(node, databases, callLimitMs));
 
-  constructor(calls: Calls, { name, process }: Endpoint, find: (name: string) => Member) {
-    this.#calls = calls;
-    this.#self = { name, process };
-    this.#find = find;
+  constructor(groupWorld: GroupWorld, self: Endpoint) {
+    this.#world = groupWorld;
+    this.#self = self;
   }
 
-  ask(member: GroupMember, _database: string, purpose?: AskPurpose): Promise<MemberView> {
-    return this.#call(member, (membership) => {
-      purpose === 'election' && membership.askedByCandidate();
-      return membership.view();
+  upstream({ host, port }: Pick<GroupMember, 'host' | 'port'>, database: string): Upstream {
+    return { host, port, database, username: 'cluster', password: 'secret' };
+  }
+
+  async ask(member: GroupMember, database: string, purpose?: AskPurpose): Promise<MemberView> {
+    if (purpose === 'status') {
+      return viewOf(await this.view(member, database));
+    }
+    const request = { database, isCandidate: purpose === 'election' };
+    return viewOf(await this.#query(member, ({ membership }) => membership.ask.run(request, caller)));
+  }
+
+  view(member: GroupMember, database: string): Promise<wire.MemberView> {
+    return this.#batches.view(member, database);
+  }
+
+  async #views(node: NodeContact, databases: string[], limitMs: number): Promise<wire.MemberView[]> {
+    const { views } = await this.#query(node, ({ membership }) => membership.views.run({ databases }, caller), limitMs);
+    return views;
+  }
+
+  async probe(node: NodeContact, limitMs: number): Promise<void> {
+    await this.#views(node, [], limitMs);
+  }
+
+  async confirmLease(node: NodeContact, confirmation: LeaseConfirmation): Promise<void> {
+    const request = { ...confirmation, member: node.nodeId };
+    await this.#query(node, ({ membership }) => membership.confirmLease.run(request, caller));
+  }
+
+  async promise(member: GroupMember, database: string, term: number, candidate: string): Promise<MemberPosition> {
+    const request = { database, term, candidate, member: member.nodeId };
+    return positionOf(await this.#query(member, ({ membership }) => membership.promise.run(request, caller)));
+  }
+
+  async confirm(member: GroupMember, database: string, term: number, forMs: number): Promise<void> {
+    const request = { database, term, forMs: Math.round(forMs), member: member.nodeId };
+    await this.#query(member, ({ membership }) => membership.confirm.run(request, caller));
+  }
+
+  async takeOver(member: GroupMember, database: string): Promise<void> {
+    await this.#command(member, ({ membership }) => membership.takeOver.run({ database }, caller));
+  }
+
+  change(member: GroupMember, request: wire.ChangeGroupRequest): Promise<wire.Group> {
+    return this.#command(member, ({ membership }) => membership.change.run(request, caller));
+  }
+
+  switchOver(member: GroupMember, request: wire.SwitchoverRequest): Promise<wire.SwitchoverResponse> {
+    return this.#command(member, ({ commands }) => commands.switchover.run(request, caller));
+  }
+
+  async failOver(member: GroupMember, request: wire.FailoverRequest): Promise<Decision> {
+    const { decision } = await this.#command(member, ({ commands }) => commands.failover.run(request, caller));
+    return JSON.parse(decision) as Decision;
+  }
+
+  relay(): Promise<never> {
+    return Promise.reject(new QuorateError('NOT_IMPLEMENTED', 'the simulation has no users to relay for'));
+  }
+
+  /** Queries and their answers can get lost, be very late, or arrive twice. */
+  #query<T>({ host }: Address, handle: Handle<T>, limitMs = callLimitMs): Promise<T> {
+    const to = this.#world.node(host);
+    const silence = noAnswer('UNAVAILABLE', host);
+    const options = { from: this.#self, to, limitMs, silence, isLossy: true, isRepeatable: true };
+    return this.#world.calls.make(options, () => handle(to.requireServer()));
+  }
+
+  #command<T>({ host }: Address, handle: Handle<T>): Promise<T> {
+    const to = this.#world.node(host);
+    const silence = noAnswer('UNAVAILABLE', host);
+    const options = { from: this.#self, to, limitMs: commandLimitMs, silence, isLossy: false };
+    return this.#world.calls.make(options, () => handle(to.requireServer()));
+  }
+
+  [Symbol.dispose](): void {}
+}
+
+interface Replica {
+  readonly name: string;
+  readonly settings: DatabaseSettings;
+}
+
+/** The requests other than replication that replicas of one life of one node send to their upstreams. */
+export class SimulatedUpstreams implements Pick<UpstreamClients, 'use' | 'writer'> {
+  readonly #world: GroupWorld;
+  readonly #self: Endpoint;
+
+  constructor(groupWorld: GroupWorld, self: Endpoint) {
+    this.#world = groupWorld;
+    this.#self = self;
+  }
+
+  /** Only histories can be compared. */
+  async use<T>(replica: Replica, action: (client: NodeClient, name: string) => Promise<T>): Promise<T> {
+    const verification = partial<NodeClient['verification']>({
+      positions: (database, txIds) =>
+        this.#call(replica, 'UNAVAILABLE', (server) =>
+          server.verification.positions.run({ database, txIds: [...txIds] }, caller),
+        ),
     });
+    return await action(partial<NodeClient>({ verification }), replica.name);
   }
 
-  probe(node: NodeContact): Promise<void> {
-    return this.#call(node, () => {});
+  writer(replica: Replica): Writer {
+    return {
+      begin: () => Promise.reject(new QuorateError('NOT_IMPLEMENTED', 'only whole transactions are forwarded')),
+      transact: (statements) =>
+        this.#call(replica, 'COMMIT_IN_DOUBT', (server) => server.accessOfNode(replica.name).transact(statements)),
+    };
   }
 
-  confirmLease(node: NodeContact, confirmation: LeaseConfirmation): Promise<void> {
-    return this.#call(node, () => this.#find(node.host).coordination?.monitor.confirm(confirmation));
-  }
-
-  promise(member: GroupMember, _database: string, term: number, candidate: string): Promise<MemberPosition> {
-    return this.#call(member, (membership) => membership.promise(term, candidate));
-  }
-
-  confirm(member: GroupMember, _database: string, term: number, forMs: number): Promise<void> {
-    return this.#call(member, (membership) => membership.confirm(term, forMs));
-  }
-
-  async takeOver(member: GroupMember): Promise<void> {
-    await this.#call(member, (membership) => membership.takeOver('switchover'), orderLimitMs);
-  }
-
-  #call<T>(
-    { host }: NodeContact,
-    run: (membership: Membership) => T | Promise<T>,
-    limitMs: number = callLimitMs,
-  ): Promise<T> {
-    const to = this.#find(host);
-    const silence = () => new QuorateError('UNAVAILABLE', `${host} does not answer`);
-    const isOrder = limitMs !== callLimitMs;
-    return this.#calls.make(
-      { from: this.#self, to, limitMs, silence, isLossy: !isOrder, isRepeatable: !isOrder },
-      () => {
-        if (to.membership === undefined) {
-          throw new QuorateError('UNAVAILABLE', `${host} is not ready yet`);
-        }
-        to.membership.resume();
-        return run(to.membership);
-      },
-    );
+  async #call<T>({ settings }: Replica, code: 'UNAVAILABLE' | 'COMMIT_IN_DOUBT', handle: Handle<T>): Promise<T> {
+    const to = this.#world.node(upstreamOf(settings));
+    const options = { from: this.#self, to, limitMs: forwardLimitMs, silence: noAnswer(code, to.name), isLossy: false };
+    return await this.#world.calls.make(options, () => handle(to.requireServer()));
   }
 }
