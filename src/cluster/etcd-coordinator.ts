@@ -15,7 +15,7 @@ import {
   viewTooLarge,
 } from './coordinator.ts';
 import { EtcdMirror } from './etcd-mirror.ts';
-import { confirmation, keyRange, range, toEntry, transaction } from './etcd-requests.ts';
+import { findMember, keyRange, range, toEntry, transaction } from './etcd-requests.ts';
 import {
   type EtcdError,
   type EtcdMember,
@@ -108,10 +108,7 @@ export class EtcdCoordinator implements Coordinator {
   ): Promise<CommitAnswer> {
     const { clock } = this.#runtime;
     const endMs = clock.monotonicMs() + this.#timeoutMs;
-    const member = await this.#session.repeat(async (to) => {
-      await to.send(confirmation(this.#prefix));
-      return to.member;
-    });
+    const member = await findMember(this.#session, this.#prefix);
     const request = transaction(this.#prefix, conditions, changes);
     try {
       const leftMs = Math.max(1, endMs - clock.monotonicMs());

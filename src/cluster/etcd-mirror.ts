@@ -2,7 +2,7 @@ import type { ClientDuplexStream, StatusObject } from '@grpc/grpc-js';
 import type { etcd } from '../proto/interface.ts';
 import { type Backoff, createBackoff, type Runtime, Schedule } from '../runtime/interface.ts';
 import type { CoordinatorChange, CoordinatorEntry, MirrorListener } from './coordinator.ts';
-import { keyRange, range, toEntry } from './etcd-requests.ts';
+import { findMember, keyRange, range, toEntry } from './etcd-requests.ts';
 import {
   type EtcdError,
   type EtcdMember,
@@ -15,9 +15,14 @@ import {
   refusal,
 } from './etcd-session.ts';
 
-/** Entries in one page of the complete read. A page that is too large or too slow is halved. */
-const maxPageEntries = 1_000;
-const minPageEntries = 16;
+/**
+ * Size of a page of the complete read. etcd counts all remaining keys for each page, so pages should be large, but a node does
+ * nothing else while it decodes one. A page that fails is halved.
+ */
+const pageBytes = 4 * 1024 * 1024;
+const pageEntries = { first: 1_000, least: 16, most: 16_000 } as const;
+/** Time limit of a page in milliseconds, which takes longer than other calls. */
+const pageLimitMs = 10_000;
 /** Milliseconds between liveness checks of a watch, and the number of silent ones after which its member is replaced. */
 const checkIntervalMs = 1_000;
 const maxSilentChecks = 3;
@@ -77,7 +82,7 @@ export class EtcdMirror implements Disposable {
   /** Undefined while a complete read is needed. */
   #position: Position | undefined;
   #read: PagedRead | undefined;
-  #pageEntries = maxPageEntries;
+  #pageEntries: number = pageEntries.first;
   #watch: Watch | undefined;
   /** Highest revision that this node has written under the prefix since the watch was opened. */
   #writtenRevision = 0n;
@@ -182,18 +187,25 @@ export class EtcdMirror implements Disposable {
       limit: BigInt(this.#pageEntries),
       revision: position?.revision ?? 0n,
     });
+    const { session, root } = this.#options;
+    const member = await findMember(session, root);
     try {
-      const page = await this.#options.session.repeat((to) => to.send(request));
-      this.#pageEntries = Math.min(maxPageEntries, Math.ceil(this.#pageEntries * 1.25));
+      const page = await session.attempt(member, pageLimitMs, (to) => to.send(request));
+      const sizeBytes = page.kvs.reduce((sum, { key, value }) => sum + key.length + value.length, 1);
+      this.#resizePages(Math.min(2, pageBytes / sizeBytes));
       return page;
     } catch (error) {
       if (isRevisionMissing(error as EtcdError)) {
         this.#read = undefined;
       } else {
-        this.#pageEntries = Math.max(minPageEntries, Math.floor(this.#pageEntries / 2));
+        this.#resizePages(1 / 2);
       }
       throw error;
     }
+  }
+
+  #resizePages(factor: number): void {
+    this.#pageEntries = Math.min(pageEntries.most, Math.max(pageEntries.least, Math.floor(this.#pageEntries * factor)));
   }
 
   #wants({ key }: etcd.KeyValue): boolean {

@@ -1,7 +1,7 @@
-/** Translates between the coordinator's types and the messages of etcd. */
+/** The requests that the coordinator sends to etcd, and the entries in its responses. */
 import type { etcd } from '../proto/interface.ts';
 import type { CoordinatorChange, CoordinatorCondition, CoordinatorEntry } from './coordinator.ts';
-import type { EtcdRequest } from './etcd-session.ts';
+import type { EtcdMember, EtcdRequest, EtcdSession } from './etcd-session.ts';
 
 /** @param asked a `limit` of 0 means none */
 export function range(
@@ -11,9 +11,12 @@ export function range(
   return ({ kv }, ...call) => kv.range(request, ...call);
 }
 
-/** A minimal read that needs a majority of the members. */
-export function confirmation(prefix: string): EtcdRequest<etcd.RangeResponse> {
-  return range({ key: Buffer.from(prefix), limit: 1n, countOnly: true });
+/** Finds a member that has a majority, with a minimal linearizable read. @throws as `EtcdSession.repeat` does */
+export function findMember(session: EtcdSession, prefix: string): Promise<EtcdMember> {
+  return session.repeat(async (to) => {
+    await to.send(range({ key: Buffer.from(prefix), limit: 1n, countOnly: true }));
+    return to.member;
+  });
 }
 
 /** A transaction on keys under a prefix. */
