@@ -7,7 +7,6 @@ import {
   type CoordinatorChange,
   type CoordinatorCondition,
   type CoordinatorEntry,
-  type CoordinatorListener,
   type CoordinatorSettings,
   type CoordinatorView,
   checkCommit,
@@ -80,7 +79,7 @@ interface CallRecord {
   readonly errors: Map<ErrorCode, number>;
 }
 
-/** Statistics of the calls to a coordinator, and of its watches. */
+/** Statistics of the calls to a coordinator, and of its mirrors, which metrics call watches. */
 export interface CoordinatorUsage {
   readonly calls: readonly {
     readonly name: CallName;
@@ -94,7 +93,7 @@ export interface CoordinatorUsage {
   readonly pendingLimit: number;
   readonly watches: number;
   readonly watchesLimit: number;
-  /** Number of change notifications from watches. */
+  /** Number of updates from mirrors. */
   readonly news: number;
 }
 
@@ -165,32 +164,20 @@ export class CoordinatorClient implements Coordinator {
   }
 
   mirror(prefix: string, listener: MirrorListener): Disposable {
-    const wants = (key: string) => listener.wants(key);
-    const update = (change: MirrorUpdate) => this.#notify(prefix, () => listener.update(change));
-    return this.#addWatch(() => this.#coordinator.mirror(prefix, { wants, update }));
-  }
-
-  watch(prefix: string, listener: CoordinatorListener): Disposable {
-    const changed = () => this.#notify(prefix, () => listener.changed());
-    return this.#addWatch(() => this.#coordinator.watch(prefix, { changed }));
-  }
-
-  #notify(prefix: string, callListener: () => void): void {
-    this.#news += 1;
-    try {
-      callListener();
-    } catch (error) {
-      this.#runtime.logger.error({ err: error, prefix }, 'the handler of a coordinator watch failed');
-    }
-  }
-
-  #addWatch(open: () => Disposable): Disposable {
     if (this.#watches.size >= maxCoordinatorWatches) {
       throw new QuorateError('OVERLOADED', `limit of ${maxCoordinatorWatches} watches on the coordinator reached`, {
         details: { limit: maxCoordinatorWatches },
       });
     }
-    const watch = open();
+    const update = (change: MirrorUpdate) => {
+      this.#news += 1;
+      try {
+        listener.update(change);
+      } catch (error) {
+        this.#runtime.logger.error({ err: error, prefix }, 'the handler of a coordinator watch failed');
+      }
+    };
+    const watch = this.#coordinator.mirror(prefix, { wants: (key) => listener.wants(key), update });
     this.#watches.add(watch);
     return {
       [Symbol.dispose]: () => {

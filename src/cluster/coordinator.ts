@@ -27,11 +27,6 @@ export interface Coordinator extends AsyncDisposable {
    * call has returned. The mirror survives failures of the coordinator.
    */
   mirror(prefix: string, listener: MirrorListener): Disposable;
-  /**
-   * Calls `listener.changed` soon after any change under the prefix, and once at the beginning. Several changes may cause a
-   * single call; the listener reads the current state itself. The watch survives failures of the coordinator.
-   */
-  watch(prefix: string, listener: CoordinatorListener): Disposable;
 }
 
 export interface MirrorListener {
@@ -55,10 +50,6 @@ export interface MirrorUpdate {
   readonly entries: readonly CoordinatorEntry[];
   /** May include keys that were created after the previous update. */
   readonly deletedKeys: readonly string[];
-}
-
-export interface CoordinatorListener {
-  changed(): void;
 }
 
 export interface CoordinatorEntry {
@@ -110,7 +101,7 @@ const maxCommitBytes = 1024 * 1024;
 export const maxViewBytes = 16 * 1024 * 1024;
 /** Maximum number of concurrent calls of one coordinator, not counting renewals; beyond it, calls fail with OVERLOADED. */
 export const maxPendingCalls = 1_000;
-/** Maximum number of watches of one coordinator; beyond it, calls fail with OVERLOADED. */
+/** Maximum number of mirrors of one coordinator; beyond it, calls fail with OVERLOADED. */
 export const maxCoordinatorWatches = 1_000;
 
 /** @throws QuorateError INVALID_ARGUMENT, MESSAGE_TOO_LARGE */

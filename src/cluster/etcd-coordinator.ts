@@ -1,14 +1,12 @@
-import type { ClientDuplexStream, StatusObject } from '@grpc/grpc-js';
 import { isQuorateError, type QuorateError } from '../errors/interface.ts';
 import type { etcd } from '../proto/interface.ts';
-import { type Backoff, createBackoff, type Runtime, Schedule } from '../runtime/interface.ts';
+import type { Runtime } from '../runtime/interface.ts';
 import {
   type CommitAnswer,
   type Coordinator,
   type CoordinatorChange,
   type CoordinatorCondition,
   type CoordinatorEntry,
-  type CoordinatorListener,
   type CoordinatorView,
   type MirrorListener,
   maxCoordinatorEntries,
@@ -23,10 +21,7 @@ import {
   type EtcdSessionOptions,
   etcdUnavailable,
   failureKind,
-  isConnectionFailure,
   isTooLarge,
-  reasonOf,
-  refusal,
 } from './etcd-session.ts';
 
 interface EtcdCoordinatorOptions extends EtcdSessionOptions {
@@ -90,10 +85,6 @@ export class EtcdCoordinator implements Coordinator {
     };
   }
 
-  watch(prefix: string, listener: CoordinatorListener): Disposable {
-    return new EtcdWatch(this.#session, this.#runtime, this.#prefix + prefix, listener);
-  }
-
   async [Symbol.asyncDispose](): Promise<void> {
     this.#session[Symbol.dispose]();
   }
@@ -145,128 +136,5 @@ export class EtcdCoordinator implements Coordinator {
       this.#session.leave(member);
     }
     return etcdUnavailable(new Map([[member.name, error]]), { inDoubt });
-  }
-}
-
-/** Milliseconds between progress requests to a member, and after which a silent member is replaced. */
-const progressIntervalMs = 1_000;
-const silenceMs = 3_000;
-/** Backoff in milliseconds before a broken watch is opened again. */
-const firstRetryMs = 20;
-const longestRetryMs = 1_000;
-
-type WatchStream = ClientDuplexStream<etcd.WatchRequest, etcd.WatchResponse>;
-
-/**
- * Watches a prefix, switching between members as needed. Each new watch starts at the current revision and calls the listener,
- * which reads the current state. So no revision has to be remembered, which etcd might have compacted.
- */
-class EtcdWatch implements Disposable {
-  readonly #session: EtcdSession;
-  readonly #runtime: Runtime;
-  readonly #prefix: string;
-  readonly #listener: CoordinatorListener;
-  readonly #backoff: Backoff;
-  #stream: WatchStream | undefined;
-  readonly #schedule: Schedule;
-  #heardAtMs = 0;
-  #reported = false;
-
-  constructor(session: EtcdSession, runtime: Runtime, prefix: string, listener: CoordinatorListener) {
-    this.#session = session;
-    this.#runtime = runtime;
-    this.#schedule = new Schedule(runtime.timers);
-    this.#prefix = prefix;
-    this.#listener = listener;
-    this.#backoff = createBackoff(runtime.random, firstRetryMs, longestRetryMs);
-    void this.#begin();
-  }
-
-  [Symbol.dispose](): void {
-    this.#schedule[Symbol.dispose]();
-    this.#stream?.cancel();
-  }
-
-  async #begin(): Promise<void> {
-    const { member } = this.#session;
-    try {
-      const metadata = await this.#session.metadata(member, this.#session.shareMs);
-      if (!this.#schedule.hasEnded) {
-        this.#follow(member, member.clients.watch.watch(metadata));
-      }
-    } catch (error) {
-      this.#retry(member, error as EtcdError);
-    }
-  }
-
-  #follow(member: EtcdMember, stream: WatchStream): void {
-    this.#stream = stream;
-    this.#heardAtMs = this.#runtime.clock.monotonicMs();
-    stream.on('data', (response: etcd.WatchResponse) => this.#hear(member, stream, response));
-    stream.on('error', (error: EtcdError) => this.#end(member, stream, error));
-    // Also emitted for a stream that ends without an error.
-    stream.on('status', ({ details }: StatusObject) => this.#end(member, stream, refusal(details)));
-    stream.write({ requestUnion: { $case: 'createRequest', value: { ...keyRange(this.#prefix), startRevision: 0n } } });
-    this.#askForProgress(stream);
-  }
-
-  /** A stalled member keeps its connections open; only missing responses reveal it. */
-  #askForProgress(stream: WatchStream): void {
-    this.#schedule.every(progressIntervalMs, () => {
-      const isSilent = this.#runtime.clock.monotonicMs() - this.#heardAtMs > silenceMs;
-      if (isSilent) {
-        stream.cancel();
-      } else {
-        stream.write({ requestUnion: { $case: 'progressRequest', value: {} } });
-      }
-      return !isSilent;
-    });
-  }
-
-  #hear(member: EtcdMember, stream: WatchStream, response: etcd.WatchResponse): void {
-    const { created, canceled, cancelReason, events } = response;
-    this.#heardAtMs = this.#runtime.clock.monotonicMs();
-    if (canceled) {
-      this.#end(member, stream, refusal(cancelReason));
-      stream.cancel();
-      return;
-    }
-    if (created) {
-      this.#backoff.reset();
-      this.#reported = false;
-    }
-    if (!this.#schedule.hasEnded && (created || events.length > 0)) {
-      this.#listener.changed();
-    }
-  }
-
-  #end(member: EtcdMember, stream: WatchStream, error: EtcdError): void {
-    if (stream === this.#stream) {
-      this.#stream = undefined;
-      this.#schedule.cancel();
-      this.#retry(member, error);
-    }
-  }
-
-  #retry(member: EtcdMember, error: EtcdError): void {
-    if (this.#schedule.hasEnded) {
-      return;
-    }
-    if (!this.#reported) {
-      this.#reported = true;
-      this.#runtime.logger.warn(
-        { member: member.name, reason: reasonOf(error) },
-        'lost the watch on etcd; reconnecting',
-      );
-    }
-    if (failureKind(error) === 'authenticate') {
-      this.#session.forgetToken();
-    } else {
-      this.#session.leave(member);
-    }
-    if (isConnectionFailure(error)) {
-      member.disconnect();
-    }
-    this.#schedule.after(this.#backoff.nextDelayMs(), () => void this.#begin());
   }
 }

@@ -1,4 +1,4 @@
-import type { ClientDuplexStream, StatusObject } from '@grpc/grpc-js';
+import { type ClientDuplexStream, Metadata, type StatusObject, status } from '@grpc/grpc-js';
 import type { etcd } from '../proto/interface.ts';
 import { type Backoff, createBackoff, type Runtime, Schedule } from '../runtime/interface.ts';
 import type { CoordinatorChange, CoordinatorEntry, MirrorListener } from './coordinator.ts';
@@ -12,7 +12,6 @@ import {
   isRevisionMissing,
   isTooLarge,
   reasonOf,
-  refusal,
 } from './etcd-session.ts';
 
 /**
@@ -354,6 +353,12 @@ export class EtcdMirror implements Disposable {
     }
     this.#schedule.after(this.#backoff.nextDelayMs(), () => void this.#connect(), 'connect');
   }
+}
+
+/** The error for a watch that ended without one of gRPC. */
+function refusal(reason: string): EtcdError {
+  const code = status.FAILED_PRECONDITION;
+  return Object.assign(new Error(reason), { code, details: reason, metadata: new Metadata() });
 }
 
 function newerOf(one: etcd.KeyValue | undefined, other: etcd.KeyValue): etcd.KeyValue {

@@ -471,12 +471,6 @@ export function isRevisionMissing(error: EtcdError): boolean {
   return !(error instanceof QuorateError) && revisionTexts.test(error.details);
 }
 
-/** The error for a stream that ended without one of gRPC. */
-export function refusal(reason: string): EtcdError {
-  const code = status.FAILED_PRECONDITION;
-  return Object.assign(new Error(reason), { code, details: reason, metadata: new Metadata() });
-}
-
 function isAuthenticationOff(error: EtcdError): boolean {
   return !(error instanceof QuorateError) && notEnabledText.test(error.details);
 }

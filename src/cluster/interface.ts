@@ -6,7 +6,6 @@ export {
   type CoordinatorChange,
   type CoordinatorCondition,
   type CoordinatorEntry,
-  type CoordinatorListener,
   type CoordinatorSettings,
   type CoordinatorView,
   type MirrorListener,

@@ -7,7 +7,6 @@ import type {
   CoordinatorChange,
   CoordinatorCondition,
   CoordinatorEntry,
-  CoordinatorListener,
   CoordinatorView,
   MirrorListener,
 } from './coordinator.ts';
@@ -34,14 +33,14 @@ export class LocalCoordinator implements Coordinator {
   readonly #file: LocalFile;
   readonly #runtime: Runtime;
   readonly #timeoutMs: number;
-  readonly #watches: LocalWatches;
+  readonly #mirrors: LocalMirrors;
   readonly #closing = new AbortController();
 
   private constructor(file: LocalFile, runtime: Runtime, timeoutMs: number) {
     this.#file = file;
     this.#runtime = runtime;
     this.#timeoutMs = timeoutMs;
-    this.#watches = new LocalWatches(file, runtime);
+    this.#mirrors = new LocalMirrors(file, runtime);
   }
 
   /** @throws QuorateError INVALID_ARGUMENT for a network folder; FORMAT_VERSION, COORDINATOR_UNAVAILABLE */
@@ -80,23 +79,7 @@ export class LocalCoordinator implements Coordinator {
   }
 
   mirror(prefix: string, listener: MirrorListener): Disposable {
-    let cursor: LocalCursor | undefined;
-    return this.#watches.add(() => {
-      const changes = this.#file.read((store) => store.changesSince(cursor, prefix, (key) => listener.wants(key)));
-      cursor = changes.cursor;
-      listener.update(changes.update);
-    });
-  }
-
-  watch(prefix: string, listener: CoordinatorListener): Disposable {
-    let known: string | undefined;
-    return this.#watches.add(() => {
-      const trace = this.#file.read((store) => store.trace(prefix));
-      if (trace !== known) {
-        known = trace;
-        listener.changed();
-      }
-    });
+    return this.#mirrors.add(prefix, listener);
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
@@ -104,7 +87,7 @@ export class LocalCoordinator implements Coordinator {
       return;
     }
     this.#closing.abort();
-    this.#watches[Symbol.dispose]();
+    this.#mirrors[Symbol.dispose]();
     this.#file[Symbol.dispose]();
   }
 
@@ -113,10 +96,10 @@ export class LocalCoordinator implements Coordinator {
     return this.#call(() => this.#file.read(action));
   }
 
-  /** Runs a change, and triggers the watches of this process. */
+  /** Runs a change, and updates the mirrors of this process. */
   async #change<Result>(action: (store: LocalStore) => Result): Promise<Result> {
     const result = await this.#call(() => this.#file.change(action));
-    this.#watches.checkSoon();
+    this.#mirrors.checkSoon();
     return result;
   }
 
@@ -191,17 +174,23 @@ function unavailable(error: QuorateError, timeoutMs: number): QuorateError {
 }
 
 /** Milliseconds between checks for changes of other processes; a check takes a few microseconds. */
-const watchIntervalMs = 20;
+const pollIntervalMs = 20;
 
-/** Polls the file for changes, as long as there are watches. */
-class LocalWatches implements Disposable {
+interface LocalMirror {
+  readonly prefix: string;
+  readonly listener: MirrorListener;
+  /** How far the listener has got; undefined before its first update. */
+  cursor: LocalCursor | undefined;
+}
+
+/** Polls the file for changes, as long as there are mirrors. */
+class LocalMirrors implements Disposable {
   readonly #file: LocalFile;
   readonly #runtime: Runtime;
-  readonly #watches = new Set<() => void>();
+  readonly #mirrors = new Set<LocalMirror>();
   readonly #schedule: Schedule;
-  /** Values at the last check. */
+  /** Value at the last successful check. */
   #dataVersion: string | undefined;
-  #revision = -1;
   #failed = false;
 
   constructor(file: LocalFile, runtime: Runtime) {
@@ -210,11 +199,11 @@ class LocalWatches implements Disposable {
     this.#schedule = new Schedule(runtime.timers);
   }
 
-  add(watch: () => void): Disposable {
-    this.#watches.add(watch);
-    this.#revision = -1;
+  add(prefix: string, listener: MirrorListener): Disposable {
+    const mirror: LocalMirror = { prefix, listener, cursor: undefined };
+    this.#mirrors.add(mirror);
     this.checkSoon();
-    return { [Symbol.dispose]: () => this.#watches.delete(watch) };
+    return { [Symbol.dispose]: () => this.#mirrors.delete(mirror) };
   }
 
   /** Checks soon after a change of this process, which `dataVersion` does not show. */
@@ -225,11 +214,11 @@ class LocalWatches implements Disposable {
 
   [Symbol.dispose](): void {
     this.#schedule[Symbol.dispose]();
-    this.#watches.clear();
+    this.#mirrors.clear();
   }
 
   #checkAfter(delayMs: number): void {
-    if (this.#watches.size > 0) {
+    if (this.#mirrors.size > 0) {
       this.#schedule.after(delayMs, () => this.#check());
     }
   }
@@ -238,24 +227,26 @@ class LocalWatches implements Disposable {
     try {
       const { dataVersion } = this.#file;
       if (dataVersion !== this.#dataVersion) {
-        this.#compare();
+        for (const mirror of this.#mirrors) {
+          this.#update(mirror);
+        }
         this.#dataVersion = dataVersion;
       }
       this.#failed = false;
     } catch (error) {
       this.#reportFailure(error);
     }
-    this.#checkAfter(watchIntervalMs);
+    this.#checkAfter(pollIntervalMs);
   }
 
-  #compare(): void {
-    const revision = this.#file.read((store) => store.revision());
-    if (revision !== this.#revision) {
-      for (const watch of this.#watches) {
-        watch();
-      }
+  #update(mirror: LocalMirror): void {
+    const { prefix, listener, cursor: before } = mirror;
+    const wants = (key: string) => listener.wants(key);
+    const { update, cursor } = this.#file.read((store) => store.changesSince(before, prefix, wants));
+    mirror.cursor = cursor;
+    if (update.isComplete || cursor.revision !== before?.revision) {
+      listener.update(update);
     }
-    this.#revision = revision;
   }
 
   #reportFailure(error: unknown): void {

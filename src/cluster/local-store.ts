@@ -62,6 +62,7 @@ const tables = ['state', 'leases', 'entries'] as const;
 export interface LocalCursor {
   readonly store: LocalStore;
   readonly changeId: number;
+  readonly revision: number;
 }
 
 /** Content of a file of the coordinator `local`, and the rules for changing it. No call waits for other processes. */
@@ -165,24 +166,8 @@ export class LocalStore implements Disposable {
           entries.push(entry);
         }
       }
-      return { update: { revision, isComplete, entries, deletedKeys }, cursor: { store: this, changeId } };
+      return { update: { revision, isComplete, entries, deletedKeys }, cursor: { store: this, changeId, revision } };
     });
-  }
-
-  /** Changes whenever anything under the prefix changes: changes raise the second number, deletions lower the first. */
-  trace(prefix: string): string {
-    const [row] = this.#current(() =>
-      this.#file.rows(
-        'SELECT count(*) AS entries, max(changed_revision) AS changed FROM entries WHERE key >= ? AND key < ?',
-        prefix,
-        prefix + lastCharacter,
-      ),
-    );
-    return `${row?.entries} ${row?.changed}`;
-  }
-
-  revision(): number {
-    return this.#current((revision) => revision);
   }
 
   commit(conditions: readonly CoordinatorCondition[], changes: readonly CoordinatorChange[]): CommitAnswer {

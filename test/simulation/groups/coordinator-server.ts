@@ -30,7 +30,6 @@ export class CoordinatorServer {
   readonly process = world;
   readonly #time: SimulatedTime;
   readonly #entries = new Map<string, CoordinatorEntry>();
-  readonly #watches = new Set<{ readonly prefix: string; readonly changed: () => void }>();
   readonly #subscriptions = new Set<Subscription>();
   #revision = 1;
   #downUntilMs = 0;
@@ -57,9 +56,6 @@ export class CoordinatorServer {
       for (const subscription of this.#subscriptions) {
         subscription.changedKeys = undefined;
         subscription.notify();
-      }
-      for (const { changed } of this.#watches) {
-        changed();
       }
     };
   }
@@ -109,11 +105,6 @@ export class CoordinatorServer {
       }
       notify();
     }
-    for (const { prefix, changed } of this.#watches) {
-      if (changes.some(({ key }) => key.startsWith(prefix))) {
-        changed();
-      }
-    }
   }
 
   /** Calls `notify` when the feed may have a new update. Its first update is there at once. */
@@ -140,12 +131,6 @@ export class CoordinatorServer {
       deletedKeys: keys.filter((key) => !this.#entries.has(key)),
     };
   }
-
-  watch(prefix: string, changed: () => void): Disposable {
-    const watch = { prefix, changed };
-    this.#watches.add(watch);
-    return { [Symbol.dispose]: () => void this.#watches.delete(watch) };
-  }
 }
 
 /** A coordinator whose calls are answered at once. */
@@ -167,7 +152,6 @@ export function directCoordinator(server: CoordinatorServer): Coordinator {
       queueMicrotask(deliver);
       return feed;
     },
-    watch: (prefix, { changed }) => server.watch(prefix, changed),
   };
   return calls as Coordinator;
 }

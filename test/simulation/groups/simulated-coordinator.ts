@@ -1,5 +1,5 @@
 import { checkCommit, checkKey } from '../../../src/cluster/coordinator.ts';
-import type { Coordinator, CoordinatorListener, MirrorListener, MirrorUpdate } from '../../../src/cluster/interface.ts';
+import type { Coordinator, MirrorListener, MirrorUpdate } from '../../../src/cluster/interface.ts';
 import { QuorateError } from '../../../src/errors/interface.ts';
 import type { SimulatedTime } from '../simulated-time.ts';
 import type { Calls, Endpoint } from './calls.ts';
@@ -89,37 +89,6 @@ export class SimulatedCoordinator implements Coordinator {
       [Symbol.dispose]: () => {
         isOver = true;
         feed[Symbol.dispose]();
-      },
-    };
-  }
-
-  watch(prefix: string, { changed }: CoordinatorListener): Disposable {
-    const { calls, time, onError } = this.#options;
-    let isOver = false;
-    const tell = () => {
-      try {
-        changed();
-      } catch (error) {
-        onError(error);
-      }
-    };
-    const notify = () => {
-      const { name, process } = this.#node;
-      if (isOver || process === undefined || !process.alive) {
-        return;
-      }
-      if (this.#server.isDown || calls.isCut(this.#server.name, name)) {
-        time.after(reconnectMs, process, notify);
-      } else {
-        time.after(calls.maxDelayMs / 2, process, () => !isOver && tell());
-      }
-    };
-    const watch = this.#server.watch(prefix, notify);
-    notify();
-    return {
-      [Symbol.dispose]: () => {
-        isOver = true;
-        watch[Symbol.dispose]();
       },
     };
   }

@@ -1,0 +1,54 @@
+import assert from 'node:assert/strict';
+import { mkdtempSync, rmSync } from 'node:fs';
+import os from 'node:os';
+import path from 'node:path';
+import { test } from 'node:test';
+import { createNodeRuntime } from '../runtime/interface.ts';
+import { maxCoordinatorEntries, maxPendingCalls } from './coordinator.ts';
+import { CoordinatorClient } from './coordinator-client.ts';
+import { continueAlone, moveGroups } from './group-recovery.ts';
+import { GroupStore } from './group-store.ts';
+import { LocalCoordinator } from './local-coordinator.ts';
+import type { GroupConfig, GroupMember } from './types.ts';
+
+const runtime = createNodeRuntime();
+
+async function coordinatorIn(directory: string): Promise<CoordinatorClient> {
+  return new CoordinatorClient(await LocalCoordinator.open({ directory, timeoutMs: 20_000 }, runtime), runtime);
+}
+
+function member(name: string): GroupMember {
+  const place = { nodeId: name, name, host: name, port: 1, httpUrl: '', zone: '' };
+  return { ...place, priority: 0, nofailover: false, nosync: false, witness: false, learner: false };
+}
+
+function configOf(database: string, members: readonly string[]): GroupConfig {
+  return {
+    database,
+    databaseId: '',
+    termBase: 0,
+    members: members.map(member),
+    acks: { level: { kind: 'quorum' }, whenShort: 'block', degradeAfterMs: 1_000, timeoutMs: 1_000 },
+    failover: { automatic: true, leaseMs: 1_000 },
+  };
+}
+
+test('more groups than a coordinator serves at once are moved, and recovered by one node', async (t) => {
+  const root = mkdtempSync(path.join(os.tmpdir(), 'quorate-group-recovery-'));
+  t.after(() => rmSync(root, { recursive: true, force: true }));
+  await using from = await coordinatorIn(path.join(root, 'from'));
+  await using to = await coordinatorIn(path.join(root, 'to'));
+  const count = Math.max(maxPendingCalls, maxCoordinatorEntries) + 100;
+  const names = Array.from({ length: count }, (_, index) => `tenant-${index}`).sort();
+  for (const name of names) {
+    await new GroupStore(from, name).create(configOf(name, ['one', 'two']), 'two');
+  }
+  assert.deepEqual(await moveGroups(from, to, runtime), names);
+
+  await new GroupStore(to, 'elsewhere').create(configOf('elsewhere', ['two']), 'two');
+  assert.deepEqual(await continueAlone(to, 'one'), { databases: names, lost: ['elsewhere'] });
+  for (const name of names) {
+    const { config, leader } = await new GroupStore(to, name).read();
+    assert.deepEqual([config?.members, leader], [[member('one')], undefined]);
+  }
+});
