@@ -269,7 +269,8 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
       nodeId,
       leads,
       role: local?.role ?? 'witness',
-      position: local?.position(),
+      // A stalled primary can neither win nor promise, so candidates must not wait for it.
+      position: leads === undefined && this.#term?.lease.isStalled ? undefined : local?.position(),
       hears: hasLeft ? undefined : heard,
       unusedMs: local === undefined ? Infinity : local.unusedMs(),
     };

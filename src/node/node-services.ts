@@ -82,8 +82,6 @@ export interface GroupsOfDatabases {
   closeRule(database: string): CloseRule | undefined;
   /** Whether the database is in a group whose primary sends heartbeats for it alone. */
   hasHeartbeat(database: string): boolean;
-  /** Whether the primary of the database's group waits for acknowledgements, and counts those of this node. */
-  isSyncReplica(database: string): boolean;
   /** Lets all members close a database whose primary is here, if none has used it for `unusedMs`. Returns whether they may. */
   becomeIdle(database: string, unusedMs: number): Promise<boolean>;
 }

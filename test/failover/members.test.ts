@@ -227,7 +227,7 @@ describe('members of every kind', () => {
       assert.deepEqual(ofGroup('preferred'), [other.term, 1, 0, 0, 3]);
       assert.deepEqual([value('role_hooks_dropped_total'), value('role_hooks_failed_total')], [0, 0]);
       assert.equal(value('groups'), Object.keys(groups).length);
-      assert.equal(value('coordinator_watches'), Object.keys(groups).length + 1);
+      assert.equal(value('coordinator_watches'), 1);
       assert.ok((value('coordinator_seconds_count', { call: 'list' }) ?? 0) > 0);
       assert.ok((value('coordinator_seconds_count', { call: 'commit' }) ?? 0) > 0);
       assert.ok((value('coordinator_watch_news_total') ?? 0) > 0);

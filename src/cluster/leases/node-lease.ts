@@ -268,9 +268,9 @@ export class NodeLease {
     if (isFailsafe !== this.#isFailsafe) {
       this.#isFailsafe = isFailsafe;
       const message = isFailsafe
-        ? 'the coordinator is unreachable; the primaries of this node continue because all members confirm them'
+        ? 'the coordinator is unreachable; this primary continues because all members confirm it'
         : 'the coordinator is reachable again';
-      this.#options.runtime.logger.warn({ error: reason?.message }, message);
+      this.#options.runtime.logger.warn({ groups: this.#holders.size, error: reason?.message }, message);
     }
   }
 

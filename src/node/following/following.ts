@@ -99,9 +99,7 @@ export class Following {
 
   get status(): ReplicatorStatus | undefined {
     const status = this.#sourceStatus();
-    // A waiting replica has no stream that says so, but its primary calls it before it commits.
-    const isAwaited = status?.state === 'idle' && this.#services.groups()?.isSyncReplica(this.#name) === true;
-    return status && { upstreamVersions: this.#upstreamVersions, ...status, isSync: status.isSync || isAwaited };
+    return status && { upstreamVersions: this.#upstreamVersions, ...status };
   }
 
   #sourceStatus(): ReplicatorStatus | undefined {

@@ -10,8 +10,6 @@ import type { OwnGroupsOptions } from './own-groups.ts';
 
 export interface GroupEntryContext
   extends Pick<OwnGroupsOptions, 'coordinator' | 'peers' | 'databases' | 'identity' | 'runtime' | 'self'> {
-  /** Runs an action exclusively: no other database of this node is prepared for its group meanwhile. */
-  readonly alone: (action: () => Promise<void>) => Promise<void>;
   /** Whether a node holds its lease; undefined if it uses none. */
   readonly isAlive: (nodeId: string) => boolean | undefined;
   /** Checks that the user of this request may copy the database from the primary. @throws QuorateError PERMISSION_DENIED */
@@ -32,7 +30,7 @@ interface Entry {
  * WRONG_ROLE if the replaced member is still running; UNAVAILABLE if no member answers; NODE_ID_IN_USE, WRONG_DATABASE, DISK_FULL …
  */
 export async function enterGroup(context: GroupEntryContext, request: wire.JoinGroupRequest): Promise<wire.Group> {
-  const { coordinator, databases, peers, alone } = context;
+  const { coordinator, databases, peers } = context;
   const { database: name } = request;
   const store = new GroupStore(coordinator, name);
   const { config, leader: lastLeader } = await store.read();
@@ -57,15 +55,13 @@ export async function enterGroup(context: GroupEntryContext, request: wire.JoinG
   const leaderId = group.leader || lastLeader?.nodeId;
   const leader = config.members.find(({ nodeId }) => nodeId === leaderId && nodeId !== remove) ?? contact;
   if (!member.witness) {
-    await alone(async () => {
-      try {
-        context.checkLeader(leader);
-        await prepareReplica(context, name, config, leader);
-      } catch (error) {
-        await takeBack(context, leader, { ...noChange, database: name, ...undo });
-        throw error;
-      }
-    });
+    try {
+      context.checkLeader(leader);
+      await prepareReplica(context, name, config, leader);
+    } catch (error) {
+      await takeBack(context, leader, { ...noChange, database: name, ...undo });
+      throw error;
+    }
   }
   return group;
 }

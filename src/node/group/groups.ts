@@ -205,13 +205,6 @@ export class Groups implements AsyncDisposable {
   }
 
   /** See `GroupsOfDatabases`. */
-  isSyncReplica(name: string): boolean {
-    const { config } = this.find(name) ?? {};
-    const own = config?.members.find(({ nodeId }) => nodeId === this.#options.identity.nodeId);
-    return own !== undefined && countsForAcks(own) && config?.acks.level.kind !== 'async';
-  }
-
-  /** See `GroupsOfDatabases`. */
   async becomeIdle(name: string, unusedMs: number): Promise<boolean> {
     return (await this.find(name)?.becomeIdle(unusedMs)) === true;
   }
@@ -439,9 +432,9 @@ export class Groups implements AsyncDisposable {
     await this.#coordination.announce();
     const checkLeader = (leader: GroupMember) =>
       isSysadmin || checkSharedUsers(this.#memberships.get(systemDatabaseName)?.config, leader);
-    const alone = (action: () => Promise<void>) => this.#own.alone(request.database, action);
-    const isAlive = (nodeId: string) => this.isAlive(nodeId);
-    const group = await enterGroup({ ...this.#options, alone, checkLeader, isAlive }, request);
+    const context = { ...this.#options, checkLeader, isAlive: (nodeId: string) => this.isAlive(nodeId) };
+    // `OwnGroups` would otherwise start the same copy as soon as the map lists this node.
+    const group = await this.#own.alone(request.database, () => enterGroup(context, request));
     this.#join(request.database).reload();
     return group;
   }

@@ -57,7 +57,7 @@ export class OwnGroups implements Disposable {
   readonly #due = { urgent: new Set<string>(), background: new Set<string>() };
   readonly #failed = new Set<string>();
   /** The last check or exclusive action of each database that has one running. */
-  readonly #running = new Map<string, Promise<void>>();
+  readonly #running = new Map<string, Promise<unknown>>();
   #checks = 0;
   /** For each database, the `versionOf` its group at the last check. */
   readonly #checked = new Map<string, string>();
@@ -96,12 +96,12 @@ export class OwnGroups implements Disposable {
   }
 
   /** Runs an action exclusively: the database is not prepared for its group meanwhile. */
-  async alone(name: string, action: () => Promise<void>): Promise<void> {
+  async alone<T>(name: string, action: () => Promise<T>): Promise<T> {
     const done = (this.#running.get(name) ?? Promise.resolve()).then(action);
     const settled = done.catch(() => {});
     this.#running.set(name, settled);
     try {
-      await done;
+      return await done;
     } finally {
       this.#running.get(name) === settled && this.#running.delete(name);
       this.#startChecks();
