@@ -76,3 +76,33 @@ test('a target that has a record on disk before its primary lacks nothing', asyn
   assert.equal(await lagOf(7, 5), 2);
   assert.equal(await lagOf(7, 8), 0);
 });
+
+test('a primary that leaves its group does not count as a holder, and resigns before writes continue', async () => {
+  const all = [...members, { ...members[0], nodeId: 'cleo', name: 'cleo' }];
+  const rules = { acks: { level: { kind: 'quorum' } }, failover: { leaseMs: 1_500 } };
+  const config = { database: 'shop', members: all, ...rules } as unknown as GroupConfig;
+  const steps: string[] = [];
+  const note = (step: string) => async () => void steps.push(step);
+  // The third member catches up after the first look at it.
+  let looks = 0;
+  const heldBy = (nodeId: string) => {
+    looks += Number(nodeId === 'cleo');
+    return nodeId === 'cleo' && looks === 1 ? 6 : 7;
+  };
+  const local = { heldBy, pauseWrites: async () => 7, configureAcks: note('acks'), resumeWrites: note('resume') };
+  const term = new PrimaryTerm(
+    {
+      store: { configure: note('configure') } as unknown as GroupStore,
+      local: local as unknown as MemberDatabase,
+      peers: {} as GroupPeers,
+      runtime: createNodeRuntime(nullLogger),
+      nodeId: 'anna',
+      lease: { changeDuration: () => {}, resign: note('resign') } as unknown as PrimaryLease,
+      config: () => config,
+    },
+    config,
+  );
+  await term.reconfigure({ config } as GroupState, (before) => ({ ...before, members: before.members.slice(1) }));
+  assert.ok(looks > 1, 'it has not waited for the third member');
+  assert.deepEqual(steps, ['configure', 'resign', 'resume']);
+});

@@ -126,7 +126,7 @@ export class PrimaryTerm {
   /**
    * Changes the group so that transactions acknowledged under the old rules are safe under the new ones: writes wait until enough
    * members of the new group have everything. Only then do candidates see the new group. Transactions that wait for a lost member
-   * need not be committed first: they commit once the group continues without it.
+   * need not be committed first: they commit once the group continues without it. A primary that no longer counts resigns.
    * @throws QuorateError INVALID_ARGUMENT; WAIT_TIMEOUT if the members do not catch up in time; LEASE_LOST
    */
   async reconfigure(state: GroupState, change: (config: GroupConfig) => GroupConfig): Promise<GroupConfig> {
@@ -143,7 +143,12 @@ export class PrimaryTerm {
       try {
         const txId = await local.pauseWrites(changeWaits.limitMs, 'logged');
         await this.#waitForHolders(next, txId);
-        await this.#configureAcks(await this.#configure(state, next));
+        if (this.#countsIn(next)) {
+          await this.#configureAcks(await this.#configure(state, next));
+        } else {
+          // Elections would assume one more holder of each write than this primary waits for.
+          await this.#configure(state, next).finally(() => this.resign().catch(() => {}));
+        }
       } finally {
         await local.resumeWrites();
       }
@@ -152,11 +157,17 @@ export class PrimaryTerm {
     return next;
   }
 
+  /** Whether the copy of this member counts for acknowledgements in a group. */
+  #countsIn({ members }: GroupConfig): boolean {
+    return members.some((member) => member.nodeId === this.#options.nodeId && countsForAcks(member));
+  }
+
   async #waitForHolders(next: GroupConfig, txId: number): Promise<void> {
     const { local, runtime, nodeId } = this.#options;
     const { holders } = promotionNumbers(next);
     const others = next.members.filter((member) => countsForAcks(member) && member.nodeId !== nodeId);
-    const held = () => others.filter((member) => local.heldBy(member.nodeId) >= txId).length + 1;
+    const own = this.#countsIn(next) ? 1 : 0;
+    const held = () => others.filter((member) => local.heldBy(member.nodeId) >= txId).length + own;
     if (!(await holdsInTime(runtime, changeWaits, () => held() >= holders))) {
       throw new QuorateError('WAIT_TIMEOUT', `only ${held()} of the required ${holders} members have caught up`, {
         hint: 'The group was not changed. Check the lag of its members: quorate status',

@@ -119,7 +119,9 @@ export class LocalMember implements MemberDatabase {
     if (replicatorStatus?.state !== 'streaming' || opened === undefined) {
       return undefined;
     }
-    return { term: opened.positions().term, ageMs: replicatorStatus.silenceMs };
+    const { term } = opened.positions();
+    // After a failed election, a candidate may still stream from a member that has promised it a term. That member is no primary.
+    return term < opened.leadership.promisedTerm ? undefined : { term, ageMs: replicatorStatus.silenceMs };
   }
 
   silentMs(): number {
