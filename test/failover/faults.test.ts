@@ -7,7 +7,15 @@ import { assertNoViolations, type HistoryRecorder, withHistory } from '../histor
 import type { ServerProcess } from '../server-process.ts';
 import { untilState } from '../until.ts';
 import { type GroupServers, startClusterNetwork } from './cluster-network.ts';
-import { GroupFixture, untilEqual, untilLeader } from './group-fixture.ts';
+import {
+  createItems,
+  database,
+  formGroup,
+  GroupFixture,
+  untilEqual,
+  untilGroup,
+  untilLeader,
+} from './group-fixture.ts';
 import { HistoryWorkload, judgeHistory, prepareHistory } from './history-workload.ts';
 import { LateLinks } from './late-links.ts';
 
@@ -18,26 +26,70 @@ const capacity = 20_000;
 /** Writes at a member without a primary end soon, so that its clients try again. */
 const shortWait = '--group-write-wait=1s';
 
-/** A group, the history of its clients, and the faults that are common to all networks. */
+/** A database that nobody has used for some seconds closes. */
+const fewOpen = ['--max-open-databases=1', '--min-open-databases=1'];
+
+/** Databases that close before a fault. The first opens again before the fault, the second after it. */
+const closing = ['reopened', 'idle'] as const;
+
+/** Groups, the history of their clients, and the faults that are common to all networks. */
 class Trial {
   readonly #fixture: GroupServers;
   readonly #servers: Map<string, ServerProcess>;
   readonly #recorder: HistoryRecorder;
+  readonly #databases: readonly string[];
   readonly workload: HistoryWorkload;
 
-  private constructor(fixture: GroupServers, servers: readonly ServerProcess[], recorder: HistoryRecorder) {
+  private constructor(
+    fixture: GroupServers,
+    servers: readonly ServerProcess[],
+    recorder: HistoryRecorder,
+    databases: readonly string[],
+  ) {
     this.#fixture = fixture;
     this.#servers = new Map(names.map((name, i) => [name, servers[i] as ServerProcess]));
     this.#recorder = recorder;
-    this.workload = new HistoryWorkload(recorder, names, (name) => this.server(name));
+    this.#databases = databases;
+    this.workload = new HistoryWorkload(recorder, names, (name) => this.server(name), databases);
   }
 
-  static async start(fixture: GroupServers, recorder: HistoryRecorder): Promise<Trial> {
+  /** @param more further databases, each with a group of the same members */
+  static async start(fixture: GroupServers, recorder: HistoryRecorder, more: readonly string[] = []): Promise<Trial> {
     const servers = await fixture.group(names);
-    await prepareHistory(servers[0] as ServerProcess);
-    const trial = new Trial(fixture, servers, recorder);
+    const [first] = servers as [ServerProcess];
+    const { groups } = await first.client();
+    const getsGroups = (await groups.list()).some(({ newDatabases }) => newDatabases);
+    for (const name of more) {
+      await createItems(first, name);
+      await (getsGroups
+        ? untilGroup(first, ({ members }) => members.every(({ learner }) => !learner), name)
+        : formGroup(servers, name));
+    }
+    const databases = [database, ...more];
+    await prepareHistory(first, databases);
+    const trial = new Trial(fixture, servers, recorder, databases);
     await trial.workload.more(30, names);
     return trial;
+  }
+
+  /** Lets the `closing` databases become idle on all members, with the primary that is about to fail. Then opens the first again. */
+  async closeAndReopen(): Promise<void> {
+    const { primary } = await this.roles();
+    const { groups } = await this.server(primary).client();
+    const { nodeId } = this.server(primary).ready;
+    for (const name of closing) {
+      const { leader } = await untilGroup(this.server(primary), (group) => group.leader !== '', name);
+      if (leader !== nodeId) {
+        await groups.switchover({ database: name, to: primary, dryRun: false });
+      }
+    }
+    await this.workload.more(10, names);
+    this.workload.use([database]);
+    for (const server of this.#servers.values()) {
+      await Promise.all(closing.map((name) => server.until(name, ({ state }) => state === 'idle')));
+    }
+    this.workload.use([database, closing[0]]);
+    await this.workload.more(10, names);
   }
 
   server(name: string): ServerProcess {
@@ -53,6 +105,7 @@ class Trial {
 
   /** Clients of the others go on, under another primary. */
   async replaced(primary: Name, others: readonly Name[], answers = 30): Promise<void> {
+    this.workload.use(this.#databases);
     const gone = this.server(primary).ready.nodeId;
     await untilLeader(
       others.map((name) => this.server(name)),
@@ -81,15 +134,20 @@ class Trial {
     const answered = () => this.#recorder.events.filter(({ type }) => type === 'ok').length;
     await untilState('there is enough to judge', () => answered() > 200);
     await this.workload.stop();
-    await untilEqual([...this.#servers.values()]);
-    assertNoViolations(await judgeHistory(this.#recorder, this.server('one')));
+    for (const name of this.#databases) {
+      await untilEqual([...this.#servers.values()], name);
+    }
+    assertNoViolations(await judgeHistory(this.#recorder, this.server('one'), this.#databases));
   }
 }
 
-test('what clients saw while a primary was killed and stopped is explained by one order', (t) =>
+test('what clients of open and idle databases saw while a primary was killed and stopped is explained by one order', (t) =>
   withHistory({ capacity }, async (recorder) => {
-    const trial = await Trial.start(new GroupFixture(t, undefined, () => ({ args: [shortWait] })), recorder);
+    const fixture = new GroupFixture(t, undefined, () => ({ args: [shortWait, ...fewOpen] }));
+    const trial = await Trial.start(fixture, recorder, closing);
+    await trial.closeAndReopen();
     await trial.kill();
+    await trial.closeAndReopen();
     await trial.stop();
     await trial.judge();
   }));
@@ -119,9 +177,10 @@ const skip = missing === false ? false : `${missing}; a primary is killed and st
 
 test('what clients saw while a primary was cut off and packets were lost is explained by one order', { skip }, (t) =>
   withHistory({ capacity }, async (recorder) => {
-    const { network, fixture } = await startClusterNetwork(t, names, [shortWait]);
-    const trial = await Trial.start(fixture, recorder);
+    const { network, fixture } = await startClusterNetwork(t, names, [shortWait, ...fewOpen]);
+    const trial = await Trial.start(fixture, recorder, closing);
 
+    await trial.closeAndReopen();
     const { primary, others } = await trial.roles();
     network.isolate(primary);
     await trial.replaced(primary, others);
