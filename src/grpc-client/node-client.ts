@@ -74,6 +74,7 @@ const channelOptions: ChannelOptions & ClientOptions = {
   'grpc.max_send_message_length': -1,
   'grpc.keepalive_time_ms': 20_000,
   'grpc.keepalive_timeout_ms': 10_000,
+  'grpc.enable_channelz': 0,
 };
 
 export interface NodeClientOptions {

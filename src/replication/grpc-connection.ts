@@ -26,6 +26,7 @@ const channelOptions: ChannelOptions = {
   'grpc.max_receive_message_length': 16 * 1024 * 1024,
   'grpc-node.flow_control_window': 4 * 1024 * 1024,
   'grpc.enable_retries': 0,
+  'grpc.enable_channelz': 0,
   // Each channel has its own connection, so that the backoff of one does not delay others.
   'grpc.use_local_subchannel_pool': 1,
 };

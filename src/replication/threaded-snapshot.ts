@@ -2,7 +2,7 @@ import { on } from 'node:events';
 import { Worker } from 'node:worker_threads';
 import { QuorateError, type SerializedError } from '../errors/interface.ts';
 import { decodeSnapshotMessage, type ExportSnapshotResponse } from '../proto/interface.ts';
-import { createNodeRuntime, siblingModule, type Timer } from '../runtime/interface.ts';
+import { createNodeRuntime, SpareThreads, siblingModule } from '../runtime/interface.ts';
 import type { ConnectionSecurity } from '../tls/interface.ts';
 
 /** Start parameters of a thread that receives a snapshot. */
@@ -28,32 +28,15 @@ const entry = siblingModule('snapshot-thread', import.meta.url);
 /** How long a thread waits for the next snapshot, in milliseconds: starting one takes longer than copying a small database. */
 const idleMs = 5_000;
 
-/** The threads that wait, each with the timer that ends it. */
-const idle = new Map<Worker, Timer>();
-
-function takeThread(): Worker {
-  for (const [waiting, timer] of idle) {
-    timer.cancel();
-    idle.delete(waiting);
-    waiting.ref();
-    return waiting;
-  }
-  const worker = new Worker(entry, { name: 'quorate snapshot' });
-  worker.on('exit', () => idle.delete(worker));
-  // `receiveSnapshot` handles the error.
-  worker.on('error', () => {});
-  return worker;
-}
+const threads = new SpareThreads(() => new Worker(entry, { name: 'quorate snapshot' }), idleMs);
 
 /** Keeps a thread for the next snapshot. @param ended resolves when its stream is closed */
-function keepThread(worker: Worker, ended: Promise<void>): void {
+async function keepThread(worker: Worker, ended: Promise<void>): Promise<void> {
   worker.unref();
-  const end = () => {
-    idle.delete(worker);
-    void worker.terminate();
-  };
-  const timer = createNodeRuntime().timers.after(idleMs, end);
-  void ended.then(() => idle.set(worker, timer));
+  const timer = createNodeRuntime().timers.after(idleMs, () => void worker.terminate());
+  await ended;
+  timer.cancel();
+  threads.keep(worker);
 }
 
 /**
@@ -66,7 +49,7 @@ export async function* receiveSnapshot(
   call: SnapshotDownload,
   signal: AbortSignal,
 ): AsyncGenerator<ExportSnapshotResponse> {
-  const worker = takeThread();
+  const worker = threads.take();
   const ended = Promise.withResolvers<void>();
   const listen = (news: SnapshotEvent) => ('bytes' in news ? undefined : ended.resolve());
   worker.on('message', listen);
@@ -98,7 +81,7 @@ export async function* receiveSnapshot(
     // The reader of the last message does not wait until the stream is closed.
     if (isComplete) {
       worker.postMessage('taken');
-      keepThread(
+      void keepThread(
         worker,
         ended.promise.then(() => void worker.off('message', listen)),
       );

@@ -44,6 +44,7 @@ export {
   SimulatedFileSystem,
   type SimulatedOperation,
 } from './simulation.ts';
+export { SpareThreads } from './spare-threads.ts';
 export {
   FileArchive,
   type FileArchiveEntry,

@@ -17,7 +17,7 @@ export { hasStreamedChanges, type RecordChange, restartAdvice, type StreamedTabl
 export { consumersTableSql, endedSession, forgetConsumerSql, sessionIdLength } from './consumers-table.ts';
 export { isCompaction } from './files/compaction.ts';
 export type { CheckpointMode, CheckpointResult } from './files/database-file.ts';
-export { checkpointFile, contentSizeSql, requireNodeFeatures } from './files/database-file.ts';
+export { checkpointFile, contentSizeSql, keepWal, requireNodeFeatures } from './files/database-file.ts';
 export { placeDatabaseFile, removeDatabaseFile, requireFreePath } from './files/file-placement.ts';
 export { MemoryConnection } from './files/memory-connection.ts';
 export {

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
-import { copyFileSync, existsSync, rmSync } from 'node:fs';
+import { copyFileSync, existsSync, fstatSync, rmSync } from 'node:fs';
+import { open } from 'node:fs/promises';
 import { test } from 'node:test';
 import { catchUp, hasCode, primarySettings, replicaSettings, shown, TestFolder } from '../../../test/test-database.ts';
 import { decodeRecords } from '../../log/interface.ts';
@@ -310,4 +311,20 @@ test('a snapshot from a primary of a lower term is not installed after a promise
   await assert.rejects(member.inbox.begin(lease.header, 0, 1), hasCode('STALE_TERM'));
   assert.deepEqual([member.positions().tip, member.positions().applied], [1, 1]);
   await member.inbox.pause();
+});
+
+test('a change of the role does not checkpoint and delete the WAL, but closing right afterwards does', async () => {
+  using folder = new TestFolder();
+  await using pair = await Pair.open(folder);
+  const walPath = `${pair.member.filePath}-wal`;
+  await using wal = await open(walPath);
+  await pair.member.leadership.lead({
+    term: 2,
+    candidate: 'member',
+    acks: defaultAckSettings,
+    leaseUntilMs: undefined,
+  });
+  assert.equal(fstatSync(wal.fd).nlink, 1);
+  await pair.member[Symbol.asyncDispose]();
+  assert.equal(existsSync(walPath), false);
 });

@@ -1,13 +1,13 @@
-/** Entry of the thread that holds one pinned snapshot and reads it for comparisons. */
-import { parentPort, workerData } from 'node:worker_threads';
+/** Entry of the thread that holds one pinned snapshot at a time and reads it for comparisons. */
+import { parentPort } from 'node:worker_threads';
 import { asQuorateError, assertInvariant } from '../../errors/interface.ts';
 import { lowerThreadPriority } from '../../runtime/interface.ts';
 import { type PinnedSnapshot, SnapshotConnection } from '../../sqlite/interface.ts';
-import type { VerificationAnswer, VerificationRequest, VerificationStart } from './verifications.ts';
+import type { VerificationAnswer, VerificationRequest } from './verifications.ts';
 
 assertInvariant(parentPort !== null, 'this file runs in a worker thread');
 const port = parentPort;
-const { file } = workerData as VerificationStart;
+let isSmall = false;
 let connection: SnapshotConnection | undefined;
 let snapshot: PinnedSnapshot | undefined;
 
@@ -19,7 +19,8 @@ function pinned(): PinnedSnapshot {
 function answer(message: VerificationRequest): unknown {
   switch (message.call) {
     case 'open':
-      connection = SnapshotConnection.open(file);
+      isSmall = message.start.isSmall;
+      connection = SnapshotConnection.open(message.start.file);
       return undefined;
     case 'pin':
       assertInvariant(connection !== undefined, 'the file was opened before');
@@ -27,7 +28,8 @@ function answer(message: VerificationRequest): unknown {
       return snapshot.txId;
     case 'close':
       connection?.[Symbol.dispose]();
-      port.close();
+      connection = undefined;
+      snapshot = undefined;
       return undefined;
     case 'digest':
       return pinned().digest();
@@ -50,7 +52,7 @@ port.on('message', (message: VerificationRequest) => {
     reply = { id: message.id, error: asQuorateError(error).serialize() };
   }
   port.postMessage(reply);
-  if (message.call === 'pin') {
+  if (message.call === 'pin' && !isSmall) {
     // The writer was blocked until now; from here on, writers and readers have priority.
     lowerThreadPriority();
   }

@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict';
+import { existsSync } from 'node:fs';
 import { DatabaseSync } from 'node:sqlite';
 import { test } from 'node:test';
 import { catchUp, hasCode, primarySettings, replicaSettings, TestFolder } from '../../../test/test-database.ts';
@@ -142,4 +143,20 @@ test('a marker that arrives while the database is closing is ignored', async () 
   // A rejection that nobody handles would end the server, and fails this test.
   verifications.reached({ marker, txId: 7 });
   await new Promise(setImmediate);
+});
+
+test('small databases are verified one after the other on the same thread, which keeps none of their files open', async (t) => {
+  using folder = new TestFolder();
+  await using one = await filled(folder);
+  await using other = await Database.create(folder.context('other'), primarySettings);
+  const { digest } = await one.verifications.digest();
+  const started = t.mock.fn();
+  process.on('worker', started);
+  t.after(() => process.off('worker', started));
+  assert.notDeepEqual((await other.verifications.digest()).digest, digest);
+  assert.deepEqual((await one.verifications.digest()).digest, digest);
+  assert.equal(started.mock.callCount(), 0);
+  await one[Symbol.asyncDispose]();
+  // Only the last connection deletes the WAL.
+  assert.equal(existsSync(`${one.filePath}-wal`), false);
 });

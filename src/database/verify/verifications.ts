@@ -1,6 +1,6 @@
 import { Worker } from 'node:worker_threads';
 import { asQuorateError, QuorateError, type SerializedError } from '../../errors/interface.ts';
-import { type Runtime, Schedule, siblingModule } from '../../runtime/interface.ts';
+import { type Runtime, Schedule, SpareThreads, siblingModule } from '../../runtime/interface.ts';
 import type {
   KeyRange,
   LogicalDigest,
@@ -24,6 +24,15 @@ const idleTimeoutMs = 60_000;
 
 /** Maximum time that a snapshot stays pinned, in milliseconds. */
 const totalTimeoutMs = 60 * 60_000;
+
+/**
+ * A database up to this size, in bytes, is read at normal priority. Its thread can then serve the next verification, whereas a lowered
+ * priority is permanent, and would keep the next writer waiting at its marker.
+ */
+const smallBytes = 4 * 1024 * 1024;
+
+/** How long such a thread is kept, in milliseconds. A server with many replicas compares one every few seconds. */
+const spareThreadMs = 15_000;
 
 interface VerificationsOptions {
   readonly runtime: Runtime;
@@ -79,7 +88,7 @@ export class Verifications implements AsyncDisposable {
     }
     this.#starting += 1;
     try {
-      const thread = await SnapshotThread.start({ file: this.#options.file() });
+      const thread = await SnapshotThread.start(this.#start());
       if (this.#running.has(marker) || this.#closed) {
         await thread[Symbol.asyncDispose]();
         throw new QuorateError('CANCELLED', `${this.#options.name} is closing, or would be compared with itself`);
@@ -89,6 +98,12 @@ export class Verifications implements AsyncDisposable {
       this.#starting -= 1;
     }
     await this.#options.client().call('awaitMarker', marker);
+  }
+
+  #start(): VerificationStart {
+    const { files } = this.#options.runtime;
+    const file = this.#options.file();
+    return { file, isSmall: files.fileSizeSync(file) + files.fileSizeSync(`${file}-wal`) <= smallBytes };
   }
 
   #verification(marker: string, thread: SnapshotThread): Verification {
@@ -179,7 +194,7 @@ export class Verifications implements AsyncDisposable {
   }
 
   /**
-   * SHA-256 of the newest content, computed at low priority.
+   * SHA-256 of the newest content, computed on a thread of its own.
    * @throws QuorateError CANCELLED when the database is closed or SQLite's WAL becomes too long meanwhile; OVERLOADED …
    */
   async digest(): Promise<LogicalDigest> {
@@ -264,7 +279,7 @@ export class Verifications implements AsyncDisposable {
     this.#running.delete(marker);
     if (verification !== undefined) {
       verification.schedule[Symbol.dispose]();
-      verification.pinned.reject(new QuorateError('CANCELLED', 'the verification was cancelled'));
+      verification.pinned.reject(cancelled());
       this.#release(marker);
       await verification.thread[Symbol.asyncDispose]();
     }
@@ -283,30 +298,31 @@ interface Waiting {
 
 const entry = siblingModule('verification-thread', import.meta.url);
 
+const threads = new SpareThreads(() => new Worker(entry, { name: 'quorate verification' }), spareThreadMs);
+
 /** Client of a thread that holds one pinned snapshot. Bytes from it are plain Uint8Arrays. */
 class SnapshotThread implements AsyncDisposable {
   readonly #worker: Worker;
   readonly #waiting = new Map<number, Waiting>();
-  readonly #exited = Promise.withResolvers<void>();
+  readonly #mayBeKept: boolean;
   #nextId = 1;
   #failure: QuorateError | undefined;
 
-  private constructor(worker: Worker) {
+  readonly #onMessage = (answer: VerificationAnswer) => this.#receive(answer);
+  readonly #onError = (error: unknown) => this.#fail(asQuorateError(error));
+  readonly #onExit = () => this.#fail(cancelled());
+
+  private constructor(worker: Worker, { isSmall }: VerificationStart) {
     this.#worker = worker;
-    worker.on('message', (answer: VerificationAnswer) => this.#receive(answer));
-    worker.on('error', (error) => this.#fail(asQuorateError(error)));
-    worker.on('exit', () => {
-      this.#fail(new QuorateError('CANCELLED', 'the verification was cancelled'));
-      this.#exited.resolve();
-    });
+    this.#mayBeKept = isSmall;
+    worker.on('message', this.#onMessage).on('error', this.#onError).on('exit', this.#onExit);
   }
 
   /** Resolves when the thread has opened the file, so that pinning takes only two messages. */
   static async start(start: VerificationStart): Promise<SnapshotThread> {
-    const worker = new Worker(entry, { workerData: start, name: 'quorate verification' });
-    const thread = new SnapshotThread(worker);
+    const thread = new SnapshotThread(threads.take(), start);
     try {
-      await thread.#request((id) => ({ id, call: 'open' }));
+      await thread.#request((id) => ({ id, call: 'open', start }));
       return thread;
     } catch (error) {
       await thread[Symbol.asyncDispose]();
@@ -361,11 +377,24 @@ class SnapshotThread implements AsyncDisposable {
 
   /** Closes the snapshot after the current request. */
   async [Symbol.asyncDispose](): Promise<void> {
-    if (this.#failure === undefined) {
-      this.#worker.postMessage({ id: 0, call: 'close' });
+    const closing = this.#request((id) => ({ id, call: 'close' }));
+    // The thread may serve another database next, so it must get no further request from here.
+    this.#failure ??= cancelled();
+    const isClosed = await closing.then(
+      () => true,
+      () => false,
+    );
+    if (isClosed && this.#mayBeKept) {
+      this.#worker.off('message', this.#onMessage).off('error', this.#onError).off('exit', this.#onExit);
+      threads.keep(this.#worker);
+    } else {
+      await this.#worker.terminate();
     }
-    await this.#exited.promise;
   }
+}
+
+function cancelled(): QuorateError {
+  return new QuorateError('CANCELLED', 'the verification was cancelled');
 }
 
 /** Requests to a pinned snapshot, and their answers. */
@@ -380,10 +409,11 @@ export type SnapshotCall = keyof SnapshotCalls;
 
 /**
  * Requests to a verification thread. `open` prepares as much as possible, `pin` pins the snapshot, `digest` computes the next part of
- * its digest, `close` ends the thread.
+ * its digest, `close` closes the file.
  */
 export type VerificationRequest =
-  | { readonly id: number; readonly call: 'open' | 'pin' | 'digest' | 'close' }
+  | { readonly id: number; readonly call: 'open'; readonly start: VerificationStart }
+  | { readonly id: number; readonly call: 'pin' | 'digest' | 'close' }
   | {
       [K in SnapshotCall]: { readonly id: number; readonly call: K; readonly request: SnapshotCalls[K]['request'] };
     }[SnapshotCall];
@@ -392,7 +422,9 @@ export type VerificationAnswer =
   | { readonly id: number; readonly value: unknown }
   | { readonly id: number; readonly error: SerializedError };
 
-export interface VerificationStart {
+interface VerificationStart {
   /** The SQLite file. */
   readonly file: string;
+  /** Whether the thread keeps its priority. */
+  readonly isSmall: boolean;
 }

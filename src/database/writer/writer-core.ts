@@ -2,7 +2,7 @@ import path from 'node:path';
 import { asQuorateError, type QuorateError } from '../../errors/interface.ts';
 import type { TransactionLog } from '../../log/interface.ts';
 import { type Runtime, Schedule } from '../../runtime/interface.ts';
-import type { ProgramFunction, Statement, StatementResult } from '../../sqlite/interface.ts';
+import { keepWal, type ProgramFunction, type Statement, type StatementResult } from '../../sqlite/interface.ts';
 import { sqlitePath } from '../database-files.ts';
 import { DiskFloor } from '../disk-floor.ts';
 import { LogRetention } from '../export/log-retention.ts';
@@ -47,6 +47,9 @@ const preparationBytes = 1024 * 1024;
 /** How often the log of an idle database is checked for old segments, in milliseconds. */
 const idleRetentionMs = 60_000;
 
+/** How long the WAL is kept after a change of the role, in milliseconds. An election changes the role several times in a row. */
+const keptWalMs = 2_000;
+
 /** A handler returns the answer. If the answer comes later, it returns a function that gets the call. */
 type CallHandlers = {
   readonly [K in WriterCall]: (
@@ -79,6 +82,7 @@ export class WriterCore {
   /** The last transaction for whose acknowledgements this thread has blocked. */
   #awaitedTxId: number | undefined;
   #stopped = false;
+  #keptWal: Disposable | undefined;
   readonly #idle: Schedule;
   readonly #handover: Handover;
   readonly #retention: LogRetention;
@@ -316,6 +320,7 @@ export class WriterCore {
 
   /** Switches to the content in another folder. */
   #setContent(directory: string, content: number, role: RoleSettings): void {
+    this.#releaseWal();
     this.#role?.close();
     this.#role = undefined;
     // After closing the role, whose connection would otherwise be the last one and write to the file.
@@ -349,6 +354,7 @@ export class WriterCore {
   #takeRole(settings: RoleSettings): void {
     this.#checkpoints.end();
     this.#direct.close();
+    this.#keepWal();
     this.#role?.close(steppedDown());
     this.#role = undefined;
     this.#services.markers.clear();
@@ -363,12 +369,26 @@ export class WriterCore {
     }
   }
 
+  /** A WAL is not kept if it may be torn, or if the disk is nearly full and closing frees its space. */
+  #keepWal(): void {
+    if (this.#role !== undefined && this.#log !== undefined && !this.#floor.isNear && !this.#checkpoints.isWalTorn) {
+      this.#keptWal ??= keepWal(this.#services.file());
+      this.#idle.after(keptWalMs, () => this.#releaseWal(), 'wal');
+    }
+  }
+
+  #releaseWal(): void {
+    this.#keptWal?.[Symbol.dispose]();
+    this.#keptWal = undefined;
+  }
+
   /** Leaves the database without a role; `setRole` opens it again, which also restores its triggers. */
   #repairPrimary(request: RepairRequest): RepairReport {
     const { runtime, start, file } = this.#services;
     const role = this.#as(PrimaryRole);
     this.#checkpoints.end();
     this.#direct.close();
+    this.#releaseWal();
     role.close(steppedDown());
     this.#role = undefined;
     const directory = path.dirname(start.directory);
@@ -532,6 +552,7 @@ export class WriterCore {
     this.#storage.end();
     this.#feeds.closeAll();
     this.#direct.close();
+    this.#releaseWal();
     this.#freeze.close();
     this.#role?.close();
     this.#log?.close(isTaken);

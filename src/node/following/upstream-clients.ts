@@ -27,7 +27,7 @@ interface UpstreamConnection extends WriterConnection {
 /** Sends requests other than replication to the upstreams of replicas, with the same credentials. */
 export class UpstreamClients {
   readonly #options: UpstreamClientsOptions;
-  /** For forwarded writes, which would otherwise each set up a channel. */
+  /** For forwarded writes and other single requests, which would otherwise each set up a channel. */
   readonly #connections: ConnectionPool;
 
   constructor(options: UpstreamClientsOptions) {
@@ -40,7 +40,7 @@ export class UpstreamClients {
    * @throws QuorateError WRONG_ROLE without an upstream; UNAUTHENTICATED, UNAVAILABLE …
    */
   async use<T>(database: Replica, action: (client: NodeClient, name: string) => Promise<T>): Promise<T> {
-    const connection = await this.connect(database);
+    const connection = await this.#connect(this.#upstreamOf(database), this.#connections);
     using client = connection.client;
     try {
       return await action(client, connection.database);

@@ -164,6 +164,21 @@ export function checkpointFile(path: string): void {
 }
 
 /**
+ * Keeps the WAL of a file while its other connections are closed and opened again. The last connection to close would checkpoint and
+ * delete it, and the next one would create it, with several fsyncs. Returns undefined if the file cannot be read; opening it tells why.
+ */
+export function keepWal(path: string): Disposable | undefined {
+  try {
+    return opened(openDatabaseFile(path), (db) => {
+      db.exec('PRAGMA schema_version');
+      return db;
+    });
+  } catch {
+    return undefined;
+  }
+}
+
+/**
  * Reports of SQLite's check about rows that are older than a constraint or a column type. They are valid: SQLite can read them,
  * and only applies constraints to new values (https://www.sqlite.org/pragma.html#pragma_integrity_check).
  */
