@@ -2,10 +2,12 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { type AddressInfo, createServer } from 'node:net';
 import { type TestContext, test } from 'node:test';
-import { type Channel, connectivityState, Server, ServerCredentials } from '@grpc/grpc-js';
+import { type Channel, connectivityState, Server, ServerCredentials, type ServerDuplexStream } from '@grpc/grpc-js';
+import { type ExportTxRequest, type ExportTxResponse, ReplicationService } from '../proto/interface.ts';
 import { createNodeRuntime } from '../runtime/interface.ts';
 import { ConnectionPool, maxConnectionCalls } from './connection-pool.ts';
 import { upstreamChannel } from './grpc-connection.ts';
+import { GrpcReplicationTransport } from './grpc-transport.ts';
 
 function poolFor(port: number) {
   const time = { nowMs: 0 };
@@ -70,4 +72,77 @@ test('an attempt to connect that gets no answer does not hold up later calls', a
   for (const { channel } of taken) {
     channel.close();
   }
+});
+
+/** An upstream that answers each acknowledgement with a message of `durableTxId` bytes, and streams to it on one connection. */
+async function sharedConnection(t: TestContext) {
+  const { server, port } = await startServer(t);
+  const peers = new Set<string>();
+  const exportTx = (call: ServerDuplexStream<ExportTxRequest, ExportTxResponse>) => {
+    peers.add(call.getPeer());
+    call.on('end', () => call.end());
+    call.on('data', ({ message }: ExportTxRequest) => {
+      const records = Buffer.alloc(message?.$case === 'acknowledgement' ? message.value.durableTxId : 0);
+      const value = { records, more: false, commitTxId: 0, traces: [], compressed: false };
+      call.write({ message: { $case: 'records', value } });
+    });
+  };
+  server.addService(ReplicationService, { exportTx });
+  const { clock, timers } = createNodeRuntime();
+  // Time stands still, so that a slow handshake does not lead to a second connection.
+  const connections = new ConnectionPool({ clock: { ...clock, monotonicMs: () => 0 }, timers });
+  const tokens = { get: async () => 'token', refused: () => {} };
+  const transport = new GrpcReplicationTransport({ clock, refusedRetryMs: 1, tokens, connections });
+  const open = () => {
+    let answer = Promise.withResolvers<unknown>();
+    const listener = {
+      onMessage: () => answer.resolve(0),
+      onDrain: () => {},
+      onEnd: (error: unknown) => answer.reject(error),
+    };
+    const stream = transport.openExport(
+      { host: '127.0.0.1', port, database: '', username: '', password: '' },
+      listener,
+    );
+    const request = (bytes: number) =>
+      stream.send({ message: { $case: 'acknowledgement', value: { durableTxId: bytes, appliedTxId: 0 } } });
+    const receive = (bytes: number) => {
+      answer = Promise.withResolvers();
+      request(bytes);
+      return answer.promise;
+    };
+    return { stream, request, receive };
+  };
+  return { peers, open };
+}
+
+test('a replica that stops reading does not hold up others on its connection', async (t) => {
+  const { peers, open } = await sharedConnection(t);
+  const paused = open();
+  const other = open();
+  await paused.receive(1);
+  paused.stream.pause();
+  for (let i = 0; i < 48; i += 1) {
+    paused.request(1024 * 1024);
+    await other.receive(1024 * 1024);
+  }
+  assert.equal(peers.size, 1);
+  paused.stream.end();
+  other.stream.end();
+});
+
+test('replicas that end their streams in quick succession do not make the upstream close the connection', async (t) => {
+  const { peers, open } = await sharedConnection(t);
+  const lasting = open();
+  const brief = async () => {
+    const { stream, receive } = open();
+    await receive(1);
+    stream.end();
+  };
+  for (let round = 0; round < 40; round += 1) {
+    await Promise.all(Array.from({ length: 50 }, brief));
+  }
+  await lasting.receive(1);
+  assert.equal(peers.size, 1);
+  lasting.stream.end();
 });

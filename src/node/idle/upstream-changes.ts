@@ -153,8 +153,9 @@ export class UpstreamChanges implements ChannelListener<AwaitChangesResponse>, D
     if (this.#channel === undefined && !this.#isPausing && !this.#schedule.hasEnded) {
       this.#unnamed = [...this.#waiting.keys()];
       this.#channel = this.#options.transport.openChanges(this.#upstream, this);
-      this.#channel.send({ replicas: [], ended: [], streamId: this.streams.streamId });
       this.#name();
+      // Last, because the upstream answers this at once, and each answer confirms that the waiting replicas are current.
+      this.#channel.send({ replicas: [], ended: [], streamId: this.streams.streamId });
       this.#watch();
     }
   }

@@ -27,7 +27,7 @@ export interface AwaitChangesRequest {
   replicas: WaitingReplica[];
   /** Numbers of replicas that no longer wait. */
   ended: number[];
-  /** In the first message: a random name of this stream, at most 64 characters, to which `ExportStart.coalescing` refers. */
+  /** Sent once: a random name of this stream, at most 64 characters, to which `ExportStart.coalescing` refers. It is answered at once. */
   streamId?: string | undefined;
 }
 
