@@ -2,7 +2,10 @@
 import assert from 'node:assert/strict';
 import path from 'node:path';
 import { test } from 'node:test';
+import { GroupStore } from '../../src/cluster/interface.ts';
+import { LocalCoordinator } from '../../src/cluster/local-coordinator.ts';
 import type { ChangeGroupRequest, Group, GroupMember } from '../../src/proto/interface.ts';
+import { createNodeRuntime } from '../../src/runtime/interface.ts';
 import {
   assertKept,
   command,
@@ -17,7 +20,7 @@ import {
 } from '../failover/group-fixture.ts';
 import { assertInTime } from '../failures.ts';
 import { follow, ServerFixture, type ServerProcess, streams, type TestScope } from '../server-process.ts';
-import { eventually } from '../until.ts';
+import { eventually, patienceMs, untilState } from '../until.ts';
 import { type Release, releaseMissing, releases, unpackRelease } from './released-version.ts';
 
 const names = ['one', 'two', 'three'] as const;
@@ -26,6 +29,8 @@ type Name = (typeof names)[number];
 const leaseMs = 3_000;
 /** Leases that may pass until writes continue after a failover, on a busy machine. */
 const failoverLeases = 5;
+
+const fewOpen = ['--max-open-databases=1', '--min-open-databases=1'];
 
 const noChange: ChangeGroupRequest = { database, remove: '', clearMaxLag: false, leaseMs: 0 };
 
@@ -37,13 +42,16 @@ class Cluster {
 
   /**
    * @param upgraded nodes that have the version of this clone from the beginning
-   * @param flags of nodes with this version
+   * @param flags about open databases
    */
   constructor(t: TestScope, release: Release, upgraded: readonly Name[] = [], flags: readonly string[] = []) {
     this.#upgraded = new Set(upgraded);
     let command: readonly string[] = [];
     const { args = [] } = patientWrites();
-    const place = (name: string) => (this.#upgraded.has(name) ? { args: [...args, ...flags] } : { args, command });
+    // The first version closes no databases.
+    const releaseFlags = release === releases[0] ? [] : flags;
+    const place = (name: string) =>
+      this.#upgraded.has(name) ? { args: [...args, ...flags] } : { args: [...args, ...releaseFlags], command };
     this.#fixture = new GroupFixture(t, undefined, place);
     command = unpackRelease(path.join(this.#fixture.root, 'release'), release);
   }
@@ -69,8 +77,8 @@ class Cluster {
   }
 
   /** Starts a node at another address than before. */
-  async restart(name: Name): Promise<void> {
-    this.#servers.set(name, await this.#fixture.start(name));
+  async restart(name: Name, ...flags: string[]): Promise<void> {
+    this.#servers.set(name, await this.#fixture.start(name, ...flags));
   }
 
   /** Starts a node that has stopped with the version of this clone. */
@@ -78,6 +86,25 @@ class Cluster {
     this.#upgraded.add(name);
     await this.restart(name);
     await this.untilWhole(database);
+  }
+
+  /** Starts a node that has stopped with the earlier version again. */
+  async downgrade(name: Name): Promise<void> {
+    this.#upgraded.delete(name);
+    await this.restart(name);
+    await this.untilWhole(database);
+  }
+
+  /** Whether the coordinator shows that the primary of a database has the lease of its node. */
+  async hasNodeLease(name: string): Promise<boolean> {
+    const options = { directory: path.join(this.#fixture.root, 'coordinator'), timeoutMs: patienceMs };
+    await using coordinator = await LocalCoordinator.open(options, createNodeRuntime());
+    const { leader } = await new GroupStore(coordinator, name).read();
+    return leader?.lease !== undefined;
+  }
+
+  async untilIdle(name: string, members: readonly Name[] = names): Promise<void> {
+    await Promise.all(members.map((member) => this.get(member).until(name, ({ state }) => state === 'idle')));
   }
 
   /** Waits until all members have a database and are known at their addresses. */
@@ -106,8 +133,16 @@ for (const release of releases) {
   test(`a cluster is upgraded from ${release.slice(0, 7)} under load, and whoever is primary may fail`, {
     skip: releaseMissing,
   }, async (t) => {
-    const cluster = new Cluster(t, release);
+    const cluster = new Cluster(t, release, [], fewOpen);
     await cluster.start();
+    // Nobody uses these while nodes are upgraded. The old node that stays longest is no member of the second.
+    for (const name of ['rare', 'pair']) {
+      await createItems(cluster.get('one'), name);
+      await cluster.untilWhole(name);
+    }
+    await (await cluster.get('one').client()).groups.leave({ database: 'pair', member: 'two' });
+    const insert = (name: Name, into: string) =>
+      cluster.get(name).execute(into, `INSERT INTO items (name) VALUES ('${name}')`);
     // It stays at one node until that node is upgraded.
     let served: Name = 'two';
     const execute: ServerProcess['execute'] = (...statements) => cluster.get(served).execute(...statements);
@@ -151,7 +186,26 @@ for (const release of releases) {
     assert.deepEqual(release === releases[0] ? [] : await remove(), []);
     served = 'three';
     await cluster.get('two').stop();
+
+    // A group waits for its own members only, also for one that is away and returns with its old version.
+    await insert('three', 'pair');
+    await untilState('a group of upgraded nodes has a node lease', () => cluster.hasNodeLease('pair'));
+    await insert('one', 'rare');
+    await writer.more(10);
+    assert.deepEqual([await cluster.hasNodeLease(database), await cluster.hasNodeLease('rare')], [false, false]);
+    await cluster.untilIdle('rare', ['one', 'three']);
+    await cluster.restart('two');
+    await insert('two', 'rare');
+    await migrate('two');
+    await cluster.get('two').stop();
+    await writer.more(10);
+
     await cluster.upgrade('two');
+    await untilState('the group has a node lease', () => cluster.hasNodeLease(database));
+    await insert('three', 'rare');
+    await untilState('a group that was idle has a node lease', () => cluster.hasNodeLease('rare'));
+    await untilEqual(cluster.all, 'rare');
+    assert.deepEqual(await cluster.get('two').query('rare', 'SELECT name FROM items'), [['one'], ['two'], ['three']]);
     assert.deepEqual(release === releases[0] ? await remove() : [], []);
     await migrate('two');
     await writer.stop();
@@ -162,11 +216,45 @@ for (const release of releases) {
   });
 }
 
+test('a cluster goes back to the last release under load, after its nodes have given up their leases', {
+  skip: releaseMissing,
+}, async (t) => {
+  const cluster = new Cluster(t, releases.at(-1) as Release, names, fewOpen);
+  await cluster.start();
+  await createItems(cluster.get('one'), 'rare');
+  await cluster.get('one').execute('rare', "INSERT INTO items VALUES (1, 'before')");
+  await cluster.untilWhole('rare');
+  await cluster.untilIdle('rare');
+  assert.deepEqual([await cluster.hasNodeLease(database), await cluster.hasNodeLease('rare')], [true, true]);
+  let served: Name = 'one';
+  const writer = new SteadyWriter(t, { execute: (...statements) => cluster.get(served).execute(...statements) }, 1);
+  const restartEach = async (start: (name: Name) => Promise<void>) => {
+    for (const name of names) {
+      served = name === 'three' ? 'one' : 'three';
+      await cluster.get(name).stop();
+      await start(name);
+      await cluster.untilWhole(database);
+      await writer.more(10);
+    }
+  };
+
+  await restartEach((name) => cluster.restart(name, '--node-lease=false'));
+  for (const name of ['systemdb', database, 'rare']) {
+    await untilState(`${name} has no node lease`, async () => !(await cluster.hasNodeLease(name)));
+  }
+  await restartEach((name) => cluster.downgrade(name));
+  await cluster.get('two').execute('rare', "INSERT INTO items VALUES (2, 'after')");
+  await writer.stop();
+  await untilEqual(cluster.all);
+  await untilEqual(cluster.all, 'rare');
+  await assertKept(cluster.get('one'), writer);
+  assert.deepEqual(await cluster.get('three').query('rare', 'SELECT name FROM items'), [['before'], ['after']]);
+});
+
 test('features that a member of the first version lacks wait for it, and it brings back no deleted database', {
   skip: releaseMissing,
 }, async (t) => {
-  const few = ['--max-open-databases=1', '--min-open-databases=1'];
-  const cluster = new Cluster(t, releases[0], ['one', 'two'], few);
+  const cluster = new Cluster(t, releases[0], ['one', 'two'], fewOpen);
   await cluster.start();
   const [one, two] = cluster.all as [ServerProcess, ServerProcess];
   const client = await one.client();
