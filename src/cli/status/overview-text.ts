@@ -44,10 +44,10 @@ interface Cluster {
 
 /** A summary of the node, followed by the nodes of its cluster and its databases, those with problems first. */
 export function overviewText({ status, groups, etcd }: Cluster, size: OverviewSize): string {
-  const rated = status.databases.map((one): Rated => {
-    const group = groups.find(({ database }) => database === one.database);
-    return { status: one, condition: conditionOf(one, group) };
-  });
+  const byName = new Map(groups.map((group) => [group.database, group]));
+  const rated = status.databases.map(
+    (one): Rated => ({ status: one, condition: conditionOf(one, byName.get(one.database)) }),
+  );
   rated.sort((a, b) => b.condition.severity - a.condition.severity || (a.status.database < b.status.database ? -1 : 1));
   const nodes = nodeViews(status, groups);
   const idle = rated.filter((one) => one.status.state === 'idle').length;

@@ -53,7 +53,8 @@ export class LastingProblems implements Disposable {
       const [{ text, hint, over }] = problems as [Problem];
       const before = this.#known.get(id);
       const databases = problems.flatMap(({ database }) => database ?? []);
-      const added = databases.filter((name) => before?.databases.includes(name) !== true);
+      const reported = new Set(before?.databases);
+      const added = databases.filter((name) => !reported.has(name));
       if (before === undefined || added.length > 0) {
         this.#history.record({ kind: 'problem', level: 'broken', text, detail: hint, databases: added });
       }

@@ -90,11 +90,9 @@ function lossOutlook(rated: readonly Rated[]): Finding {
   if (rated.some(({ status }) => status.differences !== undefined)) {
     return finding('at-risk', 'rows that only one copy has would be lost');
   }
-  const lone = rated.filter(({ status, group }) => {
-    const isPrimary = status.role === 'primary';
-    return isPrimary && group === undefined && status.replicas.length === 0 && status.commitTxId > 0;
-  });
-  const bare = lone.filter(({ status }) => !isBackedUp(status));
+  const isLone = ({ status, group }: Rated) =>
+    status.role === 'primary' && group === undefined && status.replicas.length === 0 && status.commitTxId > 0;
+  const bare = rated.filter((one) => isLone(one) && !isBackedUp(one.status));
   if (bare.length > 0) {
     const what = bare.length === rated.length ? 'everything' : `${bare.length} of ${rated.length} databases`;
     return finding(
@@ -103,7 +101,7 @@ function lossOutlook(rated: readonly Rated[]): Finding {
       'Add a replica, or start the server with --backup-to: see docs/backups.md',
     );
   }
-  const lost = rated.reduce((sum, one) => sum + (lone.includes(one) ? 0 : lossOf(one)), 0);
+  const lost = rated.reduce((sum, one) => sum + (isLone(one) ? 0 : lossOf(one)), 0);
   return lost === 0
     ? finding('fine', 'nothing would be lost')
     : finding('note', `${lost === 1 ? 'one transaction' : `${lost} transactions`} would be lost`);
