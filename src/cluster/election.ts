@@ -88,7 +88,7 @@ export class Candidacy {
   }
 
   async run(context: CandidacyContext): Promise<Decision> {
-    const { state, self, kind } = context;
+    const { state, self } = context;
     const nowMs = this.#runtime.clock.monotonicMs();
     const termRevision = state.revisions.term;
     const { sinceMs = nowMs } = this.#deferral?.termRevision === termRevision ? this.#deferral : {};
@@ -98,8 +98,7 @@ export class Candidacy {
     const decision = this.#continued(await election.run(), self);
     if (!context.dryRun) {
       this.#deferral = decision.refusal?.rule === 'better-member' ? { sinceMs, termRevision } : this.#deferral;
-      const continues = kind === 'switchover' && state.planned === undefined && state.leader?.nodeId === self.nodeId;
-      this.#note(decision, continues || state.leader?.idleAt !== undefined);
+      this.#note(decision, continuesAfterIdle(context) || state.leader?.idleAt !== undefined);
     }
     return decision;
   }
@@ -208,6 +207,11 @@ interface Answer {
   readonly member: GroupMember;
   readonly view: MemberView | undefined;
   readonly error: QuorateError | undefined;
+}
+
+/** Whether the candidate is the last primary of a group that was idle. */
+function continuesAfterIdle({ kind, state, self }: CandidacyContext): boolean {
+  return kind === 'switchover' && state.planned === undefined && state.leader?.nodeId === self.nodeId;
 }
 
 function hasData({ member, view }: Answer): boolean {
@@ -546,10 +550,11 @@ class Election {
 
   /** Releases the role, so that others need not wait for the lease to expire. */
   async #giveUp(): Promise<void> {
-    const { store, self, runtime, local } = this.#context;
+    const { store, self, runtime, local, state } = this.#context;
     if (this.#acquiredRevision === undefined) {
       return;
     }
+    const idleAt = state.leader?.idleAt ?? (continuesAfterIdle(this.#context) ? local.position()?.durable : undefined);
     const heartbeat = {
       nodeId: self.nodeId,
       term: this.#term as number,
@@ -558,7 +563,7 @@ class Election {
       tipTxId: local.position()?.durable.txId ?? 0,
       atMs: runtime.clock.nowMs(),
       // Unless it has become primary, nothing was committed since then.
-      idleAt: this.#timings['lead'] === undefined ? this.#context.state.leader?.idleAt : undefined,
+      idleAt: this.#timings['lead'] === undefined ? idleAt : undefined,
     };
     await store.resign(this.#acquiredRevision, heartbeat).catch(() => {});
     if (this.#isFetching) {

@@ -204,8 +204,8 @@ export class GroupStore {
         [
           ...this.#configChanges(next),
           this.#change('term', { nodeId: leader?.nodeId ?? '' }),
-          // Epochs mean nothing in another coordinator. As a heartbeat, the entry makes the members wait for a whole lease.
-          this.#change('leader', leader && { ...leader, lease: undefined }),
+          // Epochs mean nothing in another coordinator. Epoch 0 has ended everywhere, so idle groups stay idle until they are used.
+          this.#change('leader', leader && { ...leader, lease: leader.lease && { ...leader.lease, epoch: 0 } }),
           { key: this.#prefix + journalKey, value: JSON.stringify(decisions) },
           { key: this.#indexKey, value: '' },
         ],

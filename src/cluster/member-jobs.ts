@@ -10,7 +10,7 @@ import type { NodeLease } from './leases/node-lease.ts';
 import type { NodeCoordination } from './node-coordination.ts';
 import type { PrimaryTerm } from './primary-term.ts';
 import { type Decision, type ElectionKind, mayBeElected } from './promotion-rules.ts';
-import type { GroupMember, GroupPeers, MemberDatabase } from './types.ts';
+import type { AskPurpose, GroupMember, GroupPeers, MemberDatabase } from './types.ts';
 
 interface MemberJobsOptions {
   readonly database: string;
@@ -25,7 +25,7 @@ interface MemberJobsOptions {
   readonly candidacy: Pick<Candidacy, 'notBeforeMs'>;
   /** The following are those of the `Membership`. */
   readonly term: () => PrimaryTerm | undefined;
-  readonly elect: (kind: ElectionKind, options: { readonly callsOthers: boolean }) => Promise<Decision | undefined>;
+  readonly elect: (kind: ElectionKind, askPurpose: AskPurpose | undefined) => Promise<Decision | undefined>;
   readonly exclusively: <T>(action: () => Promise<T>) => Promise<T>;
   readonly changed: (limitMs: number) => Promise<void>;
   readonly wake: () => void;
@@ -57,6 +57,8 @@ export class MemberJobs implements Disposable {
   #wasIdle: boolean;
   /** Revision of the entry of a last primary that was asked to continue, and has not. */
   #goneRevision = 0;
+  /** A last primary that fails to continue writes another entry. It is not asked again before this time. */
+  #nextWakeMs = -Infinity;
   #hasEnded = false;
 
   constructor(options: MemberJobsOptions) {
@@ -231,8 +233,9 @@ export class MemberJobs implements Disposable {
     const isAlive = coordination.monitor.isAlive(last.nodeId);
     const limitMs = config.failover.leaseMs + coordination.slackMs;
     let continues = false;
-    if (leader?.idleAt !== undefined && isAlive !== false) {
+    if (leader?.idleAt !== undefined && isAlive !== false && this.#nowMs >= this.#nextWakeMs) {
       continues = await idle.wakePrimary(last, limitMs);
+      this.#nextWakeMs = continues ? -Infinity : this.#nowMs + limitMs;
       group.expectChange();
     } else if (leader?.lease !== undefined && isAlive === true) {
       continues = await this.#awaitPrimary(last, revisions.leader, limitMs);
@@ -264,14 +267,24 @@ export class MemberJobs implements Disposable {
     }
     const wasIdle = leader?.idleAt !== undefined || (leader?.lease !== undefined && this.#wasIdle);
     const kind = isPlanned || (wasIdle && leader?.nodeId === nodeId) ? 'switchover' : 'automatic';
-    // An attempt for another candidate does not ask for further ones, or two members without a majority would never stop.
-    const callsOthers = kind === 'automatic' && priority !== 'peer';
-    const decision = await elect(kind, { callsOthers });
+    const askPurpose = kind === 'automatic' ? this.#askPurpose(priority) : undefined;
+    const decision = await elect(kind, askPurpose);
     const rule = decision === undefined ? 'not-eligible' : decision.refusal?.rule;
-    if (callsOthers && (rule === 'not-eligible' || rule === 'no-data')) {
+    if (askPurpose === 'election' && (rule === 'not-eligible' || rule === 'no-data')) {
       this.#callCandidates(state);
     }
     return decision;
+  }
+
+  /**
+   * Members that cannot win must not keep each other busy and their databases open. So an attempt for another candidate causes no further
+   * ones, and a repetition that nobody waits for opens nothing.
+   */
+  #askPurpose(priority: ElectionPriority): AskPurpose | undefined {
+    if (priority === 'peer') {
+      return undefined;
+    }
+    return priority === 'background' && this.#revisions === this.#triedRevisions ? 'status' : 'election';
   }
 
   /** A member that cannot become primary wakes those that can, because their databases may be idle. The next attempt repeats the calls. */

@@ -19,7 +19,15 @@ import { MemberJobs } from './member-jobs.ts';
 import type { CoordinatedMembership, NodeCoordination } from './node-coordination.ts';
 import { PrimaryTerm } from './primary-term.ts';
 import { type Decision, type ElectionKind, leaderAcks } from './promotion-rules.ts';
-import type { GroupConfig, GroupMember, GroupPeers, MemberDatabase, MemberPosition, MemberView } from './types.ts';
+import type {
+  AskPurpose,
+  GroupConfig,
+  GroupMember,
+  GroupPeers,
+  MemberDatabase,
+  MemberPosition,
+  MemberView,
+} from './types.ts';
 
 export interface MembershipOptions {
   readonly database: string;
@@ -50,6 +58,11 @@ export interface MembershipOptions {
  */
 export type CloseRule = 'alone' | 'leaderless' | 'with the group' | 'not now';
 
+interface ElectionRequest {
+  readonly dryRun?: boolean;
+  readonly askPurpose?: AskPurpose | undefined;
+}
+
 /** Milliseconds for the primary to answer a witness. */
 const witnessLimitMs = 200;
 
@@ -79,6 +92,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
   #ticks = 0;
   /** Functions that end the waits of `changed`. */
   #waiters: Set<() => void> | undefined;
+  #isHalted = false;
   #needsResignation = true;
 
   constructor(options: MembershipOptions) {
@@ -100,7 +114,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
       idle: this.#idle,
       candidacy: this.#candidacy,
       term: () => this.#term,
-      elect: (kind, { callsOthers }) => this.#elect(kind, { callsOthers }),
+      elect: (kind, askPurpose) => this.#elect(kind, { askPurpose }),
       exclusively: (action) => this.#exclusively(action),
       changed: (limitMs) => this.changed(limitMs),
       wake: () => this.wake(),
@@ -210,10 +224,15 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
     this.#waiters?.delete(resolve);
   }
 
-  onNodeChanged(nodeId: string): void {
-    if (this.config?.members.some((member) => member.nodeId === nodeId) === true) {
-      this.#jobs.retryNow();
-    }
+  dependsOn(nodeId: string): boolean {
+    const { config, leader } = this.#group.state ?? {};
+    const isMember = config?.members.some((member) => member.nodeId === nodeId) === true;
+    // An idle replica only needs to know whether its primary is gone.
+    return isMember && (!this.isIdle || leader?.nodeId === nodeId || leader?.nodeId === this.#options.nodeId);
+  }
+
+  retryNow(): void {
+    this.#jobs.retryNow();
   }
 
   tick(): void {
@@ -500,7 +519,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
     }
   }
 
-  async #elect(kind: ElectionKind, { dryRun = false, callsOthers = false }): Promise<Decision | undefined> {
+  async #elect(kind: ElectionKind, { dryRun = false, askPurpose }: ElectionRequest): Promise<Decision | undefined> {
     const { local, peers, coordination } = this.#options;
     const { state, self } = this.#group;
     if (state?.config === undefined || self === undefined || local === undefined) {
@@ -523,7 +542,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
       silentMs: this.#group.silentMs,
       endorses: this.#endorses,
       isAway: ({ nodeId }) => coordination.monitor.isAlive(nodeId) === false,
-      askPurpose: callsOthers ? 'election' : undefined,
+      askPurpose,
       slackMs: coordination.slackMs,
       lease: () => coordination.leaseFor(config)?.current,
       onAcquired: (acquired) => this.#onAcquired(local, config, acquired),
@@ -572,7 +591,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
       sinceMs,
       leaseMs: config.failover.leaseMs,
       slackMs: () => coordination.slackMs,
-      onLost: () => this.wake(),
+      onLost: () => local.isOpen && this.wake(),
     });
     if (this.#schedule.hasEnded) {
       lease.withdraw();
@@ -647,6 +666,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
   }
 
   halt(): void {
+    this.#isHalted = true;
     this.#schedule[Symbol.dispose]();
     this.#jobs[Symbol.dispose]();
     // The end of the node's epoch gives up all its roles at once.
@@ -659,6 +679,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
     this.#schedule[Symbol.dispose]();
     this.#jobs[Symbol.dispose]();
     this.#registration[Symbol.dispose]();
+    const { coordination, database, nodeId } = this.#options;
     const logged = (message: string) => (error: unknown) => this.#log(error, message);
     await this.#exclusively(async () => {
       if (this.#needsResignation) {
@@ -668,5 +689,8 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
       await this.#lose('the node is stopping').catch(logged('could not turn the database into a replica'));
     });
     this.#known[Symbol.dispose]();
+    if (!this.#isHalted && this.#group.state?.leader?.nodeId === nodeId && this.hasNodeLease) {
+      await coordination.resignFrom(database);
+    }
   }
 }

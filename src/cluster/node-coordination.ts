@@ -26,10 +26,13 @@ export interface NodeCoordinationOptions {
 
 /** The membership of this node in one group, as the node drives it. */
 export interface CoordinatedMembership {
+  readonly isIdle: boolean;
   /** Called when its group has changed in the map. */
   wake(): void;
-  /** Called when a lease has begun or ended, or a node has announced something new. */
-  onNodeChanged(nodeId: string): void;
+  /** Whether a change of a node's lease or announcement matters to it. */
+  dependsOn(nodeId: string): boolean;
+  /** Called after such a change. */
+  retryNow(): void;
   /** Called several times a second. It must return at once for an idle database. */
   tick(): void;
   /** Stops all commits and elections for good. */
@@ -37,8 +40,11 @@ export interface CoordinatedMembership {
 }
 
 const tickMs = 250;
-/** Milliseconds between attempts to announce this node. */
-const announceRetryMs = 1_000;
+/** Milliseconds between attempts to announce this node, or to resign from a group that it has left. */
+const retryMs = 1_000;
+
+/** So many idle memberships take a step before other work, such as a renewal, gets its turn. */
+const idleStepsAtOnce = 200;
 
 /** Maximum number of leases of a node. Groups with further durations have heartbeats of their own. */
 const maxLeases = 4;
@@ -63,12 +69,16 @@ export class NodeCoordination implements AsyncDisposable {
   readonly #leases = new Map<number, NodeLease>();
   /** By database. */
   readonly #memberships = new Map<string, CoordinatedMembership>();
+  /** Idle memberships that have to take a step. */
+  readonly #idleDue = new Set<CoordinatedMembership>();
+  #mayStartLeases: boolean;
   #announcing: Promise<void> | undefined;
   #slackMs = 0;
 
   constructor(options: NodeCoordinationOptions) {
     const { coordinator, peers, runtime } = options;
     this.#options = options;
+    this.#mayStartLeases = options.nodeLease;
     this.#schedule = new Schedule(runtime.timers);
     this.#store = new NodeStore(coordinator);
     this.#heartbeats = new HeartbeatBatch(coordinator, runtime);
@@ -124,7 +134,7 @@ export class NodeCoordination implements AsyncDisposable {
    * it first asks, so that the lease is ready for an election, and shows others that this node runs.
    */
   leaseFor({ failover, members }: GroupConfig): NodeLease | undefined {
-    const lease = this.#options.nodeLease ? this.#startLease(failover.leaseMs) : undefined;
+    const lease = this.#startLease(failover.leaseMs);
     const isSupported = members.every(({ nodeId }) => this.map.node(nodeId)?.nodeLease === true);
     // With max-lag, candidates need the last transaction of the primary, which only heartbeats have.
     return isSupported && failover.maxLag === undefined ? lease : undefined;
@@ -144,7 +154,7 @@ export class NodeCoordination implements AsyncDisposable {
 
   #startLease(leaseMs: number): NodeLease | undefined {
     const { peers, runtime, nodeId, self } = this.#options;
-    if (!this.#leases.has(leaseMs) && this.#leases.size < maxLeases && !this.#schedule.hasEnded) {
+    if (!this.#leases.has(leaseMs) && this.#leases.size < maxLeases && this.#mayStartLeases) {
       const lease = new NodeLease({
         nodeId,
         leaseMs,
@@ -154,7 +164,7 @@ export class NodeCoordination implements AsyncDisposable {
         runtime,
         incarnation: this.#incarnation,
         address: self,
-        onValid: () => this.#onNodeChanged(nodeId),
+        onValid: () => this.#retryOpenGroups(),
       });
       this.#leases.set(leaseMs, lease);
       lease.start();
@@ -179,7 +189,7 @@ export class NodeCoordination implements AsyncDisposable {
       }
     } catch (error) {
       runtime.logger.debug({ error: asQuorateError(error).message }, 'could not announce this node');
-      this.#schedule.within(announceRetryMs, () => void this.announce(), 'announce');
+      this.#schedule.within(retryMs, () => void this.announce(), 'announce');
     }
   }
 
@@ -192,10 +202,11 @@ export class NodeCoordination implements AsyncDisposable {
     for (const changedId of nodeIds) {
       this.#onNodeChanged(changedId);
     }
-    for (const database of isComplete ? this.#memberships.keys() : databases) {
+    for (const database of isComplete ? [] : databases) {
       this.#memberships.get(database)?.wake();
     }
     if (isComplete) {
+      this.#retry([...this.#memberships.values()]);
       void this.announce();
     }
     if (isComplete || databases.size > 0) {
@@ -204,8 +215,61 @@ export class NodeCoordination implements AsyncDisposable {
   }
 
   #onNodeChanged(nodeId: string): void {
-    for (const membership of this.#memberships.values()) {
-      membership.onNodeChanged(nodeId);
+    this.#retry([...this.#memberships.values()].filter((membership) => membership.dependsOn(nodeId)));
+  }
+
+  /** Under overload, this follows each late renewal, so it must not cost anything for idle databases. */
+  #retryOpenGroups(): void {
+    this.#retry([...this.#memberships.values()].filter(({ isIdle }) => !isIdle));
+  }
+
+  #retry(memberships: readonly CoordinatedMembership[]): void {
+    for (const membership of memberships) {
+      if (membership.isIdle) {
+        this.#idleDue.add(membership);
+      } else {
+        membership.retryNow();
+      }
+    }
+    this.#retryIdleGroups();
+  }
+
+  #retryIdleGroups(): void {
+    let count = 0;
+    for (const membership of this.#idleDue) {
+      if (count === idleStepsAtOnce) {
+        return this.#schedule.within(1, () => this.#retryIdleGroups(), 'idle');
+      }
+      this.#idleDue.delete(membership);
+      membership.retryNow();
+      count += 1;
+    }
+  }
+
+  /**
+   * Makes sure that a group which this node has left does not name its lease. Unlike a heartbeat, that entry would never expire, and the
+   * group could elect nobody.
+   */
+  async resignFrom(database: string): Promise<void> {
+    const { nodeId, runtime } = this.#options;
+    try {
+      const store = this.storeOf(database);
+      const { leader, revisions } = await store.read();
+      // A new membership takes care of that itself.
+      if (leader?.nodeId === nodeId && leader.lease !== undefined && !this.#memberships.has(database)) {
+        await store.resign(revisions.term, leader);
+      }
+    } catch (error) {
+      runtime.logger.warn({ database, error: asQuorateError(error).message }, 'could not give up the primary role');
+      this.#schedule.within(retryMs, () => void this.resignFrom(database), `resign ${database}`);
+    }
+  }
+
+  /** Call this when another node has this node's id. The leases under that id belong to the other node. */
+  abandonLeases(): void {
+    this.#mayStartLeases = false;
+    for (const lease of this.#leases.values()) {
+      lease.abandon();
     }
   }
 
@@ -224,6 +288,7 @@ export class NodeCoordination implements AsyncDisposable {
 
   /** Ends the leases of this node, which makes all groups under them vacant at once. Dispose of the memberships afterwards. */
   async release(): Promise<void> {
+    this.#mayStartLeases = false;
     this.#schedule[Symbol.dispose]();
     this.monitor[Symbol.dispose]();
     for (const membership of this.#memberships.values()) {

@@ -49,6 +49,8 @@ export class NodeLease {
   readonly #holders = new Set<LeaseHolder>();
   #epoch: number | undefined;
   #hasBegunBefore = false;
+  /** Revision of the first beat that was seen of another process with this node's id; Infinity once that is reported. */
+  #foreignBeat: number | undefined;
   #count = 0;
   /** The end of the lease according to the coordinator. Like the following times, by the monotonic clock. */
   #renewedUntilMs = -Infinity;
@@ -147,8 +149,11 @@ export class NodeLease {
     const seen = map.lease(this.#options);
     const startMs = this.#nowMs;
     try {
-      if (!map.isLoaded || startMs < this.#nextEpochFromMs || !this.#mayReplace(seen)) {
+      if (!map.isLoaded || startMs < this.#nextEpochFromMs) {
         return;
+      }
+      if (!this.#mayReplace(seen)) {
+        return this.#reportOtherHolder(seen);
       }
       const { host, port } = address();
       const epoch = await store.replaceEpoch(this.#options, seen, { state: 'held', host, port, incarnation });
@@ -173,6 +178,22 @@ export class NodeLease {
     }
     const { host, port } = address();
     return !this.#hasBegunBefore && seen.entry.host === host && seen.entry.port === port;
+  }
+
+  /** A process that has crashed leaves its epoch behind, too, but that one has no more beats. */
+  #reportOtherHolder(seen: LeaseState | undefined): void {
+    if (seen?.entry.state !== 'held') {
+      return;
+    }
+    this.#foreignBeat ??= seen.beatRevision;
+    if (seen.beatRevision > this.#foreignBeat) {
+      this.#foreignBeat = Infinity;
+      const { host, port } = seen.entry;
+      this.#options.runtime.logger.error(
+        { code: 'NODE_ID_IN_USE', hint: 'Probably a data folder was copied. Stop the copy, and delete its node.json.' },
+        `another process at ${host}:${port} holds the lease of this node, so this one cannot become primary`,
+      );
+    }
   }
 
   async #renew(epoch: number): Promise<void> {
@@ -297,6 +318,14 @@ export class NodeLease {
     this.#unopposedUntilMs = -Infinity;
     this.#confirmedUntilMs.clear();
     this.#holders.clear();
+  }
+
+  /** Renews nothing any more, and leaves the end of the epoch to other nodes. */
+  abandon(): void {
+    this.#schedule[Symbol.dispose]();
+    if (this.#epoch !== undefined) {
+      this.#endEpoch(this.#epoch);
+    }
   }
 
   /** Ends the epoch when the node stops. Its primaries must have stopped committing. @throws QuorateError COORDINATOR_UNAVAILABLE */

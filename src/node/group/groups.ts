@@ -133,6 +133,9 @@ export class Groups implements AsyncDisposable {
     const membership = this.#memberships.get(database);
     this.#memberships.delete(database);
     await membership?.[Symbol.asyncDispose]();
+    if (code === 'NODE_ID_IN_USE') {
+      this.#coordination.abandonLeases();
+    }
     if (databases.isInGroup(database)) {
       await this.#local(database).unfollow();
     }
@@ -179,7 +182,8 @@ export class Groups implements AsyncDisposable {
 
   /** See `GroupsOfDatabases`. */
   opened(name: string): void {
-    if (!this.#refusals.has(name)) {
+    // Leaving a group opens an idle database to change its settings.
+    if (!this.#refusals.has(name) && !this.#leaving.has(name)) {
       const membership = this.#join(name);
       membership.opened();
       membership.leader && this.#events.led(name, membership.leader);

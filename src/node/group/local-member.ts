@@ -181,11 +181,13 @@ export class LocalMember implements MemberDatabase {
   }
 
   async unfollow(): Promise<void> {
-    if (this.#managed.opened !== undefined && this.#managed.specification.upstream !== undefined) {
-      await this.#managed.update((current) => ({
-        ...current,
-        replication: { ...current.replication, enabled: false, upstream: undefined },
-      }));
+    const alone = (current: DatabaseSettings): DatabaseSettings => ({
+      ...current,
+      replication: { ...current.replication, enabled: false, upstream: undefined },
+    });
+    const wasIdle = await this.#managed.updateIdle(alone);
+    if (!wasIdle && this.isOpen && this.#managed.specification.upstream !== undefined) {
+      await this.#managed.update(alone);
     }
   }
 

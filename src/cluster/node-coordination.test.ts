@@ -1,0 +1,236 @@
+/** Three members under node leases, on a simulated coordinator and with databases that only remember their role. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import { CoordinatorServer, directCoordinator } from '../../test/simulation/groups/coordinator-server.ts';
+import { SimulatedTime, world } from '../../test/simulation/simulated-time.ts';
+import { QuorateError } from '../errors/interface.ts';
+import { createSeededRandom, nodeFileSystem, nullLogger, type Runtime } from '../runtime/interface.ts';
+import type { Coordinator, CoordinatorChange } from './coordinator.ts';
+import { GroupStore } from './group-store.ts';
+import { Membership } from './membership.ts';
+import { NodeCoordination } from './node-coordination.ts';
+import type { GroupConfig, GroupMember, GroupPeers, MemberDatabase } from './types.ts';
+
+const marks = { priority: 0, nofailover: false, nosync: false, witness: false, learner: false };
+
+function member(nodeId: string): GroupMember {
+  return { nodeId, name: nodeId, host: nodeId, port: 1, httpUrl: '', zone: '', ...marks };
+}
+
+class RoleOnlyDatabase {
+  role = 'replica';
+  isOpen = true;
+  onOpened = () => {};
+  #promisedTerm = 0;
+
+  get isIdle(): boolean {
+    return !this.isOpen;
+  }
+
+  async wake() {
+    if (!this.isOpen) {
+      this.isOpen = true;
+      this.onOpened();
+    }
+  }
+
+  position() {
+    return { promisedTerm: this.#promisedTerm, durable: { term: 1, txId: 1 }, committedTxId: 1, appliedTxId: 1 };
+  }
+
+  async promise(term: number) {
+    this.#promisedTerm = term;
+    return this.position();
+  }
+
+  async lead() {
+    this.role = 'primary';
+  }
+
+  async stepDown() {
+    this.role = 'replica';
+  }
+
+  isFormer = () => false;
+  silentMs = () => 0;
+  unusedMs = () => 0;
+  heldBy = () => 1;
+  pauseWrites = async () => 1;
+  heard() {}
+  setLease() {}
+  endStreams() {}
+  async follow() {}
+  async resumeWrites() {}
+  async configureAcks() {}
+}
+
+interface RunningNode {
+  readonly coordination: NodeCoordination;
+  readonly membership: Membership;
+  readonly database: RoleOnlyDatabase;
+}
+
+class Cluster {
+  readonly time = new SimulatedTime();
+  readonly coordinator = directCoordinator(new CoordinatorServer(this.time));
+  readonly config: GroupConfig;
+  /** By host. */
+  readonly #nodes = new Map<string, RunningNode>();
+  refusesPromises = false;
+  refusesCommit = (_changes: readonly CoordinatorChange[]) => false;
+
+  private constructor(automatic: boolean) {
+    this.config = {
+      database: 'shop',
+      databaseId: '',
+      termBase: 0,
+      members: ['anna', 'bert', 'cleo'].map(member),
+      acks: { level: { kind: 'quorum' }, whenShort: 'block', degradeAfterMs: 1_000, timeoutMs: 1_000 },
+      failover: { automatic, leaseMs: 1_500 },
+    };
+  }
+
+  /** A group whose primary is anna. */
+  static async start({ automatic }: { readonly automatic: boolean }): Promise<Cluster> {
+    const cluster = new Cluster(automatic);
+    const revision = await new GroupStore(cluster.coordinator, 'shop').create(cluster.config, 'anna');
+    for (const { nodeId } of cluster.config.members) {
+      cluster.run(nodeId);
+    }
+    const begun = cluster.node('anna').membership.begin(revision as number, cluster.time.nowMs);
+    await cluster.pass(3_000);
+    await begun;
+    assert.ok(cluster.node('bert').membership.hasNodeLease);
+    return cluster;
+  }
+
+  node(host: string): RunningNode {
+    return this.#nodes.get(host) as RunningNode;
+  }
+
+  readonly #peers = {
+    ask: async ({ host }, _database, purpose) => {
+      const { membership, database } = this.node(host);
+      await (purpose === 'status' ? undefined : database.wake());
+      purpose === 'election' && membership.askedByCandidate();
+      return await membership.view();
+    },
+    promise: async ({ host }, _database, term, candidate) => {
+      if (this.refusesPromises) {
+        throw new QuorateError('UNAVAILABLE', 'it is busy');
+      }
+      return await this.node(host).membership.promise(term, candidate);
+    },
+    takeOver: async ({ host }) => {
+      const { refusal } = await this.node(host).membership.takeOver('switchover');
+      if (refusal !== undefined) {
+        throw new QuorateError('WRONG_ROLE', refusal.message);
+      }
+    },
+    probe: async () => {},
+    confirm: async () => {},
+    confirmLease: async () => {},
+  } satisfies GroupPeers;
+
+  #runtime(): Runtime {
+    const { time } = this;
+    const after = (delayMs: number, action: () => void) => time.after(delayMs, world, action);
+    return {
+      clock: { nowMs: () => time.nowMs, monotonicMs: () => time.nowMs },
+      timers: { after, sleep: (delayMs) => new Promise((resolve) => void after(delayMs, resolve)) },
+      random: createSeededRandom(time.nowMs + this.#nodes.size),
+      files: nodeFileSystem,
+      logger: nullLogger,
+    };
+  }
+
+  run(nodeId: string, { host = nodeId, isOpen = true } = {}): RunningNode {
+    const commit: Coordinator['commit'] = async (conditions, changes) => {
+      if (this.refusesCommit(changes)) {
+        throw new QuorateError('COORDINATOR_UNAVAILABLE', 'it is busy');
+      }
+      return await this.coordinator.commit(conditions, changes);
+    };
+    const shared = { nodeId, runtime: this.#runtime(), peers: this.#peers };
+    const coordination = new NodeCoordination({
+      ...shared,
+      coordinator: { ...this.coordinator, commit },
+      nodeLease: true,
+      self: () => ({ name: nodeId, host, port: 1, httpUrl: '', zone: '' }),
+    });
+    coordination.start();
+    const database = new RoleOnlyDatabase();
+    database.isOpen = isOpen;
+    const membership: Membership = new Membership({
+      ...shared,
+      database: 'shop',
+      coordination,
+      local: database as unknown as MemberDatabase,
+      onDecision: () => {},
+      onLeader: () => {},
+      onRemoved: () => void membership[Symbol.asyncDispose](),
+    });
+    database.onOpened = () => membership.opened();
+    this.#nodes.set(host, { coordination, membership, database });
+    return this.node(host);
+  }
+
+  async stop(host: string): Promise<void> {
+    const { coordination, membership } = this.node(host);
+    await coordination.release();
+    await membership[Symbol.asyncDispose]();
+    await coordination[Symbol.asyncDispose]();
+  }
+
+  async pass(durationMs: number): Promise<void> {
+    this.time.after(durationMs, world, () => {});
+    await this.time.run(this.time.nowMs + durationMs, () => nextTurn());
+  }
+}
+
+test('a primary that has left its group resigns although its first attempts fail', async () => {
+  const cluster = await Cluster.start({ automatic: true });
+  let failures = 4;
+  cluster.refusesCommit = (changes) =>
+    changes.some(({ value }) => value?.includes('"resigned":true')) && failures-- > 0;
+  const withoutAnna = (config: GroupConfig) => ({ ...config, members: config.members.slice(1) });
+  await cluster
+    .node('anna')
+    .membership.asPrimary((term, state) => term.reconfigure(state, withoutAnna))
+    .catch(() => {});
+  await cluster.pass(10_000);
+  assert.equal(cluster.node('cleo').membership.leader?.member.name, 'bert');
+});
+
+test('a copy of a node that is kept out does not take the lease while that node restarts', async () => {
+  const cluster = await Cluster.start({ automatic: false });
+  const copy = cluster.run('anna', { host: 'copy' });
+  await cluster.pass(100);
+  assert.equal(copy.coordination.leaseFor(cluster.config)?.current, undefined);
+  await copy.membership[Symbol.asyncDispose]();
+  copy.coordination.abandonLeases();
+  await cluster.stop('anna');
+  await cluster.pass(1_000);
+  const { coordination } = cluster.run('anna');
+  await cluster.pass(3_000);
+  assert.ok(coordination.leaseFor(cluster.config)?.current);
+});
+
+test('without automatic failover, an idle primary continues after a restart, also if its first attempt fails', async () => {
+  const cluster = await Cluster.start({ automatic: false });
+  for (const host of ['bert', 'cleo']) {
+    cluster.node(host).database.isOpen = false;
+  }
+  await cluster.stop('anna');
+  const anna = cluster.run('anna', { isOpen: false });
+  await cluster.pass(1_000);
+  assert.equal(anna.database.isOpen, false, 'an idle group elects only on first use');
+  cluster.refusesPromises = true;
+  await anna.database.wake();
+  await cluster.pass(50);
+  assert.equal(anna.membership.leader, undefined);
+  cluster.refusesPromises = false;
+  await cluster.pass(5_000);
+  assert.ok(anna.membership.isLeading);
+});
