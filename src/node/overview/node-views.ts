@@ -114,10 +114,12 @@ function peersOf(
   } = replicator ?? {};
   // Some are late on purpose.
   const isPrompt = replicator?.refresh === undefined && replicator?.delayMs === 0;
-  const lagMs = isPrompt ? replicator?.lagMs : undefined;
+  const address = upstream.split('/')[0] as string;
+  // An idle group gets no writes, and keeps a lost primary until it is used: the silence of that primary is no lag.
+  const isInIdleGroup = state === 'idle' && lagTransactions === 0 && members.has(address);
+  const lagMs = isPrompt && !isInIdleGroup ? replicator?.lagMs : undefined;
   const isReachable = state === 'streaming' || (state === 'idle' && reason === '');
   const own = { nodeId: self, primaryOf: Number(isPrimary), replicaOf: Number(!isPrimary), lagTransactions, lagMs };
-  const address = upstream.split('/')[0] as string;
   const isConnected = (id: string) => replicas.some(({ replicaId }) => replicaId === id);
   // Those of a former primary follow its successor.
   const known = isPrimary ? (storage?.holds ?? []) : [];
