@@ -425,8 +425,7 @@ export class Groups implements AsyncDisposable {
     const sinceMs = runtime.clock.monotonicMs();
     const acquiredRevision = await createGroup(this.#options, config);
     // From here on, the group decides who is primary: this node, in a term of the group.
-    await this.#local(name).stepDown();
-    await databases.get(name).update((current) => ({ ...current, group: { id: name } }));
+    await databases.get(name).update((current) => ({ ...current, role: 'replica', group: { id: name } }));
     await this.#join(name).begin(acquiredRevision, sinceMs);
     return this.#wireGroup(name);
   }
