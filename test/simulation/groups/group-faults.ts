@@ -5,6 +5,7 @@ import { world } from '../simulated-time.ts';
 import { type GroupWorld, sleep } from './group-world.ts';
 import type { MemberCopy } from './member-copy.ts';
 import type { MemberNode } from './member-node.ts';
+import { watchName } from './simulated-coordinator.ts';
 import type { SimulatedGroup } from './simulated-group.ts';
 
 export interface GroupFaultsOptions {
@@ -87,16 +88,17 @@ export class GroupFaults {
     }
   }
 
-  /** Half of what goes wrong happens to the primary of some database. */
-  #victim(): MemberCopy {
+  /** The copy that a fault hits. */
+  #victim(primaryShare: number): MemberCopy {
     const { chance, groups } = this.#options;
     const { primary, copies } = chance.pick(groups);
-    return primary !== undefined && chance.happens(0.5) ? primary : chance.pick(copies);
+    return primary !== undefined && chance.happens(primaryShare) ? primary : chance.pick(copies);
   }
 
   #fault(): void {
     const { chance, world: shared, nodes, network } = this.#options;
-    const copy = this.#victim();
+    const mainFault = chance.happens(0.8) ? shared.plan.mainFault : undefined;
+    const copy = this.#victim(mainFault === undefined ? 0.5 : 1);
     // A witness has no copy.
     const node = chance.happens(0.9) ? copy.node : chance.pick(nodes);
     const faults: readonly (readonly [weight: number, name: string, run: () => void])[] = [
@@ -119,11 +121,13 @@ export class GroupFaults {
       [2, 'isolation of members', () => this.#isolate([node], false)],
       [5, 'split', () => this.#isolate(this.#minority(node, copy.name), chance.happens(0.8))],
       [4, 'isolation with a clock that goes back', () => this.#isolateInThePast(node)],
+      [3, 'silence with open streams', () => this.#silence(node)],
+      [2, 'broken watch', () => shared.calls.cut(watchName, node.name, this.#longMs())],
       [3, 'coordinator link', () => this.#cutCoordinator(node)],
       [3, 'coordinator outage', () => shared.coordinator.fail(this.#longMs())],
       [3, 'weather', () => this.#weather()],
     ];
-    const [, what, run] = pickWeighted(chance, faults);
+    const [, what, run] = faults.find(([, name]) => name === mainFault) ?? pickWeighted(chance, faults);
     shared.nodes.trace.add('fault', `${what} ${node.name}`);
     run();
   }
@@ -183,7 +187,24 @@ export class GroupFaults {
         shared.calls.cut(one.name, name, durationMs);
         shared.calls.cut(name, one.name, durationMs);
       }
+      if (fromCoordinator && chance.happens(0.5)) {
+        // The watch returns later than the calls, so the node acts on an old map.
+        shared.calls.cut(watchName, one.name, durationMs + chance.between(0, 2_000));
+      }
     }
+  }
+
+  /** Nothing leaves a node for a while. What it has sent on its streams arrives afterwards, at one member before the news of an election. */
+  #silence(victim: MemberNode): void {
+    const { network, world: shared, nodes, chance } = this.#options;
+    const durationMs = chance.between(3_000, 7_000);
+    const others = nodes.filter((node) => node !== victim);
+    for (const other of others) {
+      network.partOneWay(victim, other, durationMs);
+      shared.calls.cut(victim.name, other.name, durationMs);
+    }
+    shared.calls.cut(victim.name, shared.coordinator.name, durationMs);
+    shared.calls.cut(shared.coordinator.name, chance.pick(others).name, durationMs + chance.between(0, 1_000));
   }
 
   /** Requests do not get there, or answers do not come back, or neither. */

@@ -16,7 +16,7 @@ import { earlyAcknowledgement, tailKept } from '../mutations.ts';
 const anyTerm = Number.MAX_SAFE_INTEGER;
 
 /** A replica takes what comes, from whichever primary. */
-const noTermCheck: Mutation = {
+export const noTermCheck: Mutation = {
   ...faithful,
   name: 'a replica that does not look at terms',
   sink: (sink) =>
@@ -55,7 +55,7 @@ function withoutPromise(content: Uint8Array): Uint8Array {
   return Buffer.from(`${JSON.stringify(settings, null, 2)}\n`);
 }
 
-const wallClockLease: Mutation = {
+export const wallClockLease: Mutation = {
   ...faithful,
   name: 'a lease by the wall clock',
   runtime: ({ clock, ...runtime }) => ({
@@ -92,7 +92,7 @@ function lowered(acks: AckSettings): AckSettings {
   return acks.level.kind === 'sync' ? { ...acks, level: { kind: 'sync', acks: acks.level.acks - 1 } } : acks;
 }
 
-const lateRenewal: Mutation = {
+export const lateRenewal: Mutation = {
   ...faithful,
   name: 'a primary that goes on when its lease has ended',
   install: () =>
@@ -107,7 +107,7 @@ const lateRenewal: Mutation = {
 };
 
 /** The coordinator takes a beat whatever has become of its epoch. */
-const returningEpoch: Mutation = {
+export const returningEpoch: Mutation = {
   ...faithful,
   name: 'a lease of an old epoch that returns when the node beats again',
   install: () =>
@@ -120,7 +120,7 @@ const returningEpoch: Mutation = {
 
 const lateByMs = 750;
 
-const lateNodeLease: Mutation = {
+export const lateNodeLease: Mutation = {
   ...faithful,
   name: 'a node lease that ends too late',
   install: () =>
@@ -158,7 +158,7 @@ const termAfterCrash: Mutation = {
 };
 
 /** A candidate that finds itself as the last primary attaches that term to its new epoch. */
-const termAfterRestart: Mutation = {
+export const termAfterRestart: Mutation = {
   ...faithful,
   name: 'a term that is kept after a restart',
   install: () =>

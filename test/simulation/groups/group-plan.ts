@@ -37,6 +37,8 @@ export interface GroupPlan {
   readonly endsWithStall: boolean;
   readonly maxOpenDatabases: number;
   readonly windowBytes: number;
+  /** In some seeds, most faults are of this kind and hit a primary, so that other faults do not cut its effects short. */
+  readonly mainFault: (typeof partitions | typeof otherMainFaults)[number] | undefined;
   /** Mean time between two faults, in milliseconds. */
   readonly faultIntervalMs: number;
   /** For how long there are faults, in milliseconds. */
@@ -47,6 +49,8 @@ export interface GroupPlan {
 
 const nodeNames = ['anna', 'bert', 'cleo', 'dora', 'emil'] as const;
 const databaseNames = ['red', 'green', 'blue'] as const;
+const partitions = ['silence with open streams', 'split', 'isolation'] as const;
+const otherMainFaults = ['isolation with a clock that goes back', 'kill'] as const;
 const leasesMs = [500, 1_500] as const;
 
 export const nodePort = 3322;
@@ -84,6 +88,9 @@ export function planGroups(seed: number): GroupPlan {
       queryTimeoutMs: 2_000,
     },
     replicationLimits: { ...replicationLimits(chance), dedicatedStreams: chance.pick([0, 0, 1, 8]) },
+    mainFault: chance.happens(0.2)
+      ? (chance.pick([...partitions, undefined]) ?? chance.pick(otherMainFaults))
+      : undefined,
   };
 }
 

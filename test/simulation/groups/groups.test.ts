@@ -2,8 +2,18 @@ import assert from 'node:assert/strict';
 import { suite, type TestContext, test } from 'node:test';
 import type { Mutation } from '../mutation.ts';
 import { SimulationThread } from '../simulation-thread.ts';
-import { forgetful, groupMutations, tooFewAnswers } from './group-mutations.ts';
-import { type GroupPlan, planGroups } from './group-plan.ts';
+import {
+  forgetful,
+  groupMutations,
+  lateNodeLease,
+  lateRenewal,
+  noTermCheck,
+  returningEpoch,
+  termAfterRestart,
+  tooFewAnswers,
+  wallClockLease,
+} from './group-mutations.ts';
+import { type DatabasePlan, type GroupPlan, planGroups } from './group-plan.ts';
 
 const groups = new SimulationThread('group');
 
@@ -12,11 +22,13 @@ const seedsPerMutation = 150;
 
 /** Seeds that notice a defect. They are tried before all others, since a search can take a minute. */
 const knownSeeds: Readonly<Record<string, number>> = {
-  'a lease by the wall clock': 5,
-  'an acknowledgement before the fsync': 4,
-  'a linearizable read without a look at the lease': 227,
-  'a replica that keeps a tail its upstream has lost': 6,
-  'a log that is cut before SQLite has on disk that it went back': 227,
+  'a replica that does not look at terms': 349,
+  'an election with one answer too few': 6_429,
+  'a lease of an old epoch that returns when the node beats again': 483,
+  'a term that is kept after an unclean close': 12,
+  'an acknowledgement before the fsync': 11,
+  'a linearizable read without a look at the lease': 11,
+  'a replica that keeps a tail its upstream has lost': 22,
 };
 
 test('the same seed gives the same run of groups, another one another run', async () => {
@@ -42,7 +54,7 @@ suite('the simulation of groups notices', () => {
 });
 
 async function firstToNotice(mutation: Mutation, context: TestContext) {
-  const seeds = Array.from({ length: 5_000 }, (_, index) => index + 1);
+  const seeds = Array.from({ length: 50_000 }, (_, index) => index + 1);
   const suitable = seeds.filter((seed) => canHarm(mutation, planGroups(seed))).slice(0, seedsPerMutation);
   for (const seed of [knownSeeds[mutation.name] ?? [], suitable].flat()) {
     const result = await groups.run(seed, mutation);
@@ -54,13 +66,30 @@ async function firstToNotice(mutation: Mutation, context: TestContext) {
   assert.fail(`${seedsPerMutation} seeds did not notice it`);
 }
 
-function canHarm(mutation: Mutation, { databases, faultIntervalMs }: GroupPlan): boolean {
-  if (faultIntervalMs > 1_000) {
-    return false;
+/** Some defects do harm only after particular faults. */
+function canHarm(mutation: Mutation, { databases, mainFault, faultIntervalMs, nodeLeaseShare }: GroupPlan): boolean {
+  const areFaultsApart = faultIntervalMs > 1_000;
+  switch (mutation) {
+    case noTermCheck:
+      return mainFault === 'silence with open streams' && areFaultsApart;
+    case wallClockLease:
+      return mainFault === 'isolation with a clock that goes back' && areFaultsApart;
+    case termAfterRestart:
+      return mainFault === 'kill' && nodeLeaseShare === 1;
+    case lateRenewal:
+    case lateNodeLease:
+    case returningEpoch:
+      return mainFault === 'isolation' && areFaultsApart && nodeLeaseShare === 1;
+    case tooFewAnswers:
+      return mainFault === 'split' && areFaultsApart && databases.some(isWide);
+    case forgetful:
+      return mainFault === 'isolation' && areFaultsApart && databases.some(({ mayLose }) => mayLose);
+    default:
+      return nodeLeaseShare === 1;
   }
-  if (mutation === tooFewAnswers) {
-    // Two members that alone hold something must be away at once.
-    return databases.some(({ members, acks }) => members.length === 5 && acks.level === 'sync' && acks.acks === 1);
-  }
-  return mutation !== forgetful || databases.some(({ mayLose }) => mayLose);
+}
+
+/** Whether two members that alone hold a write can be away at once. */
+function isWide({ members, acks, isRarelyUsed }: DatabasePlan): boolean {
+  return !isRarelyUsed && members.length === 5 && acks.level === 'sync' && acks.acks === 1;
 }

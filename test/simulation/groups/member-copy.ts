@@ -29,6 +29,8 @@ export class MemberCopy {
   keptTerms = 0;
   readonly #world: NodeWorld;
   readonly #watch = new NodeWatch((what) => this.#defect(what));
+  /** On a full disk, a database opens without its log, and shows the position of its SQLite file until there is room. */
+  #lacksLog = false;
   /** The highest term that this member was heard to promise. */
   #promisedTerm = 0;
   /** The last term in which it answered as primary, and the opening in which it did. */
@@ -67,7 +69,10 @@ export class MemberCopy {
     const watch = this.#watch;
     const { tip, commit, applied } = database.positions();
     this.#trace(`is open at tip ${tip} commit ${commit} applied ${applied}`);
-    watch.opened(database.positions(), !this.folder.takeLossOfPower());
+    this.#lacksLog = database.failure() !== undefined;
+    if (!this.#lacksLog) {
+      this.#checkOpening(database);
+    }
     const { sink, inbox } = database;
     const rejoin = database.rejoin.bind(database);
     Object.defineProperties(database, {
@@ -80,6 +85,11 @@ export class MemberCopy {
       this.#trace('is closed');
     });
     return watch.transport(mutation.transport(transport), database);
+  }
+
+  #checkOpening(database: Database): void {
+    this.#lacksLog = false;
+    this.#watch.opened(database.positions(), !this.folder.takeLossOfPower());
   }
 
   /** Nothing of a term is taken after a later one was promised (invariant I5). */
@@ -97,6 +107,11 @@ export class MemberCopy {
 
   async #rewind<T>({ commonTxId = 0 }: RejoinRequest, run: () => Promise<T>): Promise<T> {
     this.#trace(`goes back to ${commonTxId}`);
+    const { database } = this;
+    if (database !== undefined) {
+      // SQLite does this at any time. What is taken back is then on the disk, and its undoing is not yet.
+      this.node.machine.checkpoint(database.filePath);
+    }
     const report = await this.#watch.rewind(commonTxId, run);
     this.node.riskPowerLoss();
     return report;
@@ -109,7 +124,11 @@ export class MemberCopy {
 
   /** Call this after every event, with the open database. */
   check(database: Database): void {
-    this.#watch.check(database.positions());
+    if (!this.#lacksLog) {
+      this.#watch.check(database.positions());
+    } else if (database.failure() === undefined && database.databaseId !== undefined) {
+      this.#checkOpening(database);
+    }
     const { promisedTerm } = database.leadership;
     if (promisedTerm < this.#promisedTerm) {
       this.#defect(`promised term ${this.#promisedTerm}, and now ${promisedTerm}`);

@@ -10,6 +10,9 @@ const callLimitMs = 2_000;
 /** Milliseconds until a watch that was cut off is there again. */
 const reconnectMs = 300;
 
+/** The sender of the updates of mirrors. Its link to a node can be cut while calls still work. */
+export const watchName = 'watch';
+
 export interface SimulatedCoordinatorOptions {
   readonly server: CoordinatorServer;
   readonly calls: Calls;
@@ -76,7 +79,8 @@ export class SimulatedCoordinator implements Coordinator {
       if (isOver || isWaiting || this.#isClosed || process === undefined || !process.alive) {
         return;
       }
-      const isReachable = !this.#server.isDown && !calls.isCut(this.#server.name, name);
+      const isCut = calls.isCut(this.#server.name, name) || calls.isCut(watchName, name);
+      const isReachable = !this.#server.isDown && !isCut;
       const update = isReachable ? feed.take((key) => listener.wants(key)) : undefined;
       if (update !== undefined || !isReachable) {
         isWaiting = true;
