@@ -4,10 +4,11 @@ import { NodeLease } from '../../../src/cluster/leases/node-lease.ts';
 import { NodeStore } from '../../../src/cluster/leases/node-store.ts';
 import { PrimaryLease } from '../../../src/cluster/leases/primary-lease.ts';
 import type { GroupAcks } from '../../../src/cluster/types.ts';
-import { readSettings } from '../../../src/database/database-files.ts';
+import { DatabaseFiles, readSettings } from '../../../src/database/database-files.ts';
 import { type AckSettings, Database, Leadership } from '../../../src/database/interface.ts';
 import { Lease } from '../../../src/database/leadership/terms.ts';
 import { ReplicaRole } from '../../../src/database/replica/replica-role.ts';
+import { SharedPositions } from '../../../src/database/writer/shared-positions.ts';
 import { LocalMember } from '../../../src/node/group/local-member.ts';
 import { faithful, type Mutation } from '../mutation.ts';
 import { all, delegating, patch, patchGetter } from '../mutation-tools.ts';
@@ -162,17 +163,45 @@ export const termAfterRestart: Mutation = {
   ...faithful,
   name: 'a term that is kept after a restart',
   install: () =>
-    patch(GroupStore.prototype, 'acquire', (acquire) => {
-      return async function (this: GroupStore, seen, nodeId, termBase, withLease) {
-        const { leader } = seen;
-        if (withLease === undefined || leader?.lease === undefined || leader.nodeId !== nodeId) {
-          return await acquire.call(this, seen, nodeId, termBase, withLease);
-        }
-        const revision = await this.attachLease(seen, { ...withLease, nodeId, term: leader.term });
-        return revision && leader.term - termBase;
+    all([
+      leadInUsedTerm(),
+      patch(GroupStore.prototype, 'acquire', (acquire) => {
+        return async function (this: GroupStore, seen, nodeId, termBase, withLease) {
+          const { leader } = seen;
+          if (withLease === undefined || leader?.lease === undefined || leader.nodeId !== nodeId) {
+            return await acquire.call(this, seen, nodeId, termBase, withLease);
+          }
+          const revision = await this.attachLease(seen, { ...withLease, nodeId, term: leader.term });
+          return revision && leader.term - termBase;
+        };
+      }),
+    ]),
+};
+
+/** A database refuses to lead a term that its log has already. This hides that term from it until it has stored its new role. */
+function leadInUsedTerm(): Disposable {
+  let hiddenTerm: number | undefined;
+  return all([
+    patch(Leadership.prototype, 'lead', (lead) => {
+      return function (this: Leadership, request) {
+        hiddenTerm = request.term;
+        return lead.call(this, request);
       };
     }),
-};
+    patch(SharedPositions.prototype, 'get', (get) => {
+      return function (this: SharedPositions, name) {
+        const value = get.call(this, name);
+        return name === 'term' && value === hiddenTerm ? value - 1 : value;
+      };
+    }),
+    patch(DatabaseFiles.prototype, 'saveSettings', (save) => {
+      return function (this: DatabaseFiles, ...settings) {
+        hiddenTerm = undefined;
+        save.apply(this, settings);
+      };
+    }),
+  ]);
+}
 
 const staleRead: Mutation = {
   ...faithful,

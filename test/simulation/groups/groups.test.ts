@@ -23,10 +23,15 @@ const seedsPerMutation = 150;
 /** Seeds that notice a defect. They are tried before all others, since a search can take a minute. */
 const knownSeeds: Readonly<Record<string, number>> = {
   'a replica that does not look at terms': 349,
-  'an election with one answer too few': 6_429,
+  'a lease by the wall clock': 131,
+  'an election with one answer too few': 3_960,
+  'a primary that goes on when its lease has ended': 467,
+  'a node lease that ends too late': 467,
+  'a term that is kept after a restart': 28,
+  'a log that is cut before SQLite has on disk that it went back': 851,
   'a lease of an old epoch that returns when the node beats again': 483,
   'a term that is kept after an unclean close': 12,
-  'an acknowledgement before the fsync': 11,
+  'an acknowledgement before the fsync': 6,
   'a linearizable read without a look at the lease': 11,
   'a replica that keeps a tail its upstream has lost': 22,
 };
