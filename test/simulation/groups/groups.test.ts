@@ -59,9 +59,7 @@ suite('the simulation of groups notices', () => {
 });
 
 async function firstToNotice(mutation: Mutation, context: TestContext) {
-  const seeds = Array.from({ length: 50_000 }, (_, index) => index + 1);
-  const suitable = seeds.filter((seed) => canHarm(mutation, planGroups(seed))).slice(0, seedsPerMutation);
-  for (const seed of [knownSeeds[mutation.name] ?? [], suitable].flat()) {
+  for (const seed of seedsFor(mutation).take(seedsPerMutation)) {
     const result = await groups.run(seed, mutation);
     if (result.defects.length > 0) {
       context.diagnostic(`seed ${seed}: ${result.defects[0]}`);
@@ -69,6 +67,15 @@ async function firstToNotice(mutation: Mutation, context: TestContext) {
     }
   }
   assert.fail(`${seedsPerMutation} seeds did not notice it`);
+}
+
+function* seedsFor(mutation: Mutation): Generator<number> {
+  yield* [knownSeeds[mutation.name] ?? []].flat();
+  for (let seed = 1; ; seed += 1) {
+    if (canHarm(mutation, planGroups(seed))) {
+      yield seed;
+    }
+  }
 }
 
 /** Some defects do harm only after particular faults. */
