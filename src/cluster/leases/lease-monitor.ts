@@ -107,7 +107,8 @@ export class LeaseMonitor implements Disposable {
     const { nodeId, epoch, leaseMs, isHeld } = confirmation;
     const observation = this.#observations.get(leaseKey(confirmation));
     const lease = map.lease(confirmation);
-    if (lease === undefined || observation === undefined) {
+    // After a restore of the coordinator, the map may lack the epoch although another member has been elected.
+    if (lease === undefined || observation === undefined || lease.revision < epoch) {
       throw new QuorateError('COORDINATOR_UNAVAILABLE', `this node has not seen the lease of node ${nodeId}`);
     }
     if (lease.revision > epoch) {

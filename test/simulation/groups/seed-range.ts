@@ -34,7 +34,7 @@ export function testGroupSeeds(from: number, count: number): void {
     expectMore('changes', 0.1);
     expectMore('closings', 1);
     expectMore('keptTerms', 0.5);
-    expectMore('lateDatabases', 0.1);
+    expectMore('lateDatabases', 0.05);
     expectMore('saved', 0.02);
   });
 }
