@@ -9,6 +9,7 @@ import { type AckSettings, Database, Leadership } from '../../../src/database/in
 import { Lease } from '../../../src/database/leadership/terms.ts';
 import { ReplicaRole } from '../../../src/database/replica/replica-role.ts';
 import { SharedPositions } from '../../../src/database/writer/shared-positions.ts';
+import { WriterClient } from '../../../src/database/writer/writer-client.ts';
 import { LocalMember } from '../../../src/node/group/local-member.ts';
 import { faithful, type Mutation } from '../mutation.ts';
 import { all, delegating, patch, patchGetter } from '../mutation-tools.ts';
@@ -178,9 +179,10 @@ export const termAfterRestart: Mutation = {
     ]),
 };
 
-/** A database refuses to lead a term that its log has already. This hides that term from it until it has stored its new role. */
+/** A database refuses to lead a term that its log has already. This hides that term from it, and lets its writer continue the term. */
 function leadInUsedTerm(): Disposable {
   let hiddenTerm: number | undefined;
+  let wasHidden = false;
   return all([
     patch(Leadership.prototype, 'lead', (lead) => {
       return function (this: Leadership, request) {
@@ -191,7 +193,18 @@ function leadInUsedTerm(): Disposable {
     patch(SharedPositions.prototype, 'get', (get) => {
       return function (this: SharedPositions, name) {
         const value = get.call(this, name);
-        return name === 'term' && value === hiddenTerm ? value - 1 : value;
+        const isHidden = name === 'term' && value === hiddenTerm;
+        wasHidden ||= isHidden;
+        return isHidden ? value - 1 : value;
+      };
+    }),
+    patch(WriterClient.prototype, 'call', (call) => {
+      return function (this: WriterClient, name, ...parameters) {
+        if (name === 'setRole' && wasHidden) {
+          wasHidden = false;
+          Object.assign(parameters, [{ ...(parameters[0] as object), beginsTerm: false }]);
+        }
+        return Reflect.apply(call, this, [name, ...parameters]);
       };
     }),
     patch(DatabaseFiles.prototype, 'saveSettings', (save) => {
