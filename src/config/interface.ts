@@ -13,6 +13,7 @@ export {
   type DatabaseLimits,
   databaseLimitOptions,
   defaultDatabaseLimits,
+  defaultMaxGroups,
   defaultReplicationLimits,
   type HranaLimits,
   hranaOptions,

@@ -1,6 +1,9 @@
 import { defaultValues, defineOptions, type OptionValues, option } from './option.ts';
 import { kibibyte, mebibyte, minute, second } from './units.ts';
 
+/** Default of `max-groups`. */
+export const defaultMaxGroups = 250;
+
 /** Leaves room for several buffers in the memory of one process. */
 const maxBufferBytes = 1024 * mebibyte;
 
@@ -184,8 +187,8 @@ export const nodeLimitOptions = defineOptions('Limits of a node', {
     'How long running requests may then take to finish.',
   ),
   maxGroups: option.integer(
-    { default: 250, min: 1, max: 900 },
-    'Unused databases close soon while more than half as many groups have a heartbeat of their own instead of the lease of the node. It does not limit the databases in use.',
+    { default: defaultMaxGroups, min: 1, max: 900 },
+    'Unused databases close soon while more than half as many groups have a heartbeat of their own; below the default, all groups count. It does not limit the databases in use.',
   ),
   groupWriteWaitMs: option.duration(
     { default: 10 * second, max: 10 * minute },

@@ -22,12 +22,12 @@ function simulated(): { readonly runtime: Runtime; pass: (ms: number) => Promise
 }
 
 /** A database that nobody needs. */
-const specification = { sources: [] };
+const specification = { isInGroup: false, sources: [] };
 const unused = { opened: undefined, specification, hasHeartbeat: false, scrubber: undefined, unusedMs: minuteMs };
 
 test('databases close soon while too many are open, and others after a minute without use', async () => {
   const { runtime, pass } = simulated();
-  using open = new OpenDatabases(runtime, { most: 6, least: 2, mostWithHeartbeat: 6 });
+  using open = new OpenDatabases(runtime, { most: 6, least: 2, mostInGroups: 6 });
   const add = (index: number, unusedSinceMs: number | undefined) => {
     const database: Closable = {
       ...{ ...unused, name: String(index), unusedSinceMs: () => unusedSinceMs },
@@ -51,7 +51,7 @@ test('databases close soon while too many are open, and others after a minute wi
 
 test('databases whose groups have heartbeats close soon while they are more than half of max-groups', async () => {
   const { runtime, pass } = simulated();
-  using open = new OpenDatabases(runtime, openLimits({ maxOpenDatabases: 100, minOpenDatabases: 100, maxGroups: 4 }));
+  using open = new OpenDatabases(runtime, { most: 100, least: 100, mostInGroups: 2 });
   const inGroup = {} as Database;
   for (const [index, opened] of [undefined, inGroup, inGroup, inGroup].entries()) {
     const database: Closable = {
@@ -72,9 +72,15 @@ test('databases whose groups have heartbeats close soon while they are more than
   assert.deepEqual([...open], [inGroup, inGroup]);
 });
 
+test('groups with a node lease count only for a max-groups below its default', () => {
+  const counts = (maxGroups: number) =>
+    openLimits({ maxOpenDatabases: 500, minOpenDatabases: 10, maxGroups }).countsAllGroups;
+  assert.deepEqual([8, 250, 900].map(counts), [true, false, false]);
+});
+
 test('replicas that have changed are compared with their upstream before they close', async () => {
   const { runtime, pass } = simulated();
-  using open = new OpenDatabases(runtime, { most: 100, least: 1, mostWithHeartbeat: 100 });
+  using open = new OpenDatabases(runtime, { most: 100, least: 1, mostInGroups: 100 });
   const done: string[] = [];
   for (const name of ['one', 'two', 'three']) {
     // The upstream of the second is gone.

@@ -1,3 +1,4 @@
+import { defaultMaxGroups } from '../../config/interface.ts';
 import type { Database } from '../../database/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import { noteClosedDatabase, type Runtime, Schedule, Slots } from '../../runtime/interface.ts';
@@ -33,21 +34,25 @@ export interface OpenLimits {
   /** So many stay open, however long nobody has used them. */
   readonly least: number;
   /** The same as `most`, for databases whose groups have heartbeats of their own, which take processor time. */
-  readonly mostWithHeartbeat: number;
+  readonly mostInGroups: number;
+  /** Whether groups with a node lease count for it, too. */
+  readonly countsAllGroups?: boolean;
 }
 
 type LimitOptions = Pick<NodeOptions['limits'], 'maxOpenDatabases' | 'minOpenDatabases' | 'maxGroups'>;
 
 export function openLimits({ maxOpenDatabases: most, minOpenDatabases: least, maxGroups }: LimitOptions): OpenLimits {
   // Members of earlier versions refuse more groups than the option says. Half stay free for databases that are opened suddenly.
-  return { most, least, mostWithHeartbeat: Math.floor(maxGroups / 2) };
+  const mostInGroups = Math.floor(maxGroups / 2);
+  // Whoever has lowered the option wants fewer open databases.
+  return { most, least, mostInGroups, countsAllGroups: maxGroups < defaultMaxGroups };
 }
 
 /** An open database, as the node closes it when nobody uses it. */
 export interface Closable {
   readonly opened: Database | undefined;
   readonly name: string;
-  readonly specification: Pick<DatabaseSpecification, 'sources'>;
+  readonly specification: Pick<DatabaseSpecification, 'isInGroup' | 'sources'>;
   /** Whether its group has a heartbeat of its own instead of a node lease. */
   readonly hasHeartbeat: boolean;
   /** When it was last used, by the monotonic clock; undefined if that was after `latestMs`, or while it must stay open. */
@@ -76,9 +81,9 @@ export class OpenDatabases implements Disposable {
   readonly #open = new Set<Closable>();
   readonly #opening = new Slots(atOnce);
 
-  constructor(runtime: Runtime, { most, least, mostWithHeartbeat }: OpenLimits) {
+  constructor(runtime: Runtime, limits: OpenLimits) {
     this.#runtime = runtime;
-    this.limits = { most, mostWithHeartbeat, least: Math.min(most, least) };
+    this.limits = { ...limits, least: Math.min(limits.most, limits.least) };
     this.#schedule = new Schedule(runtime.timers);
   }
 
@@ -117,7 +122,7 @@ export class OpenDatabases implements Disposable {
     const { size } = this.#open;
     const { least } = this.limits;
     const close = () => void this.#closeUnused().then(() => this.#closeSoon());
-    if (this.#tooMany > 0 || this.#tooManyWithHeartbeat > 0) {
+    if (this.#tooMany > 0 || this.#tooManyInGroups > 0) {
       this.#schedule.within(Math.max(intervalMs, size * intervalPerDatabaseMs), close, 'soon');
     } else if (size > least) {
       const work = () => {
@@ -140,8 +145,12 @@ export class OpenDatabases implements Disposable {
     return this.#open.size - this.limits.most;
   }
 
-  get #tooManyWithHeartbeat(): number {
-    return [...this.#open].filter(({ hasHeartbeat }) => hasHeartbeat).length - this.limits.mostWithHeartbeat;
+  get #tooManyInGroups(): number {
+    return [...this.#open].filter((database) => this.#countsAsGroup(database)).length - this.limits.mostInGroups;
+  }
+
+  #countsAsGroup(database: Closable): boolean {
+    return this.limits.countsAllGroups ? database.specification.isInGroup : database.hasHeartbeat;
   }
 
   async #closeUnused(): Promise<void> {
@@ -152,11 +161,11 @@ export class OpenDatabases implements Disposable {
       nowMs - sinceMs >= (database.scrubber?.awaitsFirst ? maxCompareMs : longRestMs);
     const all = this.#unused();
     const tooMany = all.slice(0, Math.max(0, this.#tooMany));
-    const withHeartbeat = all
-      .filter(({ database }) => database.hasHeartbeat)
-      .slice(0, Math.max(0, this.#tooManyWithHeartbeat));
+    const inGroups = all
+      .filter(({ database }) => this.#countsAsGroup(database))
+      .slice(0, Math.max(0, this.#tooManyInGroups));
     const longUnused = all.filter(isLong).slice(0, Math.max(0, size - least));
-    const unused = [...new Set([...longUnused, ...tooMany, ...withHeartbeat])];
+    const unused = [...new Set([...longUnused, ...tooMany, ...inGroups])];
     const work = async () => {
       for (let next = unused.shift(); next !== undefined && !this.#schedule.hasEnded; next = unused.shift()) {
         const { database, sinceMs } = next;
