@@ -15,6 +15,9 @@ export type ElectionPriority = (typeof electionPriorities)[number];
  */
 const maxRunning: Readonly<Record<ElectionPriority, number>> = { peer: 20, client: 12, background: 4 };
 
+/** For so many milliseconds after a job for a client has ended, only one other runs: the replicas of that group still have to connect. */
+const clientHeadStartMs = 500;
+
 /** Milliseconds until a refused election is repeated: at least, and at most. */
 const retryMs = { min: 200, max: 10_000 } as const;
 
@@ -36,6 +39,7 @@ export class ElectionQueue {
     background: new Set(),
   };
   readonly #running = new Set<ElectionJob>();
+  #clientEndedAtMs = -Infinity;
   /** The time of the latest repetition that was planned, by the monotonic clock. */
   readonly #lastRetryMs: Record<ElectionPriority, number> = {
     peer: -Infinity,
@@ -69,10 +73,15 @@ export class ElectionQueue {
     return this.#lastRetryMs[priority] + (random.next() * retryMs.min) / 2;
   }
 
+  #limitOf(priority: ElectionPriority): number {
+    const hasHeadStart = this.#runtime.clock.monotonicMs() < this.#clientEndedAtMs + clientHeadStartMs;
+    return priority === 'background' && hasHeadStart ? 1 : maxRunning[priority];
+  }
+
   #startNext(): void {
     for (const priority of electionPriorities) {
       for (const job of this.#waiting[priority]) {
-        if (this.#running.size >= maxRunning[priority]) {
+        if (this.#running.size >= this.#limitOf(priority)) {
           return;
         }
         if (!this.#running.has(job)) {
@@ -89,6 +98,9 @@ export class ElectionQueue {
       await job(priority);
     } finally {
       this.#running.delete(job);
+      if (priority === 'client') {
+        this.#clientEndedAtMs = this.#runtime.clock.monotonicMs();
+      }
       this.#startNext();
     }
   }

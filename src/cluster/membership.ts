@@ -69,9 +69,6 @@ const witnessLimitMs = 200;
 /** Milliseconds for a primary to promise a later term. */
 const correctionLimitMs = 400;
 
-/** An open database takes a step after so many ticks, in case something has changed that it was not told of. */
-const ticksPerStep = 8;
-
 /** Takes part in one group: follows the primary, answers candidates, becomes primary when allowed, and steps down in time. */
 export class Membership implements CoordinatedMembership, AsyncDisposable {
   readonly store: GroupStore;
@@ -247,11 +244,11 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
       term.lease.useHeartbeat();
     }
     this.#ticks += 1;
-    const needsStep = term === undefined ? local.hasDiverged || local.isFormer(config.databaseId) : term.hasEnded;
-    if (needsStep || this.#ticks % ticksPerStep === 0) {
+    // Nothing tells a membership that its replica has diverged, so an open database takes steps by itself.
+    if (term?.hasEnded || this.#ticks % this.#options.coordination.ticksPerStep === 0) {
       this.wake();
     }
-    if (this.leader?.isSelf && !needsStep) {
+    if (this.leader?.isSelf && !term?.hasEnded) {
       onLeading?.(config);
     }
   }

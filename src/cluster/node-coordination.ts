@@ -33,13 +33,15 @@ export interface CoordinatedMembership {
   dependsOn(nodeId: string): boolean;
   /** Called after such a change. */
   retryNow(): void;
-  /** Called several times a second. It must return at once for an idle database. */
+  /** Called several times a second, unless it is idle. */
   tick(): void;
   /** Stops all commits and elections for good. */
   halt(): void;
 }
 
 const tickMs = 250;
+/** About so many open databases take a step at each tick, although nothing is known to have changed. */
+const stepsPerTick = 16;
 /** Milliseconds between attempts to announce this node, or to resign from a group that it has left. */
 const retryMs = 1_000;
 
@@ -74,6 +76,8 @@ export class NodeCoordination implements AsyncDisposable {
   #mayStartLeases: boolean;
   #announcing: Promise<void> | undefined;
   #slackMs = 0;
+  /** Number of memberships that were not idle at the last tick. */
+  #activeCount = 0;
 
   constructor(options: NodeCoordinationOptions) {
     const { coordinator, peers, runtime } = options;
@@ -109,6 +113,11 @@ export class NodeCoordination implements AsyncDisposable {
    */
   get slackMs(): number {
     return this.#slackMs;
+  }
+
+  /** After how many ticks an open database takes a step. The more are open, the less often each does. */
+  get ticksPerStep(): number {
+    return Math.max(1, Math.ceil(this.#activeCount / stepsPerTick));
   }
 
   get #reachableSinceMs(): number {
@@ -280,7 +289,9 @@ export class NodeCoordination implements AsyncDisposable {
       const lateMs = Math.max(0, clock.monotonicMs() - dueMs - slack.ignoredMs);
       this.#slackMs = Math.min(slack.maxMs, Math.max(slack.factor * lateMs, slack.decay * this.#slackMs));
       this.#tickLater();
-      for (const membership of this.#memberships.values()) {
+      const active = [...this.#memberships.values()].filter(({ isIdle }) => !isIdle);
+      this.#activeCount = active.length;
+      for (const membership of active) {
         membership.tick();
       }
     });

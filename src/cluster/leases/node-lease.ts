@@ -52,6 +52,8 @@ export class NodeLease {
   /** Revision of the first beat that was seen of another process with this node's id; Infinity once that is reported. */
   #foreignBeat: number | undefined;
   #count = 0;
+  /** Of the last beat in this epoch. */
+  #beatRevision = 0;
   /** The end of the lease according to the coordinator. Like the following times, by the monotonic clock. */
   #renewedUntilMs = -Infinity;
   /** The end of the lease for groups without other members, and for each other node that has confirmed it. */
@@ -200,10 +202,16 @@ export class NodeLease {
     const { store, runtime, leaseMs } = this.#options;
     const startMs = this.#nowMs;
     this.#count += 1;
+    const lastRevision = this.#beatRevision;
     // An answer that comes after the time limit still extends the lease, from the time at which the beat was sent.
-    const beat = store
-      .beat(this.#options, epoch, this.#count)
-      .then((isCurrent) => (isCurrent ? this.#extend(epoch, startMs) : this.#endEpoch(epoch)));
+    const beat = store.beat(this.#options, epoch, this.#count).then((revision) => {
+      // A coordinator whose revisions have gone back was restored. It may know this epoch, but not the terms that were attached since.
+      if (revision === undefined || revision <= lastRevision) {
+        return this.#endEpoch(epoch);
+      }
+      this.#extend(epoch, startMs);
+      this.#beatRevision = epoch === this.#epoch ? Math.max(this.#beatRevision, revision) : this.#beatRevision;
+    });
     try {
       await answerInTime(runtime.timers, leaseMs / 2, 'the coordinator', beat);
       this.#renewsSinceMs = Math.min(this.#renewsSinceMs, this.#nowMs);
@@ -314,6 +322,7 @@ export class NodeLease {
   #forgetEpoch(): void {
     this.#nextEpochFromMs = Math.max(this.#renewedUntilMs, ...this.#confirmedUntilMs.values());
     this.#epoch = undefined;
+    this.#beatRevision = 0;
     this.#renewedUntilMs = -Infinity;
     this.#unopposedUntilMs = -Infinity;
     this.#confirmedUntilMs.clear();

@@ -102,11 +102,11 @@ export class NodeStore {
     return done ? revision : undefined;
   }
 
-  /** Renews a lease of this node. Returns false if its epoch has ended. */
-  async beat(name: LeaseName, epoch: number, count: number): Promise<boolean> {
+  /** Renews a lease of this node. Returns the revision of the beat; undefined if the epoch has ended. */
+  async beat(name: LeaseName, epoch: number, count: number): Promise<number | undefined> {
     const change = { key: beatsPrefix + leaseKey(name), value: String(count) };
-    const { done } = await this.#coordinator.renew([epochIs(name, epoch)], [change]);
-    return done;
+    const { done, revision } = await this.#coordinator.renew([epochIs(name, epoch)], [change]);
+    return done ? revision : undefined;
   }
 }
 

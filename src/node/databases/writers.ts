@@ -9,10 +9,11 @@ import type {
   Writer,
 } from '../../database/interface.ts';
 import { errorCodes, isQuorateError, QuorateError } from '../../errors/interface.ts';
-import { type Backoff, createBackoff, type Runtime } from '../../runtime/interface.ts';
+import { createBackoff, type Runtime } from '../../runtime/interface.ts';
 import type { Statement } from '../../sqlite/interface.ts';
 import { resolveUpstream } from '../following/follow-settings.ts';
 import type { UpstreamClients } from '../following/upstream-clients.ts';
+import type { WritePacer } from '../group/write-pacer.ts';
 import { MemberWriter } from '../multi-primary/member-writer.ts';
 import type { Node } from '../node.ts';
 
@@ -47,16 +48,27 @@ export function writerOf(node: Node, database: Database, isForwarded: boolean): 
     const shownMs = options.databaseLimits.queryTimeoutMs;
     const own = () => localWriter(node, database);
     const waits = { waitMs: groupWriteWaitMs, shownMs };
-    return new GroupWriter({ database, own, membership, upstreams, runtime, ...waits, checkDisk });
+    return new GroupWriter({ database, own, membership, upstreams, runtime, ...waits, checkDisk, pacer: groups.pacer });
   }
   if (database.settings.role === 'primary') {
-    return localWriter(node, database);
+    return groups !== undefined && isMember
+      ? paced(localWriter(node, database), groups.pacer)
+      : localWriter(node, database);
   }
   if (!acceptsWrites || isForwarded) {
     throw readOnlyReplica(node, database);
   }
   checkDisk();
   return new ForwardingWriter(database, node.upstreams, node.options.databaseLimits.queryTimeoutMs);
+}
+
+/** For writes that other members have forwarded. */
+function paced(writer: Writer, pacer: WritePacer): Writer {
+  const inTurn = <T>(start: () => Promise<T>) => pacer.admit()?.then(start) ?? start();
+  return {
+    transact: (statements, options) => inTurn(() => writer.transact(statements, options)),
+    begin: (options) => inTurn(() => writer.begin(options)),
+  };
 }
 
 /** Writes to a primary on this node. */
@@ -167,6 +179,7 @@ interface GroupWriterOptions {
   readonly runtime: Runtime;
   /** Called before a write is forwarded. @throws QuorateError DISK_FULL if this node could not show it */
   readonly checkDisk?: (() => void) | undefined;
+  readonly pacer?: WritePacer | undefined;
   /** Milliseconds that a write waits for a new primary. */
   readonly waitMs: number;
   /** Milliseconds to wait until this node shows a forwarded write. */
@@ -174,7 +187,7 @@ interface GroupWriterOptions {
 }
 
 /** Backoff between attempts in milliseconds. Hundreds of writes may wait during a failover; a change of the group ends their pauses. */
-const backoffMs = { initial: 10, max: 250 };
+const backoffMs = { initial: 10, max: 1_000 };
 
 /** Writes to a database of a group, on whichever member is primary. Writes wait during a failover. */
 export class GroupWriter implements Writer {
@@ -197,13 +210,15 @@ export class GroupWriter implements Writer {
    * @throws QuorateError COMMIT_IN_DOUBT if any attempt may have taken effect, whatever became of later ones
    */
   async #retried<T>(action: (writer: Writer) => Promise<T>, isKeyed = false): Promise<T> {
-    const { clock, random } = this.#options.runtime;
+    const { clock } = this.#options.runtime;
     const untilMs = clock.monotonicMs() + this.#options.waitMs;
-    let backoff: Backoff | undefined;
+    let pause: (() => Promise<void>) | undefined;
     let doubt: QuorateError | undefined;
     for (;;) {
       try {
-        return await action(this.#writer());
+        // The primary may change while the write waits for its turn.
+        const start = () => action(this.#writer());
+        return await (this.#options.pacer?.admit()?.then(start) ?? start());
       } catch (error) {
         doubt ??= isInDoubt(error) ? error : undefined;
         const mayRepeat = isInDoubt(error) ? isKeyed : isForNextPrimary(error);
@@ -211,16 +226,27 @@ export class GroupWriter implements Writer {
           throw doubt ?? error;
         }
       }
-      backoff ??= createBackoff(random, backoffMs.initial, backoffMs.max);
-      await this.#awaitChange(backoff.nextDelayMs());
+      pause ??= this.#pauses(untilMs);
+      await pause();
     }
   }
 
-  /** Puts the election of this group ahead of those that no request waits for. */
-  async #awaitChange(limitMs: number): Promise<void> {
-    const membership = this.#options.membership();
-    membership?.request();
-    await (membership?.changed(limitMs) ?? this.#options.runtime.timers.sleep(limitMs));
+  /** Returns a function that waits until the next attempt, and puts the election of this group ahead of those that nobody waits for. */
+  #pauses(untilMs: number): () => Promise<void> {
+    const { clock, random, timers } = this.#options.runtime;
+    const backoff = createBackoff(random, backoffMs.initial, backoffMs.max);
+    let term: number | undefined;
+    return async () => {
+      const membership = this.#options.membership();
+      if (membership?.leader?.term !== term) {
+        // A new primary is known a moment before it takes writes.
+        term = membership?.leader?.term;
+        backoff.reset();
+      }
+      membership?.request();
+      const limitMs = Math.min(backoff.nextDelayMs(), Math.max(1, untilMs - clock.monotonicMs()));
+      await (membership?.changed(limitMs) ?? timers.sleep(limitMs));
+    };
   }
 
   /** @throws QuorateError UNAVAILABLE while no primary is known; DATABASE_NOT_FOUND after the deletion of the database */

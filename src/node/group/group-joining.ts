@@ -10,7 +10,7 @@ import { hexId } from './group-changes.ts';
 import type { GrpcGroupPeers } from './group-peers.ts';
 
 /** How long creating a database waits for the other members of its group, and how often it checks, in milliseconds. */
-const majorityWaits = { limitMs: 10_000, tickMs: 10 };
+const majorityWaits = { limitMs: 10_000, tickMs: 4 };
 
 /**
  * The group that all new databases get, as soon as this node knows it; undefined if there is none.

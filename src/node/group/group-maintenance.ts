@@ -25,8 +25,10 @@ export interface GroupMaintenanceOptions
 
 /** How many transactions a learner may lag when it becomes a full member. */
 const learnerLag = 100;
+/** Milliseconds for which a learner that has caught up waits for the others, so that one change promotes all. */
+const promotionDelayMs = 50;
 /** Milliseconds between two checks for members that are not connected, and for a full disk. */
-const checkIntervalMs = 1_000;
+const checkIntervalMs = 2_000;
 /** Milliseconds for which the disk of a primary is full before another member takes over, and between two attempts. */
 const fullDiskMs = 10_000;
 
@@ -34,6 +36,8 @@ const fullDiskMs = 10_000;
 export class GroupMaintenance {
   readonly #options: GroupMaintenanceOptions;
   readonly #promoting = new Set<string>();
+  /** Since when some learners of a database have been ready, in milliseconds of the monotonic clock. */
+  readonly #readySinceMs = new Map<string, number>();
   /** The time of the last check, by database, in milliseconds of the monotonic clock. */
   readonly #checkedAtMs = new Map<string, number>();
 
@@ -61,6 +65,7 @@ export class GroupMaintenance {
   /** Call this when this node has left a group, or has closed its database. */
   forget(name: string): void {
     this.#checkedAtMs.delete(name);
+    this.#readySinceMs.delete(name);
     this.#full.delete(name);
   }
 
@@ -77,9 +82,10 @@ export class GroupMaintenance {
       return heldTxId > 0 && heldTxId + learnerLag >= opened.positions().durable;
     };
     const ready = learners.filter(hasCaughtUp);
-    if (ready.length === 0) {
+    if (ready.length === 0 || (ready.length < learners.length && this.#waitsForOthers(name))) {
       return;
     }
+    this.#readySinceMs.delete(name);
     this.#promoting.add(name);
     const promoted = (member: GroupMember) => (hasCaughtUp(member) ? { ...member, learner: false } : member);
     reconfigure(name, (current) => ({ ...current, members: current.members.map(promoted) }))
@@ -89,6 +95,13 @@ export class GroupMaintenance {
         runtime.logger.warn({ database: name, code }, `${names} stays a learner: ${message}`);
       })
       .finally(() => this.#promoting.delete(name));
+  }
+
+  #waitsForOthers(name: string): boolean {
+    const nowMs = this.#options.runtime.clock.monotonicMs();
+    const sinceMs = this.#readySinceMs.get(name) ?? nowMs;
+    this.#readySinceMs.set(name, sinceMs);
+    return nowMs - sinceMs < promotionDelayMs;
   }
 
   /**

@@ -32,6 +32,7 @@ import { wireGroup } from './group-wire.ts';
 import { LocalMember } from './local-member.ts';
 import { OwnGroups, type OwnGroupsOptions } from './own-groups.ts';
 import type { RoleEvent, RoleHooks } from './role-hooks.ts';
+import { WritePacer } from './write-pacer.ts';
 
 export interface GroupsOptions {
   readonly coordinator: CoordinatorClient;
@@ -71,6 +72,8 @@ export class Groups implements AsyncDisposable {
   readonly #coordination: NodeCoordination;
   readonly #events: GroupEvents;
 
+  /** For the writes to all databases of groups. */
+  readonly pacer: WritePacer;
   /** Group commands from users. */
   readonly commands: GroupAdministration;
 
@@ -84,6 +87,7 @@ export class Groups implements AsyncDisposable {
       onGroupsChanged: (change) => this.#own.changed(change),
     });
     this.#events = new GroupEvents(options);
+    this.pacer = new WritePacer(runtime);
     const local = (database: string) => this.#local(database);
     this.#own = new OwnGroups({
       ...options,

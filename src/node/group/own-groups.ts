@@ -44,7 +44,8 @@ const retryMs = 1_000;
 /** A check starts only while fewer than so many run. After a start or a long absence, thousands of groups may need one. */
 const maxChecks = { urgent: 8, background: 4 } as const;
 
-const finalSteps: ReadonlySet<MemberStep> = new Set(['nothing', 'stay idle']);
+/** Steps that change nothing. */
+const passiveSteps: ReadonlySet<MemberStep> = new Set(['nothing', 'stay idle', 'wait']);
 
 /**
  * Makes this node have what the coordinator says: publishes its address in all groups that list it as a member, and takes the steps of
@@ -159,8 +160,9 @@ export class OwnGroups implements Disposable {
     const { coordination, databases } = this.#options;
     const mapped = coordination.map.group(name);
     mapped.config === undefined ? this.#checked.delete(name) : this.#checked.set(name, this.#versionOf(name));
-    if (finalSteps.has(this.#nextStep(name, mapped)) && this.#outdatedSelf(mapped) === undefined) {
-      return;
+    const expected = this.#nextStep(name, mapped);
+    if (passiveSteps.has(expected) && this.#outdatedSelf(mapped) === undefined) {
+      return await this.#carryOut(expected, name, mapped);
     }
     // The map may lag, and some steps delete a database.
     const store = coordination.storeOf(name);

@@ -1,0 +1,59 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import type { Timers } from '../../runtime/interface.ts';
+import { WritePacer } from './write-pacer.ts';
+
+/** A pacer on a thread whose timer the test fires. */
+function pacedThread() {
+  let nowMs = 0;
+  let timer = () => {};
+  const after: Timers['after'] = (_delayMs, action) => {
+    timer = action;
+    return { cancel: () => {} };
+  };
+  const pacer = new WritePacer({
+    clock: { nowMs: () => nowMs, monotonicMs: () => nowMs },
+    timers: { after } as Timers,
+  });
+  const started: number[] = [];
+  let sent = 0;
+  const send = (count: number) => {
+    for (const number of Array.from({ length: count }, () => sent++)) {
+      void (pacer.admit()?.then(() => started.push(number)) ?? started.push(number));
+    }
+  };
+  const tickAfter = async (durationMs: number) => {
+    nowMs += durationMs;
+    timer();
+    await nextTurn();
+  };
+  return { started, send, tickAfter };
+}
+
+test('no write waits while the thread keeps up', async () => {
+  const { started, send, tickAfter } = pacedThread();
+  for (let tick = 1; tick <= 5; tick += 1) {
+    send(5_000);
+    assert.equal(started.length, tick * 5_000);
+    await tickAfter(12);
+  }
+});
+
+test('fewer writes start while the thread is late, and all start in order when it recovers', async () => {
+  const { started, send, tickAfter } = pacedThread();
+  send(64);
+  await tickAfter(500);
+  send(1_000);
+  const counts = [started.length - 64];
+  for (let tick = 0; tick < 4; tick += 1) {
+    const before = started.length;
+    await tickAfter(500);
+    counts.push(started.length - before);
+  }
+  assert.deepEqual(counts, [32, 16, 8, 4, 4]);
+  for (let tick = 0; tick < 40; tick += 1) {
+    await tickAfter(10);
+  }
+  assert.deepEqual(started, [...Array(1_064).keys()]);
+});
