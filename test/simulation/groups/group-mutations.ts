@@ -115,7 +115,8 @@ export const returningEpoch: Mutation = {
   install: () =>
     patch(NodeStore.prototype, 'beat', (beat) => {
       return function (this: NodeStore, ...request) {
-        return beat.apply(this, request).then(() => true);
+        const [, , count] = request;
+        return beat.apply(this, request).then((revision) => revision ?? 2 ** 40 + count);
       };
     }),
 };
