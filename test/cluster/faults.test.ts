@@ -160,6 +160,8 @@ test('one machine goes on alone when two are lost for good, and others join it',
 async function expiredCertificate(machines: Machines): Promise<string> {
   const read = (name: string) => readFileSync(path.join(machines.folder('three'), 'cluster', name), 'utf8');
   const authority = { certificate: read('ca.crt'), privateKey: read('ca.key') };
-  const options = { commonName: 'three', nowMs: Date.now() - 10_000, ttlMs: 5_000, privateKey: read('node.key') };
+  // The next certificate gets the same lifetime, which must outlast the test.
+  const ttlMs = 3_600_000;
+  const options = { commonName: 'three', nowMs: Date.now() - 2 * ttlMs, ttlMs, privateKey: read('node.key') };
   return (await issueCertificate(authority, [machines.address('three'), 'localhost'], options)).certificate;
 }

@@ -254,7 +254,8 @@ test('a cluster goes back to the last release under load, after its nodes have g
 test('features that a member of the first version lacks wait for it, and it brings back no deleted database', {
   skip: releaseMissing,
 }, async (t) => {
-  const cluster = new Cluster(t, releases[0], ['one', 'two'], fewOpen);
+  // An earlier version cannot join a group that has a node lease already.
+  const cluster = new Cluster(t, releases[0], ['one', 'two'], [...fewOpen, '--node-lease=false']);
   await cluster.start();
   const [one, two] = cluster.all as [ServerProcess, ServerProcess];
   const client = await one.client();
