@@ -4,7 +4,7 @@ import { test } from 'node:test';
 import { EtcdCluster, etcdMissing } from '../coordinators/etcd-cluster.ts';
 import type { ServerProcess } from '../server-process.ts';
 import { untilState } from '../until.ts';
-import { GroupFixture, patientWrites, untilGroup } from './group-fixture.ts';
+import { command, GroupFixture, patientWrites, untilGroup } from './group-fixture.ts';
 
 const names = ['first', 'second', 'third', 'fourth'] as const;
 
@@ -74,6 +74,10 @@ test('an idle primary keeps its term without etcd, but not over a restart', { sk
   await two.execute('first', 'INSERT INTO t VALUES (2)');
   assert.ok((await groupOf(two, 'first')).term > before.term);
   assert.deepEqual(await two.query('first', 'SELECT a FROM t'), [[1n], [2n]]);
+
+  // A command to any member waits for the election, too.
+  await command(three, 'switchover', 'second', '--to', 'three');
+  assert.equal((await groupOf(three, 'second')).leader, three.ready.nodeId);
 });
 
 test('open groups cause no calls to the coordinator, and a stalled writer gives up its role alone', async (t) => {

@@ -28,7 +28,7 @@ function healthText(group: Group): string {
   const { dataMembers, holders, answers, health, idle } = group;
   const needs = `Writes need ${holders} of ${dataMembers} members; failover needs ${answers} besides the primary.`;
   if (idle) {
-    return `${needs}\nNobody uses the database, so all members have closed it. The last primary continues when it is used.\n`;
+    return `${needs}\nNobody uses the database, so it is closed. At the next request, its last primary continues or, if that is gone, another is elected.\n`;
   }
   if (health === undefined) {
     return `${needs}\n`;

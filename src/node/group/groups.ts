@@ -250,9 +250,10 @@ export class Groups implements AsyncDisposable {
 
   /** The same for a command: if the group was idle, also waits for a limited time until it has a primary. */
   async lead(name: string): Promise<Membership> {
-    const { isIdle, isDormant } = this.get(name);
+    const { isIdle, isDormant, term } = this.get(name);
     const membership = await this.requestPrimary(name);
-    await (isIdle || isDormant ? this.awaitPrimary(name) : undefined);
+    // Other members forward commands as soon as this one has acquired a term, which is before its election has ended.
+    await (isIdle || isDormant || term !== undefined ? this.awaitPrimary(name) : undefined);
     return membership;
   }
 

@@ -58,7 +58,8 @@ export class LastingProblems implements Disposable {
       if (before === undefined || added.length > 0) {
         this.#history.record({ kind: 'problem', level: 'broken', text, detail: hint, databases: added });
       }
-      known.set(id, { over, sinceMs: before?.sinceMs ?? nowMs, databases });
+      // A database that has become idle shows the problem no longer, but its end must name it, too.
+      known.set(id, { over, sinceMs: before?.sinceMs ?? nowMs, databases: [...reported, ...added] });
     }
     for (const [id, { over, sinceMs, databases }] of this.#known) {
       if (!known.has(id)) {

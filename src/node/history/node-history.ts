@@ -106,7 +106,11 @@ function repeated(before: NodeEvent, event: NewEvent, atMs: number): NodeEvent {
   const added = event.databases.filter((name) => !before.databases.includes(name));
   return {
     ...before,
-    ...{ level: event.level, detail: event.detail, lastAtMs: atMs, times: before.times + 1 },
+    level: event.level,
+    // An idle database elects when it is used, perhaps much later. Its figures say nothing about the outage of the others.
+    detail: added.length > 0 && event.kind === 'elected' && event.level === before.level ? before.detail : event.detail,
+    lastAtMs: atMs,
+    times: before.times + 1,
     databases: [...before.databases, ...added].slice(0, maxNames),
     count: before.count + added.length,
   };
