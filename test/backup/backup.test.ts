@@ -346,11 +346,16 @@ async function untilUploader(
 ): Promise<ServerProcess> {
   const uploading = async () => {
     const statuses = await Promise.all(servers.map((server) => server.database(database)));
-    return servers.filter((_, index) => statuses[index]?.backups[0]?.state !== 'standby');
+    const backups = servers.map((server, index) => ({ server, backup: statuses[index]?.backups[0] }));
+    return backups.filter(({ backup }) => backup?.state !== 'standby');
   };
-  const [found] = await eventually(uploading, (ones) => ones.length === 1 && isWanted(ones[0] as ServerProcess));
-  await untilBackedUp(found as ServerProcess, txId);
-  return found as ServerProcess;
+  // The primary uploads for a moment before it hands over to a replica, so both must hold at the same time.
+  const [found] = await eventually(
+    uploading,
+    ([one, ...more]) =>
+      one !== undefined && more.length === 0 && isWanted(one.server) && (one.backup?.restorable?.lastTxId ?? 0) >= txId,
+  );
+  return found?.server as ServerProcess;
 }
 
 test('a super-admin changes where one database is backed up, without a restart', async (t) => {

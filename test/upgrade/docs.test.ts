@@ -18,6 +18,7 @@ const programPages = ['README.md', 'docs/following-client.md', 'docs/library.md'
 /** Why the commands of other pages cannot run here. */
 const elsewhere: Readonly<Record<string, string>> = {
   'docs/change-delivery.md': 'they send to a server of NATS and to a program of the reader',
+  'docs/coordinators.md': 'they are parts of commands for three machines with etcd',
   'docs/divergence.md': 'they repair a replica that has other rows than its primary',
   'docs/migrate.md': 'they import files that other databases have written',
   'docs/production.md': 'they need three machines with etcd',

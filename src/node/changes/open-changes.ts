@@ -1,4 +1,3 @@
-import type { ChangeRequest } from '../../changes/interface.ts';
 import type { Database } from '../../database/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import type { Identity } from '../auth/authenticator.ts';
@@ -6,16 +5,12 @@ import { refuseSystemDatabase } from '../databases/database-names.ts';
 import type { DatabaseSpecification } from '../databases/specification.ts';
 import { writerOf } from '../databases/writers.ts';
 import type { Node } from '../node.ts';
+import type { SubscriptionRequest } from '../request-types.ts';
 import type { ChangeSubscription } from './change-subscriptions.ts';
 import { ConsumerPosition, type ConsumerPositionOptions } from './consumer-position.ts';
 
 /** Names of consumers appear in status and metrics. */
 const maxNameLength = 100;
-
-export interface SubscriptionRequest extends ChangeRequest {
-  /** Name of the consumer whose position is stored. Its stream continues there, unless `after` is given. */
-  readonly consumer?: string | undefined;
-}
 
 /**
  * Opens a change stream for a user. A named consumer needs permission to write, because its position is stored in the database.

@@ -1,12 +1,16 @@
 /** The simulations of `convergence.test.ts` with 1,000 seeds, and with planted defects, which they must notice. */
 import assert from 'node:assert/strict';
-import { test } from 'node:test';
+import { afterEach, test } from 'node:test';
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import { MergeWorld } from './testing/merge-world.ts';
 import { decisionDefects, defects } from './testing/planted-defects.ts';
 import { runWorlds } from './testing/run-worlds.ts';
 import { VersionWorld } from './testing/version-world.ts';
 
 const seedsPerTest = 100;
+
+// These tests are synchronous. Without a turn of the event loop, the runner hears of none until the last, and takes the file for hung.
+afterEach(() => nextTurn());
 
 for (let first = 0; first < 1000; first += seedsPerTest) {
   const seeds = Array.from({ length: seedsPerTest }, (_, i) => first + i);
