@@ -18,10 +18,9 @@ export { LocalArchive, LocalRestorer } from './backup/local-restorer.ts';
 export { NodeBackups } from './backup/node-backups.ts';
 export { copyRowsBack } from './backup/row-writer.ts';
 export type { ChangeSubscription } from './changes/change-subscriptions.ts';
-export { openChanges, type SubscriptionRequest, storeProcessed } from './changes/open-changes.ts';
+export { openChanges, storeProcessed } from './changes/open-changes.ts';
 export { addressText, type ConnectionEnds } from './connections.ts';
 export { multiPrimaryRefusal } from './databases/copy-repair.ts';
-export type { ReadConsistency } from './databases/database-access.ts';
 export {
   DatabaseAccess,
   type OpenTransaction,
@@ -86,6 +85,7 @@ export { versionProblems } from './overview/version-problems.ts';
 export { CollectionAdministration, PublicationAdministration } from './publications/publication-administration.ts';
 export { type ReceivedRequest, ReceivedRequests } from './received-requests.ts';
 export { Recovery } from './recovery/past-rows.ts';
+export type { ReadConsistency, SubscriptionRequest } from './request-types.ts';
 export { SerialQueue } from './serial-queue.ts';
 export { type Peer, UnreadAnswers } from './unread-answers.ts';
 export { version, versions } from './version.ts';

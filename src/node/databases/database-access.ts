@@ -25,6 +25,7 @@ import type { TrackedTransaction } from '../activity/tracked-transaction.ts';
 import type { Identity } from '../auth/authenticator.ts';
 import type { ConnectionEnds } from '../connections.ts';
 import { databaseFor, type Node } from '../node.ts';
+import type { ReadConsistency } from '../request-types.ts';
 import { refuseSystemDatabase } from './database-names.ts';
 import type { ManagedDatabase } from './managed-database.ts';
 import { writerOf } from './writers.ts';
@@ -427,17 +428,6 @@ function busy(limitMs: number): QuorateError {
     details: { sqliteErrorNumber: 5, limitMs },
   });
 }
-
-/** How fresh a read must be; if absent, it shows the current state of this node. */
-export type ReadConsistency =
-  /** At most this far behind; at least one of the two limits is given. */
-  | {
-      readonly level: 'bounded';
-      readonly maxLagMs?: number | undefined;
-      readonly maxLagTransactions?: number | undefined;
-    }
-  /** Everything committed on any node before the read began. */
-  | { readonly level: 'linearizable' };
 
 /** Longest replication path with a known lag: a replica does not know how far its upstream itself lags. */
 const knownPathLength = 2;
