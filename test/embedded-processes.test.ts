@@ -100,8 +100,9 @@ for (const [name, open] of Object.entries(writers)) {
       const before = counts().get(last ?? 0)?.length ?? 0;
       await until('the others continue', () => (counts().get(last ?? 0)?.length ?? 0) > before + 10);
     }
-    program.child.kill('SIGKILL');
+    // A worker ends by itself with its parent, so it is killed first.
     process.kill(last ?? 0, 'SIGKILL');
+    program.child.kill('SIGKILL');
     await once(program.child, 'close');
 
     await using quorate = await Quorate.open({

@@ -74,6 +74,8 @@ const usageOf: Readonly<Record<string, string>> = {
 
 /** Options that bound one message, statement, transaction, token, round or wait by itself: nothing of them piles up. */
 const ofOneThing: ReadonlySet<string> = new Set([
+  // It only chooses between two ways to connect.
+  'replication-dedicated-streams',
   ...['max-group-bytes', 'max-group-time', 'max-transaction-bytes', 'max-value-bytes', 'max-result-bytes'],
   'writer-memory-bytes',
   ...['transaction-idle-timeout', 'transaction-total-timeout', 'query-timeout', 'log-segment-bytes'],
