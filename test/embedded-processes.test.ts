@@ -100,9 +100,13 @@ for (const [name, open] of Object.entries(writers)) {
       const before = counts().get(last ?? 0)?.length ?? 0;
       await until('the others continue', () => (counts().get(last ?? 0)?.length ?? 0) > before + 10);
     }
-    // A worker ends by itself with its parent, so it is killed first.
-    process.kill(last ?? 0, 'SIGKILL');
     program.child.kill('SIGKILL');
+    try {
+      process.kill(last ?? 0, 'SIGKILL');
+    } catch (error) {
+      // A worker ends by itself with its parent.
+      assert.equal((error as NodeJS.ErrnoException).code, 'ESRCH');
+    }
     await once(program.child, 'close');
 
     await using quorate = await Quorate.open({
