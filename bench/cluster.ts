@@ -1,7 +1,7 @@
 import process from 'node:process';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { mapConcurrently } from '../src/runtime/interface.ts';
 import type { Benchmark, BenchmarkOptions } from './measuring/benchmark.ts';
-import { closedLoop } from './measuring/closed-loop.ts';
 import { takeProcessor } from './measuring/competing-load.ts';
 import { median, percentile } from './measuring/median.ts';
 import { describeError, OpenLoop, type Outcome } from './measuring/open-loop.ts';
@@ -71,7 +71,7 @@ async function run(options: BenchmarkOptions): Promise<void> {
   const context = { ...options, cluster, used, baseRequests };
   await accounted(context, 'create', () => createAll(context, names));
   const statements = itemTableStatements.map((sql) => ({ sql }));
-  await forEach(used, (database) => cluster.node(0).client.execute(database, statements));
+  await mapConcurrently(used, preparers, (database) => cluster.node(0).client.execute(database, statements));
   for (const [name, phase] of Object.entries(phases).filter(([one]) => chosen.includes(one))) {
     await accounted(context, `before ${name}`, () => prepare(context));
     if (name.startsWith('failover')) {
@@ -84,15 +84,6 @@ async function run(options: BenchmarkOptions): Promise<void> {
 function evenlySpread(names: readonly string[], wanted: number): readonly string[] {
   const count = Math.min(wanted, names.length);
   return Array.from({ length: count }, (_, index) => names[Math.floor((index * names.length) / count)] as string);
-}
-
-async function forEach(names: readonly string[], action: (name: string) => Promise<unknown>): Promise<void> {
-  const left = [...names];
-  await closedLoop(
-    preparers,
-    () => left.length === 0,
-    () => action(left.shift() as string),
-  );
 }
 
 /** Runs a step, and prints what it has cost. */
@@ -167,7 +158,7 @@ async function prepare(context: Context): Promise<void> {
   let closed = used;
   await untilNoProblem(async () => {
     // What fails here shows in the state of the database.
-    await forEach(closed, (database) => write(cluster.node(0), database, 0).catch(() => {}));
+    await mapConcurrently(closed, preparers, (database) => write(cluster.node(0), database, 0).catch(() => {}));
     const found = await openState(context);
     closed = found.closed;
     return found.problem;
@@ -270,7 +261,7 @@ async function gather(context: Context): Promise<void> {
   await untilNoProblem(async () => {
     const { node, others } = await mainLeader(context);
     let refusal = '';
-    await forEach(others, (database) =>
+    await mapConcurrently(others, preparers, (database) =>
       node.client.groups.switchover({ database, to: node.name, dryRun: false }).catch((error: unknown) => {
         refusal = describeError(error);
       }),

@@ -1,10 +1,10 @@
 /**
  * The part of one node in one group.
  *
- * A node has a membership for each of its groups, also for thousands of idle ones, so a membership does not poll. It takes a step when
- * its group, a lease or its database has changed. A step does only what is local: it follows the primary, or steps down. Whatever
- * changes the coordinator, above all an election, is a job (`MemberJobs`) in the node's queue, because a failure causes it in many
- * groups at once. Steps, jobs and commands of one membership run one at a time.
+ * A node has a membership for each of its groups, also for thousands of idle ones. A membership takes a step when its group, a lease or
+ * its database has changed, and at intervals only while that database is open. A step does only what is local: it follows the primary, or
+ * steps down. Whatever changes the coordinator, above all an election, is a job (`MemberJobs`) in the node's queue, because a failure
+ * causes it in many groups at once. Steps, jobs and commands of one membership run one at a time.
  */
 import { asQuorateError, QuorateError } from '../errors/interface.ts';
 import { answerInTime, type Runtime, Schedule } from '../runtime/interface.ts';

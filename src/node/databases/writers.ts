@@ -51,9 +51,8 @@ export function writerOf(node: Node, database: Database, isForwarded: boolean): 
     return new GroupWriter({ database, own, membership, upstreams, runtime, ...waits, checkDisk, pacer: groups.pacer });
   }
   if (database.settings.role === 'primary') {
-    return groups !== undefined && isMember
-      ? paced(localWriter(node, database), groups.pacer)
-      : localWriter(node, database);
+    const writer = localWriter(node, database);
+    return groups !== undefined && isMember ? paced(writer, groups.pacer) : writer;
   }
   if (!acceptsWrites || isForwarded) {
     throw readOnlyReplica(node, database);
@@ -64,10 +63,9 @@ export function writerOf(node: Node, database: Database, isForwarded: boolean): 
 
 /** For writes that other members have forwarded. */
 function paced(writer: Writer, pacer: WritePacer): Writer {
-  const inTurn = <T>(start: () => Promise<T>) => pacer.admit()?.then(start) ?? start();
   return {
-    transact: (statements, options) => inTurn(() => writer.transact(statements, options)),
-    begin: (options) => inTurn(() => writer.begin(options)),
+    transact: (statements, options) => pacer.run(() => writer.transact(statements, options)),
+    begin: (options) => pacer.run(() => writer.begin(options)),
   };
 }
 
@@ -218,7 +216,7 @@ export class GroupWriter implements Writer {
       try {
         // The primary may change while the write waits for its turn.
         const start = () => action(this.#writer());
-        return await (this.#options.pacer?.admit()?.then(start) ?? start());
+        return await (this.#options.pacer?.run(start) ?? start());
       } catch (error) {
         doubt ??= isInDoubt(error) ? error : undefined;
         const mayRepeat = isInDoubt(error) ? isKeyed : isForNextPrimary(error);

@@ -3,7 +3,7 @@ import type { Upstream } from '../../database/interface.ts';
 import { asQuorateError, QuorateError } from '../../errors/interface.ts';
 import type { ErrorInfo, ListDatabasesResponse, ServerFollowerStatus } from '../../proto/interface.ts';
 import type { UpstreamDirectory } from '../../replication/interface.ts';
-import { type Backoff, createBackoff, type Runtime, Schedule } from '../../runtime/interface.ts';
+import { type Backoff, createBackoff, mapConcurrently, type Runtime, Schedule } from '../../runtime/interface.ts';
 import type { DatabaseCatalog } from '../databases/database-catalog.ts';
 import { builtInDatabases } from '../databases/database-names.ts';
 import type { ManagedDatabase } from '../databases/managed-database.ts';
@@ -190,13 +190,7 @@ export class ServerFollower implements AsyncDisposable {
     server: FollowedServer,
     attempt: (name: string, action: () => Promise<unknown>) => Promise<void>,
   ): Promise<void> {
-    const next = create.values();
-    const work = async () => {
-      for (const name of next) {
-        await attempt(name, () => this.#create(name, server));
-      }
-    };
-    await Promise.all(Array.from({ length: createAtOnce }, work));
+    await mapConcurrently(create, createAtOnce, (name) => attempt(name, () => this.#create(name, server)));
     for (const name of redirect) {
       await attempt(name, () => this.#redirect(name, server));
     }

@@ -20,7 +20,7 @@ function pacedThread() {
   let sent = 0;
   const send = (count: number) => {
     for (const number of Array.from({ length: count }, () => sent++)) {
-      void (pacer.admit()?.then(() => started.push(number)) ?? started.push(number));
+      void pacer.run(async () => started.push(number));
     }
   };
   const tickAfter = async (durationMs: number) => {

@@ -32,13 +32,13 @@ export class WritePacer {
     this.#schedule = new Schedule(runtime.timers);
   }
 
-  /** Returns undefined if a write may start at once; otherwise resolves when it may. */
-  admit(): Promise<void> | undefined {
+  /** Starts a write at once, or when it is its turn. */
+  run<T>(start: () => Promise<T>): Promise<T> {
     if (this.#started >= this.#limit) {
-      return new Promise((resolve) => this.#waiting.push(resolve));
+      return new Promise<void>((resolve) => this.#waiting.push(resolve)).then(start);
     }
     this.#count();
-    return undefined;
+    return start();
   }
 
   #count(): void {

@@ -1,7 +1,7 @@
 import { defaultMaxGroups } from '../../config/interface.ts';
 import type { Database } from '../../database/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
-import { noteClosedDatabase, type Runtime, Schedule, Slots } from '../../runtime/interface.ts';
+import { mapConcurrently, noteClosedDatabase, type Runtime, Schedule, Slots } from '../../runtime/interface.ts';
 import type { Scrubber } from '../databases/scrubber.ts';
 import type { DatabaseSpecification } from '../databases/specification.ts';
 import type { NodeOptions } from '../node-options.ts';
@@ -166,16 +166,14 @@ export class OpenDatabases implements Disposable {
       .slice(0, Math.max(0, this.#tooManyInGroups));
     const longUnused = all.filter(isLong).slice(0, Math.max(0, size - least));
     const unused = [...new Set([...longUnused, ...tooMany, ...inGroups])];
-    const work = async () => {
-      for (let next = unused.shift(); next !== undefined && !this.#schedule.hasEnded; next = unused.shift()) {
-        const { database, sinceMs } = next;
+    await mapConcurrently(unused, atOnce, async ({ database, sinceMs }) => {
+      if (!this.#schedule.hasEnded) {
         await database.closeUnused(sinceMs).catch((error: unknown) => {
           const fields = { database: database.name, error: String(error) };
           this.#runtime.logger.warn(fields, 'could not close an idle database');
         });
       }
-    };
-    await Promise.all(Array.from({ length: atOnce }, work));
+    });
   }
 
   /** The databases that may be closed, beginning with the one that was not used for the longest time. */
