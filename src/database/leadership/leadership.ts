@@ -8,6 +8,7 @@ import type { SnapshotInbox } from '../snapshots/types.ts';
 import type { DatabaseSettings, LeadRequest, MemberPosition, PauseUntil } from '../types.ts';
 import type { SharedPositions } from '../writer/shared-positions.ts';
 import type { WriterClient } from '../writer/writer-client.ts';
+import { AnswerLease } from './answer-lease.ts';
 import { Lease, staleTerm } from './terms.ts';
 
 export interface LeadershipOptions {
@@ -35,6 +36,7 @@ export interface UpdateOptions {
 export class Leadership {
   readonly #options: LeadershipOptions;
   readonly #lease: Lease;
+  readonly #answers: AnswerLease;
   #tail: Promise<unknown> = Promise.resolve();
   /** End of the log when this node became primary: reads are linearizable once it is committed. */
   #leadsFrom = 0;
@@ -42,6 +44,7 @@ export class Leadership {
   constructor(options: LeadershipOptions) {
     this.#options = options;
     this.#lease = new Lease(options.positions, options.context.runtime.clock);
+    this.#answers = new AnswerLease(this.#lease, options.context.runtime.timers);
     options.positions.set('promised', options.files.promise?.term ?? 0);
     if (this.#settings.group !== undefined && this.#settings.role === 'primary') {
       this.#lease.set(-Infinity);
@@ -69,8 +72,8 @@ export class Leadership {
   }
 
   /** Call this after the database has been opened. */
-  opened(client: Pick<WriterClient, 'answerOnlyWhile'>): void {
-    client.answerOnlyWhile(() => this.#lease.isValid);
+  opened(client: Pick<WriterClient, 'answerOnlyUnder'>): void {
+    client.answerOnlyUnder(this.#answers);
     this.#leadsFrom = this.#options.positions.get('tip');
   }
 
@@ -221,11 +224,12 @@ export class Leadership {
 
   /**
    * Sets the end of the lease, by the monotonic clock of the runtime; undefined for no limit. After it nothing starts
-   * (LEASE_LOST) and nothing commits or is reported as committed (COMMIT_IN_DOUBT), until the lease is extended or the database
-   * steps down.
+   * (LEASE_LOST) and nothing commits or is reported as committed, until the lease is extended. Logged writes wait `renewalGraceMs` for
+   * that, unless the database steps down, and then fail with COMMIT_IN_DOUBT.
    */
   setLease(untilMs: number | undefined): void {
     this.#lease.set(untilMs);
+    this.#answers.changed();
   }
 
   /** Whether reads here see everything that any primary has committed. */
@@ -251,6 +255,7 @@ export class Leadership {
 
   async #setRole(beginsTerm = false): Promise<void> {
     const { client, files, positions, onRole, onChanged } = this.#options;
+    this.#answers.termEnded();
     onRole();
     // Unknown until the writer has reported the end of its log.
     this.#leadsFrom = Number.POSITIVE_INFINITY;

@@ -9,6 +9,7 @@ import type { Clock, FileSystem } from '../../runtime/interface.ts';
 import type { Database, DatabaseContext } from '../interface.ts';
 import { defaultAckSettings } from '../primary/acks.ts';
 import { openOnThisThread } from '../testing/on-this-thread.ts';
+import { renewalGraceMs } from './terms.ts';
 
 const insert = [{ sql: "INSERT INTO t (v) VALUES ('a')" }];
 
@@ -79,22 +80,54 @@ test('a write that was in the log when the lease ended is in doubt, and is not s
   assert.equal(shown(database), 1);
 });
 
-test('acknowledgements that come after the end of the lease commit nothing', async () => {
-  using folder = new TestFolder();
-  const stage = { nowMs: 10, fsyncMs: 0 };
-  await using database = await leading(folder, stage);
+/** Starts a write that needs a replica, whose acknowledgement arrives when the lease has just expired. */
+async function acknowledgedLate(database: Database, stage: Stage) {
   await database.updateSettings({
     ...database.settings,
     acks: { ...defaultAckSettings, level: { kind: 'sync', acks: 1 } },
   });
-  const write = assert.rejects(database.writer.transact(insert), hasCode('COMMIT_IN_DOUBT'));
+  const outcome = database.writer.transact(insert).then(
+    ({ position }) => position.txId,
+    ({ code }) => code,
+  );
   while (database.positions().durable < 3) {
     await new Promise((resolve) => setImmediate(resolve));
   }
   stage.nowMs = 1000;
   database.source.acknowledge([3], [3]);
-  await write;
+  // The writer answers this after it has seen the acknowledgement.
+  await database.source.bytesAt(3);
   assert.deepEqual([database.positions().commit, shown(database)], [2, 0]);
+  return { outcome };
+}
+
+test('acknowledgements that come after the end of the lease commit nothing', async () => {
+  using folder = new TestFolder();
+  const stage = { nowMs: 10, fsyncMs: 0 };
+  await using database = await leading(folder, stage);
+  const { outcome } = await acknowledgedLate(database, stage);
+  stage.nowMs += renewalGraceMs;
+  assert.equal(await outcome, 'COMMIT_IN_DOUBT');
+  assert.deepEqual([database.positions().commit, shown(database)], [2, 0]);
+});
+
+test('a logged write succeeds if the lease is renewed within the grace period', async () => {
+  using folder = new TestFolder();
+  const stage = { nowMs: 10, fsyncMs: 0 };
+  await using database = await leading(folder, stage);
+  const { outcome } = await acknowledgedLate(database, stage);
+  stage.nowMs += renewalGraceMs - 1;
+  database.leadership.setLease(9000);
+  assert.deepEqual([await outcome, shown(database)], [3, 1]);
+});
+
+test('a logged write does not wait for the grace period when the lease is withdrawn', async () => {
+  using folder = new TestFolder();
+  const stage = { nowMs: 10, fsyncMs: 0 };
+  await using database = await leading(folder, stage);
+  const { outcome } = await acknowledgedLate(database, stage);
+  database.leadership.setLease(-Infinity);
+  assert.equal(await outcome, 'COMMIT_IN_DOUBT');
 });
 
 test('a process that is stopped beyond its lease acknowledges nothing when it goes on', {

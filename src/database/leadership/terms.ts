@@ -33,6 +33,15 @@ export function staleTerm(term: Term, laterTerm: Term): QuorateError {
 }
 
 /**
+ * For this many milliseconds after a lease has expired, logged writes wait for a late renewal before they fail as in doubt. A pause of
+ * the node, such as a garbage collection under overload, would otherwise fail every write that is in flight.
+ */
+export const renewalGraceMs = 3_000;
+
+/** The stored end of a lease that was withdrawn. 0 means no limit. */
+const withdrawn = 1;
+
+/**
  * The end of a primary's lease, in shared memory: renewing it takes no message to the writer, and a process that was suspended
  * notices at once that the lease has ended.
  */
@@ -47,13 +56,20 @@ export class Lease {
 
   /** `untilMs`: by the monotonic clock; undefined for no limit. */
   set(untilMs: number | undefined): void {
-    // Rounded down, since too early is safe and too late is not. 1 means that it ended long ago.
-    this.#positions.set('leaseUntilMs', untilMs === undefined ? 0 : Math.max(1, Math.floor(untilMs)));
+    // Rounded down, since too early is safe and too late is not.
+    this.#positions.set('leaseUntilMs', untilMs === undefined ? 0 : Math.max(withdrawn, Math.floor(untilMs)));
   }
 
   get isValid(): boolean {
     const untilMs = this.#positions.get('leaseUntilMs');
     return untilMs === 0 || this.#clock.monotonicMs() < untilMs;
+  }
+
+  /** Milliseconds that remain of the grace period after an expiry; 0 if the lease is valid, was withdrawn, or expired long ago. */
+  get graceLeftMs(): number {
+    const untilMs = this.#positions.get('leaseUntilMs');
+    const expiredForMs = this.#clock.monotonicMs() - untilMs;
+    return untilMs <= withdrawn || expiredForMs < 0 ? 0 : Math.max(0, renewalGraceMs - expiredForMs);
   }
 
   /** Call this before starting a request. @throws QuorateError LEASE_LOST */

@@ -321,7 +321,7 @@ export class PrimaryPipeline {
     const held = this.#held;
     if (held !== undefined) {
       if (held.logged && !this.#lease.isValid) {
-        return this.#forbid(held);
+        return this.#awaitRenewal(held);
       }
       if (!this.#acks.isDurable(held.txId, held.durable)) {
         return this.#acks.waiting();
@@ -336,10 +336,12 @@ export class PrimaryPipeline {
     this.#answerApplied();
   }
 
-  /** The lease has ended: the logged group waits until it is renewed or this node steps down. */
-  #forbid(held: HeldGroup): void {
-    failAll(held.executed, leaseEnded({ txId: held.txId, term: this.#term }));
-    this.#held = { ...held, executed: [] };
+  /** The lease has ended: the logged group waits until it is renewed or this node steps down, its clients only for the grace period. */
+  #awaitRenewal(held: HeldGroup): void {
+    if (this.#lease.graceLeftMs === 0 && !this.#lease.isValid) {
+      failAll(held.executed, leaseEnded({ txId: held.txId, term: this.#term }));
+      this.#held = { ...held, executed: [] };
+    }
     this.#acks.waiting();
   }
 
@@ -373,13 +375,14 @@ export class PrimaryPipeline {
   }
 
   /**
-   * Answers the clients of committed transactions, at once or when enough replicas have applied them.
+   * Answers the clients of committed transactions, at once, or when enough replicas have applied them and an expired lease is renewed.
    * @param logged whether they were logged now, and not by an earlier transaction with the same key
    */
   #answerCommitted(executed: readonly ExecutedTransaction[], logged: boolean): void {
     const sinceMs = this.#services.runtime.clock.monotonicMs();
+    const awaitsRenewal = logged && this.#lease.graceLeftMs > 0;
     for (const transaction of executed) {
-      if (transaction.pending.acks.applied > 0) {
+      if (awaitsRenewal || transaction.pending.acks.applied > 0) {
         this.#unshown.push({ transaction, sinceMs });
       } else {
         this.#answer(transaction, sinceMs, logged);
@@ -390,7 +393,7 @@ export class PrimaryPipeline {
   #answerApplied(): void {
     for (let [first] = this.#unshown; first !== undefined; [first] = this.#unshown) {
       const { transaction } = first;
-      if (!this.#acks.isApplied(transaction.txId, transaction.pending.acks.applied)) {
+      if (!this.#acks.isApplied(transaction.txId, transaction.pending.acks.applied) || this.#lease.graceLeftMs > 0) {
         return;
       }
       this.#unshown.shift();

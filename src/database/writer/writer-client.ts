@@ -4,6 +4,7 @@ import { assertInvariant, QuorateError, type SerializedError } from '../../error
 import { exceedsShare } from '../../runtime/interface.ts';
 import type { SqlValue, Statement, StatementResult } from '../../sqlite/interface.ts';
 import { inSpan, type Span } from '../../tracing/interface.ts';
+import type { AnswerLease } from '../leadership/answer-lease.ts';
 import { leaseEnded } from '../primary/write-errors.ts';
 import type {
   BeginOptions,
@@ -106,7 +107,7 @@ export class WriterClient implements Writer {
   /** The last requests without an answer that stay valid, by what they set. */
   readonly #lasting = new Map<string, WriterRequest>();
   #closed: QuorateError | undefined;
-  #mayAnswer: () => boolean = () => true;
+  #lease: AnswerLease | undefined;
 
   /** @param database its name, for spans */
   constructor(port: WriterPort, limits: QueueLimits, database: string) {
@@ -117,11 +118,11 @@ export class WriterClient implements Writer {
   }
 
   /**
-   * While `mayAnswer` returns false, successful writes are reported as in doubt: this thread may have been suspended since the
-   * writer answered.
+   * Successful writes are answered only under this lease, because this thread may have been suspended since the writer answered. If it is
+   * not renewed, they are reported as in doubt.
    */
-  answerOnlyWhile(mayAnswer: () => boolean): void {
-    this.#mayAnswer = mayAnswer;
+  answerOnlyUnder(lease: AnswerLease): void {
+    this.#lease = lease;
   }
 
   /** Number of requests that wait for an answer. */
@@ -328,9 +329,12 @@ export class WriterClient implements Writer {
       if (waiting.isLarge) {
         this.#large.answered(waiting.sizeBytes);
       }
-      if (reply[1] === null && mayCommit(waiting.request) && !this.#mayAnswer()) {
-        const [term, txId] = reply[2] as TransactValue;
-        waiting.reject(leaseEnded({ txId, term }));
+      if (reply[1] === null && mayCommit(waiting.request) && this.#lease?.isValid === false) {
+        const value = reply[2] as TransactValue;
+        const [term, txId] = value;
+        this.#lease.afterRenewal((isRenewed) =>
+          isRenewed ? waiting.resolve(value as never) : waiting.reject(leaseEnded({ txId, term })),
+        );
       } else if (reply[1] === null) {
         waiting.resolve(reply[2] as never);
       } else {
