@@ -216,6 +216,7 @@ async function measureRest(context: Context): Promise<void> {
   const largest = (all: readonly NodeUsage[]) => Math.max(...all.map(({ server, etcd }) => server + etcd));
   report.figure('cluster.etcd_requests_per_s', requests / baseRequests);
   report.figure('cluster.idle_cpu_percent', largest(percent));
+  report.figure('cluster.idle_server_cpu_percent', Math.max(...percent.map(({ server }) => server)));
   report.figure('cluster.rss_mb', largest(memory));
 }
 

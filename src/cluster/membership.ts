@@ -16,7 +16,7 @@ import { KnownGroup } from './known-group.ts';
 import { type KnownLeader, LeaderTracker } from './leader-tracker.ts';
 import { PrimaryLease } from './leases/primary-lease.ts';
 import { MemberJobs } from './member-jobs.ts';
-import type { CoordinatedMembership, NodeCoordination } from './node-coordination.ts';
+import type { CoordinatedMembership, NodeCoordination, Tick } from './node-coordination.ts';
 import { PrimaryTerm } from './primary-term.ts';
 import { type Decision, type ElectionKind, leaderAcks } from './promotion-rules.ts';
 import type {
@@ -39,7 +39,7 @@ export interface MembershipOptions {
   readonly runtime: Runtime;
   /** Called for each election of this member whose result differs from the previous one. */
   readonly onDecision: (decision: Decision) => void;
-  /** Called several times a second while this member is primary and its database is open. */
+  /** Called at intervals while this member is primary and its database is open; several times a second if it has learners. */
   readonly onLeading?: (config: GroupConfig) => void;
   /** Called when the coordinator shows that this node was removed from the group, or that the database is deleted. */
   readonly onRemoved?: () => void;
@@ -87,6 +87,8 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
   #actions = 0;
   #isStepDue = false;
   #ticks = 0;
+  /** Whether this member was the primary of a group with learners at its last step. They should not wait for the next one. */
+  #promotesLearners = false;
   /** Functions that end the waits of `changed`. */
   #waiters: Set<() => void> | undefined;
   #isHalted = false;
@@ -188,7 +190,10 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
 
   /** Call this when the database was opened, before it gets any request. */
   opened(): void {
-    this.#term?.lease.onChanged();
+    if (!this.#schedule.hasEnded) {
+      this.#options.coordination.activate(this);
+    }
+    this.#term?.lease.opened();
     this.#idle.opened();
     this.leader && this.#idle.notePrimary();
     this.#jobs.retryNow();
@@ -232,25 +237,30 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
     this.#jobs.retryNow();
   }
 
-  tick(): void {
-    const { local, onLeading } = this.#options;
-    const { config } = this;
-    if (local?.isOpen !== true || config === undefined) {
-      return;
-    }
+  tick({ ticksPerStep, hasBusyWriter }: Tick): boolean {
     const term = this.#term;
-    // This cannot wait for a step, which may be waiting for that writer. Heartbeats stop while it is stalled, unlike the node's lease.
-    if (term?.lease.nodeLease !== undefined && term.lease.isStalled) {
-      term.lease.useHeartbeat();
-    }
     this.#ticks += 1;
     // Nothing tells a membership that its replica has diverged, so an open database takes steps by itself.
-    if (term?.hasEnded || this.#ticks % this.#options.coordination.ticksPerStep === 0) {
+    const isStepDue = this.#ticks % ticksPerStep === 0 || term?.lease.isWithdrawn === true;
+    const { local, onLeading } = this.#options;
+    // This cannot wait for a step, which may be waiting for that writer. Heartbeats stop while it is stalled, unlike the node's lease.
+    if (hasBusyWriter && term?.lease.nodeLease !== undefined && term.lease.isStalled) {
+      term.lease.useHeartbeat();
+    }
+    if (!isStepDue && !this.#promotesLearners) {
+      return true;
+    }
+    const { config } = this;
+    if (local?.isOpen !== true || config === undefined) {
+      return !this.isIdle;
+    }
+    if (isStepDue) {
       this.wake();
     }
     if (this.leader?.isSelf && !term?.hasEnded) {
       onLeading?.(config);
     }
+    return true;
   }
 
   get closeRule(): CloseRule {
@@ -434,6 +444,8 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
     try {
       if (!this.#schedule.hasEnded) {
         await this.#step();
+        this.#promotesLearners =
+          this.#term !== undefined && this.config?.members.some(({ learner }) => learner) === true;
         this.#planNext();
       }
     } catch (error) {

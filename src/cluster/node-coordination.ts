@@ -20,8 +20,18 @@ export interface NodeCoordinationOptions {
   readonly nodeLease: boolean;
   /** Name and addresses of this node. @throws QuorateError UNAVAILABLE if it does not listen */
   readonly self: () => Omit<NodeEntry, 'nodeLease'>;
+  /** Whether a writer of this node is at work, so that it may be stalled. Default: always. */
+  readonly hasBusyWriter?: () => boolean;
   /** Called when groups have changed in the map, and with all of them when it was loaded. */
   readonly onGroupsChanged?: (change: Pick<MapChange, 'databases' | 'isComplete'>) => void;
+}
+
+/** What the memberships of a node share at a tick of its timer. */
+export interface Tick {
+  /** After how many ticks an open database takes a step. The more are open, the less often each does. */
+  readonly ticksPerStep: number;
+  /** If false, no writer is stalled. */
+  readonly hasBusyWriter: boolean;
 }
 
 /** The membership of this node in one group, as the node drives it. */
@@ -33,8 +43,8 @@ export interface CoordinatedMembership {
   dependsOn(nodeId: string): boolean;
   /** Called after such a change. */
   retryNow(): void;
-  /** Called several times a second, unless it is idle. */
-  tick(): void;
+  /** Called several times a second while it is active. Returns false if its database is idle: it needs no ticks until `activate`. */
+  tick(tick: Tick): boolean;
   /** Stops all commits and elections for good. */
   halt(): void;
 }
@@ -73,11 +83,11 @@ export class NodeCoordination implements AsyncDisposable {
   readonly #memberships = new Map<string, CoordinatedMembership>();
   /** Idle memberships that have to take a step. */
   readonly #idleDue = new Set<CoordinatedMembership>();
+  /** The memberships that get ticks. Thousands of idle ones cost nothing. */
+  readonly #active = new Set<CoordinatedMembership>();
   #mayStartLeases: boolean;
   #announcing: Promise<void> | undefined;
   #slackMs = 0;
-  /** Number of memberships that were not idle at the last tick. */
-  #activeCount = 0;
 
   constructor(options: NodeCoordinationOptions) {
     const { coordinator, peers, runtime } = options;
@@ -115,11 +125,6 @@ export class NodeCoordination implements AsyncDisposable {
     return this.#slackMs;
   }
 
-  /** After how many ticks an open database takes a step. The more are open, the less often each does. */
-  get ticksPerStep(): number {
-    return Math.max(1, Math.ceil(this.#activeCount / stepsPerTick));
-  }
-
   get #reachableSinceMs(): number {
     const leases = [...this.#leases.values()];
     return leases.length === 0 ? -Infinity : Math.min(...leases.map(({ renewsSinceMs }) => renewsSinceMs));
@@ -132,10 +137,20 @@ export class NodeCoordination implements AsyncDisposable {
   /** Drives a membership until the result is disposed of. */
   register(database: string, membership: CoordinatedMembership): Disposable {
     this.#memberships.set(database, membership);
+    this.activate(membership);
     return {
-      [Symbol.dispose]: () =>
-        void (this.#memberships.get(database) === membership && this.#memberships.delete(database)),
+      [Symbol.dispose]: () => {
+        this.#active.delete(membership);
+        if (this.#memberships.get(database) === membership) {
+          this.#memberships.delete(database);
+        }
+      },
     };
+  }
+
+  /** Gives ticks to a membership whose database was opened. */
+  activate(membership: CoordinatedMembership): void {
+    this.#active.add(membership);
   }
 
   /**
@@ -289,12 +304,20 @@ export class NodeCoordination implements AsyncDisposable {
       const lateMs = Math.max(0, clock.monotonicMs() - dueMs - slack.ignoredMs);
       this.#slackMs = Math.min(slack.maxMs, Math.max(slack.factor * lateMs, slack.decay * this.#slackMs));
       this.#tickLater();
-      const active = [...this.#memberships.values()].filter(({ isIdle }) => !isIdle);
-      this.#activeCount = active.length;
-      for (const membership of active) {
-        membership.tick();
-      }
+      this.#tick();
     });
+  }
+
+  #tick(): void {
+    const tick = {
+      ticksPerStep: Math.max(1, Math.ceil(this.#active.size / stepsPerTick)),
+      hasBusyWriter: this.#options.hasBusyWriter?.() ?? true,
+    };
+    for (const membership of this.#active) {
+      if (!membership.tick(tick)) {
+        this.#active.delete(membership);
+      }
+    }
   }
 
   /** Ends the leases of this node, which makes all groups under them vacant at once. Dispose of the memberships afterwards. */

@@ -162,7 +162,7 @@ export class Node implements AsyncDisposable {
     const { replicationLimits } = options;
     this.heartbeats = new CoalescedHeartbeats(runtime.timers, replicationLimits.heartbeatIntervalMs);
     this.#upstreamChanges = new ChangesOfUpstreams({ runtime, transport: this.#transport, limits: replicationLimits });
-    this.writers = new WriterWatch({ runtime, databases: this.open, timeoutMs: limits.writerStallTimeoutMs });
+    this.writers = this.#newWriterWatch();
     this.backupPeers = this.#newBackupPeers();
     this.databases = new DatabaseCatalog(this.#services());
     this.backupTester = this.#newBackupTester();
@@ -352,6 +352,11 @@ export class Node implements AsyncDisposable {
     this.#isReady = true;
   }
 
+  #newWriterWatch(): WriterWatch {
+    const { runtime, threads, open, options } = this;
+    return new WriterWatch({ runtime, threads, databases: open, timeoutMs: options.limits.writerStallTimeoutMs });
+  }
+
   #noteStart(): void {
     const { history, identity } = this;
     const [last] = history.list();
@@ -387,6 +392,7 @@ export class Node implements AsyncDisposable {
       isSecure: this.certificate !== undefined,
       onPrimary: (database) => this.#nowPrimary(database),
       onRole: options.onRole,
+      threads: this.threads,
       etcd: this.#etcd,
       history: this.history,
     });

@@ -47,6 +47,8 @@ export class NodeLease {
   readonly #options: NodeLeaseOptions;
   readonly #schedule: Schedule;
   readonly #holders = new Set<LeaseHolder>();
+  /** The holders whose databases may be open. Only they are told of renewals, so that idle ones cost nothing. */
+  readonly #openHolders = new Set<LeaseHolder>();
   #epoch: number | undefined;
   #hasBegunBefore = false;
   /** Revision of the first beat that was seen of another process with this node's id; Infinity once that is reported. */
@@ -102,6 +104,7 @@ export class NodeLease {
       return undefined;
     }
     this.#holders.add(holder);
+    this.#openHolders.add(holder);
     const lease = this;
     return {
       get untilMs() {
@@ -110,8 +113,18 @@ export class NodeLease {
       get isFailsafe() {
         return lease.#isFailsafe && lease.#nowMs < lease.#untilMsOf(holder);
       },
-      stop: async () => void this.#holders.delete(holder),
+      stop: async () => {
+        this.#holders.delete(holder);
+        this.#openHolders.delete(holder);
+      },
     };
+  }
+
+  /** Call this when the database of a holder was opened. */
+  noteOpened(holder: LeaseHolder): void {
+    if (this.#holders.has(holder)) {
+      this.#openHolders.add(holder);
+    }
   }
 
   /** Without the coordinator, a group continues only if all its members confirm the lease, because then none of them can be elected. */
@@ -272,8 +285,12 @@ export class NodeLease {
   }
 
   #notifyHolders(): void {
-    for (const holder of this.#holders) {
-      holder.onChanged();
+    for (const holder of this.#openHolders) {
+      if (holder.isOpen) {
+        holder.onChanged();
+      } else {
+        this.#openHolders.delete(holder);
+      }
     }
     const latestMs = Math.max(this.#renewedUntilMs, this.#unopposedUntilMs);
     const isConfirming = latestMs > this.#renewedUntilMs;
@@ -327,6 +344,7 @@ export class NodeLease {
     this.#unopposedUntilMs = -Infinity;
     this.#confirmedUntilMs.clear();
     this.#holders.clear();
+    this.#openHolders.clear();
   }
 
   /** Renews nothing any more, and leaves the end of the epoch to other nodes. */

@@ -210,7 +210,13 @@ export class PrimaryLease implements LeaseHolder {
     return config()?.members.filter((member) => member.nodeId !== nodeId) ?? [];
   }
 
-  /** Passes the end of the lease to the database. Also call this when it was reopened. */
+  /** Call this when the database was reopened. */
+  opened(): void {
+    this.#nodeLease?.noteOpened(this);
+    this.onChanged();
+  }
+
+  /** Passes the end of the lease to the database. */
   onChanged(): void {
     const { local } = this.#options;
     if (local.isOpen) {

@@ -75,6 +75,8 @@ export class ManagedEtcd implements AsyncDisposable {
   #isTending = false;
   /** Whether its member has no data yet, and still needs the stored invitation. */
   #isBeginning = false;
+  /** Keeps the connection of the liveness check: a TLS handshake for each check would be a large part of an idle node's work. */
+  #checkAgent: https.Agent | undefined;
   #freeLooks = 0;
   #nextPlaceAtMs = -Infinity;
   #addresses: readonly EtcdAddress[];
@@ -463,7 +465,8 @@ export class ManagedEtcd implements AsyncDisposable {
     const { host, peerPort } = this.#options;
     return new Promise((resolve) => {
       try {
-        const options = { ...socketSecurity(host, securityOf(this.#options)), timeout: answerMs, agent: false };
+        this.#checkAgent ??= new https.Agent({ ...socketSecurity(host, securityOf(this.#options)), keepAlive: true });
+        const options = { timeout: answerMs, agent: this.#checkAgent };
         const request = https.get(`${urlOf(host, peerPort)}/version`, options, (response) => {
           response.resume();
           resolve('answers');
@@ -519,6 +522,7 @@ export class ManagedEtcd implements AsyncDisposable {
 
   async [Symbol.asyncDispose](): Promise<void> {
     this.#schedule[Symbol.dispose]();
+    this.#checkAgent?.destroy();
     await this.#process?.[Symbol.asyncDispose]();
     this.#administration[Symbol.dispose]();
   }

@@ -82,6 +82,11 @@ export class DataThreads implements AsyncDisposable {
     return this.#threads.size;
   }
 
+  /** Whether a writer is in a turn now. If none is, none is stalled, and nobody needs to ask each database. */
+  get hasBusyWriter(): boolean {
+    return [...this.#threads, ...this.#programs.values()].some(({ busy }) => busy !== undefined);
+  }
+
   readonly start: WriterStarter = async (start, logger, onEvent, signal) => {
     const { clock } = this.#runtime;
     const writer = new PlacedWriter({ start, clock, logger, onEvent, onMessage: () => this.#noteMessage() });

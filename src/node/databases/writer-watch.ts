@@ -1,4 +1,4 @@
-import { type Database, type DatabaseFailure, failureOf } from '../../database/interface.ts';
+import { type Database, type DatabaseFailure, type DataThreads, failureOf } from '../../database/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import { durationBounds, Histogram, type Runtime, Schedule } from '../../runtime/interface.ts';
 
@@ -9,6 +9,7 @@ export interface WriterWatchOptions {
   readonly runtime: Runtime;
   /** The open databases. */
   readonly databases: Iterable<Database>;
+  readonly threads: Pick<DataThreads, 'hasBusyWriter'>;
   /** Milliseconds for one statement or fsync after which a writer counts as stalled; 0 disables the check. */
   readonly timeoutMs: number;
 }
@@ -42,9 +43,9 @@ export class WriterWatch implements Disposable {
   }
 
   #check(): void {
-    const { databases, timeoutMs } = this.#options;
+    const { databases, threads, timeoutMs } = this.#options;
     const gone = new Set(this.#stalled.keys());
-    for (const database of databases) {
+    for (const database of threads.hasBusyWriter ? databases : []) {
       const silentMs = database.writerSilentMs();
       if (timeoutMs > 0 && silentMs >= timeoutMs) {
         gone.delete(database.name);

@@ -12,6 +12,7 @@ import {
   Membership,
   NodeCoordination,
 } from '../../cluster/interface.ts';
+import type { DataThreads } from '../../database/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import type * as wire from '../../proto/interface.ts';
 import type { Runtime } from '../../runtime/interface.ts';
@@ -38,6 +39,7 @@ export interface GroupsOptions {
   readonly coordinator: CoordinatorClient;
   readonly peers: GrpcGroupPeers;
   readonly databases: DatabaseCatalog;
+  readonly threads: Pick<DataThreads, 'hasBusyWriter'>;
   readonly identity: NodeIdentity;
   readonly runtime: Runtime;
   /** Addresses of this node, for other nodes and clients. */
@@ -84,6 +86,7 @@ export class Groups implements AsyncDisposable {
       ...options,
       nodeId: identity.nodeId,
       self: () => ({ name: identity.nodeName, ...options.self() }),
+      hasBusyWriter: () => options.threads.hasBusyWriter,
       onGroupsChanged: (change) => this.#own.changed(change),
     });
     this.#events = new GroupEvents(options);

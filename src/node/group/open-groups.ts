@@ -14,6 +14,7 @@ import { type RoleEvent, RoleHooks } from './role-hooks.ts';
 export interface GroupSurroundings {
   readonly identity: NodeIdentity;
   readonly databases: DatabaseCatalog;
+  readonly threads: GroupsOptions['threads'];
   readonly runtime: Runtime;
   readonly transport: GrpcReplicationTransport;
   readonly address: () => NodeAddress | undefined;

@@ -185,6 +185,7 @@ export class MemberProcess implements HostedProcess {
       coordinator: new CoordinatorClient(coordinator, runtime),
       peers: partial<GrpcGroupPeers>(new SimulatedPeers(this.#world, this.#endpoint)),
       databases,
+      threads: this.writers,
       identity,
       runtime,
       self: () => ({ host: name, port: nodePort, httpUrl: '', zone: '' }),

@@ -33,7 +33,9 @@ interface RunningWriter {
 }
 
 /** The writers of the databases of one process, in the place of its data threads. */
-export class MemberWriters implements Pick<DataThreads, 'start' | 'prepare' | typeof Symbol.asyncDispose> {
+export class MemberWriters
+  implements Pick<DataThreads, 'start' | 'prepare' | 'hasBusyWriter' | typeof Symbol.asyncDispose>
+{
   readonly #parts: ProcessParts;
   readonly #time: SimulatedTime;
   /** By database. */
@@ -42,6 +44,10 @@ export class MemberWriters implements Pick<DataThreads, 'start' | 'prepare' | ty
   constructor(parts: ProcessParts, time: SimulatedTime) {
     this.#parts = parts;
     this.#time = time;
+  }
+
+  get hasBusyWriter(): boolean {
+    return [...this.#writers.values()].some(({ life }) => this.#time.nowMs < life.stall.untilMs);
   }
 
   readonly start: WriterStarter = async (start, logger, onEvent): Promise<StartedWriter> => {
