@@ -17,10 +17,11 @@ function pacedThread() {
     timers: { after } as Timers,
   });
   const started: number[] = [];
+  const refused: string[] = [];
   let sent = 0;
   const send = (count: number) => {
     for (const number of Array.from({ length: count }, () => sent++)) {
-      void pacer.run(async () => started.push(number));
+      pacer.run(async () => started.push(number)).catch(({ code }) => refused.push(code));
     }
   };
   const tickAfter = async (durationMs: number) => {
@@ -28,7 +29,7 @@ function pacedThread() {
     timer();
     await nextTurn();
   };
-  return { started, send, tickAfter };
+  return { started, refused, send, tickAfter };
 }
 
 test('no write waits while the thread keeps up', async () => {
@@ -56,4 +57,17 @@ test('fewer writes start while the thread is late, and all start in order when i
     await tickAfter(10);
   }
   assert.deepEqual(started, [...Array(1_064).keys()]);
+});
+
+test('a queue that lasts refuses the writes that have waited long, without starting them', async () => {
+  const { started, refused, send, tickAfter } = pacedThread();
+  send(8);
+  await tickAfter(500);
+  send(1_000);
+  await tickAfter(19_999);
+  assert.deepEqual([started.length, refused.length], [16, 0]);
+  send(2);
+  await tickAfter(1_000);
+  assert.deepEqual(started.slice(16), [1_008, 1_009]);
+  assert.deepEqual(refused, Array(992).fill('OVERLOADED'));
 });

@@ -5,7 +5,11 @@
  * than the one before, until the renewal of the lease comes too late; then all writes fail, and their retries add to the load. Instead,
  * only so many writes start between two ticks of a timer, and the others wait in order. The number is halved when that timer is late, and
  * grows again while it is on time. A node that keeps up never makes a write wait.
+ *
+ * A queue absorbs a burst. Under lasting overload it only grows, and keeps all writes slow long after the load has ended. So a queue that has
+ * not been empty for a while refuses the writes that have waited long. Source: Maurer, "Fail at Scale", 2015, on controlled delay.
  */
+import { QuorateError } from '../../errors/interface.ts';
 import { type Runtime, Schedule } from '../../runtime/interface.ts';
 
 const tickMs = 10;
@@ -18,11 +22,23 @@ const writesPerTick = { min: 4, max: 100_000 } as const;
 
 const growth = 1.1;
 
+/** When writes have had to wait for `afterMs` without a break, those that have waited longer than `maxWaitMs` are refused. */
+const shedding = { afterMs: 20_000, maxWaitMs: 1_000 } as const;
+
+interface WaitingWrite {
+  /** By the monotonic clock. */
+  readonly sinceMs: number;
+  readonly start: () => void;
+  readonly refuse: (error: QuorateError) => void;
+}
+
 /** See the top of this file. The limits on the requests of a node bound its queue. */
 export class WritePacer {
   readonly #runtime: Pick<Runtime, 'clock' | 'timers'>;
   readonly #schedule: Schedule;
-  readonly #waiting: (() => void)[] = [];
+  readonly #waiting: WaitingWrite[] = [];
+  /** When the queue was last empty, by the monotonic clock. */
+  #emptyAtMs = 0;
   #limit: number = writesPerTick.max;
   /** Writes that have started since the last tick. */
   #started = 0;
@@ -32,13 +48,21 @@ export class WritePacer {
     this.#schedule = new Schedule(runtime.timers);
   }
 
-  /** Starts a write at once, or when it is its turn. */
+  /** Starts a write at once, or when it is its turn. @throws QuorateError OVERLOADED */
   run<T>(start: () => Promise<T>): Promise<T> {
     if (this.#started >= this.#limit) {
-      return new Promise<void>((resolve) => this.#waiting.push(resolve)).then(start);
+      return this.#awaitTurn().then(start);
     }
     this.#count();
     return start();
+  }
+
+  #awaitTurn(): Promise<void> {
+    const sinceMs = this.#runtime.clock.monotonicMs();
+    if (this.#waiting.length === 0) {
+      this.#emptyAtMs = sinceMs;
+    }
+    return new Promise((start, refuse) => this.#waiting.push({ sinceMs, start, refuse }));
   }
 
   #count(): void {
@@ -56,9 +80,31 @@ export class WritePacer {
       this.#limit = Math.min(writesPerTick.max, Math.ceil(this.#limit * growth));
     }
     this.#started = 0;
-    for (const start of this.#waiting.splice(0, this.#limit)) {
+    this.#shed();
+    for (const { start } of this.#waiting.splice(0, this.#limit)) {
       this.#count();
       start();
+    }
+  }
+
+  #shed(): void {
+    const nowMs = this.#runtime.clock.monotonicMs();
+    if (nowMs - this.#emptyAtMs < shedding.afterMs) {
+      return;
+    }
+    const firstKept = this.#waiting.findIndex(({ sinceMs }) => nowMs - sinceMs <= shedding.maxWaitMs);
+    const refused = this.#waiting.splice(0, firstKept < 0 ? this.#waiting.length : firstKept);
+    if (refused.length > 0) {
+      const error = new QuorateError(
+        'OVERLOADED',
+        'this node gets more writes than it can handle; nothing was written',
+        {
+          hint: 'Retry in a moment. If it lasts, send fewer writes, or give the node more processor time.',
+        },
+      );
+      for (const { refuse } of refused) {
+        refuse(error);
+      }
     }
   }
 }
