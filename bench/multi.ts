@@ -3,7 +3,7 @@ import type { Benchmark, BenchmarkOptions } from './measuring/benchmark.ts';
 import { closedLoop, closedLoopRate } from './measuring/closed-loop.ts';
 import { median, medianRatio, percentile } from './measuring/median.ts';
 import { formatNumber } from './measuring/rounds.ts';
-import { insertedText, insertItem } from './nodes/item-table.ts';
+import { insertedText, insertItem, itemTableStatements, textKeyTableStatements } from './nodes/item-table.ts';
 import { MultiPair, shows } from './nodes/multi-pair.ts';
 import { Primary } from './nodes/primary.ts';
 import { microsecondsEach, processorSeconds } from './nodes/process-memory.ts';
@@ -19,6 +19,9 @@ const writesPerSecond = 25_000;
 
 /** Each of so many writes changes a row that the other side changes, too. */
 const conflictInterval = 100;
+
+/** End of the names of what is measured in a table with a text key. */
+const textKeySuffix = '_text_key';
 
 /** Part of the maximum write rate at which the lag is measured. */
 const load = 0.5;
@@ -75,7 +78,7 @@ async function run({ rounds, seconds, directory, report }: BenchmarkOptions): Pr
     // New databases, so that all rounds do the same work.
     await using plain = await Primary.start(`${directory}/plain-${round}`);
     await using pair = await MultiPair.start(`${directory}/multi-${round}`);
-    await measureMerging(measured, { plain, pair, writes });
+    await measureMerging(measured, { plain, pair, writes, table: itemTableStatements, suffix: '' });
     for (const [suffix, each] of Object.entries(writersOfEach)) {
       await measured.rate(`quorate${suffix}`, seconds, () => connectedRate(pair, each, seconds));
       if (galera !== undefined) {
@@ -90,10 +93,10 @@ async function run({ rounds, seconds, directory, report }: BenchmarkOptions): Pr
     measured.note('lagMs', percentile(lags.flat(), 0.99));
     report.print(`round ${round}: ${describeRound(measured, writes)}`);
   }
+  await measureTextKey(measured, { rounds, directory, report }, writes);
   report.detail('measured', measured);
-  report.figure('multi.write_ratio', medianRatio(measured.of('plain'), measured.of('member')));
-  const written = measured.of('member').map((duration, i) => duration + (measured.of('hub')[i] ?? 0));
-  report.figure('multi.apply_vs_write', medianRatio(written, measured.of('converge')));
+  reportMerging(measured, report, '');
+  reportMerging(measured, report, textKeySuffix);
   report.figure('multi.converge_s', median(measured.of('converge')));
   report.figure('multi.lag_p99_ms', median(measured.of('lagMs')));
   if (galera === undefined) {
@@ -109,26 +112,55 @@ async function run({ rounds, seconds, directory, report }: BenchmarkOptions): Pr
   }
 }
 
+/** Writes and merges in a table whose primary key is a text. */
+async function measureTextKey(
+  measured: Measurements,
+  { rounds, directory, report }: Pick<BenchmarkOptions, 'rounds' | 'directory' | 'report'>,
+  writes: number,
+): Promise<void> {
+  const table = textKeyTableStatements;
+  for (let round = 1; round <= rounds; round += 1) {
+    await using plain = await Primary.start(`${directory}/plain-text-${round}`);
+    await using pair = await MultiPair.start(`${directory}/multi-text-${round}`, table);
+    await measureMerging(measured, { plain, pair, writes, table, suffix: textKeySuffix });
+    report.print(`round ${round} with a text key: ${describeMerging(measured, writes, textKeySuffix)}`);
+  }
+}
+
+function reportMerging(measured: Measurements, report: BenchmarkOptions['report'], suffix: string): void {
+  const seconds = (name: string) => measured.of(`${name}${suffix}`);
+  report.figure(`multi.write_ratio${suffix}`, medianRatio(seconds('plain'), seconds('member')));
+  const written = seconds('member').map((duration, i) => duration + (seconds('hub')[i] ?? 0));
+  report.figure(`multi.apply_vs_write${suffix}`, medianRatio(written, seconds('converge')));
+}
+
 interface MergingLoad {
   readonly plain: Primary;
   readonly pair: MultiPair;
   readonly writes: number;
+  /** The statements that have created the table of the pair. */
+  readonly table: readonly string[];
+  /** End of the names of the measurements. */
+  readonly suffix: string;
 }
 
 /** The same writes to a plain database, a member and its hub, of which the last two are disconnected; then they converge. */
-async function measureMerging(measured: Measurements, { plain, pair, writes }: MergingLoad): Promise<void> {
-  await plain.recreateTable();
+async function measureMerging(
+  measured: Measurements,
+  { plain, pair, writes, table, suffix }: MergingLoad,
+): Promise<void> {
+  await plain.recreateTable(table);
   const shared = Array.from({ length: writes / conflictInterval }, (_, i) => [`shared ${i + 1}`, insertedText, 0]);
   for (const { database } of [plain, pair.hub]) {
     await database.batch(shared.map((args) => ({ sql: insertItem, args })));
   }
   await pair.converge();
   await pair.disconnect();
-  await measured.time('plain', writes, () => write(plain, writes, 1));
-  await measured.time('member', writes, () => write(pair.member, writes, 1));
-  await measured.time('hub', writes, () => write(pair.hub, writes, -1));
+  await measured.time(`plain${suffix}`, writes, () => write(plain, writes, 1));
+  await measured.time(`member${suffix}`, writes, () => write(pair.member, writes, 1));
+  await measured.time(`hub${suffix}`, writes, () => write(pair.hub, writes, -1));
   await pair.connect();
-  await measured.time('converge', 2 * writes, () => pair.converge());
+  await measured.time(`converge${suffix}`, 2 * writes, () => pair.converge());
   pair.checkEqual();
 }
 
@@ -189,11 +221,19 @@ async function measureLags({ from, to, rate, seconds }: LagLoad): Promise<number
   return lags;
 }
 
+function describeMerging(measured: Measurements, writes: number, suffix: string): string {
+  const last = (name: string) => formatNumber(measured.of(`${name}${suffix}`).at(-1) ?? Number.NaN);
+  return (
+    `${formatNumber(writes)} writes took ${last('plain')} s (plain), ${last('member')} s (member), ${last('hub')} s (hub), ` +
+    `merged in ${last('converge')} s`
+  );
+}
+
 function describeRound(measured: Measurements, writes: number): string {
   const last = (name: string) => formatNumber(measured.of(name).at(-1) ?? Number.NaN);
   return (
-    `${formatNumber(writes)} writes took ${last('plain')} s (plain), ${last('member')} s (member), ${last('hub')} s (hub), ` +
-    `merged in ${last('converge')} s; connected ${last('quorate')} tx/s, Galera ${last('galera')} tx/s; lag p99 ${last('lagMs')} ms`
+    `${describeMerging(measured, writes, '')}; ` +
+    `connected ${last('quorate')} tx/s, Galera ${last('galera')} tx/s; lag p99 ${last('lagMs')} ms`
   );
 }
 

@@ -5,6 +5,12 @@ export const itemTableStatements: readonly string[] = [
   'CREATE INDEX item_k ON item(k)',
 ];
 
+/** The same with the text as its primary key, as ORMs create it: with a hidden rowid. */
+export const textKeyTableStatements: readonly string[] = [
+  'DROP TABLE IF EXISTS item',
+  'CREATE TABLE item(k TEXT NOT NULL PRIMARY KEY, v TEXT NOT NULL, n INTEGER NOT NULL)',
+];
+
 export const insertItem = 'INSERT INTO item(k, v, n) VALUES (?, ?, ?)';
 
 export const selectItem = 'SELECT id, k, n FROM item WHERE id = ?';

@@ -8,7 +8,7 @@ const hubReplica = `${databaseName}-hub`;
 /** The default of 2 s would be measured, too, when the member connects again. */
 const limits = { backoffMaxMs: 100 };
 
-const contentSql = 'SELECT count(*) AS rows, sum(id) AS ids, sum(n) AS numbers FROM item';
+const contentSql = 'SELECT count(*) AS rows, sum(rowid) AS ids, sum(n) AS numbers FROM item';
 
 /** A multi-primary database inside this process: a hub and one member, each writable, with a connection that can be cut. */
 export class MultiPair implements AsyncDisposable {
@@ -24,9 +24,10 @@ export class MultiPair implements AsyncDisposable {
     this.#client = client;
   }
 
-  static async start(directory: string): Promise<MultiPair> {
+  /** @param table the statements that create the table; by default, with an integer key */
+  static async start(directory: string, table?: readonly string[]): Promise<MultiPair> {
     const hub = await Primary.start(`${directory}/hub`);
-    await hub.recreateTable();
+    await hub.recreateTable(table);
     using hubClient = await clientOf(hub.port);
     await hubClient.multi.create(databaseName);
     const node = await Quorate.open({ directory: `${directory}/member`, listen: { port: 0 }, adminPassword, limits });

@@ -28,8 +28,8 @@ export class Primary implements AsyncDisposable {
   }
 
   /** Empties the table by making it anew. */
-  async recreateTable(): Promise<void> {
-    await this.database.batch(itemTableStatements);
+  async recreateTable(statements: readonly string[] = itemTableStatements): Promise<void> {
+    await this.database.batch(statements);
   }
 
   /** Inserts row `index` in a transaction of its own and returns its position token. */

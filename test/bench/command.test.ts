@@ -54,7 +54,14 @@ test('the benchmark of multi-primary replication checks that both servers conver
   const { stdout, stderr, status } = runBench(['multi', '--rounds=1', '--seconds=0.04'], temporary);
   assert.equal(status, 0, stderr);
   rmSync(path.join(root, /written to (.*)/.exec(stdout)?.[1] ?? ''));
-  for (const name of ['write_ratio', 'apply_vs_write', 'converge_s', 'lag_p99_ms']) {
+  for (const name of [
+    'write_ratio',
+    'apply_vs_write',
+    'write_ratio_text_key',
+    'apply_vs_write_text_key',
+    'converge_s',
+    'lag_p99_ms',
+  ]) {
     assert.match(stdout, new RegExp(`^figure multi\\.${name} \\d`, 'm'));
   }
 });
