@@ -1,5 +1,4 @@
 import type { Metadata } from '@grpc/grpc-js';
-import type { Position } from '../position/interface.ts';
 import type {
   DatabaseStatus,
   HubNode,
@@ -58,9 +57,8 @@ export class RemoteMulti {
   /**
    * Sends transactions of a member to its hub.
    * @param signal cancels the call; the hub may have merged them
-   * @returns the last merged transaction of the member
    */
-  async push(start: PushStart, records: Uint8Array, signal?: AbortSignal): Promise<Position> {
+  async push(start: PushStart, records: Uint8Array, signal?: AbortSignal): Promise<PushResponse> {
     let stream: ReturnType<MultiClient['push']> | undefined;
     const answer = unary<PushResponse>(
       (callback) => {
@@ -82,7 +80,6 @@ export class RemoteMulti {
       hasEnded = await send({ $case: 'records', value });
     }
     stream?.end();
-    const { mergedTxId: txId, mergedTerm: term } = await answer;
-    return { txId, term };
+    return await answer;
   }
 }

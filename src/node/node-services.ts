@@ -99,6 +99,8 @@ export interface OtherDatabase {
   /** 16 bytes; undefined if unknown. */
   readonly databaseId: Uint8Array | undefined;
   readonly replicatorStatus: ReplicatorStatus | undefined;
+  /** How often it has rejoined its upstream since this node started. */
+  readonly rejoins: number;
   /** Applies new settings. */
   update(change: (current: DatabaseSettings) => DatabaseSettings): Promise<void>;
 }

@@ -27,7 +27,7 @@ export function decodePosition(token: string): Position {
 }
 
 /** Returns the later of two positions. After a failover that lost transactions, a higher term may come with a lower number. */
-export function laterPosition(a: Position, b: Position): Position {
+export function laterPosition<A extends Position, B extends Position>(a: A, b: B): A | B {
   return b.term > a.term || (b.term === a.term && b.txId > a.txId) ? b : a;
 }
 

@@ -62,6 +62,7 @@ export {
 } from './import/import.ts';
 export type { ConsumerRow, LogNeeds } from './log-needs.ts';
 export { ownersTableSql } from './merge/client-rules.ts';
+export { certainOffsetMs, onHubClock } from './merge/clock-offset.ts';
 export { addWritersSql, conflictsTableSql, membersTableSql } from './merge/conflict-log.ts';
 export {
   byTransaction,
@@ -75,7 +76,21 @@ export {
 } from './merge/conflicts.ts';
 export { type TakenPositions, takenPositions } from './merge/hub-changes.ts';
 export type { HubReplica } from './merge/hub-file.ts';
-export { lastMerged } from './merge/merge-positions.ts';
+export {
+  continuesMerged,
+  isOtherCopy,
+  isSameTransaction,
+  requireOwnTransaction,
+  requireSameRecords,
+  transactionOf,
+} from './merge/member-history.ts';
+export {
+  lastMerged,
+  type MergedTransaction,
+  type MergePosition,
+  MergePositions,
+  noTransaction,
+} from './merge/merge-positions.ts';
 export {
   endPart,
   forgetKeys,
@@ -83,13 +98,13 @@ export {
   mergedTransaction,
   partOfFile,
   startTaking,
+  takenPosition,
 } from './merge/part.ts';
 export {
   isRefusal,
   type MemberRecord,
   mergedTogether,
   mergeRecords,
-  onHubClock,
   RecordMerger,
 } from './merge/record-merger.ts';
 export type { PlainRow, RowConflict, RowFunction } from './merge/row-resolver.ts';

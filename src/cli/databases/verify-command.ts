@@ -100,7 +100,7 @@ async function verifyMember(
   if (source !== '') {
     return await verifyPublication(context, values, database, source);
   }
-  const { hub = '', state } = status?.multi ?? {};
+  const { hub = '', state, lastError } = status?.multi ?? {};
   if (hub === '') {
     throw new QuorateError('INVALID_ARGUMENT', 'missing option: --with', {
       hint: 'Add --with HOST:PORT of the other node.',
@@ -108,6 +108,9 @@ async function verifyMember(
   }
   const comparison = await compareWithHub(context, values, database, hub);
   printComparison(context, values.json, database, hub, comparison);
+  if (lastError?.code === 'DIVERGED') {
+    throw new QuorateError('DIVERGED', lastError.message, { hint: lastError.hint });
+  }
   if (state !== 'connected') {
     throw new QuorateError('UNAVAILABLE', `the hub cannot be reached, so its copy ${hub} may be outdated`, {
       hint: `Compare again when it is connected: quorate status ${database}`,

@@ -155,15 +155,19 @@ async function watchStatus(
   }
 }
 
-/** Lets scripts detect a diverged replica by the exit code. */
+/** Lets scripts detect a diverged replica or member by the exit code. */
 function refuseDivergence(databases: readonly DatabaseStatus[]): void {
   const diverged = databases.filter(
-    ({ lastError, replicator, differences }) =>
-      lastError?.code === 'DIVERGED' || replicator?.state === 'diverged' || differences !== undefined,
+    ({ lastError, replicator, differences, multi }) =>
+      [lastError?.code, multi?.lastError?.code].includes('DIVERGED') ||
+      replicator?.state === 'diverged' ||
+      differences !== undefined,
   );
   if (diverged.length > 0) {
     const names = diverged.map(({ database }) => database).join(', ');
-    const hint = diverged[0]?.differences?.hint ?? 'To repair it, see docs/divergence.md.';
+    const [{ differences, multi } = {}] = diverged;
+    const memberHint = multi?.lastError?.code === 'DIVERGED' ? multi.lastError.hint : undefined;
+    const hint = differences?.hint ?? memberHint ?? 'To repair it, see docs/divergence.md.';
     throw new QuorateError('DIVERGED', `diverged: ${names}`, { hint });
   }
 }

@@ -1,13 +1,16 @@
 import path from 'node:path';
-import { asQuorateError, type QuorateError } from '../../errors/interface.ts';
+import { asQuorateError, QuorateError } from '../../errors/interface.ts';
 import { decodeRecords, readRange } from '../../log/interface.ts';
 import {
+  continuesMerged,
   endPart,
   type HubReplica,
   isRefusal,
   type MemberRecord,
+  MergePositions,
   mergedTogether,
   mergeRecords,
+  noTransaction,
   onHubClock,
   type PrimaryConnection,
   type RecordHistory,
@@ -15,6 +18,7 @@ import {
   RowTaker,
   type TakenRows,
   type TakeRest,
+  transactionOf,
 } from '../../sqlite/interface.ts';
 import type { AckRule } from '../primary/acks.ts';
 import type { PendingTransaction } from '../primary/pending-transaction.ts';
@@ -54,6 +58,7 @@ export class MergeWork {
   /** They belong to one connection, which is replaced after a failure. */
   #connection: PrimaryConnection | undefined;
   #merger: RecordMerger | undefined;
+  #positions: MergePositions | undefined;
   /** By the name of the source; see `HubLocation` for `opening`. */
   readonly #takers = new Map<string, { readonly opening: number; readonly taker: RowTaker }>();
   readonly #functions: ResolverFunctions;
@@ -81,7 +86,7 @@ export class MergeWork {
       isTogether && scope === undefined
         ? mergedTogether(memberRecords(request))
         : Array.from(memberRecords(request), (one) => [one]);
-    const { txId = 0, term = 0 } = all.at(-1)?.at(-1) ?? {};
+    const last = transactionOf(all.at(-1)?.at(-1) ?? noTransaction);
     let waiting = all.length;
     // Members and clients take turns.
     const user = `member ${Buffer.from(databaseId).toString('hex')}`;
@@ -101,13 +106,16 @@ export class MergeWork {
     const succeed = () => {
       waiting -= 1;
       if (waiting === 0 && failure === undefined) {
-        call.succeed({ txId, term });
+        call.succeed(last);
       }
     };
     for (const together of all) {
       const run: PendingTransaction['run'] = (connection, next) => {
         if (failure !== undefined) {
           throw failure;
+        }
+        if (together === all[0]) {
+          this.#requireContinued(connection, request, all.flat());
         }
         this.#functions.beginTransaction();
         const now = { timeMs: Math.floor(runtime.clock.nowMs()), timeCounter: maxCounter };
@@ -125,7 +133,22 @@ export class MergeWork {
       this.#enqueue({ run, user, foreignKeys: true, succeed, fail });
     }
     if (all.length === 0) {
-      call.succeed({ txId, term });
+      call.succeed(last);
+    }
+  }
+
+  /** Two copies of a member can send at the same time, and both have found the same transaction in their logs. */
+  #requireContinued(
+    connection: PrimaryConnection,
+    { databaseId, after }: MergeRequest,
+    records: readonly MemberRecord[],
+  ): void {
+    this.#follow(connection);
+    this.#positions ??= new MergePositions(connection.merging.db);
+    if (after !== undefined && !continuesMerged(this.#positions.ofMember(databaseId), after, records)) {
+      throw new QuorateError('UNAVAILABLE', 'the hub has merged other transactions of this member meanwhile', {
+        hint: 'The member will try again automatically.',
+      });
     }
   }
 
@@ -242,5 +265,6 @@ export class MergeWork {
     }
     this.#takers.clear();
     this.#merger = undefined;
+    this.#positions = undefined;
   }
 }

@@ -19,12 +19,13 @@ import { encodeRecord } from '../../log/testing/sample-log.ts';
 import {
   conflictsTableSql,
   membersTableSql,
+  noTransaction,
   publicationStatements,
   resolversTableSql,
   type SqlValue,
   startTaking,
 } from '../../sqlite/interface.ts';
-import { copyDatabase, Database, type DatabaseContext, type TakeOptions } from '../interface.ts';
+import { copyDatabase, Database, type DatabaseContext, type Position, type TakeOptions } from '../interface.ts';
 
 /** A new member with the content of the hub's replica on its node. */
 async function join(context: DatabaseContext, hub: Database): Promise<Database> {
@@ -48,7 +49,7 @@ async function copyOf(database: Database, context: DatabaseContext): Promise<Dat
 /** Sends everything new to the hub, lets its replica on the member's node follow, and takes its changes. */
 async function exchange(hub: Database, replica: Database, member: Database): Promise<number> {
   const databaseId = member.databaseId as Uint8Array;
-  let after = await hub.merging.merged(databaseId);
+  let after: Position = await hub.merging.merged(databaseId);
   for (;;) {
     const local = await member.merging.localRecords(after, 1024 * 1024);
     if (local === undefined) {
@@ -261,6 +262,30 @@ test('transactions of the same millisecond are merged together, or one by one if
     'SELECT customer, (SELECT count(*) FROM quorate_conflicts), count FROM sale, visit',
   );
   assert.deepEqual(results[0]?.rows, Array(4).fill([1, 2, 3]));
+});
+
+test('of two copies of a member that send at the same time, the hub merges one, which may repeat its records', async () => {
+  using folder = new TestFolder();
+  await using hub = await Database.create(folder.context('hub'), primarySettings);
+  await using member = await Database.create(folder.context('member'), primarySettings);
+  const databaseId = member.databaseId as Uint8Array;
+  for (const database of [hub, member]) {
+    await database.writer.transact([{ sql: 'CREATE TABLE item (name TEXT)' }]);
+  }
+  await hub.writer.transact([{ sql: membersTableSql }, { sql: conflictsTableSql }]);
+  await hub.leadership.reopen();
+  const sql = "INSERT INTO quorate_members VALUES (1, 'berlin', ?, '', NULL)";
+  await hub.writer.transact([{ sql, parameters: [databaseId] }]);
+  const before = member.shownPosition();
+  await member.writer.transact([{ sql: "INSERT INTO item VALUES ('Cup')" }]);
+  const { records = new Uint8Array(), last } = (await member.merging.localRecords(before, 1024)) ?? {};
+  const others = Array.from(decodeRecords(records), (record) => encodeRecord(record, randomBytes(32)).bytes);
+
+  const merge = (sent: Uint8Array) => hub.merging.merge(databaseId, sent, { after: noTransaction });
+  const [first, second, again] = [merge(records), merge(Buffer.concat(others)), merge(records)];
+  await assert.rejects(second, hasCode('UNAVAILABLE'));
+  assert.deepEqual([await first, await again, await hub.merging.merged(databaseId)], [last, last, last]);
+  assert.equal(await scalar(hub, 'SELECT count(*) FROM item'), 1);
 });
 
 test('subscribers see each change of a publication in one step, unless it exceeds the size of a transaction', async () => {

@@ -1,17 +1,22 @@
 import path from 'node:path';
-import { databaseIdBytes, decodeRecords } from '../../log/interface.ts';
+import { databaseIdBytes, decodeRecords, type LogRecord } from '../../log/interface.ts';
 import type { Position } from '../../position/interface.ts';
 import {
   type BrokenRule,
   brokenRuleIn,
   hasLocalChanges,
   lastMerged,
+  type MergedTransaction,
+  type MergePosition,
   type MultiPart,
   mergedTransaction,
   partOfFile,
+  requireOwnTransaction,
   type SubscriberScope,
   subscriberScope,
+  takenPosition,
   takenPositions,
+  transactionOf,
 } from '../../sqlite/interface.ts';
 import { logPath } from '../database-files.ts';
 import type { DatabaseFailure, ReplicationSource } from '../types.ts';
@@ -75,7 +80,7 @@ export class DatabaseMerging implements Merging {
     this.#failure = failure;
   }
 
-  merge(databaseId: Uint8Array, records: Uint8Array, context: MergeContext = {}): Promise<Position> {
+  merge(databaseId: Uint8Array, records: Uint8Array, context: MergeContext = {}): Promise<MergedTransaction> {
     return this.#client().call('merge', { ...context, databaseId, records });
   }
 
@@ -86,8 +91,19 @@ export class DatabaseMerging implements Merging {
   }
 
   /** Reads what is committed: the writer may still wait for acknowledgements of a later position. */
-  async merged(databaseId: Uint8Array): Promise<Position> {
+  async merged(databaseId: Uint8Array): Promise<MergedTransaction> {
     return mergedTransaction(this.#database.filePath, databaseId);
+  }
+
+  async taken(sourceId: Uint8Array): Promise<MergePosition> {
+    return takenPosition(this.#database.filePath, sourceId);
+  }
+
+  async requireOwn(merged: MergedTransaction): Promise<void> {
+    const { source } = this.#database;
+    const { tip: txId, term } = source.positions();
+    const isInLog = merged.txId > 0 && merged.txId <= txId;
+    requireOwnTransaction(merged, { txId, term }, isInLog ? await source.positionOf(merged.txId) : undefined);
   }
 
   take(hub: FollowedHub, options: TakeOptions = {}): Promise<TakeReport> {
@@ -120,16 +136,21 @@ export class DatabaseMerging implements Merging {
     const kept: Uint8Array[] = [];
     const taken: LocalRecords['taken'][number][] = [];
     let end = after;
+    let last: LogRecord | undefined;
     let offset = 0;
-    for (const { txId, term, sizeBytes, operations } of decodeRecords(bytes)) {
+    for (const record of decodeRecords(bytes)) {
+      const { txId, term, sizeBytes, operations } = record;
       if (txId <= lastTxId) {
         end = { txId, term };
-        kept.push(...(hasLocalChanges(operations) ? [bytes.subarray(offset, offset + sizeBytes)] : []));
+        if (hasLocalChanges(operations)) {
+          kept.push(bytes.subarray(offset, offset + sizeBytes));
+          last = record;
+        }
         const positions = takenPositions(operations);
         taken.push(...(positions === undefined ? [] : [{ txId, ...positions }]));
       }
       offset += sizeBytes;
     }
-    return { records: Buffer.concat(kept), count: kept.length, end, taken };
+    return { records: Buffer.concat(kept), count: kept.length, last: last && transactionOf(last), end, taken };
   }
 }

@@ -3,6 +3,8 @@ import type {
   CollectedSource,
   ComparedRows,
   CopyProgress,
+  MergedTransaction,
+  MergePosition,
   MultiPart,
   Publication,
   SubscriberScope,
@@ -19,13 +21,20 @@ export interface Merging {
   /**
    * On the hub: merges complete records of a member's log. Resolves with the last one when all are committed. Duplicates are skipped.
    * @param databaseId id of the member's own database, 16 bytes
-   * @throws QuorateError PERMISSION_DENIED if it is not a member
+   * @throws QuorateError PERMISSION_DENIED if it is not a member; UNAVAILABLE, see `MergeContext.after`
    */
-  merge(databaseId: Uint8Array, records: Uint8Array, context?: MergeContext): Promise<Position>;
+  merge(databaseId: Uint8Array, records: Uint8Array, context?: MergeContext): Promise<MergedTransaction>;
   /** In a publication: what the hub must know to merge these records of a subscriber. */
   scope(records: Uint8Array): SubscriberScope;
   /** On the hub: the last merged transaction of a member; `txId` 0 before the first. */
-  merged(databaseId: Uint8Array): Promise<Position>;
+  merged(databaseId: Uint8Array): Promise<MergedTransaction>;
+  /** On a member or in a publication: how far it has taken the rows of another database. */
+  taken(sourceId: Uint8Array): Promise<MergePosition>;
+  /**
+   * On a member: checks that what the hub has merged is a transaction of this copy.
+   * @throws QuorateError DIVERGED if it is one of another copy
+   */
+  requireOwn(merged: MergedTransaction): Promise<void>;
   /** On a member: takes what the hub's replica on this node has committed. In a publication: the published part of its source. */
   take(hub: FollowedHub, options?: TakeOptions): Promise<TakeReport>;
   /**
@@ -51,6 +60,8 @@ export interface FollowedHub {
 
 /** What the hub must know besides the records of a member. */
 export interface MergeContext {
+  /** The last merged transaction that the member has found in its log. If the hub has merged others since, it merges nothing. */
+  readonly after?: MergedTransaction | undefined;
   /** A `SubscriberScope` as JSON, if it is a subscriber of a publication. */
   readonly scope?: string | undefined;
   /**
@@ -78,6 +89,8 @@ export interface TakeOptions {
   readonly isPublished?: boolean;
   /** Compare all rows, and correct those that differ. */
   readonly isVerified?: boolean;
+  /** The hub's replica has discarded transactions that may have been taken, for example because the hub was put back from a copy. */
+  readonly isRewound?: boolean;
   /** In a publication: do only a part of a long copy. The next call continues. */
   readonly isPart?: boolean;
 }
@@ -99,6 +112,8 @@ export interface LocalRecords {
   readonly records: Uint8Array;
   /** Number of the records. */
   readonly count: number;
+  /** The last of the records. */
+  readonly last: MergedTransaction | undefined;
   /** The last transaction that was read, whether it is among the records or not. */
   readonly end: Position;
   /** Where rows of the hub were taken between these transactions, and up to which one of the hub before and after that. */

@@ -4,6 +4,7 @@ import type { QuorateError, SerializedError } from '../../errors/interface.ts';
 import type { LogPosition, SizedSegment } from '../../log/interface.ts';
 import type {
   AppliedPosition,
+  MergedTransaction,
   RecordReader,
   SqlValue,
   Statement,
@@ -117,7 +118,7 @@ export interface WriterCalls {
   repairPrimary(request: RepairRequest): RepairReport;
   resumeWrites(): void;
   /** Merges transactions of a member into this hub. */
-  merge(request: MergeRequest): Promise<Position>;
+  merge(request: MergeRequest): Promise<MergedTransaction>;
   /** Takes the changes of the hub. */
   take(hub: HubLocation): Promise<TakeReport>;
   /** See `Merging.end`. */

@@ -59,6 +59,7 @@ export class ManagedDatabase {
   #opened: Opened | undefined;
   #idle: IdleDatabase | undefined;
   #keepsTerm = false;
+  #rejoins = 0;
   /** What its content said when it last became a primary. */
   #part: MultiPart | undefined;
   /** Why it could not be opened, or does not replicate. */
@@ -350,6 +351,7 @@ export class ManagedDatabase {
       const request = await rejoinRequest({ database, isInGroup, replicator, snapshot, upstreams });
       const reason = 'this database is rejoining its upstream';
       await this.following.stop(reason);
+      this.#rejoins += 1;
       try {
         return await database.rejoin(request);
       } finally {
@@ -358,6 +360,11 @@ export class ManagedDatabase {
         this.#follow(database);
       }
     });
+  }
+
+  /** See `OtherDatabase`. */
+  get rejoins(): number {
+    return this.#rejoins;
   }
 
   /** Becomes a new replica of another database. The old content is kept in a separate folder. */
@@ -370,6 +377,7 @@ export class ManagedDatabase {
   async #startFromScratch(): Promise<RejoinReport> {
     let file = '';
     await this.#openAfter('opening', () => {
+      this.#rejoins += 1;
       file = setContentAside(this.#context());
     });
     this.require().differences.clearOwn();

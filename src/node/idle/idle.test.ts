@@ -152,7 +152,8 @@ test('members of a hub and groups reach an idle database', async (t) => {
     seen: [],
     sentAtMs: 0,
   };
-  assert.deepEqual(await mergePushed(node, pushed, new Uint8Array(), false), { txId: 0, term: 0 });
+  const { mergedTxId, mergedTerm } = await mergePushed(node, pushed, new Uint8Array(), false);
+  assert.deepEqual([mergedTxId, mergedTerm], [0, 0]);
   await rest(database);
   const config = { database: 'one', databaseId: '' } as GroupConfig;
   await assert.rejects(checkReplica(node.databases, 'one', config), { code: 'WRONG_DATABASE' });

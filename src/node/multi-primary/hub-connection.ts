@@ -1,11 +1,23 @@
 import { isDeepStrictEqual } from 'node:util';
-import type { Database, Position, Upstream } from '../../database/interface.ts';
+import type { Database, Upstream } from '../../database/interface.ts';
 import { isQuorateError, QuorateError } from '../../errors/interface.ts';
 import type { Clock } from '../../runtime/interface.ts';
+import type { MergedTransaction } from '../../sqlite/interface.ts';
 import type { UpstreamClients } from '../following/upstream-clients.ts';
 import { mergeInto, type Pushed } from './merge-into.ts';
 
 type Connection = Awaited<ReturnType<UpstreamClients['connect']>>;
+
+/** Age after which the time of the hub is asked again before records are sent, in milliseconds: clocks drift, and can be set. */
+const maxAnswerAgeMs = 60_000;
+
+/** When the last answer of the hub was sent and received, in milliseconds. */
+interface AnswerTimes {
+  /** On the clock of the hub; 0 if a node of an earlier version has answered. */
+  readonly sentAtMs: number;
+  /** On the monotonic clock of this node. */
+  readonly receivedAtMs: number;
+}
 
 /** An error of the hub as a member shows it, where `the disk` would be its own. */
 export function ofHub(error: unknown): unknown {
@@ -20,16 +32,17 @@ export function ofHub(error: unknown): unknown {
 /** A lasting connection from a member to its hub, with address and credentials of the hub's replica on this node. */
 export class HubConnection implements Disposable {
   readonly #upstreams: Pick<UpstreamClients, 'connect'>;
-  readonly #clock: Pick<Clock, 'nowMs'>;
+  readonly #clock: Clock;
   #open: { readonly connection: Connection; readonly upstream: Upstream | undefined } | undefined;
+  #answer: AnswerTimes | undefined;
 
-  constructor(upstreams: Pick<UpstreamClients, 'connect'>, clock: Pick<Clock, 'nowMs'>) {
+  constructor(upstreams: Pick<UpstreamClients, 'connect'>, clock: Clock) {
     this.#upstreams = upstreams;
     this.#clock = clock;
   }
 
   /** Returns the last transaction of the member that the hub has merged. @throws QuorateError UNAVAILABLE, PERMISSION_DENIED … */
-  async push(hub: Database, pushed: Pushed, signal: AbortSignal): Promise<Position> {
+  async push(hub: Database, pushed: Pushed, signal: AbortSignal): Promise<MergedTransaction> {
     if (hub.settings.role === 'primary') {
       // It was promoted, because the hub is gone.
       return await mergeInto(hub, pushed);
@@ -45,22 +58,46 @@ export class HubConnection implements Disposable {
     }
   }
 
-  async #push(hub: Database, pushed: Pushed, signal: AbortSignal): Promise<Position> {
-    const { databaseId, merged, records, seen = [] } = pushed;
-    const { client, database, tokenRefused } = await this.#connect(hub);
-    const id = Buffer.from(databaseId);
-    const position = { mergedTxId: merged.txId, mergedTerm: merged.term };
-    const sentAtMs = Math.floor(this.#clock.nowMs());
-    const start = { database, databaseId: id, ...position, scope: '', seen: [...seen], sentAtMs };
+  async #push(hub: Database, pushed: Pushed, signal: AbortSignal): Promise<MergedTransaction> {
+    const connection = await this.#connect(hub);
     try {
-      return await client.multi.push(start, records, signal);
+      const ageMs = this.#clock.monotonicMs() - (this.#answer?.receivedAtMs ?? Number.NEGATIVE_INFINITY);
+      if (pushed.records.length > 0 && ageMs > maxAnswerAgeMs) {
+        await this.#call(connection, { ...pushed, records: new Uint8Array(), seen: [] }, signal);
+      }
+      return await this.#call(connection, pushed, signal);
     } catch (error) {
       this[Symbol.dispose]();
       if (isQuorateError(error) && error.code === 'UNAUTHENTICATED') {
-        tokenRefused();
+        connection.tokenRefused();
       }
       throw ofHub(error);
     }
+  }
+
+  async #call({ client, database }: Connection, pushed: Pushed, signal: AbortSignal): Promise<MergedTransaction> {
+    const { databaseId, merged, records, seen = [] } = pushed;
+    const sentAtMs = Math.floor(this.#clock.nowMs());
+    const start = {
+      database,
+      databaseId: Buffer.from(databaseId),
+      mergedTxId: merged.txId,
+      mergedTerm: merged.term,
+      mergedFingerprint: merged.fingerprint,
+      scope: '',
+      seen: [...seen],
+      sentAtMs,
+      minClockOffsetMs: this.#minOffsetMs(sentAtMs),
+    };
+    const response = await client.multi.push(start, records, signal);
+    this.#answer = { sentAtMs: response.sentAtMs, receivedAtMs: this.#clock.monotonicMs() };
+    return { txId: response.mergedTxId, term: response.mergedTerm, fingerprint: response.mergedFingerprint };
+  }
+
+  /** On the hub, at least as much time has passed since its last answer as here since that has arrived. */
+  #minOffsetMs(nowMs: number): number | undefined {
+    const { sentAtMs = 0, receivedAtMs = 0 } = this.#answer ?? {};
+    return sentAtMs === 0 ? undefined : Math.floor(sentAtMs + this.#clock.monotonicMs() - receivedAtMs - nowMs);
   }
 
   /** Reuses the connection until the replica follows another address. */
@@ -76,5 +113,6 @@ export class HubConnection implements Disposable {
   [Symbol.dispose](): void {
     this.#open?.connection.client[Symbol.dispose]();
     this.#open = undefined;
+    this.#answer = undefined;
   }
 }

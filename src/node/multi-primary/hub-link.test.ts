@@ -2,14 +2,23 @@ import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import type { Database, Position } from '../../database/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
-import { decodeRecords } from '../../log/interface.ts';
+import { decodeRecord, decodeRecords, type LogRecord } from '../../log/interface.ts';
 import { encodeRecord } from '../../log/testing/sample-log.ts';
 import { createNodeRuntime } from '../../runtime/interface.ts';
+import { type MergedTransaction, noTransaction, requireOwnTransaction, transactionOf } from '../../sqlite/interface.ts';
 import { HubLink, type MemberLinkOptions } from './hub-link.ts';
 import { mergeInto } from './merge-into.ts';
 
-const none = { txId: 0, term: 0 };
-const at = (txId: number): Position => ({ txId, term: 1 });
+const none = noTransaction;
+
+/** @param copy of the member that has written it */
+function recordAt(txId: number, copy = 0): LogRecord & { readonly bytes: Uint8Array } {
+  const fields = { timeMs: 1_000 + txId, timeCounter: 0, origin: 1n, schemaHash: 1n, operations: new Uint8Array() };
+  const { bytes } = encodeRecord({ txId, term: 1, ...fields }, new Uint8Array(32).fill(copy));
+  return { ...decodeRecord(bytes), bytes };
+}
+
+const at = (txId: number, copy = 0): MergedTransaction => transactionOf(recordAt(txId, copy));
 
 /** The log of a member: local transactions, and rows taken from the hub, which are not pushed. */
 class Member {
@@ -43,7 +52,11 @@ class Member {
     },
     merging: {
       take: () => Promise.resolve(this.taken),
-      merged: () => Promise.resolve(this.taken.hub),
+      taken: () => Promise.resolve({ merged: this.taken.hub, own: this.taken.merged }),
+      requireOwn: async (merged: MergedTransaction) => {
+        const own = this.log[merged.txId - 1] && recordAt(merged.txId);
+        requireOwnTransaction(merged, { txId: this.log.length, term: 1 }, own);
+      },
       localRecords: ({ txId }: Position) => Promise.resolve(this.#recordsAfter(txId)),
     },
   } as unknown as MemberLinkOptions['database'];
@@ -53,16 +66,18 @@ class Member {
     if (next > this.log.length) {
       return undefined;
     }
-    const fields = { timeMs: 1_000 + next, timeCounter: 0, origin: 1n, schemaHash: 1n, operations: new Uint8Array() };
-    const { bytes } = encodeRecord({ txId: next, term: 1, ...fields }, new Uint8Array(32));
-    const isLocal = this.log[txId] === 'local';
-    return { records: isLocal ? bytes : new Uint8Array(), count: Number(isLocal), end: at(next), taken: [] };
+    const read = { end: at(next), taken: [] };
+    return this.log[txId] === 'local'
+      ? { ...read, records: recordAt(next).bytes, count: 1, last: at(next) }
+      : { ...read, records: new Uint8Array(), count: 0, last: undefined };
   }
 }
 
 /** A hub in this process, with a list of merged transactions instead of a database. */
 class Hub {
   merged: number[] = [];
+  /** The copy of the member that has written the last of them. */
+  copy = 0;
   isDown = false;
   losesAnswers = false;
 
@@ -93,9 +108,9 @@ class Hub {
     [Symbol.dispose]: () => {},
   };
 
-  get #last(): Position {
+  get #last(): MergedTransaction {
     const txId = this.merged.at(-1);
-    return txId === undefined ? none : at(txId);
+    return txId === undefined ? none : at(txId, this.copy);
   }
 }
 
@@ -138,6 +153,7 @@ function linked(t: TestContext) {
       opened: replica,
       databaseId: undefined,
       replicatorStatus: undefined,
+      rejoins: 0,
       update: () => Promise.resolve(),
     }),
     nodes: { check: () => Promise.resolve(), changed: () => {} },
@@ -176,6 +192,17 @@ test('writes wait while the hub is down, and the status shows how many and since
   await until(() => link.status().pendingTransactions === 0);
   assert.deepEqual(hub.merged, [2, 3]);
 });
+
+for (const count of [1, 2, 3]) {
+  test(`a hub that has merged 2 transactions of another copy gets none of ${count}, and they stay pending`, async (t) => {
+    const { member, hub, link, until } = linked(t);
+    Object.assign(hub, { merged: [1, 2], copy: 1 });
+    member.write(...Array.from({ length: count }, () => 'local' as const));
+    await until(() => link.status().state === 'refused' && link.status().pendingTransactions === count);
+    assert.equal(link.status().error?.code, 'DIVERGED');
+    assert.deepEqual(hub.merged, [1, 2]);
+  });
+}
 
 test('a hub that has lost merged transactions in a failover gets them again', async (t) => {
   const { member, hub, until } = linked(t);

@@ -1,10 +1,11 @@
 import type { ReplicationLimits } from '../../config/interface.ts';
-import type { Database, Position, TakeReport } from '../../database/interface.ts';
+import type { Database, LocalRecords, Position, TakeReport } from '../../database/interface.ts';
 import { errorCodes, QuorateError } from '../../errors/interface.ts';
 import { decodeRecord } from '../../log/interface.ts';
 import { laterPosition } from '../../position/interface.ts';
 import { hasContact } from '../../replication/interface.ts';
 import type { Runtime } from '../../runtime/interface.ts';
+import { isOtherCopy, isSameTransaction, type MergedTransaction, noTransaction } from '../../sqlite/interface.ts';
 import type { OtherDatabase } from '../node-services.ts';
 import type { HubConnection } from './hub-connection.ts';
 import type { HubNodes } from './hub-nodes.ts';
@@ -66,23 +67,28 @@ export class HubLink implements AsyncDisposable {
   #followed: { readonly hub: Database; readonly leave: () => void } | undefined;
   #taken: TakeReport | undefined;
   /** Last transaction that the hub has merged, as it has answered. */
-  #merged = nothing;
+  #merged = noTransaction;
   /** The same as the copy of a publication shows it. */
-  #shown = nothing;
+  #shown = noTransaction;
   /** Up to here, transactions are merged or need not be pushed. */
   #read = nothing;
   /** Whether the hub may have lost merged transactions in a failover. */
   #mustAsk = true;
+  /** Set once the hub has shown a transaction of another copy of this member. From then on, nothing is exchanged. */
+  #otherCopy: QuorateError | undefined;
+  /** The number of rejoins of the hub's replica when its rows were last taken. */
+  #rejoins: number;
   readonly #pending: PendingCount;
   readonly #seen: SeenPositions;
 
   constructor(options: MemberLinkOptions) {
     const { runtime, limits, database } = options;
     this.#options = options;
+    this.#rejoins = options.hub()?.rejoins ?? 0;
     this.#pending = new PendingCount(database);
     this.#seen = new SeenPositions(database);
     this.#pushing = new WokenTask({ runtime, pauseMs, ...limits, run: (signal) => this.#push(signal) });
-    this.#taking = new WokenTask({ runtime, pauseMs, ...limits, run: () => this.#take() });
+    this.#taking = new WokenTask({ runtime, pauseMs, ...limits, run: () => this.#takeUnlessCopy() });
     this.#unsubscribe = database.source.subscribe(() => this.#pushing.wake(), false);
     this.#checking = new WokenTask({ runtime, pauseMs: checkIntervalMs, ...limits, run: () => this.#check() });
     this.#checking.wake();
@@ -91,12 +97,9 @@ export class HubLink implements AsyncDisposable {
   }
 
   status(): MemberStatus {
-    const { hub } = this.#options;
-    const { error } = this.#pushing;
+    const error = this.#otherCopy ?? this.#pushing.error;
     const isRefused = error !== undefined && errorCodes[error.code].retry === undefined;
-    const { opened, replicatorStatus } = hub() ?? {};
-    const isReached = (replicatorStatus && hasContact(replicatorStatus)) || opened?.settings.role === 'primary';
-    const isConnected = error === undefined && isReached;
+    const isConnected = error === undefined && this.#isReached;
     return {
       state: isRefused ? 'refused' : isConnected ? 'connected' : 'unreachable',
       error: error ?? this.#taking.error,
@@ -105,6 +108,12 @@ export class HubLink implements AsyncDisposable {
       takenTxId: this.#taken?.hub.txId ?? 0,
       mergedTxId: this.#read.txId,
     };
+  }
+
+  /** Whether the replica follows the hub now, or has replaced it. */
+  get #isReached(): boolean {
+    const { opened, replicatorStatus } = this.#options.hub() ?? {};
+    return (replicatorStatus !== undefined && hasContact(replicatorStatus)) || opened?.settings.role === 'primary';
   }
 
   /** @throws QuorateError UNAVAILABLE */
@@ -132,6 +141,9 @@ export class HubLink implements AsyncDisposable {
   }
 
   async #push(signal: AbortSignal): Promise<void> {
+    if (this.#otherCopy !== undefined) {
+      return await this.#pending.update(this.#read);
+    }
     const { error } = this.#taking;
     if (this.#taken === undefined && error === undefined) {
       // The first round of taking finds out what the hub has merged, and then wakes this task.
@@ -144,32 +156,43 @@ export class HubLink implements AsyncDisposable {
     try {
       await this.#pushAll(signal);
     } catch (error) {
+      this.#otherCopy ??= isOtherCopy(error) ? error : undefined;
       await this.#pending.update(this.#read);
       throw error;
     }
   }
 
   async #pushAll(signal: AbortSignal): Promise<void> {
-    while (!signal.aborted) {
+    while (!signal.aborted && this.#otherCopy === undefined) {
       // Without the hub, reading the log again and again would slow clients down.
       const hub = this.#requireHub();
       const batch = await this.#nextBatch();
       if (batch === undefined && !this.#mustAsk) {
         return;
       }
-      const { records = new Uint8Array(), count = 0, end = this.#read } = batch ?? {};
+      const { records = new Uint8Array() } = batch ?? {};
       const seen = await (batch && this.#seen.of(batch, this.#read, hub.databaseId ?? new Uint8Array()));
-      const merged = await this.#send(hub, { records, seen }, signal);
-      this.#pending.merged(count);
-      // A hub that has lost merged transactions in a failover gets them again.
-      const isBehind = laterPosition(merged, this.#merged) !== merged;
-      this.#read = isBehind ? merged : laterPosition(end, merged);
-      this.#merged = merged;
-      this.#mustAsk = false;
+      await this.#continueAfter(await this.#send(hub, { records, seen }, signal), batch);
     }
   }
 
-  #send(hub: Database, pushed: Pick<Pushed, 'records' | 'seen'>, signal: AbortSignal): Promise<Position> {
+  /** @throws QuorateError DIVERGED if the hub has answered with a transaction of another copy of this member */
+  async #continueAfter(merged: MergedTransaction, batch: LocalRecords | undefined): Promise<void> {
+    const { last = noTransaction, count = 0, end = this.#read } = batch ?? {};
+    if (!isSameTransaction(merged, last)) {
+      await this.#options.database.merging.requireOwn(merged);
+    }
+    // A hub that has lost merged transactions in a failover gets them again.
+    const isBehind = laterPosition(merged, this.#merged) !== merged;
+    // The hub merges nothing if this member has expected another transaction.
+    const isMerged = laterPosition(merged, last) === merged;
+    this.#pending.merged(isMerged ? count : 0);
+    this.#read = isBehind ? merged : laterPosition(isMerged ? end : this.#read, merged);
+    this.#merged = merged;
+    this.#mustAsk = false;
+  }
+
+  #send(hub: Database, pushed: Pick<Pushed, 'records' | 'seen'>, signal: AbortSignal): Promise<MergedTransaction> {
     const { database, connection } = this.#options;
     const { databaseId = new Uint8Array() } = database;
     return connection.push(hub, { ...pushed, databaseId, merged: this.#merged }, signal);
@@ -193,21 +216,44 @@ export class HubLink implements AsyncDisposable {
     }
   }
 
-  async #take(): Promise<void> {
-    const { database } = this.#options;
-    const hub = this.#requireHub();
-    this.#follow(hub);
-    const { txId, term } = hub.shownPosition();
-    if (txId === this.#taken?.hub.txId && term === this.#taken.hub.term) {
+  async #takeUnlessCopy(): Promise<void> {
+    if (this.#otherCopy !== undefined) {
       return;
     }
-    const report = await database.merging.take(hub);
+    const hub = this.#requireHub();
+    try {
+      await this.#take(hub);
+    } catch (error) {
+      if (!isOtherCopy(error)) {
+        throw error;
+      }
+      const { own } = await this.#options.database.merging.taken(hub.databaseId ?? new Uint8Array());
+      this.#read = laterPosition(this.#read, own);
+      this.#otherCopy = error;
+      this.#pushing.wake();
+    }
+  }
+
+  async #take(hub: Database): Promise<void> {
+    const { database } = this.#options;
+    this.#follow(hub);
+    const { rejoins = 0 } = this.#options.hub() ?? {};
+    const isRewound = rejoins !== this.#rejoins;
+    const { txId, term } = hub.shownPosition();
+    // Until a replica that rejoins follows the hub again, it may still show the transactions that it discards.
+    if (isRewound ? !this.#isReached : txId === this.#taken?.hub.txId && term === this.#taken.hub.term) {
+      return;
+    }
+    const report = await database.merging.take(hub, { isRewound });
+    this.#rejoins = rejoins;
     if (this.#taken === undefined) {
+      const shown = await hub.merging.merged(database.databaseId ?? new Uint8Array());
+      await database.merging.requireOwn(shown);
       this.#read = laterPosition(this.#read, report.merged);
-      this.#merged = laterPosition(this.#merged, await hub.merging.merged(database.databaseId ?? new Uint8Array()));
+      this.#merged = laterPosition(this.#merged, shown);
     }
     const hasNewTerm = report.hub.term !== this.#taken?.hub.term;
-    if (hasNewTerm || (await this.#hasLost(hub))) {
+    if (hasNewTerm || isRewound || (await this.#hasLost(hub))) {
       this.#mustAsk = true;
       this.#pushing.wake();
     }

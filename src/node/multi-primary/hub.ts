@@ -1,6 +1,8 @@
-import type { Position } from '../../database/interface.ts';
+import type { Database } from '../../database/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
-import type { PushStart } from '../../proto/interface.ts';
+import type { PushResponse, PushStart } from '../../proto/interface.ts';
+import type { Clock } from '../../runtime/interface.ts';
+import { certainOffsetMs } from '../../sqlite/interface.ts';
 import type { Node } from '../node.ts';
 import { mergeInto } from './merge-into.ts';
 import { seenThrough } from './seen-positions.ts';
@@ -18,7 +20,7 @@ export async function mergePushed(
   start: PushStart,
   records: Uint8Array,
   isForwarded: boolean,
-): Promise<Position> {
+): Promise<PushResponse> {
   const database = await node.databases.wake(start.database);
   const hub = publishedHub(node, start.database);
   if (hub !== undefined) {
@@ -33,10 +35,7 @@ export async function mergePushed(
     });
   }
   if (database.settings.role === 'primary') {
-    const { databaseId, mergedTxId: txId, mergedTerm: term, scope, seen, sentAtMs } = start;
-    const clockOffsetMs = sentAtMs === 0 ? 0 : node.runtime.clock.nowMs() - sentAtMs;
-    const context = { scope: scope || undefined, seen, clockOffsetMs };
-    return await mergeInto(database, { databaseId, merged: { txId, term }, records, ...context });
+    return await mergeHere(database, start, records, node.runtime.clock);
   }
   if (isForwarded) {
     throw new QuorateError('UNAVAILABLE', `the hub of ${start.database} is changing its primary`, {
@@ -44,4 +43,13 @@ export async function mergePushed(
     });
   }
   return await node.upstreams.use(database, (client, name) => client.multi.push({ ...start, database: name }, records));
+}
+
+async function mergeHere(hub: Database, start: PushStart, records: Uint8Array, clock: Clock): Promise<PushResponse> {
+  const { databaseId, scope, seen, sentAtMs, minClockOffsetMs: minMs } = start;
+  const merged = { txId: start.mergedTxId, term: start.mergedTerm, fingerprint: start.mergedFingerprint };
+  const clockOffsetMs = sentAtMs === 0 ? 0 : certainOffsetMs({ minMs, maxMs: clock.nowMs() - sentAtMs });
+  const pushed = { databaseId, merged, records, scope: scope || undefined, seen, clockOffsetMs };
+  const { txId, term, fingerprint } = await mergeInto(hub, pushed);
+  return { mergedTxId: txId, mergedTerm: term, mergedFingerprint: fingerprint, sentAtMs: Math.floor(clock.nowMs()) };
 }

@@ -1,27 +1,41 @@
 import type { Database, MergeContext, Position } from '../../database/interface.ts';
+import { decodeRecords } from '../../log/interface.ts';
 import { laterPosition } from '../../position/interface.ts';
+import { isSameTransaction, type MergedTransaction, requireSameRecords } from '../../sqlite/interface.ts';
 
-export interface Pushed extends MergeContext {
+export interface Pushed extends Omit<MergeContext, 'after'> {
   /** Id of the member's database. */
   readonly databaseId: Uint8Array;
-  /** Last transaction that the hub has merged, as far as the member knows. */
-  readonly merged: Position;
+  /** Last transaction that the hub has merged, as far as the member knows. Members of earlier versions send no fingerprint. */
+  readonly merged: Position & { readonly fingerprint?: number | undefined };
   /** Complete records; none to ask only for the position. */
   readonly records: Uint8Array;
 }
 
 /**
- * Merges transactions of a member into the database of its hub, and returns the last merged one.
+ * Merges transactions of a member into the database of its hub, and returns the last merged one. If that is not the one which the member
+ * expects, nothing is merged: the member first checks that it has that transaction, and then continues after it.
  * @throws QuorateError PERMISSION_DENIED if the member was removed; WRONG_ROLE if the database is no hub …
  */
 export async function mergeInto(
   { merging }: Pick<Database, 'merging'>,
   { databaseId, merged: expected, records, ...context }: Pushed,
-): Promise<Position> {
+): Promise<MergedTransaction> {
   const merged = await merging.merged(databaseId);
-  const hasLost = laterPosition(merged, expected) !== merged;
-  if (hasLost || records.length === 0) {
+  if (records.length === 0) {
     return merged;
   }
+  const { fingerprint } = expected;
+  if (fingerprint !== undefined) {
+    const after = { ...expected, fingerprint };
+    return isSameTransaction(merged, after)
+      ? laterPosition(merged, await merging.merge(databaseId, records, { ...context, after }))
+      : merged;
+  }
+  // A member of an earlier version takes its records for merged, unless the hub has lost the expected transaction.
+  if (laterPosition(merged, expected) !== merged) {
+    return merged;
+  }
+  requireSameRecords(merged, decodeRecords(records));
   return laterPosition(merged, await merging.merge(databaseId, records, context));
 }

@@ -8,7 +8,9 @@ import {
   addWritersSql,
   conflictsTableSql,
   hubNameOf,
+  isOtherCopy,
   membersTableSql,
+  noTransaction,
   requireReaders,
   resolversTableSql,
   startTaking,
@@ -271,6 +273,10 @@ export class MultiAdministration {
   /** A member can also leave while the hub is gone. */
   async #leaveHub({ name, databaseId = new Uint8Array() }: Database, hubName: string): Promise<void> {
     const { databases, runtime } = this.#node;
+    if (isOtherCopy(databases.get(name).following.member?.error)) {
+      // The hub would refuse the other copy, which may be running.
+      return;
+    }
     try {
       await this.#unregister(databases.require(hubName), databaseId);
     } catch (error) {
@@ -292,7 +298,7 @@ const askIntervalMs = 50;
 /**
  * Checks that the hub has all transactions of a member, and can learn that it leaves. If the hub has removed the member, there is
  * nothing to wait for.
- * @throws QuorateError UNAVAILABLE
+ * @throws QuorateError UNAVAILABLE; DIVERGED if the hub has merged transactions of another copy of the member
  */
 async function requireMerged(node: Node, database: Database, hubName: string): Promise<void> {
   const { databases, upstreams, runtime } = node;
@@ -304,6 +310,9 @@ async function requireMerged(node: Node, database: Database, hubName: string): P
       return;
     }
     const count = await countPending(database, () => databases.require(hubName), connection).catch((error: unknown) => {
+      if (isOtherCopy(error)) {
+        throw error;
+      }
       const pending = databases.get(database.name).following.member?.pendingTransactions ?? 0;
       throw refusal(node, database.name, hubName, { member, pending, cause: asQuorateError(error) });
     });
@@ -328,8 +337,9 @@ async function memberName({ databaseId = new Uint8Array(), writer }: Database): 
 /** Asks the hub what it has merged, and counts the transactions after that. */
 async function countPending(database: Database, hub: () => Database, connection: HubConnection): Promise<number> {
   const { databaseId = new Uint8Array() } = database;
-  const question = { databaseId, merged: { txId: 0, term: 0 }, records: new Uint8Array() };
+  const question = { databaseId, merged: noTransaction, records: new Uint8Array() };
   const merged = await connection.push(hub(), question, new AbortController().signal);
+  await database.merging.requireOwn(merged);
   const pending = new PendingCount(database);
   await pending.update(merged);
   return pending.transactions;

@@ -18,7 +18,7 @@ class Log {
   readonly database = {
     source: { firstTxId: () => this.firstTxId },
     merging: {
-      merged: async () => at(this.#takenBefore(this.records.length + 1)),
+      taken: async () => ({ merged: at(this.#takenBefore(this.records.length + 1)) }),
       localRecords: async ({ txId }: Position) => this.batch(txId, 2),
     },
   } as unknown as Database;
@@ -35,7 +35,9 @@ class Log {
       next === undefined ? [] : [{ txId, before: at(this.#takenBefore(txId)), after: at(next) }],
     );
     const end = at(after + some.length);
-    return some.length === 0 ? undefined : { records: new Uint8Array(), count: some.length, end, taken };
+    return some.length === 0
+      ? undefined
+      : { records: new Uint8Array(), count: some.length, last: undefined, end, taken };
   }
 }
 

@@ -49,7 +49,7 @@ interface SeenAfter {
 /** Up to where a database had taken the rows of another one after one of its own transactions. */
 async function seenAfter({ merging }: SearchedDatabase, own: Position, hubId: Uint8Array): Promise<SeenAfter> {
   // Read before the log: if it changes meanwhile, the log says what it was.
-  const current = await merging.merged(hubId);
+  const { merged: current } = await merging.taken(hubId);
   for (let after = own; ; ) {
     const batch = await merging.localRecords(after, stepBytes);
     const [next] = batch?.taken ?? [];

@@ -81,8 +81,7 @@ async function receivePush(context: RpcContext, call: PushCall): Promise<PushRes
     // Only the server of a publication sends a scope.
     const check = ({ database, scope }: PushStart) => identity.require(database, scope === '' ? 'write' : 'admin');
     const { start, records } = await receive(call, received, check, context.node.runtime.clock);
-    const { txId, term } = await mergePushed(context.node, start, records, identity.isNode);
-    return { mergedTxId: txId, mergedTerm: term };
+    return await mergePushed(context.node, start, records, identity.isNode);
   } finally {
     received.end();
   }

@@ -1,12 +1,12 @@
 import type { DatabaseSync } from 'node:sqlite';
-import type { Position, TermStart } from '../../position/interface.ts';
+import type { TermStart } from '../../position/interface.ts';
 import { openDatabaseFile, opened } from '../files/database-file.ts';
 import type { SourceRecord } from '../operations/row-changes.ts';
 import type { CollectedSource, Publication } from '../publications/publication.ts';
 import { StateTable } from '../schema/internal-schema.ts';
 import { TableCatalogue } from '../schema/table-catalogue.ts';
 import type { AppliedPosition } from '../types.ts';
-import { MergePositions } from './merge-positions.ts';
+import { type MergedTransaction, MergePositions } from './merge-positions.ts';
 
 /** The hub's replica on this node. */
 export interface HubReplica {
@@ -24,6 +24,8 @@ export interface HubReplica {
   readonly isPublished?: boolean | undefined;
   /** Compare all rows. */
   readonly isVerified?: boolean | undefined;
+  /** See `TakeOptions` of the database. */
+  readonly isRewound?: boolean | undefined;
   /** Take the changes in several transactions, because one would be too large. */
   readonly isSplit?: boolean | undefined;
 }
@@ -34,8 +36,8 @@ export interface HubSnapshot {
   readonly catalogue: TableCatalogue;
   readonly position: AppliedPosition;
   readonly termStarts: readonly TermStart[];
-  /** The last transaction of a member that is merged in this content; undefined if there is none. */
-  merged(databaseId: Uint8Array): Position | undefined;
+  /** The last transaction of a member that is merged in this content; `txId` 0 if there is none. */
+  merged(databaseId: Uint8Array): MergedTransaction;
   /** Only for a publication, which reads TEMP views of the tables. */
   readonly published?: PublishedRelations;
 }
@@ -82,7 +84,7 @@ export class HubFile implements Disposable {
     try {
       const position = state.read();
       this.#followSchema();
-      const merged = (databaseId: Uint8Array) => positions.find(databaseId)?.merged;
+      const merged = (databaseId: Uint8Array) => positions.ofMember(databaseId);
       return action({ db, catalogue, position, termStarts: state.termStarts(), merged });
     } finally {
       db.exec('COMMIT');

@@ -9,8 +9,25 @@ import { mergeTable } from '../schema/internal-schema.ts';
 export interface MergePosition {
   /** On the hub: the last merged transaction of a member. On a member: the hub's transaction up to which it has taken rows. */
   readonly merged: Position;
-  /** On a member: its own transaction up to which the hub has all changes of clients. */
+  /** On a member: its own transaction up to which the hub has all changes of clients. On the hub: see `memberPosition`. */
   readonly own: Position;
+}
+
+/** The last transaction of a member that its hub has merged. */
+export interface MergedTransaction extends Position {
+  /** The first 48 bits of its hash; 0 if it is not known, because a node of an earlier version has merged or reported it. */
+  readonly fingerprint: number;
+}
+
+/** What a hub has merged before the first transaction of a member. */
+export const noTransaction: MergedTransaction = { txId: 0, term: 0, fingerprint: 0 };
+
+/**
+ * The position that a hub stores for a member. It has no own transaction, so the term of that holds the fingerprint. Earlier versions
+ * replicate this number, and reset it to 0 when they merge, so it never belongs to another transaction.
+ */
+export function memberPosition({ txId, term, fingerprint }: MergedTransaction): MergePosition {
+  return { merged: { txId, term }, own: { txId: 0, term: fingerprint } };
 }
 
 /** When a change was made, by the hybrid clock of its writer. */
@@ -95,6 +112,12 @@ export class MergePositions {
         own: { txId: Number(row.own_tx_id), term: Number(row.own_term) },
       }
     );
+  }
+
+  /** On the hub and its copies: the last merged transaction of a member. */
+  ofMember(databaseId: Uint8Array): MergedTransaction {
+    const found = this.find(databaseId);
+    return found === undefined ? noTransaction : { ...found.merged, fingerprint: found.own.term };
   }
 
   /** Call this inside the transaction that the position belongs to. */

@@ -10,7 +10,13 @@ import { createInternalTables, hasTable, keyTable, mergeTable, StateTable } from
 import { translated } from '../writing-connection.ts';
 import type { MergeConnection } from './captured-rows.ts';
 import { noteKey } from './key-blocks.ts';
-import { MergePositions, removePositions } from './merge-positions.ts';
+import {
+  type MergedTransaction,
+  type MergePosition,
+  MergePositions,
+  never,
+  removePositions,
+} from './merge-positions.ts';
 
 const tables = ['quorate_members', 'quorate_conflicts', 'quorate_owners', 'quorate_resolvers', publicationTable];
 
@@ -121,9 +127,18 @@ export function startTaking(file: string, { source, position, lastKeys = [] }: T
 }
 
 /** The last transaction of a member that is merged in a file, which may be in use; `txId` 0 if there is none. */
-export function mergedTransaction(file: string, databaseId: Uint8Array): Position {
+export function mergedTransaction(file: string, databaseId: Uint8Array): MergedTransaction {
+  return readPositions(file, (positions) => positions.ofMember(databaseId));
+}
+
+/** How far the file of a member or publication, which may be in use, has taken the rows of another database. */
+export function takenPosition(file: string, sourceId: Uint8Array): MergePosition {
+  return readPositions(file, (positions) => positions.find(sourceId) ?? never);
+}
+
+function readPositions<Result>(file: string, read: (positions: MergePositions) => Result): Result {
   return translated(() => {
     using db = openDatabaseFile(file, { readOnly: true });
-    return new MergePositions(db).find(databaseId)?.merged ?? { txId: 0, term: 0 };
+    return read(new MergePositions(db));
   });
 }

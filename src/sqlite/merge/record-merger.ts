@@ -27,7 +27,16 @@ import type { CapturedTransaction, SqlValue } from '../types.ts';
 import { CapturedRows, type MergeConnection } from './captured-rows.ts';
 import { type Conflict, ConflictLog, readableColumns, valuesAfter, wholeValues } from './conflict-log.ts';
 import { LastChanges, type UnseenChanges } from './last-changes.ts';
-import { type ChangeTime, isLater, lastShared, type MergePosition, MergePositions, never } from './merge-positions.ts';
+import { transactionOf } from './member-history.ts';
+import {
+  type ChangeTime,
+  isLater,
+  lastShared,
+  type MergePosition,
+  MergePositions,
+  memberPosition,
+  never,
+} from './merge-positions.ts';
 import { exchangeValues, type Parked, ParkedChanges } from './parked-changes.ts';
 import { type RowFunction, RowResolver } from './row-resolver.ts';
 import { SourceSchemas, type TableChange } from './source-schemas.ts';
@@ -71,15 +80,6 @@ interface MergedRecords {
   readonly undoesGroup?: boolean | undefined;
   /** Called unless all records are merged already. Throws if there is no room for them. */
   readonly checkRoom?: () => void;
-}
-
-/** Clocks that differ by less are not corrected, in milliseconds: on a slow connection, the time of a message says no more. */
-const minOffsetMs = 1000;
-
-/** A record of a member with the time that the hub's clock showed. @param offsetMs how much later it is on the hub */
-export function onHubClock(record: SourceRecord, offsetMs: number): SourceRecord {
-  const isExact = Math.abs(offsetMs) < minOffsetMs;
-  return isExact ? record : { ...record, timeMs: Math.max(0, Math.floor(record.timeMs + offsetMs)) };
 }
 
 /** Whether an error is caused by the content of a transaction, so that it would occur each time. */
@@ -177,7 +177,7 @@ function summary({ txId, operations }: SourceRecord, cause: QuorateError): Confl
   return { table: '*', key: {}, rule: `transaction ${txId}: ${cause.message}`, kept: null, lost: { rows } };
 }
 
-const memberSql = `SELECT name, tx_id, term FROM main.quorate_members LEFT JOIN main.${mergeTable} ON source = database_id
+const memberSql = `SELECT name, tx_id, term, own_term FROM main.quorate_members LEFT JOIN main.${mergeTable} ON source = database_id
   WHERE database_id = ? AND publication IS ?`;
 
 /**
@@ -256,10 +256,10 @@ export class RecordMerger {
         hint: 'To keep its content as an ordinary database: quorate multi leave DATABASE',
       });
     }
-    const [name, lastTxId, lastTerm] = member;
-    const last = { txId: Number(lastTxId), term: Number(lastTerm) };
+    const [name, lastTxId, lastTerm, fingerprint] = member;
+    const last = { txId: Number(lastTxId), term: Number(lastTerm), fingerprint: Number(fingerprint) };
     this.#member = String(name);
-    this.#before = { ...never, merged: last };
+    this.#before = memberPosition(last);
     this.#limits?.begin(this.#member);
     return term < last.term || (term === last.term && txId <= last.txId);
   }
@@ -342,8 +342,8 @@ export class RecordMerger {
     }
   }
 
-  #move(databaseId: Uint8Array, { txId, term }: SourceRecord, alteredFrom = txId): void {
-    const position = { merged: { txId, term }, own: { txId: 0, term: 0 } };
+  #move(databaseId: Uint8Array, record: SourceRecord, alteredFrom = record.txId): void {
+    const position = memberPosition(transactionOf(record));
     const payload = this.#positions.move(databaseId, this.#before, position, { ...this.#time, alteredFrom });
     this.#connection.capture.buffer.append(operationKinds.merge, payload);
   }

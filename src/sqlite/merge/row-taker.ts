@@ -14,12 +14,15 @@ import { quoteIdentifier } from '../sql/tokenizer.ts';
 import { CapturedRows, type MergeConnection } from './captured-rows.ts';
 import { HubChanges, PendingRows } from './hub-changes.ts';
 import { HubFile, type HubReplica, type HubSnapshot } from './hub-file.ts';
+import { isSameTransaction, requireInLog } from './member-history.ts';
 import {
   isSamePosition,
   lastMerged,
   type MergePosition,
   MergePositions,
+  memberPosition,
   never,
+  noTransaction,
   positionId,
   removePositions,
 } from './merge-positions.ts';
@@ -83,6 +86,8 @@ export class RowTaker implements Disposable {
   readonly #content: TakenContent;
   /** Up to here, the source of a publication has changed nothing that is published. */
   #unchanged: { readonly since: number; readonly through: Position } | undefined;
+  /** The last transaction that the hub has shown as merged, and that was found in the log of this member. */
+  #checked = noTransaction;
 
   /** @param databaseId of this database, 16 bytes */
   constructor(
@@ -106,7 +111,18 @@ export class RowTaker implements Disposable {
   take(hub: HubReplica, rest?: TakeRest): TakenRows {
     const content = this.#content.find(hub);
     assertInvariant(content !== undefined || !hub.isPublished, 'a publication has a definition');
+    if (hub.isRewound && rest === undefined) {
+      this.#forgetPosition(hub);
+    }
     return this.#hub.read(hub.file, (snapshot) => this.#take(hub, content?.of(snapshot) ?? snapshot, rest));
+  }
+
+  /** Other transactions may have the numbers of those that were taken, so all rows must be compared. */
+  #forgetPosition(hub: HubReplica): void {
+    const before = this.#positions.find(positionId(hub));
+    if (before !== undefined) {
+      this.#store(hub, before, { ...before, merged: unknownPosition });
+    }
   }
 
   #take(hub: HubReplica, snapshot: HubSnapshot, rest: TakeRest | undefined): TakenRows {
@@ -204,12 +220,18 @@ export class RowTaker implements Disposable {
   /**
    * Up to here, the hub has all changes of clients. If it has a new term, it may have lost some, and an older copy does not show that. A
    * publication has none.
+   * @throws QuorateError DIVERGED if the hub has merged transactions of another copy of this member
    */
   #mergedTxId(before: MergePosition | undefined, snapshot: HubSnapshot, termStarts: readonly TermStart[]): number {
     if (snapshot.published !== undefined) {
       return this.#history.lastTxId;
     }
-    const mergedTxId = lastMerged(snapshot.merged(this.#databaseId), this.#history, termStarts);
+    const merged = snapshot.merged(this.#databaseId);
+    if (!isSameTransaction(merged, this.#checked)) {
+      requireInLog(merged, this.#history);
+      this.#checked = merged;
+    }
+    const mergedTxId = lastMerged(merged, this.#history, termStarts);
     const { txId, term } = snapshot.position;
     const isLater = before !== undefined && before.merged.term === term && before.merged.txId <= txId;
     return isLater ? Math.max(mergedTxId, before.own.txId) : mergedTxId;
@@ -233,7 +255,7 @@ export class RowTaker implements Disposable {
    */
   #checkLog(before: MergePosition | undefined, snapshot: HubSnapshot) {
     const { firstTxId } = this.#history;
-    const { txId = 0 } = snapshot.merged(this.#databaseId) ?? {};
+    const { txId } = snapshot.merged(this.#databaseId);
     const isMember = before !== undefined && snapshot.published === undefined;
     const isShort = isMember && before.own.txId + 1 < firstTxId;
     return { isShort, lacksLog: isShort && txId + 1 < firstTxId };
@@ -406,7 +428,7 @@ function takePositions({ db, catalogue, capture }: MergeConnection, own: MergePo
       : [];
   for (const { database_id: id } of members) {
     const before = own.find(id as Uint8Array) ?? never;
-    const after = { ...never, merged: source.merged(id as Uint8Array) ?? never.merged };
+    const after = memberPosition(source.merged(id as Uint8Array));
     if (!isSamePosition(before, after)) {
       const altered = { timeMs: 0, timeCounter: 0, alteredFrom: before.merged.txId + 1 };
       capture.buffer.append(operationKinds.merge, own.move(id as Uint8Array, before, after, altered));

@@ -244,6 +244,8 @@ export interface SourceRecord extends ChangeTime {
   /** Hash of the schema after the transaction. */
   readonly schemaHash: bigint;
   readonly operations: Uint8Array;
+  /** Its hash in the chain of its log. */
+  readonly hash?: Uint8Array;
 }
 
 /** The log of this database, including the transactions of the open group. */

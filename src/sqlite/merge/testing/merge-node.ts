@@ -1,4 +1,5 @@
 /** Databases of a simulated multi-primary group: real SQLite files, logs in memory, and clocks that may be wrong. */
+import { createHash } from 'node:crypto';
 import { copyFileSync } from 'node:fs';
 import path from 'node:path';
 import type { Position } from '../../../position/interface.ts';
@@ -15,10 +16,12 @@ import type { Publication } from '../../publications/publication.ts';
 import type { TableShape } from '../../schema/table-shape.ts';
 import type { CapturedTransaction } from '../../types.ts';
 import { CapturedRows } from '../captured-rows.ts';
+import { onHubClock } from '../clock-offset.ts';
 import { takenPositions } from '../hub-changes.ts';
+import { requireInLog } from '../member-history.ts';
 import { type ChangeTime, isLater, lastMerged, MergePositions } from '../merge-positions.ts';
 import { type LastKey, startTaking } from '../part.ts';
-import { type MemberRecord, mergeRecords, onHubClock, RecordMerger } from '../record-merger.ts';
+import { type MemberRecord, mergeRecords, RecordMerger } from '../record-merger.ts';
 import { type RowFunction, tablesWithRules } from '../row-resolver.ts';
 import { RowTaker, type TakenRows } from '../row-taker.ts';
 import type { TakeRest } from '../take-round.ts';
@@ -125,9 +128,11 @@ export class MergeNode implements RecordHistory, NodeCopy, Disposable {
   #log({ operations, schemaHash }: CapturedTransaction): void {
     if (operations.length > 0) {
       const next = { txId: this.lastTxId + 1, term: this.term };
-      this.connection.writePosition({ ...next, hash: Buffer.alloc(32, `${next.txId} ${next.term}`) });
       this.#observe({ timeMs: Math.max(this.nowMs(), this.#time.timeMs + 1), timeCounter: 0 });
-      this.log.push({ ...next, ...this.#time, schemaHash, operations });
+      const chain = createHash('sha256').update(this.connection.readPosition().hash);
+      const hash = chain.update(`${next.txId} ${next.term} ${this.#time.timeMs}`).update(operations).digest();
+      this.connection.writePosition({ ...next, hash });
+      this.log.push({ ...next, ...this.#time, schemaHash, operations, hash });
     }
   }
 
@@ -157,9 +162,13 @@ export class MergeNode implements RecordHistory, NodeCopy, Disposable {
     return { ...onHubClock(record, offsetMs), seen: member.seenBefore(record, this) };
   }
 
-  /** Merges records of a member in one transaction, as the hub. */
+  /**
+   * Merges records of a member in one transaction, as the hub.
+   * @throws QuorateError DIVERGED if it has merged those of another copy of the member
+   */
   merge(member: MergeNode, ...received: SourceRecord[]): void {
     const { databaseId, scope } = member;
+    requireInLog(this.#positions.ofMember(databaseId), member);
     const records = received.map((record) => this.received(member, record));
     const { now, lastTxId } = this;
     const next = { txId: lastTxId + 1, term: this.term, timeMs: now.timeMs };

@@ -67,6 +67,12 @@ export interface PushStart {
   seen: SeenHub[];
   /** The clock of the sender, in milliseconds since 1970; 0 if it is not known. The hub corrects the times of the records by it. */
   sentAtMs: number;
+  /** The fingerprint of the merged transaction. With it, the hub merges the records only if exactly this is its last merged transaction. */
+  mergedFingerprint?:
+    | number
+    | undefined;
+  /** The clock of the hub is at least this much ahead of the member's, in milliseconds, as an earlier response has shown. */
+  minClockOffsetMs?: number | undefined;
 }
 
 /** The last transaction of the hub whose rows a member had taken before some of its own. */
@@ -82,6 +88,10 @@ export interface SeenHub {
 export interface PushResponse {
   mergedTxId: number;
   mergedTerm: number;
+  /** The first 48 bits of its hash, by which a member notices transactions of another copy of itself; 0 if they are not known. */
+  mergedFingerprint: number;
+  /** The clock of the hub, in milliseconds since 1970; 0 if it is not known. */
+  sentAtMs: number;
 }
 
 export interface SubscribeRequest {
@@ -384,7 +394,17 @@ export const PushRequest: MessageFns<PushRequest> = {
 };
 
 function createBasePushStart(): PushStart {
-  return { database: "", databaseId: Buffer.alloc(0), mergedTxId: 0, mergedTerm: 0, scope: "", seen: [], sentAtMs: 0 };
+  return {
+    database: "",
+    databaseId: Buffer.alloc(0),
+    mergedTxId: 0,
+    mergedTerm: 0,
+    scope: "",
+    seen: [],
+    sentAtMs: 0,
+    mergedFingerprint: undefined,
+    minClockOffsetMs: undefined,
+  };
 }
 
 export const PushStart: MessageFns<PushStart> = {
@@ -409,6 +429,12 @@ export const PushStart: MessageFns<PushStart> = {
     }
     if (message.sentAtMs !== 0) {
       writer.uint32(56).uint64(message.sentAtMs);
+    }
+    if (message.mergedFingerprint !== undefined) {
+      writer.uint32(64).uint64(message.mergedFingerprint);
+    }
+    if (message.minClockOffsetMs !== undefined) {
+      writer.uint32(72).sint64(message.minClockOffsetMs);
     }
     return writer;
   },
@@ -482,6 +508,22 @@ export const PushStart: MessageFns<PushStart> = {
             message.sentAtMs = longToNumber(reader.uint64());
             continue;
           }
+          case 8: {
+            if (tag !== 64) {
+              break;
+            }
+
+            message.mergedFingerprint = longToNumber(reader.uint64());
+            continue;
+          }
+          case 9: {
+            if (tag !== 72) {
+              break;
+            }
+
+            message.minClockOffsetMs = longToNumber(reader.sint64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -519,6 +561,16 @@ export const PushStart: MessageFns<PushStart> = {
         : isSet(object.sent_at_ms)
         ? globalThis.Number(object.sent_at_ms)
         : 0,
+      mergedFingerprint: isSet(object.mergedFingerprint)
+        ? globalThis.Number(object.mergedFingerprint)
+        : isSet(object.merged_fingerprint)
+        ? globalThis.Number(object.merged_fingerprint)
+        : undefined,
+      minClockOffsetMs: isSet(object.minClockOffsetMs)
+        ? globalThis.Number(object.minClockOffsetMs)
+        : isSet(object.min_clock_offset_ms)
+        ? globalThis.Number(object.min_clock_offset_ms)
+        : undefined,
     };
   },
 };
@@ -608,7 +660,7 @@ export const SeenHub: MessageFns<SeenHub> = {
 };
 
 function createBasePushResponse(): PushResponse {
-  return { mergedTxId: 0, mergedTerm: 0 };
+  return { mergedTxId: 0, mergedTerm: 0, mergedFingerprint: 0, sentAtMs: 0 };
 }
 
 export const PushResponse: MessageFns<PushResponse> = {
@@ -618,6 +670,12 @@ export const PushResponse: MessageFns<PushResponse> = {
     }
     if (message.mergedTerm !== 0) {
       writer.uint32(16).uint64(message.mergedTerm);
+    }
+    if (message.mergedFingerprint !== 0) {
+      writer.uint32(24).uint64(message.mergedFingerprint);
+    }
+    if (message.sentAtMs !== 0) {
+      writer.uint32(32).uint64(message.sentAtMs);
     }
     return writer;
   },
@@ -651,6 +709,22 @@ export const PushResponse: MessageFns<PushResponse> = {
             message.mergedTerm = longToNumber(reader.uint64());
             continue;
           }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.mergedFingerprint = longToNumber(reader.uint64());
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.sentAtMs = longToNumber(reader.uint64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -674,6 +748,16 @@ export const PushResponse: MessageFns<PushResponse> = {
         ? globalThis.Number(object.mergedTerm)
         : isSet(object.merged_term)
         ? globalThis.Number(object.merged_term)
+        : 0,
+      mergedFingerprint: isSet(object.mergedFingerprint)
+        ? globalThis.Number(object.mergedFingerprint)
+        : isSet(object.merged_fingerprint)
+        ? globalThis.Number(object.merged_fingerprint)
+        : 0,
+      sentAtMs: isSet(object.sentAtMs)
+        ? globalThis.Number(object.sentAtMs)
+        : isSet(object.sent_at_ms)
+        ? globalThis.Number(object.sent_at_ms)
         : 0,
     };
   },
