@@ -13,6 +13,7 @@ import { refuseSchema, requireSchemaReaders } from './schema/schema-rules.ts';
 import { legacyAlterText } from './schema/schema-statements.ts';
 import type { SchemaSnapshot, TableCatalogue } from './schema/table-catalogue.ts';
 import type { TableShape } from './schema/table-shape.ts';
+import { besideTempTable, dropsTable } from './schema/table-successors.ts';
 import { parseSavepoint, requireSavepointRoom } from './sql/statement-text.ts';
 import { mapSqliteError, requireTransaction } from './sqlite-errors.ts';
 import type { ClientStatement, StatementPreparer } from './statements/statement-preparer.ts';
@@ -285,13 +286,13 @@ export class ClientExecutor {
     if (effects.changesSchema) {
       this.#privateSchema?.remove();
     }
-    this.#savepoints.atomically(() => this.#changeSchema(writes, execution));
+    this.#savepoints.atomically(() => this.#changeSchema(writes, client, execution));
     this.#preparer.clear();
     client.changesSchema ||= effects.changesSchema;
     return emptyResult;
   }
 
-  #changeSchema(writes: WriteSet, execution: Execution): void {
+  #changeSchema(writes: WriteSet, client: ClientTransaction, execution: Execution): void {
     const { sql, effects } = execution.statement;
     const before = this.#catalogue.current;
     this.#capture.triggers.release(sql, effects.alteredTables);
@@ -306,7 +307,8 @@ export class ClientExecutor {
     this.#capture.triggers.follow(before);
     if (!after.rows.equals(before.rows)) {
       const logged = this.#altersAsLegacy() ? legacyAlterText(sql, before.tables, after.tables) : sql;
-      this.#logSchemaChange(before, execution.statement, logged);
+      const mayRebuild = client.usesTemp && this.#capture.keys !== undefined && dropsTable(sql);
+      this.#logSchemaChange(before, execution.statement, mayRebuild ? logged + besideTempTable : logged);
     }
   }
 

@@ -36,6 +36,8 @@ export class CaptureBuffer {
   readonly writer: ByteWriter;
   /** Names of the tables whose updates contain the whole row, not only the changed values. */
   fullRows: ReadonlySet<string> = new Set();
+  /** Whether updates contain the primary key even if the rowid identifies the row. The hub of a multi-primary database merges by it. */
+  logsPrimaryKeys = false;
   /** Start of the open rows operation. */
   #rowsStart = noRows;
   /** Numbers of the tables named in the open rows operation. */
@@ -359,7 +361,7 @@ export class RowEncoder {
         return undefined;
       }
       anyChanged ||= !same;
-      if (complete || !same) {
+      if (complete || !same || (column.inPrimaryKey && this.#buffer.logsPrimaryKeys)) {
         const at = bitmapAt + (i >> 3);
         writer.bytes[at] = (writer.bytes[at] as number) | (1 << (i & 7));
         if (!this.#write(before, beforeOctets) || !this.#write(after, this.#octets)) {

@@ -141,7 +141,7 @@ function changedArguments(table: TableShape, images: readonly string[]): string[
   const isSameKey = table.keyColumns.map(sameColumn).join(' AND ');
   const values = table.valueColumns.flatMap((column) => {
     const raw = columnArguments(column, images, true);
-    const mayBeLarge = column.affinity === 'TEXT' || column.affinity === 'BLOB';
+    const mayBeLarge = (column.affinity === 'TEXT' || column.affinity === 'BLOB') && !column.inPrimaryKey;
     return mayBeLarge ? raw.map((value) => `iif(${isSameKey} AND ${sameColumn(column)}, NULL, ${value})`) : raw;
   });
   return [...all.slice(0, all.length - values.length), ...values];

@@ -122,6 +122,7 @@ export class ChangeCapture {
     this.#onShortfall = options.onShortfall;
     this.#catalogue = catalogue;
     this.buffer = new CaptureBuffer(limitBytes);
+    this.buffer.logsPrimaryKeys = keys !== undefined;
     this.#encoder = new RowEncoder(this.buffer);
     this.#net = new NetCapture(db, catalogue, limitBytes);
     this.triggers = new TriggerInstaller(db, catalogue);

@@ -186,8 +186,15 @@ interface RowDifference extends TouchedRow {
 }
 
 /** The values that the log gets for an update. */
-function loggedValues({ before = [], after = [], changes }: RowDifference, isFull: boolean): readonly ChangedValue[] {
-  return isFull ? after.map((value, column) => ({ column, before: before[column] ?? null, after: value })) : changes;
+function loggedValues(target: CaptureBuffer, table: TableShape, row: RowDifference): readonly ChangedValue[] {
+  const { before = [], after = [], changes } = row;
+  const isFull = target.fullRows.has(table.name);
+  if (!isFull && !target.logsPrimaryKeys) {
+    return changes;
+  }
+  const all = after.map((value, column) => ({ column, before: before[column] ?? null, after: value }));
+  const changed = new Set(changes.map(({ column }) => column));
+  return all.filter(({ column }) => isFull || changed.has(column) || table.valueColumns[column]?.inPrimaryKey);
 }
 
 /**
@@ -207,9 +214,8 @@ function writeDifferences(
       target.addRow(table, rowItems.delete, { key, values: before });
     }
   }
-  const isFull = target.fullRows.has(table.name);
   for (const row of apart ? [] : changing) {
-    target.addUpdate(table, row.key, loggedValues(row, isFull));
+    target.addUpdate(table, row.key, loggedValues(target, table, row));
   }
   for (const { key, after, changes } of rows) {
     if (after !== undefined && (changes.length === 0 || apart)) {

@@ -5,7 +5,8 @@ import { directWrite, type WriteSet } from '../capture/capture-strategy.ts';
 import type { ChangeCapture, WriteResult } from '../capture/change-capture.ts';
 import { RowReader, type StoredRow } from '../digest/stored-rows.ts';
 import type { StoredValue } from '../operations/byte-reader.ts';
-import type { RowChange } from '../operations/row-changes.ts';
+import { rowItems } from '../operations/operation-format.ts';
+import { isRekeyed, type RowChange } from '../operations/row-changes.ts';
 import { publicationTable } from '../publications/publication.ts';
 import type { SavepointStack } from '../savepoint-stack.ts';
 import type { SchemaSnapshot, TableCatalogue } from '../schema/table-catalogue.ts';
@@ -13,6 +14,7 @@ import type { TableShape } from '../schema/table-shape.ts';
 import { foldCase } from '../sql/tokenizer.ts';
 import { mapSqliteError } from '../sqlite-errors.ts';
 import type { Statement, StatementResult } from '../types.ts';
+import { type MergedChange, type MergedShape, type StoredLayout, storedInsert, storedUpdate } from './row-identity.ts';
 
 /** What merging and importing need from the connection of a primary. */
 export interface MergeConnection {
@@ -51,6 +53,8 @@ interface OpenTable {
   readonly reader: RowReader;
   readonly writes: WriteSet;
   readonly hasDependents: boolean;
+  /** Reads only the rowid of a keyed shape; prepared when needed. */
+  rowids?: RowReader;
 }
 
 /** Reads and writes single rows of a primary in its open client transaction. Changes are captured like those of clients. */
@@ -68,13 +72,56 @@ export class CapturedRows {
     return this.#open(table).reader.read(key);
   }
 
+  /** The key by which the log identifies a row; undefined if a keyed shape has no such row. */
+  storedKey(table: MergedShape, key: readonly StoredValue[]): readonly StoredValue[] | undefined {
+    if (table.stored === undefined) {
+      return key;
+    }
+    const open = this.#open(table);
+    open.rowids ??= new RowReader(this.#connection.db, { ...table, valueColumns: table.stored.table.keyColumns });
+    return open.rowids.read(key)?.values;
+  }
+
   /** Whether foreign-key actions of a table can change other rows. */
   hasDependents(table: TableShape): boolean {
     return this.#open(table).hasDependents;
   }
 
   /** Applies a change: false if no row has its key and old values, the error if it violates a constraint. */
-  attempt(table: TableShape, change: RowChange): boolean | QuorateError {
+  attempt(table: MergedShape, change: MergedChange): boolean | QuorateError {
+    const { stored } = table;
+    if (stored !== undefined && change.kind === rowItems.insert) {
+      return this.#insert(stored, change);
+    }
+    if (change.kind !== rowItems.update) {
+      return this.#apply(table, change);
+    }
+    const to = stored && this.#freeRowid(stored, change);
+    if (stored !== undefined && to !== undefined) {
+      const [from] = this.storedKey(table, change.key) ?? [];
+      return from !== undefined && this.#apply(stored.table, storedUpdate(stored, change, { from, to }));
+    }
+    const isEmpty = change.changed.length === 0 && !isRekeyed(change);
+    return isEmpty ? this.read(table, change.key) !== undefined : this.#apply(table, change);
+  }
+
+  /** The member's rowid is nearly always free, so this tries it without looking. */
+  #insert(stored: StoredLayout, change: MergedChange): boolean | QuorateError {
+    const { table } = stored;
+    if (typeof change.rowid === 'bigint') {
+      const outcome = this.#apply(table, storedInsert(stored, change, change.rowid));
+      if (outcome === true || this.#freeRowid(stored, change) !== undefined) {
+        return outcome;
+      }
+    }
+    return this.#apply(table, storedInsert(stored, change, this.#connection.capture.keys?.next(table) ?? null));
+  }
+
+  #freeRowid({ table }: StoredLayout, { rowid }: MergedChange): bigint | undefined {
+    return typeof rowid === 'bigint' && this.read(table, [rowid]) === undefined ? rowid : undefined;
+  }
+
+  #apply(table: TableShape, change: RowChange): boolean | QuorateError {
     const connection = this.#connection;
     const { writer, writes } = this.#open(table);
     connection.capture.triggers.install(writes.tables);
@@ -114,9 +161,10 @@ export class CapturedRows {
 
   /** Closes the prepared statements. */
   close(): void {
-    for (const { writer, reader } of this.#tables.values()) {
+    for (const { writer, reader, rowids } of this.#tables.values()) {
       writer.close();
       reader.close();
+      rowids?.close();
     }
     this.#tables.clear();
   }

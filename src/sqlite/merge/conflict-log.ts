@@ -1,4 +1,4 @@
-import { readRow } from '../digest/stored-rows.ts';
+import type { StoredRow } from '../digest/stored-rows.ts';
 import type { StoredValue } from '../operations/byte-reader.ts';
 import { rowItems } from '../operations/operation-format.ts';
 import { changedValues, type RowChange, updateOf } from '../operations/row-changes.ts';
@@ -7,6 +7,7 @@ import type { TableShape } from '../schema/table-shape.ts';
 import { quoteIdentifier } from '../sql/tokenizer.ts';
 import type { MergeConnection } from './captured-rows.ts';
 import type { Writer, Writers } from './conflicts.ts';
+import { byPrimaryKey, type MergedChange, type MergedShape, type TableChange } from './row-identity.ts';
 
 /**
  * The members of a multi-primary database. An ordinary table, which members take like others. `publication` is the database that a
@@ -53,7 +54,8 @@ export interface Conflict {
   /**
    * Why the write was lost. `later`: another write of the same values was later. `deleted`: the row was deleted. `foreign key`: it
    * belonged to a deleted row. `schema`: the table no longer exists, or has another key. `dropped column`: only these columns no
-   * longer exist. `publication`: a subscriber may not write this row. Otherwise the violated constraint.
+   * longer exist. `rebuilt`: the row had no key, and a migration has
+   * renumbered the rows. `publication`: a subscriber may not write this row. Otherwise the violated constraint.
    */
   readonly rule: string;
   readonly kept: ReadableRow | null;
@@ -73,8 +75,7 @@ export class ConflictLog {
   }
 
   add(member: Writer, conflict: Conflict): void {
-    const { table, rule, kept, lost, publication = null, writers = { lost: member } } = conflict;
-    const key = shownKey(this.#connection, conflict);
+    const { table, key, rule, kept, lost, publication = null, writers = { lost: member } } = conflict;
     const json = (row: ReadableRow | null) => (row === null ? null : JSON.stringify(row));
     const columns = this.#connection.catalogue.current.tables.get('quorate_conflicts')?.valueColumns ?? [];
     const hasWriters = columns.some(({ name }) => name === 'writers');
@@ -98,23 +99,7 @@ export class ConflictLog {
   }
 }
 
-/** The primary key of a row that is identified by a hidden rowid, which says nothing to readers. */
-function shownKey({ db, catalogue }: MergeConnection, { table: name, key, rule, kept, lost }: Conflict): ReadableRow {
-  const table = catalogue.current.tables.get(name);
-  const rowid = key[table?.keyColumns[0]?.name ?? ''] ?? null;
-  if (table === undefined || rowid === null || table.primaryKey.every((column) => column in key)) {
-    return key;
-  }
-  // A subscriber must not learn about a hidden row by writing one with the same rowid.
-  const isKnown = rule !== 'publication' && rule !== 'deleted';
-  const row = isKnown
-    ? readRow(db, table, [BigInt(typeof rowid === 'object' ? (rowid['integer'] ?? 0) : rowid)])
-    : undefined;
-  const values = row === undefined ? { ...kept, ...lost } : wholeValues(table, row.values);
-  const primaryKey = table.primaryKey.map((column) => [column, values[column] ?? null] as const);
-  // Several rows can have NULL there.
-  return primaryKey.some(([, value]) => value === null) ? key : Object.fromEntries(primaryKey);
-}
+type NamedColumns = Pick<MergedShape, 'keyColumns' | 'valueColumns' | 'stored'>;
 
 /** Some values of a row by the names of their columns. */
 export function readableColumns(
@@ -128,15 +113,20 @@ export function readableColumns(
   );
 }
 
-/** All values of a row, except its key. */
-export function wholeValues(table: Pick<TableShape, 'valueColumns'>, values: readonly StoredValue[]): ReadableRow {
-  return readableColumns(table, [...values.keys()], values);
+/** All values of a row that the log has apart from its key. With a hidden rowid, these include the primary key. */
+export function wholeValues(table: NamedColumns, { key, values }: StoredRow): ReadableRow {
+  return withHiddenKey(table, key, readableColumns(table, [...values.keys()], values));
+}
+
+/** Adds the primary key to values of a row with a hidden rowid. */
+export function withHiddenKey(table: NamedColumns, key: readonly StoredValue[], values: ReadableRow): ReadableRow {
+  return table.stored === undefined ? values : { ...readableValues(table.keyColumns, key), ...values };
 }
 
 /** The values that a change would have written, with the new key if it changes that. */
-export function valuesAfter(table: Pick<TableShape, 'keyColumns' | 'valueColumns'>, change: RowChange): ReadableRow {
-  if (change.kind !== rowItems.update) {
-    return change.kind === rowItems.insert ? wholeValues(table, change.after) : {};
+export function valuesAfter(table: NamedColumns, change: MergedChange): ReadableRow {
+  if (change.kind !== rowItems.update || change.isReinserted) {
+    return change.kind === rowItems.delete ? {} : wholeValues(table, { key: change.key, values: change.after });
   }
   const values = changedValues(change);
   const columns = values.map(({ column }) => column);
@@ -148,15 +138,28 @@ export function valuesAfter(table: Pick<TableShape, 'keyColumns' | 'valueColumns
  * The conflict of a change whose table no longer exists, or has another key.
  * @param before the table as it was; undefined if that is not known: then its columns have numbers
  */
-export function unknownTable(name: string, change: RowChange, before?: TableShape): Conflict {
-  const { keyColumns, valueColumns } = before ?? { keyColumns: [], valueColumns: [] };
-  const lost = change.kind === rowItems.delete ? null : valuesAfter({ keyColumns, valueColumns }, change);
-  return { table: name, key: readableValues(keyColumns, change.key), rule: 'schema', kept: null, lost };
+export function unknownTable(name: string, logged: RowChange, before?: TableShape): Conflict {
+  const unknown = { table: { keyColumns: [], valueColumns: [] }, change: logged };
+  const { table, change } = before === undefined ? unknown : byPrimaryKey(before, logged);
+  const lost = change.kind === rowItems.delete ? null : valuesAfter(table, change);
+  return { table: name, key: readableValues(table.keyColumns, change.key), rule: 'schema', kept: null, lost };
 }
 
-/** The conflict of values for columns that no longer exist; none if nothing was written to them. */
-export function droppedColumns(columns: TableShape, change: RowChange): Conflict[] {
-  const { kind, key, after } = change;
+/** The conflict of a change whose rowid may belong to another row since a rebuild. Its key has the old values, which tell more about the row. */
+export function renumberedRow(name: string, { table, change }: TableChange): Conflict {
+  const columns = change.kind === rowItems.update ? change.changed : [...table.valueColumns.keys()];
+  const oldValues = change.kind === rowItems.insert ? {} : readableColumns(table, columns, change.before);
+  const key = { ...readableValues(table.keyColumns, change.key), ...oldValues };
+  const lost = change.kind === rowItems.delete ? null : valuesAfter(table, change);
+  return { table: name, key, rule: 'rebuilt', kept: null, lost };
+}
+
+/**
+ * The conflict of values for columns that no longer exist; none if nothing was written to them.
+ * @param row the change of the remaining columns
+ */
+export function droppedColumns(columns: TableShape, change: RowChange, row: TableChange): Conflict[] {
+  const { kind, after } = change;
   const inserted = after.map((value, column) => ({ column, before: null, after: value }));
   const written = changedValues(kind === rowItems.insert ? updateOf(change, inserted) : change);
   const lost = readableColumns(
@@ -166,7 +169,7 @@ export function droppedColumns(columns: TableShape, change: RowChange): Conflict
   );
   const conflict = {
     table: columns.name,
-    key: readableValues(columns.keyColumns, key),
+    key: readableValues(row.table.keyColumns, row.change.key),
     rule: 'dropped column',
     kept: {},
     lost,

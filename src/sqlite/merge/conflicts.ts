@@ -153,7 +153,14 @@ async function changeFor(
   conflict: Conflict,
   isForced: boolean,
 ): Promise<string | Obstacle | undefined> {
-  const { id, table, key, lost } = conflict;
+  const { id, table, key, rule, lost } = conflict;
+  if (rule === 'rebuilt') {
+    return {
+      message: `a migration has renumbered the rows of ${table}, and the lost change has no primary key to find its row`,
+      hint: `Repeat the change yourself; its old and new values are in: quorate conflicts show ${database} ${id}`,
+      yieldsToForce: false,
+    };
+  }
   const expected = isForced ? {} : overwritten(conflict);
   const exists = (await read(comparison(conflict, {}))).length > 0;
   if (exists) {

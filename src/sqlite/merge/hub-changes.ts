@@ -12,6 +12,8 @@ import {
   rowId,
   type SourceRecord,
 } from '../operations/row-changes.ts';
+import { tableSuccessors } from '../schema/table-successors.ts';
+import { foldCase } from '../sql/tokenizer.ts';
 import type { HubReplica, HubSnapshot } from './hub-file.ts';
 import { decodeMerge, type MergeOperation } from './merge-positions.ts';
 import { alterationsIn, remadeIn } from './schema-taker.ts';
@@ -48,6 +50,8 @@ export class HubChanges {
   readonly inserted = new Map<string, StoredRow>();
   /** See `remadeIn`. */
   readonly remade = new Set<string>();
+  /** Folded names of the tables that were dropped or rebuilt. If they exist, their hidden rowids have changed. */
+  readonly renumbered = new Set<string>();
   /** ALTER statements, also of later transactions. */
   readonly alterations: string[] = [];
   /** The last transaction whose rows are included. */
@@ -109,6 +113,11 @@ export class HubChanges {
     const remade = remadeIn(operations);
     for (const name of remade) {
       this.remade.add(name);
+    }
+    for (const [before, { name, isRebuilt }] of remade.length === 0 ? [] : tableSuccessors(operations)) {
+      if (name === undefined || isRebuilt) {
+        this.renumbered.add(foldCase(name ?? before));
+      }
     }
     const isCurrent = isSameSchema && schemaHash === snapshot.catalogue.current.rows.hash && remade.length === 0;
     this.#addRows(operations, isCurrent);

@@ -79,6 +79,12 @@ export class KeyBlocks {
     this.#statement++;
   }
 
+  /** A free rowid for a row that Quorate itself inserts next. */
+  next({ number }: TableShape): bigint {
+    this.begin();
+    return BigInt(this.#take(number));
+  }
+
   /** Call this for each new key of a row, also for explicit ones. */
   used(table: number, key: bigint): void {
     const keys = this.#tables.get(table);

@@ -8,7 +8,6 @@ import {
   type RowChange,
   RowChangeReader,
   rowChanges,
-  rowId,
   type SourceRecord,
   schemaStatements,
   type TableReference,
@@ -20,6 +19,7 @@ import type { TableShape } from '../schema/table-shape.ts';
 import { foldCase } from '../sql/tokenizer.ts';
 import type { MergeConnection } from './captured-rows.ts';
 import { type ChangeTime, decodeMerge, isLater } from './merge-positions.ts';
+import { identityOf, keyedShape } from './row-identity.ts';
 import type { SourceSchemas, TranslatedTable } from './source-schemas.ts';
 
 /** Who has changed something, and when. */
@@ -38,6 +38,10 @@ interface RowChanges {
   /** Of the row as a whole: it was inserted or deleted. */
   readonly whole?: Change | undefined;
   readonly isGone?: boolean;
+  /** Whether it has got its key by an update, not by an insert. */
+  readonly isRekeyed?: boolean;
+  /** The last insert of a member that was merged into it. The log does not show one that has changed no value. */
+  readonly joined?: Change | undefined;
   /** Its last deletion, if it was inserted again. */
   readonly deleted?: Change | undefined;
   /** Of single value columns since then, by their positions. */
@@ -57,6 +61,12 @@ interface OwnChange {
 export interface UnseenChanges {
   /** They have deleted the row. Another one has its key now. */
   readonly isReplaced: boolean;
+  /** They have created a row with this key, by an insert or a new key. */
+  readonly isNew: boolean;
+  /** They have inserted the row that has this key now. */
+  readonly isInserted: boolean;
+  /** The member has inserted the row, too, and both were merged into one. */
+  readonly isJoined: boolean;
   has(column: number): boolean;
 }
 
@@ -72,7 +82,7 @@ const unknownTime: ChangeTime = { timeMs: Number.POSITIVE_INFINITY, timeCounter:
 interface LastChangesOptions {
   readonly connection: Pick<MergeConnection, 'catalogue' | 'rollbacks'>;
   readonly history: RecordHistory;
-  readonly schemas: Pick<SourceSchemas, 'find'>;
+  readonly schemas: Pick<SourceSchemas, 'find' | 'identify'>;
   readonly maxRows?: number;
   readonly maxBytes?: number;
 }
@@ -114,14 +124,19 @@ export class LastChanges {
     const { seenTxId, joinedTxId } = this.#noteOwn(row, takenTxId, member);
     this.#reachBack(() => this.#from <= seenTxId + 1);
     const changes = this.#rows.get(row);
-    if (changes === undefined || changes.last.txId <= seenTxId) {
+    // A join ends with the deletion of the row.
+    const isJoined = joinedTxId > 0 && joinedTxId >= (changes?.whole?.txId ?? 0);
+    if (!isJoined && Math.max(changes?.last.txId ?? 0, changes?.joined?.txId ?? 0) <= seenTxId) {
       return undefined;
     }
-    const { whole, deleted, columns = new Map<number, Change>() } = changes;
+    const { whole, deleted, joined, isGone, isRekeyed, columns = new Map<number, Change>() } = changes ?? {};
     const isOwn = (change: Change | undefined) => isBy(member, change);
     const isUnseen = (change: Change | undefined) => change !== undefined && change.txId > seenTxId && !isOwn(change);
     return {
       isReplaced: isUnseen(deleted) && Number(deleted?.txId) > joinedTxId && ![whole, ...columns.values()].some(isOwn),
+      isNew: !isGone && (isJoined || isUnseen(whole) || isUnseen(joined)),
+      isInserted: !isGone && !isRekeyed && isUnseen(whole),
+      isJoined,
       has: (column) => isUnseen(columns.get(column) ?? whole),
     };
   }
@@ -147,8 +162,11 @@ export class LastChanges {
   }
 
   /** Notes that a row of a member is merged with another one that has the same key. */
-  noteJoined(row: string, takenTxId: number, member: Uint8Array): void {
+  noteJoined(row: string, takenTxId: number, member: Uint8Array, time: ChangeTime): void {
     this.#noteOwn(row, takenTxId, member, true);
+    const joined = this.#openChange(time, member);
+    const last = this.#find(row, undefined, () => this.#from <= takenTxId + 1) ?? joined;
+    addChanges(this.#rows, row, { last, joined });
   }
 
   /**
@@ -175,10 +193,15 @@ export class LastChanges {
   }
 
   /** Notes that the open transaction of a member has written values that the hub has already: the log does not show that. */
-  noteSame(row: string, columns: readonly number[], { timeMs, timeCounter }: ChangeTime, source: Uint8Array): void {
-    const time = { timeMs, timeCounter };
-    const change = { txId: this.#options.history.lastTxId + 1, ...time, source, logged: time };
+  noteSame(row: string, columns: readonly number[], time: ChangeTime, source: Uint8Array): void {
+    const change = this.#openChange(time, source);
     addChanges(this.#rows, row, { last: change, columns: new Map(columns.map((column) => [column, change])) });
+  }
+
+  /** A change of the transaction that is being merged. */
+  #openChange({ timeMs, timeCounter }: ChangeTime, source: Uint8Array): Change {
+    const time = { timeMs, timeCounter };
+    return { txId: this.#options.history.lastTxId + 1, ...time, source, logged: time };
   }
 
   #find(row: string, column: number | undefined, isEnough: () => boolean): Change | undefined {
@@ -249,8 +272,11 @@ export class LastChanges {
         return;
       }
       this.#rows.delete(row);
-      this.#from = last.txId + 1;
-      this.#start = last.logged;
+      // `noteJoined` moves a row to the end without a newer change.
+      if (last.txId >= this.#from) {
+        this.#from = last.txId + 1;
+        this.#start = last.logged;
+      }
     }
   }
 
@@ -293,22 +319,25 @@ export class LastChanges {
     // A migration copies rows into a new table, and so changes none of them.
     const statements = changesSchema(record.operations) ? schemaStatements(record.operations) : [];
     const created = new Set(statements.map((sql) => foldCase(createdTable(sql) ?? '')));
-    for (const { table: reference, change: row } of rowChanges(record.operations, this.#reader)) {
+    for (const { table: reference, change: logged } of rowChanges(record.operations, this.#reader)) {
       const found = this.#options.schemas.find(reference, record);
-      const { table } = found;
-      if (table === undefined || (row.kind === rowItems.insert && created.has(table.foldedName))) {
+      if (found.table === undefined || (logged.kind === rowItems.insert && created.has(found.table.foldedName))) {
         continue;
       }
-      const id = rowId(table.name, row.key);
+      const { table, change: row } =
+        keyedShape(found.table) === undefined
+          ? { table: found.table, change: logged }
+          : this.#options.schemas.identify(found, this.#reader.withValues());
+      const id = identityOf(table, row.key);
       if (row.kind === rowItems.insert) {
         addChanges(rows, id, { last: change, whole: change });
       } else if (row.kind === rowItems.delete) {
         addChanges(rows, id, { last: change, whole: change, isGone: true });
       } else if (isRekeyed(row)) {
         addChanges(rows, id, { last: change, whole: change, isGone: true });
-        addChanges(rows, rowId(table.name, row.newKey), { last: change, whole: change });
+        addChanges(rows, identityOf(table, row.newKey), { last: change, whole: change, isRekeyed: true });
       } else {
-        addChanges(rows, id, { last: change, columns: this.#columnsOf(found, row, change) });
+        addChanges(rows, id, { last: change, columns: this.#columnsOf(found, logged, change) });
       }
     }
   }
@@ -366,7 +395,8 @@ function addChanges(rows: Map<string, RowChanges>, row: string, after: RowChange
 
 function joined(before: RowChanges, after: RowChanges): RowChanges {
   if (after.whole === undefined) {
-    return { ...before, last: after.last, columns: new Map([...(before.columns ?? []), ...(after.columns ?? [])]) };
+    const columns = new Map([...(before.columns ?? []), ...(after.columns ?? [])]);
+    return { ...before, last: after.last, joined: after.joined ?? before.joined, columns };
   }
   // Deleted and inserted by one transaction, it is the same row.
   const isAgain = before.isGone === true && after.isGone !== true && before.last.txId !== after.last.txId;

@@ -105,9 +105,10 @@ test('a change of the hub in a row that a member has changed, too, arrives when 
   }
 });
 
-test('a row that the hub and a member have both inserted, and the member has deleted, is gone everywhere', (t) => {
+test('a member gets the later row of the hub when it has inserted and deleted an equal one', (t) => {
   const { hub, members } = group(t, [1], ['CREATE TABLE t (id INTEGER PRIMARY KEY, v)']);
   const [member] = members as [MergeNode];
+  // The clock stands still, and the hub counts a millisecond for each of its records.
   for (const node of [hub, member]) {
     write(node, "INSERT INTO t VALUES (1, 'same')");
   }
@@ -116,7 +117,7 @@ test('a row that the hub and a member have both inserted, and the member has del
   member.take(hub);
   assert.deepEqual(
     [hub, member].map((node) => rows(node, 'SELECT * FROM t')),
-    [[], []],
+    [[[1n, 'same']], [[1n, 'same']]],
   );
 });
 

@@ -7,7 +7,7 @@ import type { TableShape } from '../schema/table-shape.ts';
 import { ParkedChanges } from './parked-changes.ts';
 
 const cause = new QuorateError('CONSTRAINT_VIOLATION', 'FOREIGN KEY constraint failed');
-const table = { name: 't' } as TableShape;
+const table = { name: 't', primaryKey: [] } as unknown as TableShape;
 
 test('a long chain of rows that need each other is not tried again for each of them', () => {
   for (const keys of [Array.from({ length: 1000 }, (_, i) => i), Array.from({ length: 1000 }, (_, i) => 999 - i)]) {

@@ -2,11 +2,11 @@ import type { QuorateError } from '../../errors/interface.ts';
 import { wholeRow } from '../apply/table-writer.ts';
 import type { StoredRow } from '../digest/stored-rows.ts';
 import { rowItems } from '../operations/operation-format.ts';
-import { type RowChange, rowId } from '../operations/row-changes.ts';
+import type { RowChange } from '../operations/row-changes.ts';
 import { isSame } from '../operations/row-image.ts';
 import type { TableShape } from '../schema/table-shape.ts';
 import type { CapturedRows, MergeConnection } from './captured-rows.ts';
-import type { TableChange } from './source-schemas.ts';
+import { identityOf, type TableChange } from './row-identity.ts';
 
 /** A change that violates a constraint, and may not do so after other changes of the transaction. */
 export interface Parked extends TableChange {
@@ -29,11 +29,11 @@ export class ParkedChanges {
 
   /** Whether an earlier change of the same row waits. */
   hasRow(table: TableShape, { key }: RowChange): boolean {
-    return !this.isEmpty && this.#rows.has(rowId(table.name, key));
+    return !this.isEmpty && this.#rows.has(identityOf(table, key));
   }
 
   add(parked: Parked): void {
-    const row = rowId(parked.table.name, parked.change.key);
+    const row = identityOf(parked.table, parked.change.key);
     const waiting = this.#rows.get(row);
     if (waiting === undefined) {
       this.#rows.set(row, [parked]);
@@ -93,7 +93,8 @@ export function exchangeValues(
     // The record may know fewer columns.
     const table = catalogue.current.tables.get(known.name) ?? known;
     const changed = change.changed.map((column) => positionIn(table, known, column));
-    return { table, ...replacement(rows.read(table, change.key), { ...change, changed }) };
+    const key = rows.storedKey(known, change.key);
+    return { table, ...replacement(key && rows.read(table, key), { ...change, changed }) };
   });
   capture.flush();
   const savepoint = savepoints.push();

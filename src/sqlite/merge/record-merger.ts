@@ -2,30 +2,29 @@ import type { StatementSync } from 'node:sqlite';
 import { asQuorateError, type ErrorCode, QuorateError } from '../../errors/interface.ts';
 import type { Position } from '../../position/interface.ts';
 import { wholeRow } from '../apply/table-writer.ts';
-import { readRowWith, type StoredRow } from '../digest/stored-rows.ts';
+import { readRow, type StoredRow } from '../digest/stored-rows.ts';
 import { decodeKey, type KeyedTransaction } from '../idempotency-keys.ts';
-import { ByteReader, type StoredValue } from '../operations/byte-reader.ts';
+import { ByteReader } from '../operations/byte-reader.ts';
 import { changeFlags, operationKinds, rowItems } from '../operations/operation-format.ts';
 import type { RecordHistory } from '../operations/row-changes.ts';
 import {
   allColumns,
-  changedValues,
   changesRows,
   isRekeyed,
   payloadOf,
   type RowChange,
   rowChanges,
-  rowId,
   type SourceRecord,
   updateOf,
 } from '../operations/row-changes.ts';
-import { encodeValues, isSame, type ReadableRow, readableValues } from '../operations/row-image.ts';
+import { isSame, type ReadableRow, readableValues } from '../operations/row-image.ts';
 import type { PrimaryConnection } from '../primary-connection.ts';
 import { mergeTable, StateTable } from '../schema/internal-schema.ts';
 import type { TableShape } from '../schema/table-shape.ts';
 import type { CapturedTransaction, SqlValue } from '../types.ts';
 import { CapturedRows, type MergeConnection } from './captured-rows.ts';
-import { type Conflict, ConflictLog, readableColumns, valuesAfter, wholeValues } from './conflict-log.ts';
+import { Cascades } from './cascades.ts';
+import { type Conflict, ConflictLog, renumberedRow, valuesAfter, wholeValues, withHiddenKey } from './conflict-log.ts';
 import { LastChanges, type UnseenChanges } from './last-changes.ts';
 import { transactionOf } from './member-history.ts';
 import {
@@ -37,9 +36,18 @@ import {
   memberPosition,
   never,
 } from './merge-positions.ts';
+import { temporaryRows } from './net-changes.ts';
 import { exchangeValues, type Parked, ParkedChanges } from './parked-changes.ts';
+import {
+  byPrimaryKey,
+  declaredKeyOf,
+  identityOf,
+  isSameKey,
+  type MergedChange,
+  type TableChange,
+} from './row-identity.ts';
 import { type RowFunction, RowResolver } from './row-resolver.ts';
-import { SourceSchemas, type TableChange } from './source-schemas.ts';
+import { SourceSchemas } from './source-schemas.ts';
 import { KnownLimits, type SubscriberLimits } from './subscriber-limits.ts';
 
 /** Errors that a transaction would cause each time. */
@@ -207,12 +215,15 @@ export class RecordMerger {
   #time: ChangeTime = { timeMs: 0, timeCounter: 0 };
   #parked = new ParkedChanges();
   #conflicts: Conflict[] = [];
-  #operations: Uint8Array = new Uint8Array();
+  #changes: readonly TableChange[] = [];
+  /** See `temporaryRows`; found when needed. */
+  #temporary: ReadonlyMap<RowChange, readonly RowChange[]> | undefined;
+  /** Changes of temporary rows whose keys the hub has given to other rows. */
+  readonly #skipped = new Set<RowChange>();
   /** Only for subscribers of a publication. */
   #limits: SubscriberLimits | undefined;
   readonly #knownLimits: KnownLimits;
-  /** The effects of all changes of the transaction. */
-  #known: ReadonlySet<string> | undefined;
+  #cascades = new Cascades(() => []);
 
   /** @param rowFunction calls the functions that decide conflicts */
   constructor(connection: MergeConnection, history: RecordHistory, rowFunction?: RowFunction) {
@@ -274,7 +285,8 @@ export class RecordMerger {
     for (const record of records) {
       const start = buffer.length;
       this.#begin(databaseId, record, now);
-      for (const { table, change } of this.#changesOf(record)) {
+      this.#changes = this.#changesOf(record);
+      for (const { table, change } of this.#changes) {
         this.#take(table, change);
       }
       this.#parked.retry((table, change) => this.#apply(table, change));
@@ -332,8 +344,10 @@ export class RecordMerger {
     this.#resolver.begin({ member: this.#member, databaseId, time: this.#time, seenTxId, txId });
     this.#parked = new ParkedChanges();
     this.#conflicts = [];
-    this.#operations = record.operations;
-    this.#known = undefined;
+    this.#temporary = undefined;
+    this.#skipped.clear();
+    const schemas = this.#limits?.schemas ?? this.#schemas;
+    this.#cascades = new Cascades(() => schemas.loggedChangesOf({ ...record, seenTxId }, () => {}));
   }
 
   #logConflicts(): void {
@@ -358,7 +372,13 @@ export class RecordMerger {
   }
 
   /** Applies a change and resolves its conflicts. Returns the violated constraint, if any; then nothing has changed. */
-  #apply(table: TableShape, change: RowChange): QuorateError | undefined {
+  #apply(table: TableShape, change: MergedChange): QuorateError | undefined {
+    if (this.#skipped.has(change) || this.#cascades.hasMade({ table, change })) {
+      return undefined;
+    }
+    if (change.hasStaleRowid) {
+      return this.#applyExactly(table, change);
+    }
     const unseen = change.kind === rowItems.insert ? undefined : this.#resolver.unseenIn(table, change);
     const outcome = unseen === undefined && this.#write(table, change);
     if (outcome === true) {
@@ -374,7 +394,17 @@ export class RecordMerger {
     }
   }
 
-  #write(table: TableShape, change: RowChange): boolean | QuorateError {
+  /** Applies a change whose rowid may belong to another row only if it fits without merging. */
+  #applyExactly(table: TableShape, change: MergedChange): QuorateError | undefined {
+    const isTaken = change.kind === rowItems.insert && this.#rows.read(table, change.key) !== undefined;
+    const outcome = !isTaken && this.#write(table, change);
+    if (outcome === false) {
+      this.#conflicts.push(renumberedRow(table.name, { table, change }));
+    }
+    return typeof outcome === 'object' ? outcome : undefined;
+  }
+
+  #write(table: TableShape, change: MergedChange): boolean | QuorateError {
     const { capture } = this.#connection;
     if (change.kind === rowItems.insert || !this.#rows.hasDependents(table)) {
       return this.#rows.attempt(table, change);
@@ -383,13 +413,13 @@ export class RecordMerger {
     const fromOffset = capture.buffer.length;
     const outcome = this.#rows.attempt(table, change);
     if (outcome === true) {
-      this.#noteCascade(rowId(table.name, change.key), fromOffset);
+      this.#noteCascade(identityOf(table, change.key), fromOffset);
     }
     return outcome;
   }
 
   /** Writes a change that matches the current row, and logs what is lost by that. */
-  #settle(table: TableShape, change: RowChange, lost: readonly Conflict[]): QuorateError | undefined {
+  #settle(table: TableShape, change: MergedChange, lost: readonly Conflict[]): QuorateError | undefined {
     const outcome = this.#write(table, change);
     if (typeof outcome === 'object') {
       return outcome;
@@ -398,26 +428,36 @@ export class RecordMerger {
     return undefined;
   }
 
-  #mergeUpdate(table: TableShape, change: RowChange, unseen: UnseenChanges | undefined): QuorateError | undefined {
-    const isWhole = change.changed.length === table.valueColumns.length;
-    if (unseen?.isReplaced && !this.#resolver.updateWins(table)) {
+  /** The row on the hub that a change is about. A rowid identifies no row that has a key. */
+  #current(table: TableShape, { key }: RowChange): StoredRow | undefined {
+    const row = this.#rows.read(table, key);
+    return row && declaredKeyOf(table, row) === undefined ? row : undefined;
+  }
+
+  #mergeUpdate(table: TableShape, change: MergedChange, unseen: UnseenChanges | undefined): QuorateError | undefined {
+    const current = this.#current(table, change);
+    const { key, rowid, isReinserted: isRewritten } = change;
+    if (isRewritten && (current === undefined || unseen?.isReplaced)) {
+      return this.#apply(table, { ...wholeRow(rowItems.insert, { key, values: change.after }), rowid });
+    }
+    // The hub can give the rowid of a deleted row to a new one.
+    const isOtherRow = change.hasInferredKey && unseen?.isInserted && !unseen.isJoined;
+    if (isOtherRow || (unseen?.isReplaced && !this.#resolver.updateWins(table))) {
       return this.#updateDeleted(table, change, false);
     }
-    const current =
-      this.#rows.read(table, change.key) ?? (isWhole ? this.#withSamePrimaryKey(table, change.before) : undefined);
     if (current === undefined) {
+      const isWhole = change.changed.length === table.valueColumns.length;
       return this.#updateDeleted(table, change, isWhole && this.#resolver.updateWins(table));
     }
     const values = change.changed.map((column, i) => {
       const [before = null, after = null] = [change.before[i], change.after[i]];
-      return { column, found: current.values[column] ?? null, before, after, isUnseen: unseen?.has(column) === true };
+      const isUnseen = unseen?.has(column) === true;
+      return { column, found: current.values[column] ?? null, before, after, isUnseen, isRewritten };
     });
-    const { written, conflicts } = this.#resolver.resolve({ table, key: current.key }, values);
-    if (written.length === 0 && !isRekeyed(change)) {
-      this.#conflicts.push(...conflicts);
-      return undefined;
-    }
-    return this.#settle(table, updateOf({ ...change, key: current.key }, written), conflicts);
+    const { written, conflicts, confirm } = this.#resolver.resolve({ table, key }, values);
+    // A new key removes the row that somebody else has created under the old one.
+    const removed = isRekeyed(change) && unseen?.isNew ? [this.#deletionOf(table, current)] : [];
+    return this.#settle(table, { ...updateOf(change, written), rowid }, [...removed, ...conflicts]) ?? confirm();
   }
 
   #updateDeleted(table: TableShape, change: RowChange, isRestored: boolean): QuorateError | undefined {
@@ -428,70 +468,97 @@ export class RecordMerger {
       return undefined;
     }
     const row = { key: isRekeyed(change) ? change.newKey : change.key, values: change.after };
-    const kept = wholeValues(table, row.values);
+    const kept = wholeValues(table, row);
     return this.#settle(table, wholeRow(rowItems.insert, row), [
       { ...conflict, rule: 'update-wins', kept, lost: null },
     ]);
   }
 
   #mergeDelete(table: TableShape, change: RowChange, unseen: UnseenChanges | undefined): QuorateError | undefined {
-    if (unseen?.isReplaced) {
-      return undefined;
-    }
-    const current = this.#rows.read(table, change.key) ?? this.#withSamePrimaryKey(table, change.before);
+    const current = unseen?.isReplaced ? undefined : this.#current(table, change);
     if (current === undefined) {
       return undefined;
     }
+    const row = { table, key: current.key };
     const isChanged = current.values.some((value, i) => !isSame(value, change.before[i]));
-    const isTouched = isChanged || allColumns(table).some((column) => unseen?.has(column));
-    const isKept = isTouched && this.#resolver.updateWins(table);
-    const writers = this.#resolver.writersOf({ table, key: current.key }, !isKept);
-    const conflict = { table: table.name, key: readableValues(table.keyColumns, change.key), writers };
-    const values = wholeValues(table, current.values);
-    if (isKept) {
-      this.#conflicts.push({ ...conflict, rule: 'update-wins', kept: values, lost: null });
+    const isTouched = isChanged || unseen?.isNew || allColumns(table).some((column) => unseen?.has(column));
+    // The member has deleted its own new row, and has never seen the one that it was merged with.
+    const isNewer = unseen?.isJoined && this.#resolver.isEarlier(row);
+    if (isNewer || (isTouched && this.#resolver.updateWins(table))) {
+      this.#conflicts.push({
+        table: table.name,
+        key: readableValues(table.keyColumns, current.key),
+        rule: isNewer ? 'later' : 'update-wins',
+        kept: wholeValues(table, current),
+        lost: null,
+        writers: this.#resolver.writersOf(row, false),
+      });
       return undefined;
     }
-    const lost: Conflict = { ...conflict, rule: 'deleted', kept: null, lost: values };
-    return this.#settle(table, wholeRow(rowItems.delete, current), isChanged ? [lost] : []);
+    return this.#settle(table, wholeRow(rowItems.delete, current), isTouched ? [this.#deletionOf(table, current)] : []);
+  }
+
+  /** The conflict of a row that others have written, and the member removes. */
+  #deletionOf(table: TableShape, { key, values }: StoredRow): Conflict {
+    return {
+      table: table.name,
+      key: readableValues(table.keyColumns, key),
+      rule: 'deleted',
+      kept: null,
+      lost: wholeValues(table, { key, values }),
+      writers: this.#resolver.writersOf({ table, key }, true),
+    };
   }
 
   /** Two inserts of the same key. Without other rules, the later one wins as a whole. */
-  #mergeInsert(table: TableShape, change: RowChange, outcome: false | QuorateError): QuorateError | undefined {
-    const current = this.#rows.read(table, change.key) ?? this.#withSamePrimaryKey(table, change.after);
+  #mergeInsert(table: TableShape, change: MergedChange, outcome: false | QuorateError): QuorateError | undefined {
+    const current = this.#current(table, change) ?? this.#withEqualKey(table, change);
     if (current === undefined) {
       return outcome === false ? undefined : outcome;
     }
+    if (this.#skipsTemporary(change)) {
+      return undefined;
+    }
     const row = { table, key: current.key };
+    const isLatest = this.#resolver.isLatest(row);
     this.#resolver.noteJoined(row);
     const values = change.after.map((after, column) => {
       return { column, found: current.values[column] ?? null, before: undefined, after, isUnseen: true };
     });
-    const { written, conflicts } = this.#resolver.resolve(row, values);
-    // Later changes of the member name its own rowid.
-    const isMoved = !isSameKey(change.key, current.key) && this.#resolver.isLatest(row);
-    if (written.length === 0 && !isMoved) {
-      this.#conflicts.push(...conflicts);
-      return undefined;
-    }
-    const flags = isMoved ? changeFlags.rekeyed : 0;
-    const update = updateOf({ flags, key: current.key, newKey: isMoved ? change.key : [] }, written);
-    const key = readableValues(table.keyColumns, isMoved ? change.key : current.key);
-    return this.#settle(
-      table,
-      update,
-      conflicts.map((conflict) => ({ ...conflict, key })),
+    const { written, conflicts, confirm } = this.#resolver.resolve(row, values);
+    const isSpelledAlike = isSameKey(change.key, current.key);
+    const newKey = isLatest && !isSpelledAlike ? change.key : [];
+    const update = updateOf({ flags: newKey.length > 0 ? changeFlags.rekeyed : 0, key: current.key, newKey }, written);
+    const keptKey = isLatest ? change.key : current.key;
+    const key = readableValues(table.keyColumns, keptKey);
+    const whole = (part: ReadableRow | null, { rule }: Conflict) =>
+      part && rule === 'later' ? withHiddenKey(table, keptKey, part) : part;
+    const lost = conflicts.map(
+      (one): Conflict => ({ ...one, key, kept: whole(one.kept, one), lost: whole(one.lost, one) }),
     );
+    if (!isSpelledAlike) {
+      const spelling = readableValues(table.keyColumns, isLatest ? current.key : change.key);
+      const writers = this.#resolver.writersOf(row, isLatest);
+      lost.push({ table: table.name, key, rule: 'later', kept: key, lost: spelling, writers });
+    }
+    // Later changes of members of earlier versions name only their own rowid.
+    return this.#settle(table, { ...update, rowid: isLatest ? change.rowid : undefined }, lost) ?? confirm();
   }
 
-  /** If the log identifies the rows of a table by a hidden rowid, another row can have the same primary key. */
-  #withSamePrimaryKey(table: TableShape, row: readonly StoredValue[]): StoredRow | undefined {
-    const columns = table.primaryKey.map((name) => table.valueColumns.findIndex((column) => column.name === name));
-    const values = columns.map((column) => row[column] ?? null);
-    const isHidden = columns.length > 0 && !columns.includes(-1) && !values.includes(null);
-    const where = columns.flatMap((column) => table.valueColumns[column] ?? []);
-    const found = isHidden ? readRowWith(this.#connection.db, table, where, values) : undefined;
+  /** The row whose key is the same for the collations of its columns, such as NOCASE. */
+  #withEqualKey(table: TableShape, { key }: RowChange): StoredRow | undefined {
+    const found = table.keyedByPrimaryKey ? readRow(this.#connection.db, table, key) : undefined;
     return found && this.#limits?.refusalOf(table, found.key) === undefined ? found : undefined;
+  }
+
+  /** Skips the changes of a row that its transaction inserts and deletes again, so that it leaves the hub's row alone. Returns whether it is one. */
+  #skipsTemporary(insert: RowChange): boolean {
+    this.#temporary ??= temporaryRows(this.#changes);
+    const later = this.#temporary.get(insert);
+    for (const change of later ?? []) {
+      this.#skipped.add(change);
+    }
+    return later !== undefined;
   }
 
   #exchangeParked(): void {
@@ -517,7 +584,11 @@ export class RecordMerger {
       return;
     }
     const { table, change } = first;
-    const current = this.#rows.read(table, change.key);
+    if (change.hasStaleRowid && change.kind !== rowItems.insert) {
+      this.#conflicts.push(...changes.map((each) => renumberedRow(table.name, each)));
+      return;
+    }
+    const current = this.#current(table, change);
     const isDeletion = last.change.kind === rowItems.delete;
     if (isDeletion && current === undefined) {
       return;
@@ -528,7 +599,7 @@ export class RecordMerger {
       table: table.name,
       key: readableValues(table.keyColumns, change.key),
       rule: first.cause?.message ?? 'constraint',
-      kept: current === undefined ? null : wholeValues(table, current.values),
+      kept: current === undefined ? null : wholeValues(table, current),
       lost: isDeletion ? null : lost,
     });
   }
@@ -541,51 +612,22 @@ export class RecordMerger {
     const { buffer } = this.#connection.capture;
     buffer.closeRows();
     for (const { table: reference, change } of rowChanges(buffer.writer.bytes.subarray(fromOffset, buffer.length))) {
-      const table = this.#connection.catalogue.current.tables.get(reference.name);
-      if (table === undefined || rowId(table.name, change.key) === parent || this.#isKnown(reference.name, change)) {
+      const stored = this.#connection.catalogue.current.tables.get(reference.name);
+      const cascaded = stored && byPrimaryKey(stored, change);
+      if (cascaded === undefined || identityOf(cascaded.table, cascaded.change.key) === parent) {
         continue;
       }
-      const isGone = change.kind === rowItems.delete;
-      const columns = isGone ? allColumns(table) : change.changed;
-      this.#conflicts.push({
-        table: table.name,
-        key: readableValues(table.keyColumns, change.key),
-        rule: 'foreign key',
-        kept: isGone ? null : readableColumns(table, columns, change.after),
-        lost: readableColumns(table, columns, change.before),
-        writers: this.#resolver.writersOf({ table, key: change.key }, true),
-      });
+      const conflict = this.#cascades.conflictOf(cascaded);
+      if (conflict !== undefined) {
+        const writers = this.#resolver.writersOf({ table: cascaded.table, key: cascaded.change.key }, true);
+        this.#conflicts.push({ ...conflict, writers });
+      }
     }
   }
-
-  #isKnown(table: string, change: RowChange): boolean {
-    this.#known ??= new Set(effectsOf(this.#operations));
-    return this.#known.has(effectOf(table, change));
-  }
-}
-
-function isSameKey(one: readonly StoredValue[], other: readonly StoredValue[]): boolean {
-  return one.every((value, i) => isSame(value, other[i]));
 }
 
 /** Whether the row changes of a record are these, in the same order. */
 function hasExactly(operations: Uint8Array, rows: Uint8Array): boolean {
   const isSame = Buffer.compare(operations.subarray(0, rows.length), rows) === 0;
   return isSame && !changesRows(operations.subarray(rows.length));
-}
-
-/** The effects of all changes of a record. */
-function* effectsOf(operations: Uint8Array): Generator<string> {
-  for (const { table, change } of rowChanges(operations)) {
-    yield effectOf(table.name, change);
-  }
-}
-
-/** What an update or a deletion does to a row, as text. */
-function effectOf(table: string, change: RowChange): string {
-  const { kind, key, before } = change;
-  const changes = kind === rowItems.update ? changedValues(change) : [];
-  const columns = changes.map(({ column }) => column);
-  const values = kind === rowItems.update ? changes.flatMap((value) => [value.before, value.after]) : before;
-  return `${rowId(table, key)} ${kind} ${columns.join()} ${encodeValues(values).toString('latin1')}`;
 }

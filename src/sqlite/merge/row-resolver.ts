@@ -2,7 +2,7 @@ import type { StatementSync } from 'node:sqlite';
 import { isoTime } from '../../runtime/interface.ts';
 import { RawText, type StoredValue } from '../operations/byte-reader.ts';
 import { rowItems } from '../operations/operation-format.ts';
-import { allColumns, type ChangedValue, changedValues, type RowChange, rowId } from '../operations/row-changes.ts';
+import { allColumns, type ChangedValue, changedValues, type RowChange } from '../operations/row-changes.ts';
 import { isSame, type ReadableRow, readableValues } from '../operations/row-image.ts';
 import { publicationTable } from '../publications/publication.ts';
 import type { TableShape } from '../schema/table-shape.ts';
@@ -13,7 +13,7 @@ import { type Conflict, readableColumns } from './conflict-log.ts';
 import type { Writer, Writers } from './conflicts.ts';
 import type { Change, LastChanges, UnseenChanges } from './last-changes.ts';
 import { type ChangeTime, isLater } from './merge-positions.ts';
-import type { TableChange } from './source-schemas.ts';
+import { identityOf, type TableChange } from './row-identity.ts';
 
 /** A row of the hub that a member and another writer have changed. */
 interface ContestedRow {
@@ -25,6 +25,8 @@ interface Resolution {
   /** The values to write. */
   readonly written: readonly ChangedValue[];
   readonly conflicts: readonly Conflict[];
+  /** Call this when the values are written. A change that a constraint refuses must not count as their last write. */
+  readonly confirm: () => undefined;
 }
 
 /** Name of the hub in the rule `priority`. */
@@ -90,7 +92,7 @@ export class RowResolver {
    */
   writersOf({ table, key }: ContestedRow, isMine: boolean, columns?: readonly number[]): Writers {
     const positions = columns?.map((column) => this.#position(table, column));
-    const other = this.#changes.lastOther(rowId(table.name, key), positions, this.#current.databaseId);
+    const other = this.#changes.lastOther(identityOf(table, key), positions, this.#current.databaseId);
     const name = other && this.#nameOf(other);
     const writer = name ? { name, at: isoTime(other.timeMs), tx: other.txId } : undefined;
     return isMine ? { kept: this.writer, lost: writer } : { kept: writer, lost: this.writer };
@@ -100,20 +102,20 @@ export class RowResolver {
   unseenIn(table: TableShape, { kind, key, changed }: RowChange): UnseenChanges | undefined {
     const { databaseId, seenTxId } = this.#current;
     const found =
-      seenTxId === undefined ? undefined : this.#changes.unseen(rowId(table.name, key), seenTxId, databaseId);
+      seenTxId === undefined ? undefined : this.#changes.unseen(identityOf(table, key), seenTxId, databaseId);
     if (found === undefined) {
       return undefined;
     }
     const has = (column: number) => found.has(this.#position(table, column));
     const columns = kind === rowItems.update ? changed : allColumns(table);
-    return found.isReplaced || columns.some(has) ? { isReplaced: found.isReplaced, has } : undefined;
+    return found.isReplaced || found.isNew || columns.some(has) ? { ...found, has } : undefined;
   }
 
   /** Call this for a row that the member has inserted, if there is another one with the same key. */
   noteJoined({ table, key }: ContestedRow): void {
-    const { databaseId, seenTxId } = this.#current;
+    const { databaseId, seenTxId, time } = this.#current;
     if (seenTxId !== undefined) {
-      this.#changes.noteJoined(rowId(table.name, key), seenTxId, databaseId);
+      this.#changes.noteJoined(identityOf(table, key), seenTxId, databaseId, time);
     }
   }
 
@@ -129,18 +131,25 @@ export class RowResolver {
     const byColumn = new Map(values.map((value) => [value.column, value]));
     const written: ChangedValue[] = [];
     const conflicts: Conflict[] = [];
+    const outcomes: Outcome[] = [];
     for (const { rule, columns } of isInsert ? insertGroups : groups) {
       const group = columns.flatMap((column) => byColumn.get(column) ?? []);
       if (group.some(isWritten)) {
         const outcome = this.#decide(rule, row, group, group.length === columns.length);
         const { results } = outcome;
         const changes = group.map(({ column, found }, i) => ({ column, before: found, after: results[i] ?? null }));
-        this.#noteSame(row, outcome);
+        outcomes.push(outcome);
         written.push(...changes.filter(({ before, after }) => !isSame(before, after)));
         conflicts.push(...this.#lostValues(row, outcome));
       }
     }
-    return { written, conflicts };
+    const confirm = () => {
+      for (const outcome of outcomes) {
+        this.#noteSame(row, outcome);
+      }
+      return undefined;
+    };
+    return { written, conflicts, confirm };
   }
 
   /** What updates of a row have added to its columns with the rule `sum`: the hub may have other values, to which this still applies. */
@@ -163,6 +172,12 @@ export class RowResolver {
   isLatest(row: ContestedRow, columns?: readonly number[]): boolean {
     const last = this.#lastChange(row, columns);
     return last === undefined || isLater(this.#current.time, last);
+  }
+
+  /** Whether the last change of a row is later than this transaction. */
+  isEarlier(row: ContestedRow): boolean {
+    const last = this.#lastChange(row);
+    return last !== undefined && last.timeMs > this.#current.time.timeMs;
   }
 
   #rulesOf(table: TableShape): TableRules {
@@ -198,7 +213,7 @@ export class RowResolver {
     if (same.length > 0) {
       const { time, databaseId } = this.#current;
       const columns = same.map(({ column }) => this.#position(table, column));
-      this.#changes.noteSame(rowId(table.name, key), columns, time, databaseId);
+      this.#changes.noteSame(identityOf(table, key), columns, time, databaseId);
     }
   }
 
@@ -241,7 +256,7 @@ export class RowResolver {
 
   /** The member with the current value of a column; undefined if the log no longer shows it. */
   #lastWriter({ table, key }: ContestedRow, [column = 0]: readonly number[]): string | undefined {
-    const write = this.#changes.lastWrite(rowId(table.name, key), this.#position(table, column));
+    const write = this.#changes.lastWrite(identityOf(table, key), this.#position(table, column));
     return write && this.#nameOf(write);
   }
 
@@ -272,7 +287,7 @@ export class RowResolver {
   }
 
   #lastChange({ table, key }: ContestedRow, columns?: readonly number[]): ChangeTime | undefined {
-    const row = rowId(table.name, key);
+    const row = identityOf(table, key);
     const positions = columns?.map((column) => this.#position(table, column)) ?? [undefined];
     const times = positions.flatMap((column) => this.#changes.lastChange(row, column, this.#current.time) ?? []);
     return times.reduce<ChangeTime | undefined>(
@@ -288,8 +303,8 @@ export class RowResolver {
   }
 }
 
-function isWritten({ before, after }: MergedValue): boolean {
-  return before === undefined || !isSame(before, after);
+function isWritten({ before, after, isRewritten = false }: MergedValue): boolean {
+  return isRewritten || before === undefined || !isSame(before, after);
 }
 
 /** Whether the hub has another value than the member saw. */
@@ -449,6 +464,8 @@ interface MergedValue {
   readonly after: StoredValue;
   /** Whether others have written it meanwhile, even if it is the same again. */
   readonly isUnseen: boolean;
+  /** Whether the member has written it even if it is the same, by inserting the row again. */
+  readonly isRewritten?: boolean | undefined;
 }
 
 const largest = 2n ** 63n - 1n;

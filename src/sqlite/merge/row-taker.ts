@@ -26,6 +26,7 @@ import {
   positionId,
   removePositions,
 } from './merge-positions.ts';
+import { hasHiddenRowid } from './row-identity.ts';
 import { tablesWithRules } from './row-resolver.ts';
 import { SchemaTaker } from './schema-taker.ts';
 import {
@@ -292,7 +293,7 @@ export class RowTaker implements Disposable {
     try {
       const { changes, merged, rows } = this.#read(begin, schema);
       const changed = schema.takeTables(changes?.alterations ?? []);
-      for (const table of schema.created) {
+      for (const table of new Set([...schema.created, ...renumberedTables(connection, changes)])) {
         round.takePending(table);
       }
       const { collected } = snapshot.published ?? {};
@@ -341,6 +342,14 @@ function unknownChanges(): QuorateError {
   return new QuorateError('DIVERGED', 'the hub lacks changes that are older than the log of this copy of the member', {
     hint: 'Make a node primary that has been in the group for longer: quorate switchover DATABASE --to NODE. If there is none, keep the content as an ordinary database: quorate multi leave DATABASE --force',
   });
+}
+
+/** The tables whose pending rows must show the hub's content, because their rowids now belong to other rows. */
+function renumberedTables({ catalogue }: MergeConnection, changes: HubChanges | undefined): string[] {
+  const tables = changes === undefined || changes.renumbered.size === 0 ? [] : [...catalogue.current.tables.values()];
+  return tables
+    .filter((table) => changes?.renumbered.has(table.foldedName) && hasHiddenRowid(table))
+    .map(({ name }) => name);
 }
 
 /** Continues a comparison, and counts what it has found. */

@@ -3,24 +3,29 @@ import type { StoredValue } from '../operations/byte-reader.ts';
 import { changeFlags, rowItems } from '../operations/operation-format.ts';
 import type { RecordHistory } from '../operations/row-changes.ts';
 import {
-  changedValues,
-  isRekeyed,
   type RowChange,
   RowChangeReader,
   rowChanges,
-  rowId,
   type SourceRecord,
   type TableReference,
   updateOf,
-  valueChanges,
 } from '../operations/row-changes.ts';
 import { PastSchema, replacesTables, SchemaHistory } from '../schema/schema-history.ts';
 import { type ColumnRename, renamed } from '../schema/schema-statements.ts';
 import type { SchemaSnapshot } from '../schema/table-catalogue.ts';
-import type { ColumnShape, TableShape } from '../schema/table-shape.ts';
+import { type Affinity, type ColumnShape, type TableShape, uniqueColumns } from '../schema/table-shape.ts';
 import { foldCase } from '../sql/tokenizer.ts';
-import type { MergeConnection } from './captured-rows.ts';
-import { type Conflict, droppedColumns, unknownTable } from './conflict-log.ts';
+import { CapturedRows, type MergeConnection } from './captured-rows.ts';
+import { type Conflict, droppedColumns, renumberedRow, unknownTable } from './conflict-log.ts';
+import { withJoinedUpdates } from './net-changes.ts';
+import {
+  byPrimaryKey,
+  declaredKeyOf,
+  hasHiddenRowid,
+  type KeyLookup,
+  RowKeys,
+  type TableChange,
+} from './row-identity.ts';
 
 /** A table that a record refers to, as it is now. */
 export interface TranslatedTable {
@@ -32,15 +37,13 @@ export interface TranslatedTable {
   readonly positions?: readonly number[];
   /** The columns of the record that no longer exist, if there are any. */
   readonly dropped?: DroppedColumns;
+  /** Whether a rebuild has converted the keys, for example from numbers to texts, so that the record no longer finds its rows. */
+  readonly hasOtherKeyTypes?: boolean;
+  /** Whether the table was rebuilt after the record; `perhaps` if it was rebuilt, and the age of the record is not known. */
+  readonly rebuilt?: 'yes' | 'perhaps' | undefined;
 }
 
 type DroppedColumns = Required<Pick<TranslatedTable, 'table' | 'positions'>>;
-
-/** A change of a row of a current table. */
-export interface TableChange {
-  readonly table: TableShape;
-  readonly change: RowChange;
-}
 
 /** The tables of subscribers, which have only some of the columns. */
 export interface PublishedTables {
@@ -57,12 +60,17 @@ interface DatedSchema {
   readonly seenTxId?: number | undefined;
 }
 
+type LoseChanges = (...conflicts: readonly Conflict[]) => void;
+
+type DatedOperations = Pick<SourceRecord, 'operations'> & DatedSchema;
+
 /** Finds the tables of records that were written under an older schema. */
 export class SourceSchemas {
   readonly #connection: MergeConnection;
   readonly #log: RecordHistory | undefined;
   readonly #published: PublishedTables | undefined;
   readonly #history: SchemaHistory;
+  readonly #rows: CapturedRows;
   readonly #reader = new RowChangeReader();
   /** The last table that was found. */
   #last: (DatedSchema & { readonly reference: TableReference; readonly found: TranslatedTable }) | undefined;
@@ -70,6 +78,7 @@ export class SourceSchemas {
   readonly #tables = new Map<string, TranslatedTable>();
   /** See `SchemaHistory.agesOf`. */
   readonly #ages = new Map<bigint, readonly number[]>();
+  readonly #uniqueColumns = new Map<TableShape, ReadonlySet<number>>();
   /** The schema has not changed after this transaction. */
   #stableSince = Number.POSITIVE_INFINITY;
 
@@ -81,6 +90,7 @@ export class SourceSchemas {
     this.#connection = connection;
     this.#log = log;
     this.#published = published;
+    this.#rows = new CapturedRows(connection);
     this.#history = new SchemaHistory(connection.db);
   }
 
@@ -91,6 +101,7 @@ export class SourceSchemas {
       this.#last = undefined;
       this.#tables.clear();
       this.#ages.clear();
+      this.#uniqueColumns.clear();
       this.#stableSince = Number.POSITIVE_INFINITY;
     }
     return current;
@@ -104,8 +115,9 @@ export class SourceSchemas {
       return last.found;
     }
     const age = this.#ageOf({ schemaHash, seenTxId }, current);
-    const id = `${schemaHash} ${age} ${reference.name}`;
-    const found = this.#tables.get(id) ?? this.#translate(reference, { hash: schemaHash, age }, current);
+    const isDated = this.#isDated({ schemaHash, seenTxId });
+    const id = `${schemaHash} ${age} ${isDated} ${reference.name}`;
+    const found = this.#tables.get(id) ?? this.#translate(reference, { hash: schemaHash, age, isDated }, current);
     this.#tables.set(id, found);
     this.#last = { reference, schemaHash, seenTxId, found };
     return found;
@@ -119,6 +131,13 @@ export class SourceSchemas {
     // The same schema can return, for example when a table is dropped and created again.
     const changes = ages.length < 2 || seenTxId === undefined ? 0 : this.#changesSince(seenTxId, schemaHash);
     return ages.findLast((age) => age <= changes) ?? ages[0];
+  }
+
+  /** Whether the result of `#ageOf` is certain. */
+  #isDated({ schemaHash, seenTxId }: DatedSchema): boolean {
+    const { length } = this.#ages.get(schemaHash) ?? [];
+    const isInLog = seenTxId !== undefined && seenTxId + 1 >= (this.#log?.firstTxId ?? Number.POSITIVE_INFINITY);
+    return length === 1 || (length > 1 && isInLog);
   }
 
   /** Number of schema changes after a transaction of this database, when the schema had this hash. */
@@ -135,55 +154,68 @@ export class SourceSchemas {
   }
 
   /**
-   * The changes of a record, for the current tables. The log may have an update as a deletion and an insert, which would also affect
-   * the children of the row; so they are put together again.
-   * @param lose called with the conflicts of tables or columns that no longer exist
+   * The changes of a record, for the current tables and by primary keys. See `withJoinedUpdates` for rows that it has inserted again.
+   * @param lose called with the conflicts of changes whose table, column or row can no longer be found
    */
-  changesOf(
-    record: Pick<SourceRecord, 'operations'> & DatedSchema,
-    lose: (...conflicts: readonly Conflict[]) => void,
-  ): TableChange[] {
-    const changes: (TableChange | undefined)[] = [];
-    const deletions = new Map<string, number>();
-    for (const { table: reference, change: logged } of rowChanges(record.operations, this.#reader)) {
-      const translated = this.find(reference, record);
-      const { table, before, dropped } = translated;
-      if (table === undefined) {
-        lose(unknownTable(reference.name, logged, before));
-        continue;
-      }
-      if (dropped !== undefined) {
-        lose(...droppedColumns(dropped.table, translateChange(dropped, logged)));
-      }
-      const row = rowId(table.name, logged.key);
-      const deletion = deletions.get(row);
-      const deleted = deletion === undefined ? undefined : changes[deletion]?.change;
-      const isUpdate = logged.kind === rowItems.insert && deletion !== undefined && deleted !== undefined;
-      const change = translateChange(translated, logged);
-      if (isUpdate) {
-        changes[deletion] = undefined;
-      }
-      deletions.delete(row);
-      if (change.kind === rowItems.delete) {
-        deletions.set(row, changes.length);
-      }
-      changes.push({ table, change: isUpdate ? joined(deleted, change) : change });
-    }
-    return changes.filter((each) => each !== undefined && !isEmpty(each.change)) as TableChange[];
+  changesOf(record: DatedOperations, lose: LoseChanges): TableChange[] {
+    return withJoinedUpdates(this.loggedChangesOf(record, lose), (table) => {
+      const unique = this.#uniqueColumns.get(table) ?? uniqueColumns(this.#connection.db, table);
+      this.#uniqueColumns.set(table, unique);
+      return unique;
+    });
   }
 
-  #translate(reference: TableReference, { hash, age }: PastVersion, current: SchemaSnapshot): TranslatedTable {
-    const { name } = reference;
+  /** The same with each change as the record has it. */
+  loggedChangesOf(record: DatedOperations, lose: LoseChanges): TableChange[] {
+    const changes: TableChange[] = [];
+    const keys = new RowKeys(this.#storedKey);
+    for (const { table: reference, change: logged } of rowChanges(record.operations, this.#reader)) {
+      const translated = this.find(reference, record);
+      if (translated.table === undefined || (logged.kind !== rowItems.insert && translated.hasOtherKeyTypes)) {
+        lose(unknownTable(reference.name, logged, translated.before));
+        continue;
+      }
+      const found = this.identify(translated, logged, keys.lookUp);
+      keys.add(found, logged);
+      const change = mergeable({ translated, logged, found }, lose);
+      if (change !== undefined) {
+        changes.push(change);
+      }
+    }
+    return changes;
+  }
+
+  /**
+   * A copy of a change for the current table, by its primary key if that is known. After a rebuild, the rowid cannot tell the key.
+   * @param translated must have a table
+   */
+  identify(translated: TranslatedTable, logged: RowChange, lookUp: KeyLookup = this.#storedKey): TableChange {
+    const change = translateChange(translated, logged);
+    return byPrimaryKey(translated.table as TableShape, change, translated.rebuilt === undefined ? lookUp : undefined);
+  }
+
+  readonly #storedKey: KeyLookup = (table, rowid) => {
+    const row = this.#rows.read(table, [rowid]);
+    return row && declaredKeyOf(table, row);
+  };
+
+  #translate(reference: TableReference, version: PastVersion, current: SchemaSnapshot): TranslatedTable {
+    const { table, sql, renames, isRebuilt } = this.#successorOf(reference.name, version, current);
+    const mayBeRebuilt = !version.isDated && this.#history.hasRebuilt(table?.name ?? reference.name);
+    const rebuilt = isRebuilt ? 'yes' : mayBeRebuilt ? 'perhaps' : undefined;
+    return { ...translatedTable(reference, table, { sql, renames }), rebuilt };
+  }
+
+  #successorOf(name: string, { hash, age }: PastVersion, current: SchemaSnapshot): CurrentTable {
     if (this.#published !== undefined) {
-      const table = this.#published.table(name);
-      return translatedTable(reference, table, { sql: this.#published.definition(name, hash), renames: [] });
+      return { table: this.#published.table(name), sql: this.#published.definition(name, hash), renames: [] };
     }
     if (age === undefined) {
-      return translatedTable(reference, current.tables.get(name), { sql: undefined, renames: [] });
+      return { table: current.tables.get(name), sql: undefined, renames: [] };
     }
-    const { name: next, renames } = this.#history.successor(age, name);
+    const { name: next, renames, isRebuilt } = this.#history.successor(age, name);
     const table = [...current.tables.values()].find(({ foldedName }) => foldedName === foldCase(next ?? ''));
-    return translatedTable(reference, table, { sql: this.#history.tablesAt(hash, current)?.get(name), renames });
+    return { table, sql: this.#history.tablesAt(hash, current)?.get(name), renames, isRebuilt };
   }
 }
 
@@ -192,12 +224,41 @@ interface PastVersion {
   readonly hash: bigint;
   /** How many changes ago; undefined if that is not known. */
   readonly age: number | undefined;
+  /** Whether that age is certain. */
+  readonly isDated: boolean;
 }
 
 interface PastTable {
   /** Its definition, if that is known. */
   readonly sql: string | undefined;
   readonly renames: readonly ColumnRename[];
+}
+
+interface CurrentTable extends PastTable {
+  /** Undefined if it no longer exists. */
+  readonly table: TableShape | undefined;
+  readonly isRebuilt?: boolean | undefined;
+}
+
+interface IdentifiedChange {
+  readonly translated: TranslatedTable;
+  readonly logged: RowChange;
+  readonly found: TableChange;
+}
+
+/** What can be merged of a change after migrations; undefined if its row can no longer be found. `lose` gets the rest. */
+function mergeable({ translated, logged, found }: IdentifiedChange, lose: LoseChanges): TableChange | undefined {
+  const { before, dropped, rebuilt } = translated;
+  const { table, change } = found;
+  const hasStaleRowid = rebuilt !== undefined && hasHiddenRowid(table);
+  if (hasStaleRowid && rebuilt === 'yes' && logged.kind !== rowItems.insert) {
+    lose(renumberedRow(table.name, before === undefined ? found : byPrimaryKey(before, logged)));
+    return undefined;
+  }
+  if (dropped !== undefined) {
+    lose(...droppedColumns(dropped.table, translateChange(dropped, logged), found));
+  }
+  return hasStaleRowid ? { table, change: { ...change, hasStaleRowid } } : found;
 }
 
 function translatedTable(
@@ -232,14 +293,27 @@ function commonColumns(before: TableShape, table: TableShape, renames: readonly 
     return {};
   }
   const valueColumns = table.valueColumns.filter(({ name }) => names.includes(name));
-  const common = { table: { ...table, valueColumns }, positions: valueColumns.map(({ name }) => names.indexOf(name)) };
+  const isConverted = ({ name, affinity, inPrimaryKey }: ColumnShape) => {
+    const was = [...before.keyColumns, ...before.valueColumns][all.indexOf(name)]?.affinity ?? affinity;
+    return inPrimaryKey === true && storedAs(was) !== storedAs(affinity);
+  };
+  const common = {
+    table: { ...table, valueColumns },
+    positions: valueColumns.map(({ name }) => names.indexOf(name)),
+    hasOtherKeyTypes: [...table.keyColumns, ...valueColumns].some(isConverted),
+  };
   const positions = [...names.keys()].filter((position) => !common.positions.includes(position));
   const dropped = { ...table, valueColumns: positions.flatMap((position) => before.valueColumns[position] ?? []) };
   return positions.length === 0 ? common : { ...common, dropped: { table: dropped, positions } };
 }
 
+/** NUMERIC stores the same values as INTEGER. */
+function storedAs(affinity: Affinity): Affinity {
+  return affinity === 'NUMERIC' ? 'INTEGER' : affinity;
+}
+
 /** A copy of a change for the translated table. Conflicts are resolved by merging, so it replaces no other rows. */
-export function translateChange({ positions }: TranslatedTable, change: RowChange): RowChange {
+function translateChange({ positions }: TranslatedTable, change: RowChange): RowChange {
   const { kind, changedKey, key, newKey } = change;
   const base = { kind, flags: change.flags & changeFlags.rekeyed, key: [...key], newKey: [...newKey] };
   if (kind !== rowItems.update) {
@@ -257,13 +331,4 @@ export function translateChange({ positions }: TranslatedTable, change: RowChang
     return at < 0 ? [] : [{ column, before: change.before[at] ?? null, after: change.after[at] ?? null }];
   });
   return updateOf(base, kept);
-}
-
-/** The update that a deletion and an insert of the same row make. */
-function joined(deleted: RowChange, inserted: RowChange): RowChange {
-  return updateOf(inserted, valueChanges(deleted.before, inserted.after));
-}
-
-function isEmpty(change: RowChange): boolean {
-  return change.kind === rowItems.update && !isRekeyed(change) && changedValues(change).length === 0;
 }

@@ -1,7 +1,7 @@
 import { QuorateError } from '../../errors/interface.ts';
 import type { StoredValue } from '../operations/byte-reader.ts';
 import { rowItems } from '../operations/operation-format.ts';
-import { keysOf, rowId } from '../operations/row-changes.ts';
+import { keysOf } from '../operations/row-changes.ts';
 import { readableValues } from '../operations/row-image.ts';
 import { findTables, PublishedRows, type SourceTable } from '../publications/published-schema.ts';
 import { conflictsOf, isReserved, type SubscriberScope } from '../publications/subscribers.ts';
@@ -11,7 +11,8 @@ import { foldCase } from '../sql/tokenizer.ts';
 import type { CapturedRows, MergeConnection } from './captured-rows.ts';
 import { ownedRows } from './client-rules.ts';
 import { type Conflict, valuesAfter } from './conflict-log.ts';
-import { SourceSchemas, type TableChange } from './source-schemas.ts';
+import { identityOf, type TableChange } from './row-identity.ts';
+import { SourceSchemas } from './source-schemas.ts';
 
 /** Why a subscriber may not write a row. One that is not published does not exist for it. */
 type Refusal = 'hidden' | 'publication';
@@ -22,7 +23,7 @@ interface Place {
 }
 
 /** Decisions that say nothing about the hub. */
-const plainRules = /^(later|earlier|together|sum|min|max|update-wins|deleted|publication)$/;
+const plainRules = /^(later|earlier|together|sum|min|max|update-wins|deleted|rebuilt|publication)$/;
 
 /** Conflicts in rows, columns or tables that may not be published. Only the hub shows them. */
 const hiddenRules: ReadonlySet<string> = new Set(['foreign key', 'schema', 'dropped column', 'not published']);
@@ -103,7 +104,8 @@ export class SubscriberLimits {
 
   /** Why the subscriber may not write a row. Call this before the first change of each row. */
   refusalOf(table: TableShape, key: readonly StoredValue[]): Refusal | undefined {
-    const [id, place] = [rowId(table.name, key), { table, key }];
+    const id = identityOf(table, key);
+    const place = { table, key };
     const refusal = this.#written.has(id) ? undefined : this.#currentRefusal(place);
     this.#written.set(id, place);
     if (refusal !== undefined) {
@@ -112,12 +114,12 @@ export class SubscriberLimits {
     return this.#refused.get(id);
   }
 
-  #currentRefusal({ table: { name }, key }: Place): Refusal | undefined {
-    if (this.#rows.has(name, key) === false) {
+  #currentRefusal({ table: { name, keyColumns }, key }: Place): Refusal | undefined {
+    if (this.#rows.has(name, key, 'true', keyColumns) === false) {
       return 'hidden';
     }
     const owned = this.#owned.get(foldCase(name));
-    const isForeign = owned !== undefined && this.#rows.has(name, key, owned) === false;
+    const isForeign = owned !== undefined && this.#rows.has(name, key, owned, keyColumns) === false;
     // SQLite would choose a key, so that nothing checks the row. It also stores NaN as NULL.
     const isUnknown = key.some((value) => value === null || Number.isNaN(value));
     return isForeign || isUnknown ? 'publication' : undefined;

@@ -26,7 +26,7 @@ export interface RowChange {
   readonly newKey: readonly StoredValue[];
   /** Positions of the value columns that an update contains. */
   readonly changed: readonly number[];
-  /** The bitmap of `changed` as text, for looking up a prepared statement. */
+  /** Identifies `changed` as text, for looking up a prepared statement. */
   readonly changedKey: string;
   /** Old values of a delete (all columns) or an update (the changed ones). */
   readonly before: readonly StoredValue[];
@@ -44,6 +44,8 @@ export class RowChangeReader implements RowChange {
   /** Whether only the keys are read, and which columns have changed, which takes half as long. */
   readonly #keysOnly: boolean;
   #reader: ByteReader = new ByteReader(new Uint8Array());
+  /** See `withValues`. */
+  #full: RowChangeReader | undefined;
   /** Offset of the values after the key. */
   #content = 0;
   readonly #tables: TableReference[] = [];
@@ -103,6 +105,14 @@ export class RowChangeReader implements RowChange {
     this.table = current;
   }
 
+  /** The current change with its values, also if this reader skips them. The next call overwrites it. */
+  withValues(): RowChange {
+    this.#full ??= new RowChangeReader();
+    this.#full.open(this.#reader);
+    this.#full.rereadAt(this.table as TableReference, this.start);
+    return this.#full;
+  }
+
   #nameTable(): void {
     const reader = this.#reader;
     // Most transactions change the same table as the one before.
@@ -131,6 +141,7 @@ export class RowChangeReader implements RowChange {
       throw malformed(table === undefined ? 'a change has no table' : `unknown item ${item} among row changes`);
     }
     this.#values(this.key, table.keyCount);
+    this.newKey.length = 0;
     this.#content = this.#reader.offset;
     switch (this.kind) {
       case rowItems.insert:
@@ -314,7 +325,9 @@ export function updateOf(
   const changed = values.map(({ column }) => column);
   const before = values.map((value) => value.before);
   const after = values.map((value) => value.after);
-  return { kind: rowItems.update, flags, key, newKey, changed, changedKey: changed.join(), before, after };
+  // The first character is in no bitmap, so that a list such as `0` never finds the statement of the bitmap with the same bytes.
+  const changedKey = `\u0100${changed.join()}`;
+  return { kind: rowItems.update, flags, key, newKey, changed, changedKey, before, after };
 }
 
 /** The positions of all value columns. */

@@ -229,13 +229,19 @@ export class PublishedRows {
   /**
    * Whether the row with this key is published; undefined if there is no such row, or the table is not published.
    * @param condition what must also be true, in SQL
+   * @param keyColumns unique columns that `key` has the values of; default: those by which the log identifies rows
    */
-  has(name: string, key: readonly StoredValue[], condition = 'true'): boolean | undefined {
+  has(
+    name: string,
+    key: readonly StoredValue[],
+    condition = 'true',
+    keyColumns?: TableShape['keyColumns'],
+  ): boolean | undefined {
     const table = this.#tables.find(({ shape }) => shape.name === name);
     if (table === undefined) {
       return undefined;
     }
-    const { condition: isKey, parameters } = bound(table.shape.keyColumns, '=', key);
+    const { condition: isKey, parameters } = bound(keyColumns ?? table.shape.keyColumns, '=', key);
     const id = `${name} ${isKey} ${condition}`;
     let statement = this.#statements.get(id);
     if (statement === undefined) {

@@ -19,9 +19,15 @@ export type TableDefinitions = ReadonlyMap<string, string>;
 /**
  * A table before a change: null for one that the change has created. Then the columns that it has renamed or dropped, and the new name of the
  * table, if it is another one: '' if the table was dropped. A created table with its own name there continues the one that was dropped before.
- * Earlier versions store and read less.
+ * The last field marks a table whose rows the change has copied into a new one. Earlier versions store and read less.
  */
-type ReplacedTable = readonly [name: string, sql: string | null, renames?: readonly ColumnRename[], next?: string];
+type ReplacedTable = readonly [
+  name: string,
+  sql: string | null,
+  renames?: readonly ColumnRename[],
+  next?: string,
+  isRebuilt?: boolean,
+];
 
 /**
  * The tables that older records of the log refer to, found by the schema hash in a record.
@@ -78,7 +84,7 @@ export class SchemaHistory {
       const wasDropped = has(last, target, ([, , , successor]) => successor === '');
       if ((isDroppedNow && isNew(last)) || (wasDropped && (isNew(last) || isNew(earlier)))) {
         found.set(name, { name: undefined, renames: [] });
-        found.set(target, { name: next, renames: [] });
+        found.set(target, { name: next, renames: [], isRebuilt: true });
       }
     }
     return found;
@@ -129,6 +135,16 @@ export class SchemaHistory {
     const replaced = changes.map(({ tables }) => JSON.parse(String(tables)) as ReplacedTable[]);
     return replaced.reduceRight(succeeded, { name: table, renames: [] });
   }
+
+  /** Whether any known change has rebuilt a table with this name. */
+  hasRebuilt(table: string): boolean {
+    const changes = this.#db.prepare(`SELECT tables FROM main.${schemaTable}`).all();
+    return changes
+      .flatMap(({ tables }) => JSON.parse(String(tables)) as ReplacedTable[])
+      .some(
+        (replaced) => foldCase(replaced[3] ?? '') === foldCase(table) && (replaced[4] || continuesDropped(replaced)),
+      );
+  }
 }
 
 interface Succession extends TableSuccessor {
@@ -137,13 +153,21 @@ interface Succession extends TableSuccessor {
 }
 
 /** What became of a table after one more change. */
-function succeeded({ name, renames, dropped }: Succession, change: readonly ReplacedTable[]): Succession {
+function succeeded(succession: Succession, change: readonly ReplacedTable[]): Succession {
+  const { name, renames, dropped, isRebuilt = false } = succession;
   if (name === undefined) {
-    const again = change.find(([before, , , next]) => next === before && foldCase(before) === foldCase(dropped ?? ''));
-    return { name: again?.[0], renames };
+    const again = change.find((table) => continuesDropped(table) && foldCase(table[0]) === foldCase(dropped ?? ''));
+    return { name: again?.[0], renames, isRebuilt: true };
   }
-  const [, , more = [], next = name] = change.find(([before]) => foldCase(before) === foldCase(name)) ?? [name, ''];
-  return next === '' ? { name: undefined, renames, dropped: name } : { name: next, renames: [...renames, ...more] };
+  const replaced = change.find(([before]) => foldCase(before) === foldCase(name));
+  const [, , more = [], next = name, isRebuiltNow = false] = replaced ?? [name, ''];
+  return next === ''
+    ? { name: undefined, renames, dropped: name }
+    : { name: next, renames: [...renames, ...more], isRebuilt: isRebuilt || isRebuiltNow };
+}
+
+function continuesDropped([name, sql, , next]: ReplacedTable): boolean {
+  return sql === null && next === name;
 }
 
 /** SQLite has only signed integers. */
@@ -167,7 +191,10 @@ function replacedTables(
     if (successor === undefined) {
       return isSame ? [] : [[name, sql]];
     }
-    const { name: next = '', renames } = successor;
+    const { name: next = '', renames, isRebuilt } = successor;
+    if (isRebuilt) {
+      return [[name, sql, renames, next, isRebuilt]];
+    }
     return [foldCase(next) === foldCase(name) ? [name, sql, renames] : [name, sql, renames, next]];
   });
   const created = definitions(after).filter(([name]) => !before.tables.has(name));
@@ -177,7 +204,7 @@ function replacedTables(
   return [...replaced, ...added].sort(([a], [b]) => (a < b ? -1 : 1));
 }
 
-/** Whether a transaction has dropped or renamed tables or columns, also if the schema is the same again. */
+/** Whether a transaction has dropped, renamed or rebuilt tables or columns, also if the schema is the same again. */
 export function replacesTables(operations: Uint8Array): boolean {
   return changesSchema(operations) && tableSuccessors(operations).size > 0;
 }

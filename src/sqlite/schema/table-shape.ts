@@ -12,6 +12,8 @@ export interface ColumnShape {
   readonly textual: boolean;
   /** Its values keep their type, so 1 and 1.0 differ (no affinity). */
   readonly untyped: boolean;
+  /** It belongs to the primary key. Among the value columns, that occurs in tables with a hidden rowid. */
+  readonly inPrimaryKey?: boolean;
 }
 
 type TableKind = 'ordinary' | 'shadow' | 'virtual';
@@ -97,6 +99,7 @@ function columnShape(row: ColumnRow, strict: boolean): ColumnShape {
     affinity,
     textual: affinity === 'TEXT' || (affinity === 'BLOB' && !strictBlob),
     untyped: affinity === 'BLOB',
+    inPrimaryKey: row.pk > 0,
   };
 }
 

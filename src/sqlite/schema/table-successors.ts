@@ -1,5 +1,5 @@
 import { schemaStatements } from '../operations/row-changes.ts';
-import { foldCase } from '../sql/tokenizer.ts';
+import { foldCase, tokenize } from '../sql/tokenizer.ts';
 import { type ColumnRename, createdTable, droppedColumn, droppedObject, renameIn } from './schema-statements.ts';
 
 /** What became of a table. */
@@ -8,6 +8,20 @@ export interface TableSuccessor {
   readonly name: string | undefined;
   /** Columns that got another name, in order; '' for one that was dropped. */
   readonly renames: readonly ColumnRename[];
+  /** Whether its rows were copied into a new table, which gives them other hidden rowids. */
+  readonly isRebuilt?: boolean;
+}
+
+/**
+ * Ends a logged DROP TABLE if its transaction has a TEMP table, which the log does not show. A table that is then created under the same
+ * name has its rows: Rails builds tables again in this way.
+ */
+export const besideTempTable = '\n/* beside a TEMP table */';
+
+/** Whether a statement is a DROP TABLE. Migration tools put comments before it. */
+export function dropsTable(sql: string): boolean {
+  const [first, second] = tokenize(sql);
+  return first?.text === 'DROP' && second?.text === 'TABLE';
 }
 
 /** A table in the course of a transaction. */
@@ -35,6 +49,8 @@ class TableLines {
   readonly #tables = new Map<string, Line | undefined>();
   /** The last dropped table of each name. */
   readonly #dropped = new Map<string, Line>();
+  /** Those among them whose rows may be in a TEMP table. */
+  readonly #copied = new Map<string, Line | undefined>();
   /** Renamed tables, by the names that they had before. */
   readonly #renamed = new Map<string, Line>();
   /** Dropped tables that are older than the transaction, by their names before it. */
@@ -53,9 +69,11 @@ class TableLines {
     } else if (drop !== undefined) {
       this.#find(drop.table)?.renames.push([drop.column, '']);
     } else if (created !== undefined) {
-      this.#tables.set(foldCase(created), { origin: undefined, renames: [] });
-    } else if (/^\s*DROP\s+TABLE\b/i.test(sql)) {
-      this.#drop(foldCase(droppedObject(sql).name));
+      this.#tables.set(foldCase(created), this.#copied.get(foldCase(created)) ?? { origin: undefined, renames: [] });
+    } else if (dropsTable(sql)) {
+      const name = foldCase(droppedObject(sql).name);
+      this.#copied.set(name, sql.endsWith(besideTempTable) ? this.#find(name) : undefined);
+      this.#drop(name);
     }
   }
 
@@ -104,9 +122,11 @@ class TableLines {
     for (const [current, line] of this.#tables) {
       if (line?.origin !== undefined) {
         const { origin, renames } = line;
-        found.delete(origin);
-        if (origin !== current || renames.length > 0) {
-          found.set(origin, { name: this.#names.get(current) ?? current, renames });
+        const successor = { name: this.#names.get(current) ?? current, renames };
+        if (found.has(origin)) {
+          found.set(origin, { ...successor, isRebuilt: true });
+        } else if (origin !== current || renames.length > 0) {
+          found.set(origin, successor);
         }
       }
     }

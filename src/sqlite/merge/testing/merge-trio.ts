@@ -41,16 +41,16 @@ export class Trio implements Disposable {
     });
   }
 
-  /** The hub merges everything, first from Berlin, and both members take the result. */
-  exchange(): void {
-    for (const member of [this.berlin, this.paris]) {
+  /** The hub merges everything, first from Berlin, and the members take the result. */
+  exchange(members: readonly MergeNode[] = [this.berlin, this.paris]): void {
+    for (const member of members) {
       for (const record of member.records(member.mergedBy(this.hub) + 1)) {
         if (hasLocalChanges(record.operations)) {
           this.hub.merge(member, record);
         }
       }
     }
-    for (const member of [this.berlin, this.paris]) {
+    for (const member of members) {
       member.take(this.hub);
     }
   }

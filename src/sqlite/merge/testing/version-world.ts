@@ -40,6 +40,10 @@ interface Life {
 interface Row {
   readonly life: Life;
   readonly cells: ReadonlyMap<Column, Version>;
+  /** Number of other inserts that the hub has merged into it. */
+  readonly joins: number;
+  /** When the write was made that has changed it last. */
+  readonly changedAtMs: number;
 }
 
 interface Schema {
@@ -57,7 +61,7 @@ type Write = {
   readonly columns: readonly Column[];
 } & (
   | { readonly kind: 'insert' }
-  | { readonly kind: 'delete' }
+  | { readonly kind: 'delete'; readonly atMs: number }
   | { readonly kind: 'update'; readonly column: Column; readonly version: Version }
 );
 
@@ -178,10 +182,10 @@ export class VersionWorld implements Disposable {
     const version = (over?: Version): Version => ({ by, atMs: this.#nowMs, value: this.#source.pick(values), over });
     if (row === undefined) {
       const cells = new Map(columns.map((column) => [column, version()]));
-      return { kind: 'insert', table, id, row: { life: {}, cells }, columns };
+      return { kind: 'insert', table, id, row: { life: {}, cells, joins: 0, changedAtMs: this.#nowMs }, columns };
     }
     if (this.#source.chance(0.2)) {
-      return { kind: 'delete', table, id, row, columns };
+      return { kind: 'delete', table, id, row, columns, atMs: this.#nowMs };
     }
     const column = this.#source.pick(columns);
     const next = version(row.cells.get(column));
@@ -222,11 +226,7 @@ export class VersionWorld implements Disposable {
       return this.#mergeInsert(write, found);
     }
     if (write.kind === 'delete') {
-      const isOther = (column: Column) => valueIn(found, column) !== valueIn(write.row, column);
-      const isChanged = isSame && write.columns.some((column) => hasColumn(schema, column) && isOther(column));
-      this.#lost += Number(isChanged);
-      this.#view.rows = isSame ? written(rows, write) : rows;
-      return;
+      return isSame ? this.#mergeDelete(write, found, by) : undefined;
     }
     const { column, version } = write;
     if (!isSame || !hasColumn(schema, column)) {
@@ -242,6 +242,23 @@ export class VersionWorld implements Disposable {
     const isLost = current.value !== version.value && (!wins || current.value !== (version.over?.value ?? null));
     this.#lost += Number(isLost);
     this.#view.rows = wins ? written(rows, { ...write, row: found }) : rows;
+  }
+
+  /**
+   * A deletion that meets anything that its member had not seen is logged. It loses if the member has only deleted its own new row, and the
+   * row with the same key was written later.
+   */
+  #mergeDelete(write: Write & { readonly kind: 'delete' }, found: Row, by: number): void {
+    const { schema, rows } = this.#view;
+    const isUnseen = (column: Column) => {
+      const current = found.cells.get(column);
+      const isOthers = current !== undefined && current.by !== by && current !== write.row.cells.get(column);
+      return isOthers || valueIn(found, column) !== valueIn(write.row, column);
+    };
+    const isChanged = write.columns.some((column) => hasColumn(schema, column) && isUnseen(column));
+    this.#lost += Number(isChanged || found.joins !== write.row.joins);
+    const stays = write.row.life !== found.life && found.changedAtMs > write.atMs;
+    this.#view.rows = stays ? rows : written(rows, write);
   }
 
   /** Whether the writer of a version had seen what the hub has: it was there when it wrote, or when it wrote what it then replaced. */
@@ -275,6 +292,7 @@ export class VersionWorld implements Disposable {
       return;
     }
     const next = new Map(found.cells);
+    let { changedAtMs } = found;
     const groups = Map.groupBy(known, ([column]) => {
       const name = nameOf(schema, column);
       return this.#earlier.has(name) ? name : '';
@@ -286,10 +304,14 @@ export class VersionWorld implements Disposable {
       this.#lost += Number(group.some(([column, { value }]) => valueIn(found, column) !== value));
       for (const [column, version] of wins ? group : []) {
         next.set(column, version);
+        changedAtMs = version.atMs;
       }
     }
     lifeOf(write.row.life).joined = lifeOf(found.life);
-    this.#view.rows = new Map([...rows, [write.id, { life: found.life, cells: next }]]);
+    this.#view.rows = new Map([
+      ...rows,
+      [write.id, { life: found.life, cells: next, joins: found.joins + 1, changedAtMs }],
+    ]);
   }
 
   #take(member: Member): void {
@@ -409,10 +431,11 @@ function written(rows: ReadonlyMap<number, Row>, write: Write): ReadonlyMap<numb
     return next;
   }
   const { row } = write;
-  return next.set(
-    write.id,
-    write.kind === 'insert' ? row : { ...row, cells: new Map([...row.cells, [write.column, write.version]]) },
-  );
+  if (write.kind === 'insert') {
+    return next.set(write.id, row);
+  }
+  const { column, version } = write;
+  return next.set(write.id, { ...row, cells: new Map([...row.cells, [column, version]]), changedAtMs: version.atMs });
 }
 
 function sqlOf(schema: Schema, write: Write): string {

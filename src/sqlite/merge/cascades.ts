@@ -1,0 +1,59 @@
+import { rowItems } from '../operations/operation-format.ts';
+import { changedValues, isRekeyed } from '../operations/row-changes.ts';
+import { encodeValues, readableValues } from '../operations/row-image.ts';
+import { type Conflict, readableColumns, wholeValues } from './conflict-log.ts';
+import { identityOf, type TableChange } from './row-identity.ts';
+
+/** Compares what foreign-key actions do on the hub with what they have done in the transaction of a member. */
+export class Cascades {
+  readonly #memberChanges: () => Iterable<TableChange>;
+  /** The effects of all changes of the member; read when needed. */
+  #expected: ReadonlySet<string> | undefined;
+  /** The new keys among them that actions have made on the hub. */
+  readonly #rekeyed = new Set<string>();
+
+  constructor(memberChanges: () => Iterable<TableChange>) {
+    this.#memberChanges = memberChanges;
+  }
+
+  /** Call this for a row that an action has changed. Returns a conflict, unless the member has changed it in the same way. */
+  conflictOf(cascaded: TableChange): Conflict | undefined {
+    const { table, change } = cascaded;
+    const effect = effectOf(cascaded);
+    this.#expected ??= new Set(Array.from(this.#memberChanges(), effectOf));
+    if (this.#expected.has(effect)) {
+      if (isRekeyed(change)) {
+        this.#rekeyed.add(effect);
+      }
+      return undefined;
+    }
+    const key = readableValues(table.keyColumns, change.key);
+    const conflict = { table: table.name, key, rule: 'foreign key' };
+    if (change.kind === rowItems.delete) {
+      return { ...conflict, kept: null, lost: wholeValues(table, { key: change.key, values: change.before }) };
+    }
+    const kept = readableColumns(table, change.changed, change.after);
+    const lost = readableColumns(table, change.changed, change.before);
+    return isRekeyed(change)
+      ? {
+          ...conflict,
+          kept: { ...readableValues(table.keyColumns, change.newKey), ...kept },
+          lost: { ...key, ...lost },
+        }
+      : { ...conflict, kept, lost };
+  }
+
+  /** Returns once whether an action has already given a row the new key of this change. Its old key no longer finds it. */
+  hasMade(change: TableChange): boolean {
+    return this.#rekeyed.size > 0 && this.#rekeyed.delete(effectOf(change));
+  }
+}
+
+/** What an update or a deletion does to a row, as text. */
+function effectOf({ table, change }: TableChange): string {
+  const { kind, key, newKey, before } = change;
+  const changes = kind === rowItems.update ? changedValues(change) : [];
+  const columns = changes.map(({ column }) => column);
+  const values = kind === rowItems.update ? changes.flatMap((value) => [value.before, value.after]) : before;
+  return `${identityOf(table, key)} ${kind} ${columns.join()} ${encodeValues([...newKey, ...values]).toString('latin1')}`;
+}

@@ -1,0 +1,228 @@
+/** A row is its primary key, whatever its hidden rowid is. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { conflictOf, conflictsSql, restorationOf } from './conflicts.ts';
+import { Trio } from './testing/merge-trio.ts';
+
+const conflicts = 'SELECT key, rule, kept, lost FROM quorate_conflicts';
+const rows = "('old', 'open'), ('ada', 'open'), ('bob', 'open'), ('cy', 'open'), ('di', 'open')";
+const invoices = (columns: string) => [
+  `CREATE TABLE "invoice" ${columns}`,
+  `INSERT INTO invoice (id, state) VALUES ${rows}`,
+  "DELETE FROM invoice WHERE id = 'old'",
+];
+const withKey = '(id TEXT PRIMARY KEY, state TEXT)';
+const withoutKey = '(id TEXT, state TEXT)';
+const states = "SELECT id || ' ' || state FROM invoice ORDER BY 1";
+const allOpen = [['ada open'], ['bob open'], ['cy open'], ['di open']];
+
+const rebuild = (columns: string) => [
+  `CREATE TABLE new_invoice ${columns}`,
+  'INSERT INTO new_invoice (id, state) SELECT id, state FROM invoice',
+  'DROP TABLE invoice',
+  'ALTER TABLE new_invoice RENAME TO invoice',
+];
+
+/** Ways to build the table again: each is a list of transactions. */
+const rebuilds = (columns: string) => ({
+  'with another definition': [rebuild(columns.replace('state TEXT', 'state TEXT NOT NULL'))],
+  'with the same definition': [rebuild(columns)],
+  'statement by statement': rebuild(columns).map((sql) => [sql]),
+  twice: [rebuild(columns.replace('state TEXT', 'note TEXT, state TEXT')), rebuild(columns)],
+  'through a TEMP table': [
+    [
+      `CREATE TEMPORARY TABLE ainvoice ${columns}`,
+      'INSERT INTO ainvoice SELECT * FROM invoice',
+      'DROP TABLE invoice',
+      `CREATE TABLE "invoice" ${columns}`,
+      'INSERT INTO invoice SELECT * FROM ainvoice',
+      'DROP TABLE ainvoice',
+    ],
+  ],
+  'after renaming the old table': [
+    [
+      'ALTER TABLE invoice RENAME TO old_invoice',
+      `CREATE TABLE "invoice" ${columns}`,
+      'INSERT INTO invoice SELECT * FROM old_invoice',
+      'DROP TABLE old_invoice',
+    ],
+  ],
+});
+
+function payAndDelete(group: Trio): void {
+  group.write(group.berlin, "UPDATE invoice SET state = 'paid' WHERE id = 'ada'");
+  group.write(group.berlin, "DELETE FROM invoice WHERE id = 'cy'");
+  group.write(group.berlin, "INSERT INTO invoice (id, state) VALUES ('ed', 'new')");
+}
+
+function assertEverywhere(group: Trio, sql: string, expected: unknown): void {
+  for (const node of [group.hub, group.berlin, group.paris]) {
+    assert.deepEqual(group.read(sql, node), expected);
+  }
+}
+
+/** Makes a primary log updates as released versions do. */
+function logsNoKeys(node: Trio['hub']): void {
+  node.connection.merging.capture.buffer.logsPrimaryKeys = false;
+}
+
+for (const [way, transactions] of Object.entries(rebuilds(withKey))) {
+  test(`changes find their rows in a table that was rebuilt ${way}`, () => {
+    using group = new Trio(invoices(withKey));
+    payAndDelete(group);
+    for (const statements of transactions) {
+      group.write(group.hub, ...statements);
+    }
+    group.exchange();
+    assertEverywhere(group, states, [['ada paid'], ['bob open'], ['di open'], ['ed new']]);
+    assert.deepEqual(group.read(conflicts), []);
+  });
+
+  test(`updates without their key become conflicts in a table that was rebuilt ${way}`, () => {
+    using group = new Trio(invoices(withKey));
+    logsNoKeys(group.berlin);
+    payAndDelete(group);
+    for (const statements of transactions) {
+      group.write(group.hub, ...statements);
+    }
+    group.exchange();
+    assertEverywhere(group, states, [['ada open'], ['bob open'], ['di open'], ['ed new']]);
+    assert.deepEqual(group.read(conflicts), [['{"rowid":2,"state":"open"}', 'rebuilt', null, '{"state":"paid"}']]);
+  });
+}
+
+for (const [way, transactions] of Object.entries(rebuilds(withoutKey))) {
+  test(`changes of rows without a key become conflicts in a table that was rebuilt ${way}`, () => {
+    using group = new Trio(invoices(withoutKey));
+    payAndDelete(group);
+    for (const statements of transactions) {
+      group.write(group.hub, ...statements);
+    }
+    group.exchange();
+    assertEverywhere(group, states, [...allOpen, ['ed new']]);
+    assert.deepEqual(group.read(conflicts), [
+      ['{"rowid":2,"state":"open"}', 'rebuilt', null, '{"state":"paid"}'],
+      ['{"rowid":4,"id":"cy","state":"open"}', 'rebuilt', null, null],
+    ]);
+
+    group.write(group.berlin, "UPDATE invoice SET state = 'paid' WHERE id = 'bob'");
+    group.exchange();
+    assertEverywhere(group, "SELECT id FROM invoice WHERE state = 'paid'", [['bob']]);
+  });
+}
+
+test('a member that learns of a rebuild before the hub has its writes changes no other rows afterwards', () => {
+  using group = new Trio(invoices(withoutKey));
+  const { hub, berlin } = group;
+  group.write(berlin, "UPDATE invoice SET state = 'paid' WHERE id = 'ada'");
+  group.write(hub, ...rebuild(withoutKey));
+  berlin.take(hub);
+  group.write(berlin, "UPDATE invoice SET state = 'late' WHERE id = 'ada'");
+  group.exchange();
+  assertEverywhere(group, states, [['ada late'], ...allOpen.slice(1)]);
+});
+
+test('a conflict of a renumbered row is not applied, not even by force', async () => {
+  using group = new Trio(invoices(withoutKey));
+  payAndDelete(group);
+  group.write(group.hub, ...rebuild(withoutKey));
+  group.exchange();
+  const read = async (sql: string) => group.read(sql) as unknown[][];
+  const { obstacles } = await restorationOf(read, 'shop', (await read(conflictsSql)).map(conflictOf), true);
+  assert.deepEqual(
+    obstacles.map(({ yieldsToForce }) => yieldsToForce),
+    [false, false],
+  );
+});
+
+test('a row with NULL in its key merges by its rowid, which is not taken for the key of another row', () => {
+  using group = new Trio(['CREATE TABLE t (k INT PRIMARY KEY, v)', "INSERT INTO t VALUES (NULL, 'a'), (1, 'a')"]);
+  group.write(group.berlin, "UPDATE t SET v = 'b' WHERE k IS NULL");
+  group.write(group.hub, 'DELETE FROM t WHERE k = 1');
+  group.write(group.hub, "INSERT INTO t VALUES (1, 'c')");
+  group.exchange();
+  assertEverywhere(group, 'SELECT v FROM t ORDER BY k', [['b'], ['c']]);
+  assert.deepEqual(group.read(conflicts), []);
+});
+
+test('a deletion is a conflict if a rebuild has converted the keys', () => {
+  using group = new Trio([
+    'CREATE TABLE invoice (id INT PRIMARY KEY, state TEXT)',
+    "INSERT INTO invoice VALUES (7, 'open')",
+  ]);
+  group.write(group.berlin, 'DELETE FROM invoice');
+  group.write(group.hub, ...rebuild(withKey));
+  group.exchange();
+  assert.deepEqual(group.read(conflicts), [['{"id":7}', 'schema', null, null]]);
+});
+
+test('conflicts name the primary key', () => {
+  using group = new Trio(invoices('(id TEXT PRIMARY KEY, state TEXT, note TEXT)'));
+  group.write(group.hub, "DELETE FROM invoice WHERE id = 'ada'", 'ALTER TABLE invoice DROP COLUMN note');
+  group.write(group.berlin, "UPDATE invoice SET state = 'paid' WHERE id = 'ada'");
+  group.write(group.berlin, "UPDATE invoice SET note = 'x' WHERE id = 'bob'");
+  group.exchange();
+  group.write(group.berlin, "UPDATE invoice SET state = 'paid' WHERE id = 'cy'");
+  group.write(group.hub, 'DROP TABLE invoice');
+  group.exchange();
+  assert.deepEqual(group.read('SELECT key, rule FROM quorate_conflicts'), [
+    ['{"id":"ada"}', 'deleted'],
+    ['{"id":"bob"}', 'dropped column'],
+    ['{"id":"cy"}', 'schema'],
+  ]);
+});
+
+test('updates without their key are merged with those of others, also after their member has replaced the row', () => {
+  using group = new Trio(invoices('(id TEXT PRIMARY KEY, state TEXT, note TEXT)'));
+  const { hub, berlin } = group;
+  logsNoKeys(berlin);
+  logsNoKeys(hub);
+  group.write(berlin, "UPDATE invoice SET state = 'paid', note = 'berlin' WHERE id = 'ada'");
+  group.write(hub, "UPDATE invoice SET note = 'hub' WHERE id = 'ada'");
+  group.write(
+    berlin,
+    "REPLACE INTO invoice VALUES ('bob', 'new', NULL)",
+    "UPDATE invoice SET note = 'a' WHERE id = 'bob'",
+  );
+  group.write(berlin, "UPDATE invoice SET state = 'paid' WHERE id = 'bob'");
+  group.exchange();
+  assertEverywhere(group, "SELECT * FROM invoice WHERE state = 'paid' ORDER BY id", [
+    ['ada', 'paid', 'hub'],
+    ['bob', 'paid', 'a'],
+  ]);
+  assert.deepEqual(group.read(conflicts), [['{"id":"ada"}', 'later', '{"note":"hub"}', '{"note":"berlin"}']]);
+});
+
+test('a new key of a parent moves the children whose key contains it', () => {
+  using group = new Trio([
+    'CREATE TABLE post (id TEXT PRIMARY KEY)',
+    'CREATE TABLE tag (post TEXT REFERENCES post ON UPDATE CASCADE, name TEXT, PRIMARY KEY (post, name))',
+    "INSERT INTO post VALUES ('a')",
+    "INSERT INTO tag VALUES ('a', 'x')",
+  ]);
+  group.write(group.berlin, "UPDATE post SET id = 'b'");
+  group.exchange();
+  assertEverywhere(group, 'SELECT * FROM tag', [['b', 'x']]);
+  assert.deepEqual(group.read(conflicts), []);
+});
+
+test('two new keys that differ only in letter case are one row, and the lost spelling is logged', () => {
+  using group = new Trio(['CREATE TABLE t (k TEXT COLLATE NOCASE PRIMARY KEY, v)']);
+  group.write(group.hub, "INSERT INTO t VALUES ('ADA', 1)");
+  group.write(group.berlin, "INSERT INTO t VALUES ('ada', 1)");
+  group.exchange();
+  assertEverywhere(group, 'SELECT * FROM t', [['ada', 1]]);
+  assert.deepEqual(group.read(conflicts), [['{"k":"ada"}', 'later', '{"k":"ada"}', '{"k":"ADA"}']]);
+});
+
+test('an update of the fifth and sixth column is not mistaken for one of the first', () => {
+  using group = new Trio([
+    'CREATE TABLE t (id INTEGER PRIMARY KEY, a, b, c, d, e, f)',
+    'INSERT INTO t (id) VALUES (1)',
+  ]);
+  group.write(group.hub, 'UPDATE t SET a = 1');
+  group.write(group.berlin, 'UPDATE t SET e = 5, f = 6');
+  group.write(group.berlin, 'UPDATE t SET a = 2');
+  group.exchange();
+  assertEverywhere(group, 'SELECT a, e, f FROM t', [[2, 5, 6]]);
+});

@@ -1,0 +1,186 @@
+/**
+ * Identifies rows for merging by their declared primary key.
+ *
+ * The log identifies the rows of most tables by their rowid. With a text key or a key of several columns, that rowid is hidden: two members
+ * give the same row different ones, `INSERT OR REPLACE` changes it, and a migration that rebuilds the table renumbers all of them. Merging
+ * by it would change other rows. So the hub sees such a table as if it were WITHOUT ROWID (`keyedShape`), and converts each change to that
+ * form. Only rows without a key, or with NULL in it, keep the rowid as their identity.
+ */
+import type { StoredRow } from '../digest/stored-rows.ts';
+import type { StoredValue } from '../operations/byte-reader.ts';
+import { changeFlags, rowItems } from '../operations/operation-format.ts';
+import { type ChangedValue, isRekeyed, type RowChange, rowId, updateOf } from '../operations/row-changes.ts';
+import { isSame } from '../operations/row-image.ts';
+import type { TableShape } from '../schema/table-shape.ts';
+
+/** A table as the hub merges it. */
+export interface MergedShape extends TableShape {
+  /** Only if its key is not the rowid by which the log identifies its rows. */
+  readonly stored?: StoredLayout;
+}
+
+/** Where the columns of a keyed shape are in the table that it stands for. */
+export interface StoredLayout {
+  /** The same table as the log has it. */
+  readonly table: TableShape;
+  /** For each key column and each value column, its position among the value columns of `table`. */
+  readonly keyPositions: readonly number[];
+  readonly valuePositions: readonly number[];
+}
+
+export interface MergedChange extends RowChange {
+  /** The hidden rowid that the member has given to the row. The hub uses it if it is free, because members take rows by their rowids. */
+  readonly rowid?: StoredValue | undefined;
+  /** An update that the member has made by deleting the row and inserting it again. It has all columns, and writes all of them. */
+  readonly isReinserted?: boolean;
+  /** The record lacks the key, which was read from the row that has its rowid on the hub. */
+  readonly hasInferredKey?: boolean;
+  /** A rebuild may have given its rowid to another row. */
+  readonly hasStaleRowid?: boolean;
+}
+
+/** A change of a row of a current table. */
+export interface TableChange {
+  readonly table: MergedShape;
+  readonly change: MergedChange;
+}
+
+const keyedShapes = new WeakMap<TableShape, MergedShape | undefined>();
+
+/** A table with a hidden rowid as if it were WITHOUT ROWID. Undefined for other tables, and if it lacks a column of its key. */
+export function keyedShape(table: TableShape): MergedShape | undefined {
+  if (!keyedShapes.has(table)) {
+    keyedShapes.set(table, deriveKeyedShape(table));
+  }
+  return keyedShapes.get(table);
+}
+
+function deriveKeyedShape(table: TableShape): MergedShape | undefined {
+  const { primaryKey, valueColumns: columns } = table;
+  const keyPositions = primaryKey.map((name) => columns.findIndex((column) => column.name === name));
+  if (keyPositions.length === 0 || keyPositions.includes(-1)) {
+    return undefined;
+  }
+  const valuePositions = [...columns.keys()].filter((position) => !keyPositions.includes(position));
+  return {
+    ...table,
+    keyedByPrimaryKey: true,
+    keyColumns: keyPositions.flatMap((position) => columns[position] ?? []),
+    valueColumns: valuePositions.flatMap((position) => columns[position] ?? []),
+    stored: { table, keyPositions, valuePositions },
+  };
+}
+
+/** Whether a table identifies its rows by a rowid that is no column, so that a rebuild renumbers them. */
+export function hasHiddenRowid({ keyedByPrimaryKey, keyColumns, primaryKey }: TableShape): boolean {
+  return !keyedByPrimaryKey && keyColumns[0]?.name !== primaryKey[0];
+}
+
+/** Identifies a row among all rows of the hub. The rowid of a row with NULL in its key must not be taken for the key of another row. */
+export function identityOf(table: TableShape, key: readonly StoredValue[]): string {
+  return rowId(table.name, table.primaryKey.length > 0 && hasHiddenRowid(table) ? [null, ...key] : key);
+}
+
+/** The key of a stored row; undefined if the table has no keyed shape, or the key has NULL. */
+export function declaredKeyOf(table: TableShape, { values }: Pick<StoredRow, 'values'>): StoredValue[] | undefined {
+  const key = keyedShape(table)?.stored?.keyPositions.map((position) => values[position] ?? null);
+  return key?.includes(null) ? undefined : key;
+}
+
+/** Returns the key of the row with a rowid, if it is known. */
+export type KeyLookup = (table: TableShape, rowid: StoredValue) => readonly StoredValue[] | undefined;
+
+/**
+ * Converts a change of the log to the keyed shape of its table. It stays as it is if its row has no key.
+ * @param lookUp for updates that lack the key, as those of earlier versions do
+ */
+export function byPrimaryKey(table: TableShape, change: RowChange, lookUp?: KeyLookup): TableChange {
+  const keyed = keyedShape(table);
+  const layout = keyed?.stored;
+  const converted = layout && (change.kind === rowItems.update ? keyedUpdate : keyedRow)(layout, change, lookUp);
+  return keyed === undefined || converted === undefined ? { table, change } : { table: keyed, change: converted };
+}
+
+function keyedRow({ table, valuePositions }: StoredLayout, change: RowChange): MergedChange | undefined {
+  const isInsert = change.kind === rowItems.insert;
+  const row = isInsert ? change.after : change.before;
+  const key = declaredKeyOf(table, { values: row });
+  const values = valuePositions.map((position) => row[position] ?? null);
+  return key && { ...change, key, before: isInsert ? [] : values, after: isInsert ? values : [], rowid: change.key[0] };
+}
+
+function keyedUpdate(layout: StoredLayout, change: RowChange, lookUp?: KeyLookup): MergedChange | undefined {
+  const logged = (position: number, column: number): ChangedValue | undefined => {
+    const at = change.changed.indexOf(position);
+    return at < 0 ? undefined : { column, before: change.before[at] ?? null, after: change.after[at] ?? null };
+  };
+  const parts = layout.keyPositions.map(logged);
+  const hasInferredKey = parts.includes(undefined);
+  const found = hasInferredKey ? lookUp?.(layout.table, change.key[0] ?? null) : undefined;
+  const key = parts.map((part, i) => (part === undefined ? (found?.[i] ?? null) : part.before));
+  if (key.includes(null)) {
+    return undefined;
+  }
+  const newKey = parts.map((part, i) => (part === undefined ? (key[i] ?? null) : part.after));
+  const hasNewKey = !isSameKey(key, newKey);
+  const update = updateOf(
+    { flags: hasNewKey ? changeFlags.rekeyed : 0, key, newKey: hasNewKey ? newKey : [] },
+    layout.valuePositions.flatMap((position, column) => logged(position, column) ?? []),
+  );
+  return { ...update, rowid: change.newKey[0], hasInferredKey };
+}
+
+/** Finds keys by rowids in the middle of a transaction that is not applied yet. */
+export class RowKeys {
+  readonly #stored: KeyLookup;
+  /** The keys that its earlier changes have given to rowids, by the name of the table. */
+  readonly #keys = new Map<string, Map<StoredValue | undefined, readonly StoredValue[]>>();
+
+  /** @param stored finds the keys before the transaction */
+  constructor(stored: KeyLookup) {
+    this.#stored = stored;
+  }
+
+  readonly lookUp: KeyLookup = (table, rowid) => this.#keys.get(table.name)?.get(rowid) ?? this.#stored(table, rowid);
+
+  /** Call this for each change in order, with the result of `byPrimaryKey`. */
+  add({ table, change }: TableChange, logged: RowChange): void {
+    if (table.stored !== undefined) {
+      const keys = this.#keys.get(table.name) ?? new Map();
+      keys.set(change.rowid ?? logged.key[0], isRekeyed(change) ? change.newKey : change.key);
+      this.#keys.set(table.name, keys);
+    }
+  }
+}
+
+export function isSameKey(one: readonly StoredValue[], other: readonly StoredValue[]): boolean {
+  return one.every((value, i) => isSame(value, other[i]));
+}
+
+/** Converts an insert back to the table as the log has it. */
+export function storedInsert(layout: StoredLayout, change: RowChange, rowid: StoredValue): RowChange {
+  const after: StoredValue[] = [];
+  for (const [i, position] of layout.keyPositions.entries()) {
+    after[position] = change.key[i] ?? null;
+  }
+  for (const [i, position] of layout.valuePositions.entries()) {
+    after[position] = change.after[i] ?? null;
+  }
+  return { ...change, key: [rowid], after };
+}
+
+/** Converts an update back to the table as the log has it, and lets it move its row to another rowid. */
+export function storedUpdate(
+  { keyPositions, valuePositions }: StoredLayout,
+  change: RowChange,
+  rowids: { readonly from: StoredValue; readonly to: StoredValue },
+): RowChange {
+  const { key, newKey, changed, before, after } = change;
+  const ofKey = (isRekeyed(change) ? keyPositions : []).map((column, i) => {
+    return { column, before: key[i] ?? null, after: newKey[i] ?? null };
+  });
+  const ofValues = changed.map((column, i) => {
+    return { column: valuePositions[column] ?? -1, before: before[i] ?? null, after: after[i] ?? null };
+  });
+  return updateOf({ flags: changeFlags.rekeyed, key: [rowids.from], newKey: [rowids.to] }, [...ofKey, ...ofValues]);
+}
