@@ -282,7 +282,7 @@ test('a hub refuses what was published before, and what was never visible, witho
       'orders {"rowid":3000} publication {} {"customer_id":1,"total":{"real":"2"},"note":null}',
       'customer {"id":2} publication {} {"region":"eu","code":"b","name":20}',
       'customer {"id":5} UNIQUE constraint failed: customer.code  {"region":"eu","code":"taken","name":50}',
-      'tag {"k":"x"} UNIQUE constraint failed: tag.k  {"k":"x","region":"eu","v":1}',
+      'tag {"k":"x"} publication {} {"k":"x","region":"eu","v":1}',
       'customer {"id":3} later {"name":30} {"name":"hub"}',
     ],
   );
