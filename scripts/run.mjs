@@ -23,6 +23,7 @@ const tasks = {
   test: { file: 'scripts/test.ts' },
   simulate: { file: 'test/simulation/main.ts' },
   'random-sql': { file: 'test/random-sessions/main.ts' },
+  'random-merges': { file: 'test/random-merges/main.ts' },
   bench: { file: 'bench/main.ts' },
   lint: { file: 'scripts/checks.ts', argumentList: ['lint', 'layers'] },
   format: { file: 'scripts/checks.ts', argumentList: ['--fix', 'format'] },

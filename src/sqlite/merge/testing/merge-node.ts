@@ -16,7 +16,7 @@ import type { Publication } from '../../publications/publication.ts';
 import type { TableShape } from '../../schema/table-shape.ts';
 import type { CapturedTransaction } from '../../types.ts';
 import { CapturedRows } from '../captured-rows.ts';
-import { onHubClock } from '../clock-offset.ts';
+import { certainOffsetMs, type OffsetBounds, onHubClock } from '../clock-offset.ts';
 import { takenPositions } from '../hub-changes.ts';
 import { requireInLog } from '../member-history.ts';
 import { type ChangeTime, isLater, lastMerged, MergePositions } from '../merge-positions.ts';
@@ -49,6 +49,8 @@ export class MergeNode implements RecordHistory, NodeCopy, Disposable {
   readonly databaseId: Uint8Array;
   readonly #options: PrimaryOptions;
   nowMs: () => number;
+  /** How long what this member sends takes to reach the hub. */
+  delayMs = 0;
   file: string;
   connection: PrimaryConnection;
   /** For reading. */
@@ -156,9 +158,15 @@ export class MergeNode implements RecordHistory, NodeCopy, Disposable {
     return this.#positions.find(hub.databaseId)?.merged;
   }
 
+  /** What a round trip between this hub and a member shows about their clocks. */
+  offsetBounds(member: MergeNode): OffsetBounds {
+    const offsetMs = this.nowMs() - member.nowMs();
+    return { minMs: offsetMs, maxMs: offsetMs + member.delayMs };
+  }
+
   /** A record of a member as this hub gets it. */
   received(member: MergeNode, record: SourceRecord): MemberRecord {
-    const offsetMs = this.nowMs() - member.nowMs();
+    const offsetMs = certainOffsetMs(this.offsetBounds(member));
     return { ...onHubClock(record, offsetMs), seen: member.seenBefore(record, this) };
   }
 
@@ -263,33 +271,48 @@ export class MergeNode implements RecordHistory, NodeCopy, Disposable {
   /** What another node of this group has now. */
   copy(): NodeCopy {
     this.connection.checkpoint('truncate');
-    this.#copies += 1;
-    const file = `${this.file}-${this.#copies}`;
+    const file = this.#newFileName();
     copyFileSync(this.file, file);
     const { databaseId, term, firstTxId, lastTxId } = this;
     return { databaseId, file, term, firstTxId, lastTxId, log: [...this.log] };
+  }
+
+  #newFileName(): string {
+    this.#copies += 1;
+    return `${this.file}-${this.#copies}`;
   }
 
   /**
    * Another node of the group becomes primary. Returns the transactions that it lacks.
    * @param nowMs its clock
    */
-  failOver({ file, firstTxId, lastTxId, log }: NodeCopy, nowMs: () => number): readonly SourceRecord[] {
-    const lost = this.records(lastTxId + 1);
+  failOver(copy: NodeCopy, nowMs: () => number): readonly SourceRecord[] {
+    const lost = this.records(copy.lastTxId + 1);
+    this.#reopen(copy);
+    this.nowMs = nowMs;
+    this.term += 1;
+    this.startTerm();
+    return lost;
+  }
+
+  /** An operator puts older files back. The term stays, so the numbers of transactions are used again. */
+  restore(copy: NodeCopy): void {
+    const file = this.#newFileName();
+    copyFileSync(copy.file, file);
+    this.#reopen({ ...copy, file });
+  }
+
+  #reopen({ file, firstTxId, log }: NodeCopy): void {
     this[Symbol.dispose]();
     this.file = file;
     this.connection = PrimaryConnection.open(file, this.#options);
     this.rows = new CapturedRows(this.connection.merging);
     this.#positions = new MergePositions(this.connection.merging.db);
     this.restart();
-    this.nowMs = nowMs;
     this.firstTxId = firstTxId;
     this.log = [...log];
     const { timeMs, timeCounter } = log.at(-1) ?? { timeMs: 0, timeCounter: 0 };
     this.#time = { timeMs, timeCounter };
-    this.term += 1;
-    this.startTerm();
-    return lost;
   }
 
   /** The first transaction of each period as primary. */

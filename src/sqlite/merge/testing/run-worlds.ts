@@ -4,7 +4,7 @@ import path from 'node:path';
 import { inspect } from 'node:util';
 
 /** In memory, because simulations lose no power. */
-const folder = existsSync('/dev/shm') ? '/dev/shm' : tmpdir();
+export const memoryFolder: string = existsSync('/dev/shm') ? '/dev/shm' : tmpdir();
 
 interface World extends Disposable {
   /** Everything that was done, with details. */
@@ -17,7 +17,7 @@ type WorldClass = new (seed: number, directory: string) => World;
 /** Runs simulations with these seeds. An error has the seed and everything that was done. */
 export function runWorlds(World: WorldClass, seeds: Iterable<number>): void {
   for (const seed of seeds) {
-    const directory = mkdtempSync(path.join(folder, 'quorate-merge-'));
+    const directory = mkdtempSync(path.join(memoryFolder, 'quorate-merge-'));
     try {
       using world = new World(seed, directory);
       runWorld(seed, world);

@@ -1,0 +1,73 @@
+/** What the model knows about a member: what it shows, what it has seen of the hub, and which of its writes the hub lacks. */
+import assert from 'node:assert/strict';
+import type { Content, RowName } from './content.ts';
+import type { HubModel } from './hub-model.ts';
+import type { Schema } from './tables.ts';
+import { namesOf, type RowEffect, type Write } from './writes.ts';
+
+export interface Transaction {
+  readonly txId: number;
+  readonly writes: readonly Write[];
+}
+
+/** It never changes, so a copy of the member is just an earlier state. */
+export interface MemberState {
+  readonly schema: Schema;
+  readonly content: Content;
+  /** The version of the hub whose rows it has taken last. */
+  readonly taken: number;
+  /** For rows that it has written, the version that it had taken before: it keeps its own content until the hub has merged that. */
+  readonly held: ReadonlyMap<RowName, number>;
+  readonly pending: readonly Transaction[];
+}
+
+export function joinedMember({ schema, content, version }: HubModel): MemberState {
+  return { schema, content, taken: version, held: new Map(), pending: [] };
+}
+
+/** The version of the hub from which a member has the rows of an effect. */
+export function seenBy({ taken, held }: MemberState, effect: RowEffect): number {
+  return Math.min(...namesOf(effect).map((name) => held.get(name) ?? taken));
+}
+
+export function afterTransaction(state: MemberState, transaction: Transaction, content: Content): MemberState {
+  const written = transaction.writes.flatMap((write) => namesOf(write).map((name) => [name, write.seen] as const));
+  return { ...state, content, held: new Map([...state.held, ...written]), pending: [...state.pending, transaction] };
+}
+
+export function afterTaking(state: MemberState, hub: HubModel, content: Content): MemberState {
+  const pending = state.pending.flatMap(({ writes }) => writes.flatMap(namesOf));
+  const outdated = [...content.keys(), ...hub.content.keys()].filter((name) => !isAlike(name, content, hub.content));
+  const held = new Map([...pending, ...outdated].map((name) => [name, state.held.get(name) ?? state.taken]));
+  return { ...state, schema: hub.schema, content, taken: hub.version, held };
+}
+
+/**
+ * After taking rows, a member without pending writes equals the hub. Otherwise each row is the hub's, or as the member had it. If a row was
+ * deleted or has got another key, the member may not yet show the next row with its key.
+ */
+export function checkTaken(state: MemberState, hub: HubModel, content: Content): void {
+  if (state.pending.length === 0) {
+    assert.deepEqual(content, hub.content, `a member differs from the hub: ${show(content)}, not ${show(hub.content)}`);
+  }
+  for (const name of new Set([...content.keys(), ...hub.content.keys()])) {
+    const removes = ({ before, after }: Write): boolean => before?.name === name && after?.name !== name;
+    const isRemoved = !content.has(name) && hub.writesSince(state.held.get(name) ?? state.taken, [name]).some(removes);
+    const isWritten = isRemoved || isAlike(name, content, hub.content) || isAlike(name, content, state.content);
+    assert.ok(isWritten, `a member shows what nobody wrote: ${name} in ${show(content)}`);
+  }
+}
+
+/** Whether a row is missing in both contents, or has the same values in the columns that both have. */
+function isAlike(name: RowName, one: Content, other: Content): boolean {
+  const [values, others] = [one.get(name)?.values, other.get(name)?.values];
+  if (values === undefined || others === undefined) {
+    return values === others;
+  }
+  return Object.entries(values).every(([column, value]) => !(column in others) || others[column] === value);
+}
+
+export function show(content: Content): string {
+  const rows = Array.from(content.values(), ({ table, values }) => `${table}(${Object.values(values).map(String)})`);
+  return rows.join(' ') || 'no rows';
+}
