@@ -97,7 +97,15 @@ function Consumers({
               <td>{behindText(consumer)}</td>
               <td class="short">{momentText(Date.parse(consumer.storedAt))}</td>
               <td class="answer">
-                {consumer.lost && 'It has lost changes, and must start again with all rows. '}
+                {consumer.lost && 'It has lost changes, and must start again. '}
+                {consumer.failure !== undefined && (
+                  <p>
+                    It cannot continue: {consumer.failure.message}
+                    <small> since {momentText(consumer.failure.atMs)}</small>
+                    <br />
+                    {consumer.failure.hint}
+                  </p>
+                )}
                 {problems
                   .filter(([name]) => name === consumer.name)
                   .map(([, text, since]) => (

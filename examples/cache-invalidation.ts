@@ -23,7 +23,9 @@ async function render(id: number): Promise<string> {
 }
 
 async function forgetChangedPages(after: string): Promise<void> {
-  for await (const { changes } of db.changes<{ id: number }>({ after, tables: ['product'] })) {
+  // A migration that rebuilds the table can change any page, so it must end the stream.
+  const options = { after, tables: ['product'], ignoreDrops: false };
+  for await (const { changes } of db.changes<{ id: number }>(options)) {
     // An UPDATE can change the id: then two pages are outdated.
     for (const row of changes.flatMap(({ before, after }) => [before, after])) {
       pages.delete(row?.id ?? 0);

@@ -11,11 +11,14 @@ export interface ChangeOptions {
    * table by its name. A change is included if the row matches before or after it.
    */
   readonly where?: string | Readonly<Record<string, string>> | undefined;
-  /** First all existing rows, then the changes, without gaps or duplicates. Default false. */
+  /**
+   * First all existing rows, then the changes, without gaps or duplicates. The consumer then counts as one that keeps a copy, which its
+   * tokens and its name remember. With `after`, no rows come again. Default false.
+   */
   readonly rows?: boolean | undefined;
   /**
-   * Continue when a table was dropped, renamed or rebuilt. For programs that keep no copy of the rows, or change it themselves.
-   * Default false: the stream ends with an error, because the log does not have the rows that have disappeared.
+   * Whether the stream continues when a table was dropped, renamed or rebuilt. Otherwise it ends with an error, because the log does not
+   * have the rows that have disappeared. Default: it continues, unless the consumer keeps a copy; see `rows`.
    */
   readonly ignoreDrops?: boolean | undefined;
   /**

@@ -11,7 +11,7 @@ import {
   type RowsPosition,
 } from '../sqlite/interface.ts';
 import { EventEncoder, type SentPart, type TextMessage } from './change-messages.ts';
-import { decodeToken, encodeToken, expired, missing } from './change-token.ts';
+import { decodeToken, encodeToken, expired, keepsCopy, missing, withCopyMark } from './change-token.ts';
 import type { ChangeLimits } from './limits.ts';
 import type { ChangeRequest, DatabaseFiles } from './types.ts';
 
@@ -54,6 +54,7 @@ export class ChangeCursor implements Disposable {
   readonly #options: CursorOptions;
   readonly #positions: SharedPositions;
   readonly #encoder: EventEncoder;
+  readonly #keepsCopy: boolean;
   #content: OpenContent | undefined;
   /** After the last transaction that was read; undefined until the first start, if it starts at the current one. */
   #position: Position | undefined;
@@ -75,6 +76,7 @@ export class ChangeCursor implements Disposable {
       messageBytes: limits.messageBytes,
       nowMs: () => runtime.clock.nowMs(),
     });
+    this.#keepsCopy = keepsCopy(options.request);
     const { after, rows } = options.request;
     if (after !== undefined) {
       const position = decodeToken(after);
@@ -109,7 +111,8 @@ export class ChangeCursor implements Disposable {
   }
 
   #tokenAt(log: Position): string {
-    return encodeToken({ log, rows: this.#rows });
+    const token = encodeToken({ log, rows: this.#rows });
+    return this.#keepsCopy ? withCopyMark(token) : token;
   }
 
   heartbeat(): TextMessage {
@@ -173,7 +176,7 @@ export class ChangeCursor implements Disposable {
     for (const { txId, term, timeMs, changes } of records) {
       const log = { txId, term };
       const id = encodePosition(log);
-      const token = this.#rows === undefined ? id : this.#tokenAt(log);
+      const token = this.#keepsCopy ? this.#tokenAt(log) : id;
       const record = { txId, timeMs, id, token, previousToken };
       const sent = this.#sent?.txId === txId ? this.#sent : undefined;
       for (const message of this.#encoder.transaction(record, reader.events(changes), sent)) {
@@ -227,7 +230,8 @@ export class ChangeCursor implements Disposable {
     const { database, request, runtime } = this.#options;
     const number = this.#positions.get('content');
     const directory = contentPath(database.directory, number);
-    const reader = ChangeReader.open(sqlitePath(directory), request);
+    const ignoreDrops = request.ignoreDrops ?? !this.#keepsCopy;
+    const reader = ChangeReader.open(sqlitePath(directory), { ...request, ignoreDrops });
     return { number, reader, log: LogReader.open(runtime.files, logPath(directory)) };
   }
 

@@ -6,8 +6,9 @@ import { until } from '../../test/until.ts';
 import { type Database, encodePosition } from '../database/interface.ts';
 import { openOnThisThread } from '../database/testing/on-this-thread.ts';
 import { createNodeRuntime } from '../runtime/interface.ts';
-import { ChangeFeeds } from './change-feeds.ts';
+import { ChangeFeeds, feedKey } from './change-feeds.ts';
 import { type StreamReport, unpackMessages } from './change-messages.ts';
+import { withCopyMark } from './change-token.ts';
 import { type ChangeLimits, defaultChangeLimits } from './limits.ts';
 
 /** Consumers of one database that start at any position, read at any speed, and check that they get each transaction once. */
@@ -113,7 +114,7 @@ test('a stream joins others only at a transaction that this node has: another on
   const { feeds, reports } = newFeeds();
   feeds.receive({ open: 1, database: filesOf(database), request: {} });
   await until('the stream is open', () => reports.includes('opened 1'));
-  const key = JSON.stringify([database.directory, undefined, undefined]);
+  const key = feedKey(filesOf(database), {});
   const { txId, term } = database.shownPosition();
   assert.ok(feeds.feedAt(key, { txId, term }));
   assert.equal(feeds.feedAt(key, { txId: txId + 1, term }), undefined);
@@ -173,16 +174,39 @@ test('a stream that starts after a table was dropped continues, although one tha
   await run('CREATE TABLE gone (id INTEGER PRIMARY KEY)');
   // So long that the second stream joins the first one before that has read the new transactions.
   const { feeds, reports } = newFeeds({ pauseMs: 1000 });
-  feeds.receive({ open: 1, database: filesOf(database), request: {} });
+  feeds.receive({ open: 1, database: filesOf(database), request: { ignoreDrops: false } });
   await until('the first stream is open', () => reports.includes('opened 1'));
   await run('DROP TABLE gone');
-  feeds.receive({ open: 2, database: filesOf(database), request: {} });
+  feeds.receive({ open: 2, database: filesOf(database), request: { ignoreDrops: false } });
   await until('the second stream is open', () => reports.includes('opened 2'));
   await run('INSERT INTO t VALUES (7)');
   await until('the second stream has the change', () => reports.includes('2 has rows'));
   assert.ok(reports.includes('failed 1') && !reports.includes('failed 2'), reports.join());
   feeds.receive({ close: 2 });
   await until('the second stream is closed', () => reports.includes('closed 2'));
+});
+
+test('streams at the same position end or continue at a dropped table, each as it has asked', async () => {
+  using folder = new TestFolder();
+  await using database = await openOnThisThread(folder.context('shop'), primarySettings);
+  const run = (...statements: string[]) => database.writer.transact(statements.map((sql) => ({ sql })));
+  await run('CREATE TABLE t (id INTEGER PRIMARY KEY)', 'CREATE TABLE gone (id INTEGER PRIMARY KEY)');
+  const after = encodePosition(database.shownPosition());
+  const copy = withCopyMark(after);
+  const requests = [{ after }, { after: copy }, { after, ignoreDrops: false }, { after: copy, ignoreDrops: true }];
+  const { feeds, reports } = newFeeds();
+  for (const [id, request] of requests.entries()) {
+    feeds.receive({ open: id, database: filesOf(database), request });
+    await until('the stream is open', () => reports.includes(`opened ${id}`));
+  }
+  await run('DROP TABLE gone', 'INSERT INTO t VALUES (7)');
+  const outcomes = () => reports.filter((report) => !report.startsWith('opened'));
+  await until('each stream has ended or has the change', () => outcomes().length === requests.length);
+  assert.deepEqual(outcomes().sort(), ['0 has rows', '3 has rows', 'failed 1', 'failed 2']);
+  for (const id of [0, 3]) {
+    feeds.receive({ close: id });
+    await until('the stream is closed', () => reports.includes(`closed ${id}`));
+  }
 });
 
 function filesOf({ name, directory, sharedPositions: positions }: Database) {

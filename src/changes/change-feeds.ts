@@ -4,7 +4,7 @@ import { encodePosition, type Position } from '../position/interface.ts';
 import type { Runtime } from '../runtime/interface.ts';
 import { ChangeCursor, type CursorOptions } from './change-cursor.ts';
 import { packMessages, type StreamCommand, type StreamReport, type TextMessage } from './change-messages.ts';
-import { decodeToken } from './change-token.ts';
+import { decodeToken, keepsCopy } from './change-token.ts';
 import type { ChangeLimits } from './limits.ts';
 import type { ChangeRequest, DatabaseFiles } from './types.ts';
 
@@ -19,6 +19,11 @@ interface ChangeFeedsOptions {
 
 /** Number of transactions that a feed may lack when streams join it. */
 const nearRecords = 1000;
+
+/** The same for streams that get the same messages at the same position. */
+export function feedKey({ directory }: DatabaseFiles, request: ChangeRequest): string {
+  return JSON.stringify([directory, request.tables, request.where, keepsCopy(request), request.ignoreDrops]);
+}
 
 /** All change streams of a node, for its thread. */
 export class ChangeFeeds {
@@ -47,10 +52,11 @@ export class ChangeFeeds {
     }
   }
 
-  async #open({ open: id, database, request }: Extract<StreamCommand, { open: number }>): Promise<void> {
-    const options = request.ignoreDrops === true ? ['ignoreDrops'] : [];
-    const key = JSON.stringify([database.directory, request.tables, request.where, ...options]);
+  async #open({ open: id, database, request: wanted }: Extract<StreamCommand, { open: number }>): Promise<void> {
     try {
+      // Streams that leave the feed continue with this request and another token.
+      const request = { ...wanted, rows: keepsCopy(wanted) };
+      const key = feedKey(database, request);
       const position = this.#sharedPosition(database, request);
       // Many consumers may start at the same time.
       await this.#opening.get(key);
@@ -188,7 +194,7 @@ interface FeedMember {
 
 interface FeedOptions extends CursorOptions {
   readonly runtime: Runtime;
-  /** The same for streams that get the same messages at the same position. */
+  /** See `feedKey`. */
   readonly key: string;
   readonly owner: FeedOwner;
 }

@@ -1,5 +1,6 @@
 import type { SerializedError } from '../errors/interface.ts';
 import { type RowEvent, rowJson, type StreamedTable } from '../sqlite/interface.ts';
+import { withoutCopyMark } from './change-token.ts';
 import type { ChangeMessage, ChangeRequest, DatabaseFiles } from './types.ts';
 
 /** A message before its text is encoded as UTF-8. */
@@ -71,7 +72,7 @@ export class EventEncoder {
     if (changes !== '') {
       const parts = part === 0 ? '' : `"part":${part + 1},"isLast":true,`;
       const text = `{"token":"${token}",${parts}"changes":[${changes}]}`;
-      yield { kind: 'transaction', txId: record.txId, token, id: this.#unique(token), text };
+      yield { kind: 'transaction', txId: record.txId, token, id: this.#unique(withoutCopyMark(token)), text };
     }
   }
 
@@ -84,7 +85,7 @@ export class EventEncoder {
       return `{"op":"r","before":null,"after":${row},"source":${source},"ts_ms":${nowMs},"transaction":null}`;
     });
     const text = `{"token":"${token}","changes":[${changes.join(',')}]}`;
-    return { kind: 'transaction', txId, token, id: this.#unique(`rows-${token}`), text };
+    return { kind: 'transaction', txId, token, id: this.#unique(`rows-${withoutCopyMark(token)}`), text };
   }
 
   heartbeat(txId: number, token: string): TextMessage {

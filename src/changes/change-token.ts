@@ -1,6 +1,7 @@
 import { QuorateError } from '../errors/interface.ts';
 import { decodePosition, encodePosition, type Position } from '../position/interface.ts';
 import { beforeAllRows, type RowsPosition, restartAdvice } from '../sqlite/interface.ts';
+import type { ChangeRequest } from './types.ts';
 
 /** Where a stream continues. */
 interface StreamPosition {
@@ -9,6 +10,12 @@ interface StreamPosition {
   /** How far existing rows were delivered; undefined for all. */
   readonly rows: RowsPosition | undefined;
 }
+
+/**
+ * The tokens of a consumer that keeps a copy have a zero before their term: `q1-01-5` instead of `q1-1-5`. Every version reads both as the
+ * same position, so they also work with `waitFor`, with earlier clients, and on nodes that are not upgraded yet.
+ */
+const copyMark = /^q1-0(?=[0-9a-z])/;
 
 /** The position of the log, then a dot and how far the rows are, as JSON in base64url: `[table, key or null, tables]`. */
 export function encodeToken({ log, rows }: StreamPosition): string {
@@ -66,6 +73,24 @@ export function withoutRows(token: string, tables: readonly string[] | undefined
   const { log, rows } = decodeToken(token);
   // Its remaining rows are in an order in which these tables may have been passed.
   return encodeToken({ log, rows: { ...beforeAllRows, only: rows === undefined ? tables : undefined } });
+}
+
+/**
+ * Whether a consumer keeps a copy of the rows: it asks for the existing ones, or its token is from a stream that did.
+ * @throws QuorateError INVALID_ARGUMENT for an invalid token
+ */
+export function keepsCopy({ after, rows }: ChangeRequest): boolean {
+  return rows === true || (after !== undefined && (copyMark.test(after) || lacksRows(after)));
+}
+
+/** The token of a consumer that keeps a copy, at the same position. @throws QuorateError INVALID_ARGUMENT for an invalid token */
+export function withCopyMark(token: string): string {
+  return keepsCopy({ after: token }) ? token : token.replace('q1-', 'q1-0');
+}
+
+/** The token as ids of messages have it, which are the same for all consumers. */
+export function withoutCopyMark(token: string): string {
+  return token.replace(copyMark, 'q1-');
 }
 
 function invalidToken(): QuorateError {

@@ -52,7 +52,8 @@ class Copy {
           for (const change of JSON.parse(text).changes as Change[]) {
             this.#apply(change);
           }
-          this.#request = { ...this.#request, after: token };
+          // Only the token says that it keeps a copy.
+          this.#request = { tables: this.#request.tables, after: token };
         }
       } while (!this.#cursor.isAtEnd);
       return true;
@@ -166,7 +167,7 @@ test('a request has the names of today, also if its token is older than a table,
   const run = (...statements: string[]) => database.writer.transact(statements.map((sql) => ({ sql })));
   await run('CREATE TABLE a (id INTEGER PRIMARY KEY, region)', 'CREATE TABLE other (id INTEGER PRIMARY KEY)');
   const token = encodePosition(database.shownPosition());
-  const changes = (request: ChangeRequest) => changesAfter(database, token, request);
+  const changes = (request: ChangeRequest) => changesAfter(database, token, { ...request, ignoreDrops: false });
   await run("INSERT INTO a VALUES (1, 'eu')", 'INSERT INTO other VALUES (1)');
   await run('CREATE TABLE invoice (id INTEGER PRIMARY KEY)', 'INSERT INTO invoice VALUES (1)');
   await run('ALTER TABLE a ADD COLUMN vip DEFAULT 0', "INSERT INTO a VALUES (2, 'eu', 1), (3, 'eu', 0)");
@@ -200,7 +201,7 @@ test('consumers without a copy continue when tables are rebuilt, renamed and dro
     'INSERT INTO a VALUES (1)',
   );
   const token = encodePosition(database.shownPosition());
-  const changes = (request: ChangeRequest) => changesAfter(database, token, { ...request, ignoreDrops: true });
+  const changes = (request: ChangeRequest) => changesAfter(database, token, request);
   await run('CREATE TABLE new_a (id INTEGER PRIMARY KEY, v)', 'INSERT INTO new_a SELECT id, 0 FROM a');
   await run('DROP TABLE a', 'ALTER TABLE new_a RENAME TO a');
   await run('INSERT INTO a VALUES (2, 0)', 'INSERT INTO b VALUES (1)');
@@ -211,4 +212,19 @@ test('consumers without a copy continue when tables are rebuilt, renamed and dro
   assert.deepEqual(await changes({ tables: ['c'] }), ['c 1', 'c 2']);
   await run('DROP TABLE c');
   assert.deepEqual(await changes({ tables: ['b'] }), ['b 1', 'b 2']);
+  assert.deepEqual(await changes({}), ['new_a 1', 'a 2', 'b 1', 'c 2']);
+});
+
+test('the messages of a copy have other tokens than those of other consumers, but the same ids', async () => {
+  using folder = new TestFolder();
+  await using database = await openOnThisThread(folder.context('shop'), primarySettings);
+  await database.writer.transact([{ sql: 'CREATE TABLE a (id INTEGER PRIMARY KEY)' }]);
+  const after = encodePosition(database.shownPosition());
+  await database.writer.transact([{ sql: 'INSERT INTO a VALUES (1)' }]);
+  using plainCursor = newCursor(database, { after });
+  using copyCursor = newCursor(database, { after, rows: true });
+  const [plain] = await plainCursor.next();
+  const [copy] = await copyCursor.next();
+  assert.notEqual(copy?.token, plain?.token);
+  assert.equal(copy?.id, plain?.id);
 });

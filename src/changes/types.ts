@@ -4,8 +4,10 @@ import type { ChangeFilterOptions } from '../sqlite/interface.ts';
 export interface ChangeRequest extends ChangeFilterOptions {
   /** Token of a message: continue after it. Default: from now on. */
   readonly after?: string | undefined;
-  /** Deliver all existing rows first (`op` is `r`), then the changes since. Ignored if `after` is given. */
+  /** Deliver all existing rows first (`op` is `r`), then the changes since. With `after`, it only says that the consumer keeps a copy. */
   readonly rows?: boolean | undefined;
+  /** Continue when a table was dropped, renamed or rebuilt. Default: only if the consumer keeps no copy; see `keepsCopy`. */
+  readonly ignoreDrops?: boolean | undefined;
 }
 
 /** One message of a change stream. `docs/change-streams.md` describes its JSON. */

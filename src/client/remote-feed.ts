@@ -143,7 +143,7 @@ function queryOf(
     tables: tables?.join(','),
     where: typeof where === 'object' ? JSON.stringify(where) : where,
     rows: rows === true ? 'true' : undefined,
-    ignoreDrops: ignoreDrops === true ? 'true' : undefined,
+    ignoreDrops: ignoreDrops?.toString(),
     consumer,
   };
   const given = Object.entries(parameters).filter((entry): entry is [string, string] => entry[1] !== undefined);

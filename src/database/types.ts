@@ -303,7 +303,7 @@ export interface ReplicationSource {
 }
 
 /** A named consumer of change streams, for which log is kept. */
-export interface ConsumerHold extends Omit<ConsumerRow, 'session'> {
+export interface ConsumerHold extends ConsumerRow {
   /** Bytes of all records up to `txId`, in terms of `tipBytes`. */
   readonly bytesBefore: number;
 }

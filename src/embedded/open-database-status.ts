@@ -1,4 +1,5 @@
 import { type Database, encodePosition } from '../database/interface.ts';
+import { consumerStateOf } from '../node/interface.ts';
 import type { AttachedReplica, ReplicatorStatus } from '../replication/interface.ts';
 import type { BackupStatus, OpenDatabaseStatus, ReplicaStatus, ReplicationStatus } from './types.ts';
 
@@ -22,9 +23,13 @@ export function openDatabaseStatus(followers: Followers, database: Database): Op
     logSizeBytes: database.gauges.logBytes,
     replication: replicatorStatus && replicationStatus(replicatorStatus),
     replicas: followers.attachedReplicas.map(replicaStatus),
-    consumers: database.gauges
-      .consumerReports()
-      .map(({ name, behind, behindBytes, lost }) => ({ name, behindTransactions: behind, behindBytes, isLost: lost })),
+    consumers: database.gauges.consumerReports().map(({ name, behind, behindBytes, lost, session }) => ({
+      name,
+      behindTransactions: behind,
+      behindBytes,
+      isLost: lost,
+      failure: consumerStateOf(session)?.failure,
+    })),
     backups: followers.backup
       .status()
       .map(({ target, state, exposureMs, exposureTransactions, lastError, lastTest }) => ({

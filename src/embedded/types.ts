@@ -116,8 +116,10 @@ export interface ConsumerStatus {
   readonly behindTransactions: number;
   /** Their size in the log. */
   readonly behindBytes: number;
-  /** Whether the log no longer has them, so that the consumer must start again with all rows. */
+  /** Whether the log no longer has them, so that the consumer must start again. */
   readonly isLost: boolean;
+  /** Why it cannot continue, for example after a migration. Absent again when one of its streams works. */
+  readonly failure?: { readonly code: string; readonly message: string; readonly hint: string } | undefined;
 }
 
 /** Continuous backup of a database to one place. */

@@ -18,6 +18,7 @@ export { LocalArchive, LocalRestorer } from './backup/local-restorer.ts';
 export { NodeBackups } from './backup/node-backups.ts';
 export { copyRowsBack } from './backup/row-writer.ts';
 export type { ChangeSubscription } from './changes/change-subscriptions.ts';
+export { consumerStateOf } from './changes/consumer-state.ts';
 export { openChanges, storeProcessed } from './changes/open-changes.ts';
 export { addressText, type ConnectionEnds } from './connections.ts';
 export { multiPrimaryRefusal } from './databases/copy-repair.ts';

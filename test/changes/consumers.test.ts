@@ -73,9 +73,47 @@ test('a consumer hears that a table was rebuilt, and continues if it keeps no co
   await assert.rejects(take(db, 1, { tables: ['a'] }), {
     code: 'DIVERGED',
     message: /^consumer mail cannot continue: table a was dropped or rebuilt/,
-    hint: /quorate consumer forget.*ignoreDrops/,
+    hint: /^If it keeps no copy.*ignoreDrops.*quorate consumer forget/,
   });
   assert.deepEqual(await take(db, 1, { tables: ['a'], ignoreDrops: true }), ['c a 3']);
+});
+
+test('a consumer remembers that it keeps a copy, also if it gives the position of a write', async () => {
+  using folder = temporaryFolder();
+  await using quorate = await Quorate.open({ directory: folder.path });
+  const db = await quorate.openOrCreate('shop');
+  await db.exec('CREATE TABLE a (id INTEGER PRIMARY KEY); CREATE TABLE b (id); INSERT INTO a VALUES (1)');
+  assert.deepEqual(await take(db, 1, { rows: true }), ['r a 1']);
+  const { position: after } = await db.run('INSERT INTO a VALUES (2)');
+  await db.run('UPDATE quorate_consumers SET token = ?', [after]);
+  await db.exec('DROP TABLE b; INSERT INTO a VALUES (3)');
+  await assert.rejects(take(db, 1, { after }), { code: 'DIVERGED' });
+  await assert.rejects(take(db, 1, {}), { code: 'DIVERGED' });
+  await until('status says why', async () => {
+    await db.run('INSERT INTO a DEFAULT VALUES');
+    return (await db.status()).open?.consumers[0]?.failure?.code === 'DIVERGED';
+  });
+  assert.deepEqual(await take(db, 1, { ignoreDrops: true }), ['c a 3']);
+  await db.exec('ALTER TABLE a RENAME TO c');
+  await assert.rejects(take(db, 1, {}), { code: 'DIVERGED', message: /renamed to c/ });
+});
+
+test('a consumer of an earlier version continues after a migration, unless it says that it keeps a copy', async () => {
+  using folder = temporaryFolder();
+  await using quorate = await Quorate.open({ directory: folder.path });
+  const db = await quorate.openOrCreate('shop');
+  const { position: after } = await db.exec('CREATE TABLE a (id INTEGER PRIMARY KEY); CREATE TABLE b (id)');
+  await db.run('INSERT INTO a VALUES (1)');
+  assert.deepEqual(await take(db, 1, { after }), ['c a 1']);
+  await db.exec('DROP TABLE b; INSERT INTO a VALUES (2)');
+  // 17e947ba stores only the id of the stream, and e90763ca also what it selects.
+  for (const session of ['0123456789abcdef', '0123456789abcdef{}']) {
+    await db.run('UPDATE quorate_consumers SET token = ?, session = ?', [after, session]);
+    assert.deepEqual(await take(db, 2, {}), ['c a 1', 'c a 2']);
+    await db.run('UPDATE quorate_consumers SET token = ?, session = ?', [after, session]);
+    await assert.rejects(take(db, 2, { rows: true }), { code: 'DIVERGED' });
+    await assert.rejects(take(db, 2, {}), { code: 'DIVERGED' });
+  }
 });
 
 test('a replica streams migrations as its primary does', async () => {
@@ -97,6 +135,6 @@ test('a replica streams migrations as its primary does', async () => {
   await replica.all('SELECT 1', [], { consistency: { position } });
   for (const db of [primary, replica]) {
     const lost = { code: 'DIVERGED', message: /table b was dropped/ };
-    await assert.rejects(take(db, 1, { ...wanted, after: last }), lost);
+    await assert.rejects(take(db, 1, { ...wanted, after: last, ignoreDrops: false }), lost);
   }
 });

@@ -198,23 +198,6 @@ test('a token of a transaction that does not exist is refused with a remedy, ins
   await latest.body?.cancel();
 });
 
-test('`quorate changes` says how to continue after a table was dropped', async () => {
-  const { token } = await (await server.client()).login('admin', adminPassword);
-  const env = { QUORATE_PORT: String(server.port), QUORATE_TOKEN: token };
-  const txId = await server.execute('defaultdb', 'CREATE TABLE dropped (id INTEGER PRIMARY KEY)');
-  await server.execute('defaultdb', 'DROP TABLE dropped', 'INSERT INTO job DEFAULT VALUES');
-  const args = ['changes', 'defaultdb', '--after', `q1-1-${txId.toString(36)}`];
-  const { exitCode, stderr } = await quorate(args, { env });
-  assert.notEqual(exitCode, 0);
-  assert.match(stderr, /table dropped was dropped or rebuilt.*\nhint: .*--rows.* add --ignore-drops/);
-  const command = spawn(process.execPath, [...nodeFlags, program, ...args, '--ignore-drops'], {
-    env: { ...process.env, ...env },
-  });
-  const [printed] = await once(createInterface({ input: command.stdout }), 'line');
-  command.kill('SIGKILL');
-  assert.match(printed, /"table":"job"/);
-});
-
 test('a stream needs permission to read, one of a named consumer to write, and both end with the token', async () => {
   const { users } = await server.client();
   const scope = [{ permission: 'read', database: 'defaultdb' }];

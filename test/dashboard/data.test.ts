@@ -334,6 +334,21 @@ describe('the data in the dashboard', { skip }, () => {
     assert.deepEqual(faults, []);
   });
 
+  test('says why a consumer cannot continue, and what to do', async (t) => {
+    const txId = await server.execute('defaultdb', 'CREATE TABLE dropped (id INTEGER PRIMARY KEY)');
+    await server.execute('defaultdb', 'DROP TABLE dropped');
+    const env = { QUORATE_PORT: String(server.port), QUORATE_TOKEN: await loginToken(server) };
+    const after = `--after=q1-0-${txId.toString(36)}`;
+    await quorate(['changes', 'defaultdb', '--consumer=search', '--no-ignore-drops', after], { env });
+    t.after(() => quorate(['consumer', 'forget', 'defaultdb', 'search'], { env }));
+    const { page } = await browser.logIn(t, server);
+    await page.goto(`${server.httpUrl}/#/streams/defaultdb`);
+    await page
+      .getByRole('row', { name: /^search .* cannot continue: table dropped was dropped.*--ignore-drops/ })
+      .waitFor();
+    await assertAccessible(page);
+  });
+
   test('measures the largest tables, as the command line does', async (t) => {
     const { page } = await browser.logIn(t, server);
     await page.goto(`${server.httpUrl}/#/data/defaultdb`);

@@ -23,8 +23,7 @@ const changeOptions = defineOptions('Changes', {
   ),
   rows: option.boolean({ default: false }, 'All existing rows first, then the changes.'),
   ignoreDrops: option.boolean(
-    { default: false },
-    'Continue when a table was dropped, renamed or rebuilt. For receivers that keep no copy of the rows.',
+    'Continue when a table was dropped, renamed or rebuilt (default: yes, unless the stream began with --rows). With --no-ignore-drops, it always ends.',
   ),
   consumer: option.string(
     { placeholder: 'NAME' },
@@ -65,7 +64,7 @@ export function addChangesCommand(program: Command, context: CommandContext): vo
     // Standard output is for changes.
     const report = (event: StreamEvent) => context.streams.err(json ? `${toJson(event)}\n` : eventText(event));
     const started = () => report({ kind: 'streaming', database: name });
-    const hint = restartHint(name, consumer);
+    const hint = (error: QuorateError) => restartHint(error, name, consumer);
     const source = { changes: (given: ChangeOptions) => announced(database.changes(given), started, hint) };
     const changes = { after, tables: tables?.split(','), where, rows, ignoreDrops, consumer };
     if (sink === undefined) {
@@ -105,15 +104,23 @@ async function databaseIdOf(
   return databases.find((one) => one.database === database)?.databaseId ?? new Uint8Array();
 }
 
-/** What to do if the log no longer has the changes after a position. */
-function restartHint(database: string, consumer: string | undefined): string {
-  return consumer === undefined
-    ? 'Start again with --rows instead of --after.'
-    : `Run quorate consumer forget ${database} ${consumer}, and start again with --rows.`;
+/** What to do if a stream cannot continue. `--rows` comes last: a receiver without a copy would take every old row for news. */
+function restartHint({ details }: QuorateError, database: string, consumer: string | undefined): string {
+  const restart =
+    consumer === undefined
+      ? 'start again without --after'
+      : `run quorate consumer forget ${database} ${consumer}, and start again`;
+  return details?.['table'] === undefined
+    ? `To continue with the changes from now on, ${restart}. If the receiver keeps a copy of the rows, add --rows.`
+    : `If the receiver keeps no copy of the rows, add --ignore-drops. Otherwise ${restart} with --rows.`;
 }
 
 /** Reports that the stream has started. From then on, it has all changes. */
-async function* announced(stream: AsyncIterable<ChangedTransaction>, started: () => void, hint: string) {
+async function* announced(
+  stream: AsyncIterable<ChangedTransaction>,
+  started: () => void,
+  hint: (error: QuorateError) => string,
+) {
   let isStarted = false;
   try {
     for await (const transaction of stream) {
@@ -125,10 +132,7 @@ async function* announced(stream: AsyncIterable<ChangedTransaction>, started: ()
     }
   } catch (error) {
     const isLost = isQuorateError(error) && (error.code === 'CHANGES_EXPIRED' || error.code === 'DIVERGED');
-    // About a table that was dropped or renamed.
-    const more =
-      isLost && error.details?.['table'] !== undefined ? ' If the receiver keeps no copy, add --ignore-drops.' : '';
-    throw isLost ? new QuorateError(error.code, error.message, { hint: `${hint}${more}`, cause: error }) : error;
+    throw isLost ? new QuorateError(error.code, error.message, { hint: hint(error), cause: error }) : error;
   }
 }
 

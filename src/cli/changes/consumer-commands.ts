@@ -2,6 +2,8 @@ import type { Command } from 'commander';
 import { QuorateError } from '../../errors/interface.ts';
 import type { NodeClient } from '../../grpc-client/interface.ts';
 import { bytesText } from '../../node/interface.ts';
+import type { ErrorInfo } from '../../proto/interface.ts';
+import { isoTime } from '../../runtime/interface.ts';
 import { forgetConsumerSql, type Statement } from '../../sqlite/interface.ts';
 import { type CommandContext, onServer } from '../command-context.ts';
 import { sqlCell } from '../terminal/sql-values.ts';
@@ -23,8 +25,9 @@ function addList(group: Command, context: CommandContext): void {
     const errors = new Map(problems?.rows.map(([name, ...error]) => [name, error.join(': ')]));
     const consumers = (status?.storage?.consumers ?? []).map((consumer) => ({
       ...consumer,
-      error: errors.get(consumer.name) ?? '',
+      error: consumer.failure === undefined ? (errors.get(consumer.name) ?? '') : failureText(consumer.failure),
     }));
+    const hints = consumers.map(({ name, failure }) => (failure?.hint ? `hint for ${name}: ${failure.hint}\n` : ''));
     context.print(json, consumers, () =>
       consumers.length === 0
         ? 'no consumers\n'
@@ -37,9 +40,14 @@ function addList(group: Command, context: CommandContext): void {
               lost ? 'TOO SHORT: it has lost changes' : bytesText(behindBytes),
               sqlCell(error),
             ]),
-          ),
+          ) + hints.join(''),
     );
   });
+}
+
+/** In the form of the errors of receivers: since when, and why. */
+function failureText({ atMs, message }: ErrorInfo): string {
+  return `${isoTime(atMs)}: cannot continue: ${message}`;
 }
 
 function addForget(group: Command, context: CommandContext): void {

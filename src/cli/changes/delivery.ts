@@ -7,6 +7,7 @@ import {
   type SqlValue,
   TextBytes,
 } from '../../api/interface.ts';
+import { withoutCopyMark } from '../../changes/interface.ts';
 import { asQuorateError, type SerializedError } from '../../errors/interface.ts';
 import { createBackoff, type Runtime } from '../../runtime/interface.ts';
 import { batched, RawText, valueJson } from '../../sqlite/interface.ts';
@@ -202,7 +203,7 @@ function* messagesOf(consumer: string, { token, changes }: ChangedTransaction): 
   const [first] = changes;
   // Existing rows can have the token of a transaction.
   const rows = first?.op === 'r' ? 'rows-' : '';
-  const id = `${idStart(consumer, first?.source.member)}${rows}${token}`;
+  const id = `${idStart(consumer, first?.source.member)}${rows}${withoutCopyMark(token)}`;
   let part = 0;
   let sent = 0;
   // A transaction is always divided in the same way, so that its parts keep their ids.

@@ -57,8 +57,11 @@ export function storageText({ role, storage, logSizeBytes, tipTxId }: DatabaseSt
 
 /** How far a named consumer of change streams is behind. */
 function consumerText(consumer: ConsumerHold, retentionMaxBytes: number): string {
-  const { name, txId, behind, behindBytes, lost, storedAt } = consumer;
+  const { name, txId, behind, behindBytes, lost, storedAt, failure } = consumer;
+  if (failure !== undefined && !lost) {
+    return `consumer ${name} is at ${txId} and cannot continue: ${failure.message}. ${failure.hint}`;
+  }
   return lost
-    ? `consumer ${name} is at ${txId}: it has lost changes, and must start again with all rows`
+    ? `consumer ${name} is at ${txId}: it has lost changes, and must start again`
     : `consumer ${name} is at ${txId} since ${storedAt}, ${behind} tx behind; ${bytesText(behindBytes)} of the log are kept for it, at most ${bytesText(retentionMaxBytes)}`;
 }

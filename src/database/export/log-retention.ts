@@ -7,7 +7,7 @@ import type { ConsumerHold } from '../types.ts';
 import type { WriterRole } from '../writer/writer-role.ts';
 
 /** How often old segments are looked for, in milliseconds. */
-const intervalMs = 1000;
+export const retentionIntervalMs = 1000;
 
 /** Size of the log after the position of a consumer up to which it is searched for changes, in bytes. */
 const searchedBytes = 16 * 1024;
@@ -85,6 +85,8 @@ export class LogRetention {
   earlierReplicas: readonly RecordReader[] = [];
   #consumers: readonly ConsumerRow[] = [];
   #nextMs = 0;
+  /** The end of the log at the last step. */
+  #seenTxId = 0;
 
   constructor(options: LogRetentionOptions) {
     this.#options = options;
@@ -107,7 +109,8 @@ export class LogRetention {
     if (clock.monotonicMs() < this.#nextMs) {
       return;
     }
-    this.#nextMs = clock.monotonicMs() + intervalMs;
+    this.#nextMs = clock.monotonicMs() + retentionIntervalMs;
+    this.#seenTxId = log.tip.txId;
     try {
       const needs = role.logNeeds(log.databaseId);
       if (needs !== undefined) {
@@ -117,6 +120,11 @@ export class LogRetention {
     } catch (error) {
       logger.warn({ database, error: String(error) }, 'cannot delete old log segments');
     }
+  }
+
+  /** Whether consumers may have changed since the last step. Status must show that soon, also if nothing else is written. */
+  hasOutdatedConsumers(log: TransactionLog): boolean {
+    return this.#consumers.length > 0 && this.#seenTxId !== log.tip.txId;
   }
 
   #noteConsumers(log: TransactionLog, consumers: readonly ConsumerRow[]): void {
@@ -161,7 +169,7 @@ export class LogRetention {
  * How much of the log a consumer needs. Storing its position is a transaction, too: if only such ones follow, the consumer is up to
  * date.
  */
-function holdOf(log: TransactionLog, { session, ...row }: ConsumerRow): ConsumerHold {
+function holdOf(log: TransactionLog, row: ConsumerRow): ConsumerHold {
   const bytesBefore = log.recordBytesAt(row.txId);
   const isNear = row.txId + 1 >= log.firstTxId && log.recordBytes - bytesBefore <= searchedBytes;
   if (row.txId >= log.tip.txId || !isNear) {

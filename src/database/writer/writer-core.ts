@@ -5,7 +5,7 @@ import { type Runtime, Schedule } from '../../runtime/interface.ts';
 import { keepWal, type ProgramFunction, type Statement, type StatementResult } from '../../sqlite/interface.ts';
 import { sqlitePath } from '../database-files.ts';
 import { DiskFloor } from '../disk-floor.ts';
-import { LogRetention } from '../export/log-retention.ts';
+import { LogRetention, retentionIntervalMs } from '../export/log-retention.ts';
 import { promiseTerm, type WriterPosition } from '../leadership/terms.ts';
 import { DirectReplicas } from '../primary/direct-replicas.ts';
 import { PrimaryRole } from '../primary/primary-role.ts';
@@ -338,6 +338,9 @@ export class WriterCore {
     if (log !== undefined && role !== undefined) {
       this.#retention.step(log, role, () => this.#checkpoints.run());
       noteLog(this.#services.positions, log);
+      if (this.#retention.hasOutdatedConsumers(log)) {
+        this.#idle.within(retentionIntervalMs, () => this.#wake(), 'consumers');
+      }
     }
   }
 

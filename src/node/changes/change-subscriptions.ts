@@ -3,8 +3,10 @@ import {
   type ChangeRequest,
   type ChangeStream,
   ChangeStreams,
+  keepsCopy,
   missing,
   positionOf,
+  withCopyMark,
 } from '../../changes/interface.ts';
 import { type Database, encodePosition, type Position } from '../../database/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
@@ -46,10 +48,14 @@ export class ChangeSubscription implements AsyncDisposable {
     }
     const messages = await stream.next().catch((error: unknown) => {
       if (this.#closing === undefined || this.#failure !== undefined) {
+        position?.failed(error);
         throw this.#failure ?? position?.explain(error) ?? error;
       }
       return [];
     });
+    if (messages.length > 0) {
+      position?.succeeded();
+    }
     const last = messages.findLast(({ kind }) => kind === 'transaction');
     if (last !== undefined) {
       position?.received(last.token);
@@ -148,13 +154,16 @@ export class ChangeSubscriptions implements AsyncDisposable {
     const stored = await position?.claim(start, shown.txId, (error) => subscription?.end(error));
     const after = given ?? stored ?? start;
     // A named consumer may have wanted all rows at its first start, and not have processed any.
+    const rows = after === '' || (position?.keepsCopy ?? keepsCopy({ ...request, after }));
     const stream = await this.#streams
-      .open(database, { ...request, after: after || undefined, rows: after === '' })
+      .open(database, { ...request, after: after || undefined, rows })
       .catch(async (error: unknown) => {
+        position?.failed(error);
         await position?.[Symbol.asyncDispose]();
         throw given === undefined && position !== undefined ? position.explain(error) : error;
       });
-    subscription = new ChangeSubscription({ stream, position, start: after, onClose });
+    const token = rows && after !== '' ? withCopyMark(after) : after;
+    subscription = new ChangeSubscription({ stream, position, start: token, onClose });
     return subscription;
   }
 

@@ -1,9 +1,9 @@
-import { isDeepStrictEqual } from 'node:util';
-import { type ChangeRequest, lacksRows, positionOf, withoutRows } from '../../changes/interface.ts';
+import { type ChangeRequest, keepsCopy, lacksRows, positionOf, withoutRows } from '../../changes/interface.ts';
 import type { Writer } from '../../database/interface.ts';
 import { asQuorateError, type ErrorCode, isQuorateError, QuorateError } from '../../errors/interface.ts';
 import { inTime, isoTime, type Runtime, Schedule } from '../../runtime/interface.ts';
 import { consumersTableSql, endedSession, sessionIdLength } from '../../sqlite/interface.ts';
+import { addedTables, type ConsumerState, consumerStateOf } from './consumer-state.ts';
 
 /** Milliseconds between two writes of the position. */
 const storeIntervalMs = 1_000;
@@ -28,7 +28,7 @@ const lostToken = 'q1-0-0';
  * consumer cannot continue, unless it gives its own token. Members of a multi-primary database have ids and tokens of their own.
  */
 const claimSql = `INSERT INTO quorate_consumers (database_id, name, token, tx_id, session, stored_at)
-SELECT :databaseId, :name, ifnull(before.token, :token), ifnull(before.tx_id, :txId), :id || :selection, :at
+SELECT :databaseId, :name, ifnull(before.token, :token), ifnull(before.tx_id, :txId), :id || :state, :at
 FROM (SELECT 1) LEFT JOIN (
   SELECT iif(token = '', '', '${lostToken}') AS token, iif(token = '', tx_id, 0) AS tx_id FROM quorate_consumers
   WHERE name = :name AND NOT EXISTS (SELECT 1 FROM sqlite_schema WHERE name = 'quorate_members')
@@ -38,13 +38,10 @@ ON CONFLICT DO UPDATE SET session = :id || substr(session, ${sessionIdLength + 1
 RETURNING token, session`;
 
 const storeSql = `UPDATE quorate_consumers SET token = ?, tx_id = ?, stored_at = ?
-WHERE database_id = ? AND name = ? AND session = coalesce(?, session)`;
+WHERE database_id = ? AND name = ? AND session LIKE ? || '%'`;
 
-const endSql = `UPDATE quorate_consumers SET session = '${endedSession}' || substr(session, ${sessionIdLength + 1})
-WHERE database_id = ? AND name = ? AND session = ?`;
-
-const selectSql = `UPDATE quorate_consumers SET token = ?, session = ?
-WHERE database_id = ? AND name = ? AND session = ?`;
+const sessionSql = `UPDATE quorate_consumers SET session = ?, token = coalesce(?, token)
+WHERE database_id = ? AND name = ? AND session LIKE ? || '%'`;
 
 export interface ConsumerPositionOptions {
   readonly name: string;
@@ -64,7 +61,8 @@ export interface ConsumerPositionOptions {
 export class ConsumerPosition implements AsyncDisposable {
   readonly #options: ConsumerPositionOptions;
   readonly #id: string;
-  #session = '';
+  #state: ConsumerState = {};
+  #isStateStored = true;
   readonly #schedule: Schedule;
   #onReplaced: (error: QuorateError) => void = () => {};
   #storedTxId = 0;
@@ -94,8 +92,10 @@ export class ConsumerPosition implements AsyncDisposable {
     this.#onReplaced = onReplaced;
     const { name, databaseId, runtime, request = {} } = this.#options;
     const at = isoTime(runtime.clock.nowMs());
-    const selection = encodeSelection(request);
-    const claim = { sql: claimSql, parameters: { databaseId, name, token, txId, id: this.#id, selection, at } };
+    const asksForRows = keepsCopy({ rows: request.rows, after: request.after || undefined });
+    this.#state = { tables: request.tables, where: request.where, keepsCopy: asksForRows || undefined };
+    const state = JSON.stringify(this.#state);
+    const claim = { sql: claimSql, parameters: { databaseId, name, token, txId, id: this.#id, state, at } };
     const results = await this.#transact([claim]).catch((error: unknown) => {
       if (!isQuorateError(error) || error.code !== 'SQL_ERROR') {
         throw error;
@@ -103,28 +103,34 @@ export class ConsumerPosition implements AsyncDisposable {
       return this.#transact([{ sql: consumersTableSql }, claim]);
     });
     const [last, session] = results.at(-1)?.rows[0] ?? [];
-    this.#session = String(session);
     this.#isLost = last === lostToken;
-    const stored = await this.#select(String(last), selection);
+    const stored = await this.#select(String(last), consumerStateOf(String(session)));
     this.#storedTxId = stored === '' ? txId : positionOf(stored).txId;
     this.#lacksRows = stored === '' || lacksRows(stored);
     return stored;
   }
 
   /** Stores what the consumer selects now. Returns its token, after which it also gets the existing rows of tables that are new to it. */
-  async #select(token: string, selection: string): Promise<string> {
-    const { name, databaseId, request } = this.#options;
-    const before = this.#session.slice(sessionIdLength);
-    if (request === undefined || before === selection) {
+  async #select(token: string, before: ConsumerState | undefined): Promise<string> {
+    const { request } = this.#options;
+    if (request === undefined) {
       return token;
     }
-    const continues = before === '' || token === '' || this.#isLost || request.rows !== true || Boolean(request.after);
-    const added = continues ? [] : addedTables(before, request);
+    const hadCopy = before?.keepsCopy ?? (token === '' || keepsCopy({ after: token }));
+    this.#state = { ...this.#state, keepsCopy: hadCopy || this.#state.keepsCopy, failure: before?.failure };
+    if (JSON.stringify(before) === JSON.stringify(this.#state)) {
+      return token;
+    }
+    const continues = token === '' || this.#isLost || request.rows !== true || Boolean(request.after);
+    const added = continues || before === undefined ? [] : addedTables(before, request);
     const next = added?.length === 0 ? token : withoutRows(token, added);
-    const session = `${this.#id}${selection}`;
-    await this.#transact([{ sql: selectSql, parameters: [next, session, databaseId, name, this.#session] }]);
-    this.#session = session;
+    await this.#storeSession(this.#id, next);
     return next;
+  }
+
+  /** Whether this or an earlier stream of the consumer has asked for the existing rows. */
+  get keepsCopy(): boolean {
+    return this.#state.keepsCopy === true;
   }
 
   /** The error for a consumer whose stored position cannot be continued, which must not go unnoticed. */
@@ -133,14 +139,42 @@ export class ConsumerPosition implements AsyncDisposable {
       return error;
     }
     const { name } = this.#options;
-    const more =
-      error.details?.['table'] === undefined ? '' : ' If it keeps no copy of them, continue with ignoreDrops.';
-    const undone = 'the database was restored or copied, and may lack changes that the consumer has processed';
-    return new QuorateError(error.code, `consumer ${name} cannot continue: ${this.#isLost ? undone : error.message}`, {
+    return new QuorateError(error.code, `consumer ${name} cannot continue: ${this.#reasonOf(error)}`, {
       cause: error,
-      hint: `Delete its row in quorate_consumers (quorate consumer forget), and start it again with all rows (rows: true).${more}`,
+      hint: restartHint(error),
       details: error.details,
     });
+  }
+
+  #reasonOf({ message }: QuorateError): string {
+    return this.#isLost
+      ? 'the database was restored or copied, and may lack changes that the consumer has processed'
+      : message;
+  }
+
+  /** Notes the error of the stream. If the next stream would get it, too, it is stored at the end of this one, so that status shows it. */
+  failed(error: unknown): void {
+    if (!isQuorateError(error) || !(lostCodes.has(error.code) || error.code === 'INVALID_ARGUMENT')) {
+      return;
+    }
+    // Another node may have a longer log. The position itself shows if that of the primary is too short.
+    if (error.details?.['oldest'] !== undefined) {
+      return;
+    }
+    const message = this.#reasonOf(error);
+    const hint = lostCodes.has(error.code) ? restartHint(error) : (error.hint ?? '');
+    const before = this.#state.failure;
+    const atMs = before?.message === message ? before.atMs : Math.floor(this.#options.runtime.clock.nowMs());
+    this.#state = { ...this.#state, failure: { code: error.code, message, hint, atMs } };
+  }
+
+  /** Call this when the stream has read the log. A start alone proves nothing: a service manager repeats it after each failure. */
+  succeeded(): void {
+    if (this.#state.failure !== undefined) {
+      this.#state = { ...this.#state, failure: undefined };
+      this.#isStateStored = false;
+      this.#schedule.within(storeIntervalMs, () => void this.#store());
+    }
   }
 
   /** Call this for each message with changes. */
@@ -166,16 +200,14 @@ export class ConsumerPosition implements AsyncDisposable {
   async #storeNext(): Promise<void> {
     const { name, runtime } = this.#options;
     const next = this.#next;
-    if (next === undefined) {
-      return;
-    }
     this.#next = undefined;
     try {
-      const isStored = await this.store(next, this.#session);
-      this.#storedTxId = positionOf(next).txId;
-      this.#lacksRows = lacksRows(next);
-      if (!isStored) {
-        this.#onReplaced(replaced(this.#options));
+      if (next !== undefined) {
+        await this.#storeOwn(next);
+      }
+      if (!this.#isStateStored) {
+        await this.#storeSession(this.#id);
+        this.#isStateStored = true;
       }
     } catch (error) {
       // Without a primary, for example. The consumer can continue: at worst, it gets some changes again.
@@ -186,17 +218,38 @@ export class ConsumerPosition implements AsyncDisposable {
     }
   }
 
+  /** Stores a position, unless another stream has replaced this one. */
+  async #storeOwn(token: string): Promise<void> {
+    const isStored = await this.store(token, this.#id);
+    this.#storedTxId = positionOf(token).txId;
+    this.#lacksRows = lacksRows(token);
+    if (!isStored) {
+      this.#onReplaced(replaced(this.#options));
+    }
+  }
+
   /**
    * Stores a position now.
-   * @param session the stream that must still be the last one of the consumer; default: any
+   * @param streamId the stream that must still be the last one of the consumer; default: any
    * @returns false if there is no such consumer
    */
-  async store(token: string, session?: string): Promise<boolean> {
+  async store(token: string, streamId = ''): Promise<boolean> {
     const { name, databaseId, runtime } = this.#options;
     const at = isoTime(runtime.clock.nowMs());
-    const parameters = [token, positionOf(token).txId, at, databaseId, name, session ?? null];
+    const parameters = [token, positionOf(token).txId, at, databaseId, name, streamId];
     const [result] = await this.#transact([{ sql: storeSql, parameters }]);
     return result?.changes === 1;
+  }
+
+  /**
+   * Stores the state of the consumer, unless another stream has replaced this one.
+   * @param streamId that of this stream, or `endedSession` for others that wait for its end
+   * @param token default: the stored one stays
+   */
+  async #storeSession(streamId: string, token?: string): Promise<void> {
+    const { name, databaseId } = this.#options;
+    const session = `${streamId}${JSON.stringify(this.#state)}`;
+    await this.#transact([{ sql: sessionSql, parameters: [session, token ?? null, databaseId, name, this.#id] }]);
   }
 
   async #transact(statements: Parameters<Writer['transact']>[0]) {
@@ -204,17 +257,11 @@ export class ConsumerPosition implements AsyncDisposable {
     return (await writer().transact(statements, { user })).results;
   }
 
-  /** Says that the consumer has no stream, for others that wait for it. */
-  async #end(): Promise<void> {
-    const { name, databaseId } = this.#options;
-    await this.#transact([{ sql: endSql, parameters: [databaseId, name, this.#session] }]);
-  }
-
   /** Stores the last position. Without a primary, the consumer gets some changes again later. */
   async [Symbol.asyncDispose](): Promise<void> {
     this.#schedule[Symbol.dispose]();
     const late = () => new QuorateError('WAIT_TIMEOUT', 'the position of a consumer could not be stored in time');
-    const ended = this.#store().then(() => this.#end());
+    const ended = this.#store().then(() => this.#storeSession(endedSession));
     await inTime(this.#options.runtime.timers, closeWaitMs, ended, late).catch(() => {});
   }
 }
@@ -226,25 +273,10 @@ function replaced({ name, databaseId }: ConsumerPositionOptions): QuorateError {
   });
 }
 
-/** What a consumer selects, as it is stored with its position. */
-function encodeSelection({ tables, where }: ChangeRequest): string {
-  return JSON.stringify({ tables, where });
-}
-
-/**
- * The tables whose existing rows a consumer may lack because it selects more than before; undefined for all.
- * @param before from `encodeSelection`
- */
-function addedTables(before: string, now: ChangeRequest): readonly string[] | undefined {
-  const old = JSON.parse(before) as ChangeRequest;
-  if (now.tables === undefined) {
-    return old.tables === undefined && isDeepStrictEqual(old.where, now.where) ? [] : undefined;
-  }
-  return now.tables.filter(
-    (name) => old.tables?.includes(name) === false || conditionOf(old, name) !== conditionOf(now, name),
-  );
-}
-
-function conditionOf({ where }: ChangeRequest, table: string): string | undefined {
-  return typeof where === 'object' ? where[table] : where;
+/** Starting with all rows comes last: a consumer without a copy would take every old row for news. */
+function restartHint({ details }: QuorateError): string {
+  const restart = 'delete its row in quorate_consumers (quorate consumer forget), and start it again';
+  return details?.['table'] === undefined
+    ? `To continue with the changes from now on, ${restart}. If it keeps a copy of the rows, add rows: true (--rows).`
+    : `If it keeps no copy of the rows, start it with ignoreDrops: true (--ignore-drops). Otherwise ${restart} with rows: true (--rows).`;
 }

@@ -18,6 +18,7 @@ import type {
 } from '../../proto/interface.ts';
 import { connectedReplicas, type ReplicatorStatus } from '../../replication/interface.ts';
 import { missingUpgrade } from '../../sqlite/interface.ts';
+import { consumerStateOf } from '../changes/consumer-state.ts';
 import { type NodeAddress, replicaQuorum, resolveUpstream, wireAcks } from '../following/follow-settings.ts';
 import { withoutFolder } from '../node-directory.ts';
 import type { NodeOptions } from '../node-options.ts';
@@ -193,7 +194,10 @@ function storageStatus(managed: ManagedDatabase, limits: DatabaseLimits): Storag
       ...hold,
       seenAtMs: Math.floor(hold.seenAtMs),
     })),
-    consumers: [...consumers],
+    consumers: consumers.map(({ session, ...consumer }) => ({
+      ...consumer,
+      failure: consumerStateOf(session)?.failure,
+    })),
   };
 }
 

@@ -87,10 +87,19 @@ function breakageOf(status: DatabaseStatus, group: Group | undefined): Trouble |
         : `Start the missing nodes. To see what the others wait for: quorate explain failover ${database}`;
     return { text: `NO WRITES: ${problem}`, hint };
   }
+  return consumerBreakageOf(status);
+}
+
+function consumerBreakageOf(status: DatabaseStatus): Trouble | undefined {
+  const command = `quorate consumer list ${status.database}`;
   const lost = consumersOf(status).filter((consumer) => consumer.lost);
-  return lost.length === 0
+  if (lost.length > 0) {
+    return { text: `LOST CHANGES: ${namesOf(lost)} must start again`, hint: `See them: ${command}` };
+  }
+  const failed = consumersOf(status).filter(({ failure }) => failure !== undefined);
+  return failed.length === 0
     ? undefined
-    : { text: `LOST CHANGES: ${namesOf(lost)} must start again`, hint: `See them: quorate consumer list ${database}` };
+    : { text: `STREAM ENDED: ${namesOf(failed)} cannot continue`, hint: `See why, and what to do: ${command}` };
 }
 
 /** Share of the largest log from which on consumers are reported that are behind by it. */

@@ -14,6 +14,13 @@ test('a request for changes with an unknown parameter or value is refused, inste
   }
 });
 
+test('ignoreDrops=false differs from no value, which leaves the decision to the token', () => {
+  const values = ['', '?ignoreDrops=true', '?ignoreDrops=false'].map(
+    (query) => parse(`/v1/changes/shop${query}`).ignoreDrops,
+  );
+  assert.deepEqual(values, [undefined, true, false]);
+});
+
 test('an empty or repeated parameter is refused, instead of streaming more than was wanted', () => {
   for (const query of ['where=', 'where=+', 'tables=', 'consumer=', 'rows=', 'format=', 'where=a&where=b']) {
     assert.throws(() => parse(`/v1/changes/shop?${query}`), { code: 'INVALID_ARGUMENT' }, query);

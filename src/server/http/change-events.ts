@@ -118,14 +118,14 @@ export function changeQuery({ url, headers }: IncomingMessage): ChangeQuery {
     if (value !== undefined && value !== 'true' && value !== 'false') {
       throw invalid(`invalid value for ${name}: ${value}`, `Use ${name}=true to ${meaning}.`);
     }
-    return value === 'true';
+    return value === undefined ? undefined : value === 'true';
   };
   const request = {
     // Browsers send it when they reconnect.
     after: headers['last-event-id']?.toString() || get('after'),
     tables: get('tables')?.split(','),
     where: conditions(get('where')),
-    rows: flag('rows', 'get all existing rows first'),
+    rows: flag('rows', 'get all existing rows first') ?? false,
     ignoreDrops: flag('ignoreDrops', 'continue when a table was dropped, renamed or rebuilt'),
     consumer: get('consumer'),
   };

@@ -591,6 +591,8 @@ export interface ConsumerHold {
   lost: boolean;
   /** When it stored its position, in ISO 8601. */
   storedAt: string;
+  /** Why it cannot continue, for example after a migration. Absent again when one of its streams works. */
+  failure?: ErrorInfo | undefined;
 }
 
 /** A replica for which the log is kept, connected or not. */
@@ -5572,7 +5574,7 @@ export const StorageStatus: MessageFns<StorageStatus> = {
 };
 
 function createBaseConsumerHold(): ConsumerHold {
-  return { name: "", txId: 0, behind: 0, behindBytes: 0, lost: false, storedAt: "" };
+  return { name: "", txId: 0, behind: 0, behindBytes: 0, lost: false, storedAt: "", failure: undefined };
 }
 
 export const ConsumerHold: MessageFns<ConsumerHold> = {
@@ -5594,6 +5596,9 @@ export const ConsumerHold: MessageFns<ConsumerHold> = {
     }
     if (message.storedAt !== "") {
       writer.uint32(50).string(message.storedAt);
+    }
+    if (message.failure !== undefined) {
+      ErrorInfo.encode(message.failure, writer.uint32(58).fork()).join();
     }
     return writer;
   },
@@ -5659,6 +5664,14 @@ export const ConsumerHold: MessageFns<ConsumerHold> = {
             message.storedAt = reader.string();
             continue;
           }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.failure = ErrorInfo.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5691,6 +5704,7 @@ export const ConsumerHold: MessageFns<ConsumerHold> = {
         : isSet(object.stored_at)
         ? globalThis.String(object.stored_at)
         : "",
+      failure: isSet(object.failure) ? ErrorInfo.fromJSON(object.failure) : undefined,
     };
   },
 };
