@@ -6,22 +6,23 @@ import { Primary } from './nodes/primary.ts';
 import { microsecondsEach, processorSeconds } from './nodes/process-memory.ts';
 import { Replica } from './nodes/replica.ts';
 
-/** Transactions that the replica finds when it connects. */
-const backlog = 200_000;
+/** Transactions that the replica finds when it connects, for each second of `--seconds`. */
+const backlogPerSecond = 200_000;
 const writers = 64;
 
 /** Each round has a new primary, whose backlog a new replica replays, so that all rounds do the same work. */
-async function run({ rounds, directory, report }: BenchmarkOptions): Promise<void> {
+async function run({ rounds, seconds, directory, report }: BenchmarkOptions): Promise<void> {
+  const backlog = Math.ceil(backlogPerSecond * seconds);
   const writeRates: number[] = [];
   const applyRates: number[] = [];
   const processorTimes = { write: [] as number[], replay: [] as number[] };
   for (let round = 1; round <= rounds; round += 1) {
     await using primary = await Primary.start(`${directory}/primary-${round}`);
     const beforeWrites = processorSeconds(process.pid);
-    const writeRate = await backlogRate(primary);
+    const writeRate = await backlogRate(primary, backlog);
     processorTimes.write.push(microsecondsEach(beforeWrites, backlog));
     const beforeReplay = processorSeconds(process.pid);
-    const applyRate = await replayRate(primary, `${directory}/replica-${round}`);
+    const applyRate = await replayRate(primary, `${directory}/replica-${round}`, backlog);
     processorTimes.replay.push(microsecondsEach(beforeReplay, backlog));
     writeRates.push(writeRate);
     applyRates.push(applyRate);
@@ -38,7 +39,7 @@ async function run({ rounds, directory, report }: BenchmarkOptions): Promise<voi
   report.processorTime('replay', processorTimes.replay);
 }
 
-async function backlogRate(primary: Primary): Promise<number> {
+async function backlogRate(primary: Primary, backlog: number): Promise<number> {
   await primary.recreateTable();
   const start = performance.now();
   let next = 0;
@@ -53,13 +54,13 @@ async function backlogRate(primary: Primary): Promise<number> {
 }
 
 /** From the moment the replica begins to connect until it shows all transactions. */
-async function replayRate(primary: Primary, directory: string): Promise<number> {
+async function replayRate(primary: Primary, directory: string, backlog: number): Promise<number> {
   await using replica = await Replica.start(directory, primary.port);
   return backlog / (await replica.waitFor(primary.database.position()));
 }
 
 export const benchmark: Benchmark = {
-  question: `How fast does a new replica replay ${backlog} transactions, against the rate they were written at?`,
+  question: 'How fast does a new replica replay a backlog of transactions, against the rate they were written at?',
   rounds: 5,
   seconds: 1,
   run,

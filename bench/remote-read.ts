@@ -4,7 +4,7 @@ import { connect } from '../src/client/interface.ts';
 import type { BenchmarkOptions } from './measuring/benchmark.ts';
 import { closedLoopRate } from './measuring/closed-loop.ts';
 import { medianRatio } from './measuring/median.ts';
-import { type Contestant, runRounds, valuesOf } from './measuring/rounds.ts';
+import { type Contestant, runRounds, settlingSeconds, valuesOf } from './measuring/rounds.ts';
 import { insertItem, itemTableStatements, itemValues, scatter, selectItem } from './nodes/item-table.ts';
 import { adminPassword, BenchServer } from './nodes/server.ts';
 import { freePorts } from './peers/peer.ts';
@@ -43,7 +43,7 @@ export async function measureRemoteReads(
   const query = { name: 'item', text: selectItem.replace('?', '$1') };
   const theirs: ReadOne = async (id) =>
     Number((await pool.query<{ n: string }>({ ...query, values: [id] })).rows[0]?.n);
-  await contestant('warm-up', Math.max(...loads), ours).measure(warmUpSeconds);
+  await contestant('warm-up', Math.max(...loads), ours).measure(settlingSeconds(warmUpSeconds, seconds));
   const contestants = loads.flatMap((inFlight) => [
     contestant(`quorate/client, ${inFlight} in flight`, inFlight, ours),
     contestant(`pg, ${inFlight} in flight`, inFlight, theirs),

@@ -3,7 +3,7 @@ import type { DatabaseStatus } from '../src/proto/interface.ts';
 import type { Benchmark, BenchmarkOptions } from './measuring/benchmark.ts';
 import { closedLoop, closedLoopRate } from './measuring/closed-loop.ts';
 import { median, medianRatio, percentile } from './measuring/median.ts';
-import { type Contestant, runRounds, valuesOf } from './measuring/rounds.ts';
+import { type Contestant, runRounds, settlingSeconds, valuesOf } from './measuring/rounds.ts';
 import { insertItem, itemTableStatements, itemValues, scatter } from './nodes/item-table.ts';
 import { measureMemory, processorSeconds } from './nodes/process-memory.ts';
 import { adminPassword, BenchServer } from './nodes/server.ts';
@@ -26,7 +26,7 @@ const wokenDatabases = 200;
 const minOpen = 10;
 
 /** How long the servers may finish what follows the closing of databases, such as freeing memory. */
-const settleMs = 30_000;
+const settleSeconds = 30;
 
 /** The status of thousands of databases takes a while. */
 const pollMs = 2_000;
@@ -111,7 +111,7 @@ function isCurrent({ state, replicator }: DatabaseStatus): boolean {
 }
 
 async function measureRest(servers: readonly BenchServer[], { seconds, report }: BenchmarkOptions): Promise<void> {
-  await new Promise((resolve) => setTimeout(resolve, settleMs));
+  await new Promise((resolve) => setTimeout(resolve, settlingSeconds(settleSeconds, seconds) * 1000));
   const used = () => servers.map(({ pid }) => processorSeconds(pid));
   const before = used();
   await new Promise((resolve) => setTimeout(resolve, seconds * 1000));

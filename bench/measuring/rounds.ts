@@ -16,7 +16,7 @@ export interface RoundOptions {
   readonly seconds: number;
   readonly unit: string;
   readonly report: Report;
-  /** How long each contestant runs before the first round, so that code is compiled and files are in memory. Default 1. */
+  /** How long each contestant runs before the first round, so that code is compiled and files are in memory. Default 1; see `settlingSeconds`. */
   readonly warmUpSeconds?: number;
 }
 
@@ -32,7 +32,7 @@ export async function runRounds(contestants: readonly Contestant[], options: Rou
   const results = new Map<string, number[]>(contestants.map(({ name }) => [name, []]));
   const processorTimes = new Map<string, number[]>(contestants.map(({ name }) => [name, []]));
   for (const contestant of contestants) {
-    await contestant.measure(warmUpSeconds);
+    await contestant.measure(settlingSeconds(warmUpSeconds, seconds));
   }
   for (let round = 1; round <= options.rounds; round += 1) {
     for (const { name, measure } of contestants) {
@@ -51,6 +51,11 @@ export async function runRounds(contestants: readonly Contestant[], options: Rou
     report.processorTime(name, used);
   }
   return results;
+}
+
+/** How long to warm up or wait before a measurement. A very short one only shows that the benchmark works, so it waits less. */
+export function settlingSeconds(wanted: number, measuredSeconds: number): number {
+  return Math.min(wanted, 5 * measuredSeconds);
 }
 
 function describeRound(results: Results, index: number, unit: string): string {

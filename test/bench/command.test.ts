@@ -79,6 +79,31 @@ test('the benchmark of clusters measures nodes at rest, under load and after a k
   assert.match(stdout, /^failover-all: [\d.]+ s, [1-9]\d* elections/m);
 });
 
+/** The tests above run these. */
+const testedAbove = ['lag', 'memory', 'snapshot', 'multi', 'cluster'];
+
+/** The names in the help, so that a new benchmark is tested, too. */
+function benchmarkNames(): string[] {
+  const [, names] = /^NAME is one of: (.+)$/m.exec(runBench(['--help'], os.tmpdir()).stderr) ?? [];
+  assert.ok(names !== undefined, 'the help lists the benchmarks');
+  return names.split(', ');
+}
+
+for (const name of benchmarkNames().filter((one) => !testedAbove.includes(one))) {
+  test(`the benchmark ${name} has figures at its smallest size`, (t) => {
+    const temporary = mkdtempSync(path.join(os.tmpdir(), 'quorate-bench-test-'));
+    t.after(() => rmSync(temporary, { recursive: true }));
+    // PostgreSQL runs as another user.
+    chmodSync(temporary, 0o755);
+    const sizes = ['--rounds=1', '--seconds=0.04', '--megabytes=1', '--databases=16'];
+    const { stdout, stderr, status } = runBench([name, ...sizes], temporary);
+    assert.equal(status, 0, stderr);
+    rmSync(path.join(root, /written to (.*)/.exec(stdout)?.[1] ?? ''));
+    assert.match(stdout, new RegExp(`^figure ${name}\\.\\S+ \\d`, 'm'));
+    assert.doesNotMatch(stdout, /^figure \S+ NaN$/m);
+  });
+}
+
 test('an unknown benchmark is refused with the names of those there are', () => {
   const { status, stderr } = runBench(['speed'], os.tmpdir());
   assert.equal(status, 2);
