@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { cpSync, rmSync } from 'node:fs';
 import path from 'node:path';
 import { type TestContext, test } from 'node:test';
+import { pathToFileURL } from 'node:url';
 import { quorate } from '../command-line.ts';
 import { linkTo } from '../faults/tcp-proxy.ts';
 import { loginToken } from '../hrana-server.ts';
@@ -102,6 +103,29 @@ test('a member that was put back from a copy keeps its new writes, and the remed
   // This row has the same key as A.
   await add(restored, 'B1');
   await shows(hub, 'A,B1,B2,B3,first');
+});
+
+test('a member that was restored from a backup keeps its new writes, also if rows of the hub have their keys', async (t) => {
+  const { fixture, start, hub, member } = await startBoth(t, joining);
+  await member.stop();
+  const backups = pathToFileURL(path.join(fixture.root, 'backups')).href;
+  const restored = await start('berlin', `--backup-to=${backups}`, '--backup-interval=20ms');
+  await add(hub, 'H1');
+  await shows(restored, 'H1,first');
+  await command(restored, 'backup', 'status', 'shop', '--wait');
+  const { appliedTxId } = await restored.database('shop');
+  await add(restored, 'A');
+  await shows(hub, 'A,H1,first');
+  await command(restored, 'backup', 'status', 'shop', '--wait');
+  await command(restored, 'restore', 'shop', '--as', 'shop', '--yes', `--to-tx=${appliedTxId}`);
+  await shows(restored, 'A,H1,first');
+  await add(restored, 'B');
+  const [[key] = []] = await restored.query('shop', "SELECT id FROM item WHERE name = 'B'");
+  await hub.execute('shop', `INSERT INTO item VALUES (${key}, 'same key')`, "INSERT INTO item VALUES (7, 'H2')");
+  await shows(restored, 'A,B,H1,H2,first');
+  const { multi } = await restored.until('shop', (status) => status.multi?.state === 'refused');
+  assert.match(multi?.lastError?.hint ?? '', /restored from a backup/);
+  assert.equal(await names(hub), 'A,H1,H2,first,same key');
 });
 
 for (const [kind, join] of [
