@@ -10,8 +10,8 @@ import {
   afterTransaction,
   checkTaken,
   joinedMember,
+  knownBy,
   type MemberState,
-  seenBy,
   show,
   type Transaction,
 } from './member-model.ts';
@@ -143,7 +143,7 @@ class HistoryRun {
     });
     assert.deepEqual(contents[0], known, `a node has changed on its own: ${node}`);
     const writes = effectsOf(schema, statements, contents).map((effect) => {
-      return { ...effect, node, time, seen: member === undefined ? this.#hub.version : seenBy(member, effect) };
+      return { ...effect, node, time, ...knownBy(member ?? joinedMember(this.#hub), effect) };
     });
     const content = contents.at(-1) as Content;
     if (member === undefined) {

@@ -45,7 +45,7 @@ export class HubModel {
   /** Notes a transaction of a client of the hub. */
   noteWrites(writes: readonly Write[], content: Content): void {
     this.#advance(writes, content);
-    for (const write of writes) {
+    for (const write of writes.filter(({ isIdle }) => !isIdle)) {
       const { kind, before, after } = write;
       if (after !== undefined) {
         const old = before === undefined ? nobody : this.authorsOf(before.name);
@@ -100,8 +100,8 @@ export class HubModel {
       const isUnclear = kept.length + added.length > 1 && merge.isValueLogged(name, column, value);
       columns.set(column, isUnclear ? [] : [...kept, ...added]);
     }
-    const created =
-      own && merge.writesOf(name).findLast(({ kind, after }) => kind !== 'update' && after?.name === name);
+    const creates = ({ kind, after, isIdle }: Write): boolean => kind !== 'update' && after?.name === name && !isIdle;
+    const created = own && merge.writesOf(name).findLast(creates);
     return { row: isLogged ? [] : [...known.row, ...(created ? [created] : [])], columns };
   }
 

@@ -100,6 +100,8 @@ export class LocalCluster implements Cluster, Disposable {
     const member = this.#node(name);
     member.delayMs = isSlow ? slowLineMs : 0;
     this.#nowMs += stepMs + member.delayMs;
+    // As a server does, the member first compares its log with what the hub has merged.
+    hub.merge(member);
     for (const record of member.records(member.mergedBy(hub) + 1)) {
       if (record.txId <= throughTxId && hasLocalChanges(record.operations)) {
         hub.merge(member, record);

@@ -19,15 +19,19 @@ export interface MemberState {
   /** For rows that it has written, the version that it had taken before: it keeps its own content until the hub has merged that. */
   readonly held: ReadonlyMap<RowName, number>;
   readonly pending: readonly Transaction[];
+  /** Rows that it has taken from the hub although it had pending writes of them. */
+  readonly reverted: ReadonlySet<RowName>;
 }
 
 export function joinedMember({ schema, content, version }: HubModel): MemberState {
-  return { schema, content, taken: version, held: new Map(), pending: [] };
+  return { schema, content, taken: version, held: new Map(), pending: [], reverted: new Set() };
 }
 
-/** The version of the hub from which a member has the rows of an effect. */
-export function seenBy({ taken, held }: MemberState, effect: RowEffect): number {
-  return Math.min(...namesOf(effect).map((name) => held.get(name) ?? taken));
+/** What a member knew about the rows of an effect. */
+export function knownBy({ taken, held, reverted }: MemberState, effect: RowEffect): Pick<Write, 'seen' | 'isBlind'> {
+  const names = namesOf(effect);
+  const seen = Math.min(...names.map((name) => held.get(name) ?? taken));
+  return { seen, isBlind: names.some((name) => reverted.has(name)) };
 }
 
 export function afterTransaction(state: MemberState, transaction: Transaction, content: Content): MemberState {
@@ -39,7 +43,10 @@ export function afterTaking(state: MemberState, hub: HubModel, content: Content)
   const pending = state.pending.flatMap(({ writes }) => writes.flatMap(namesOf));
   const outdated = [...content.keys(), ...hub.content.keys()].filter((name) => !isAlike(name, content, hub.content));
   const held = new Map([...pending, ...outdated].map((name) => [name, state.held.get(name) ?? state.taken]));
-  return { ...state, schema: hub.schema, content, taken: hub.version, held };
+  const reverted = new Set(
+    pending.filter((name) => state.reverted.has(name) || !isAlike(name, content, state.content)),
+  );
+  return { ...state, schema: hub.schema, content, taken: hub.version, held, reverted };
 }
 
 /**

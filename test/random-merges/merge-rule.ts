@@ -76,7 +76,7 @@ class MergeRule {
     const { name, values } = row;
     const authors = this.#hub.authorsOf(name);
     if (merge.rowsAfter(name).length === 0) {
-      const deletion = merge.writesOf(name).findLast(({ kind }) => kind === 'delete');
+      const deletion = merge.writesOf(name).findLast(({ kind, isIdle }) => kind === 'delete' && !isIdle);
       assert.ok(deletion !== undefined || this.#isCascaded(name), `a row vanishes that nobody deleted: ${name}`);
       for (const write of authors.row) {
         const isReplaced = deletion !== undefined && deletion.time > write.time;
@@ -195,7 +195,8 @@ class MergeRule {
     const arrived = this.#hub.writesSince(seen, names);
     const rules = [...this.#conflictsSince(seen, names), ...merge.conflictsOf(name).map((other) => other.rule)];
     const wasRefused = rules.some((other) => other !== 'later' && other !== 'deleted');
-    const isChanged = wasRefused || arrived.some(({ node }) => node !== merge.observed.member);
+    const isBlind = merge.writesOf(name).some((write) => write.isBlind);
+    const isChanged = wasRefused || isBlind || arrived.some(({ node }) => node !== merge.observed.member);
     const isRemoved = [...arrived, ...merge.writesOf(name)].some(({ kind }) => kind === 'delete' || kind === 'move');
     return isChanged && (rule === 'later' || (rule === 'deleted' && (isRemoved || wasRefused)));
   }
@@ -211,7 +212,9 @@ class MergeRule {
       );
     };
     if (Object.keys(lost).length === 0) {
-      return merge.writesOf(name).some((write) => write.kind === 'delete' && isOutdated(write, ''));
+      return merge
+        .writesOf(name)
+        .some((write) => (write.kind === 'delete' || write.kind === 'move') && isOutdated(write, ''));
     }
     const { isGone = true, columns = [] } = merge.outcomes.get(name) ?? {};
     return [...(isGone || !merge.observed.after.has(name) ? [] : columns)].every(([column, last]) => {

@@ -3,7 +3,7 @@ import type { LoggedConflict } from './conflicts.ts';
 import { type Content, labelledName, type Row, type RowName } from './content.ts';
 import type { MemberName } from './history.ts';
 import type { Value } from './tables.ts';
-import { namesOf, type Write } from './writes.ts';
+import { namesOf, rowOf, type Write } from './writes.ts';
 
 export interface ObservedMerge {
   readonly member: MemberName;
@@ -32,7 +32,7 @@ export class Merge {
 
   constructor(observed: ObservedMerge) {
     this.observed = observed;
-    for (const write of observed.writes) {
+    for (const write of observed.writes.filter(({ isIdle }) => !isIdle)) {
       this.#follow(write);
     }
   }
@@ -42,7 +42,9 @@ export class Merge {
     const from = (before ?? (after as Row)).name;
     const known = this.outcomes.get(from);
     const origin = known === undefined ? from : known.origin;
-    const columns = new Map([...(known?.columns ?? []), ...write.columns.map((column) => [column, write] as const)]);
+    // A blind write replaces the earlier ones of its node without showing them.
+    const earlier = write.isBlind ? [] : (known?.columns ?? []);
+    const columns = new Map([...earlier, ...write.columns.map((column) => [column, write] as const)]);
     this.outcomes.set(from, { last: write, isGone: true, columns, origin: undefined });
     if (after !== undefined) {
       this.outcomes.set(after.name, {
@@ -60,7 +62,8 @@ export class Merge {
   #addAliases(move: Write): void {
     const names = namesOf(move).flatMap((name) => this.aliases(name));
     // The hub may have another label for the row that loses its key.
-    const unkeyed = move.after?.rowid === undefined ? [] : this.#rowsAt(names);
+    const unkeyed =
+      move.after?.rowid === undefined ? [] : [...this.#rowsAt(names), ...this.#writesAt(names).map(rowOf)];
     const all = [
       ...new Set([...names, ...unkeyed.flatMap(({ table, values }) => this.aliases(labelledName(table, values)))]),
     ];
@@ -87,8 +90,11 @@ export class Merge {
   }
 
   writesOf(name: RowName): Write[] {
-    const aliases = this.aliases(name);
-    return this.observed.writes.filter((write) => namesOf(write).some((each) => aliases.includes(each)));
+    return this.#writesAt(this.aliases(name));
+  }
+
+  #writesAt(names: readonly RowName[]): Write[] {
+    return this.observed.writes.filter((write) => namesOf(write).some((name) => names.includes(name)));
   }
 
   conflictsOf(name: RowName): LoggedConflict[] {

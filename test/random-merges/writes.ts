@@ -1,4 +1,5 @@
 /** Finds what statements have written, by comparing what their node showed before and after each of them. */
+import { isDeepStrictEqual } from 'node:util';
 import type { Content, Row, RowName } from './content.ts';
 import type { NodeName } from './history.ts';
 import type { ClientStatement } from './statements.ts';
@@ -12,6 +13,8 @@ export interface RowEffect {
   readonly after: Row | undefined;
   /** The ids of the columns outside the key that it has changed. */
   readonly columns: readonly string[];
+  /** Whether its statement has replaced the row with an equal one. That may count as a write, but need not. */
+  readonly isIdle: boolean;
 }
 
 /** An effect of an acknowledged transaction. */
@@ -21,10 +24,12 @@ export interface Write extends RowEffect {
   readonly time: number;
   /** The version of the hub from which its node had the row. */
   readonly seen: number;
+  /** Whether its node showed the hub's row instead of its own pending write, as it does after a migration or a violated constraint. */
+  readonly isBlind: boolean;
 }
 
 /** The row that an effect leaves, or the one that it deletes. */
-export function rowOf({ before, after }: RowEffect): Row {
+export function rowOf({ before, after }: Pick<RowEffect, 'before' | 'after'>): Row {
   return (after ?? before) as Row;
 }
 
@@ -40,35 +45,42 @@ export function effectsOf(
   contents: readonly Content[],
 ): RowEffect[] {
   const effects: RowEffect[] = [];
-  const add = (kind: RowEffect['kind'], before: Row | undefined, after: Row | undefined): void => {
-    const ids = after === undefined ? [] : valueColumns(findTable(schema, after.table)).map(({ id }) => id);
-    const columns = ids.filter((id) => before === undefined || before.values[id] !== after?.values[id]);
-    if (kind !== 'update' || columns.length > 0) {
-      effects.push({ kind, before, after, columns });
-    }
-  };
-  const deletedBefore = (name: RowName): Row | undefined => {
-    const last = effects.findLast((effect) => namesOf(effect).includes(name));
-    return last?.kind === 'delete' ? last.before : undefined;
-  };
-  for (const [i, { moves: [from = '', to = ''] = [], replaces }] of statements.entries()) {
-    const before = new Map(contents[i]);
-    const after = new Map(contents[i + 1]);
-    if (before.has(from) && after.has(to) && (from === to || !after.has(from))) {
-      add('move', before.get(from), after.get(to));
-      before.delete(from);
-      after.delete(to);
-    }
-    for (const row of before.values().filter(({ name }) => !after.has(name) || name === replaces)) {
-      add('delete', row, undefined);
-      before.delete(row.name);
-    }
-    for (const row of after.values()) {
-      const old = before.get(row.name);
-      add(old === undefined ? 'insert' : 'update', old ?? deletedBefore(row.name), row);
+  for (const [i, statement] of statements.entries()) {
+    for (const change of changesOf(statement, new Map(contents[i]), new Map(contents[i + 1]))) {
+      const { kind, after } = change;
+      const last = effects.findLast((effect) => namesOf(effect).includes(rowOf(change).name));
+      const before = kind === 'insert' && last?.kind === 'delete' ? last.before : change.before;
+      const ids = after === undefined ? [] : valueColumns(findTable(schema, after.table)).map(({ id }) => id);
+      const columns = ids.filter((id) => before === undefined || before.values[id] !== after?.values[id]);
+      if (kind !== 'update' || columns.length > 0) {
+        effects.push({ ...change, before, columns });
+      }
     }
   }
   return effects;
+}
+
+/** Each row that remains counts as updated. */
+function* changesOf(
+  { moves: [from, to] = ['', ''], replaces = '' }: ClientStatement,
+  before: Map<RowName, Row>,
+  after: Map<RowName, Row>,
+): Generator<Omit<RowEffect, 'columns'>> {
+  const isEqual = isDeepStrictEqual(before.get(replaces), after.get(replaces));
+  const isIdle = ({ name }: Row): boolean => name === replaces && isEqual;
+  if (before.has(from) && after.has(to) && (from === to || !after.has(from))) {
+    yield { kind: 'move', before: before.get(from), after: after.get(to), isIdle: false };
+    before.delete(from);
+    after.delete(to);
+  }
+  for (const row of before.values().filter(({ name }) => !after.has(name) || name === replaces)) {
+    yield { kind: 'delete', before: row, after: undefined, isIdle: isIdle(row) };
+    before.delete(row.name);
+  }
+  for (const row of after.values()) {
+    const old = before.get(row.name);
+    yield { kind: old === undefined ? 'insert' : 'update', before: old, after: row, isIdle: isIdle(row) };
+  }
 }
 
 export function describeWrite(write: Write): string {
