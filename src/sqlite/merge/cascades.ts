@@ -9,8 +9,8 @@ export class Cascades {
   readonly #memberChanges: () => Iterable<TableChange>;
   /** The effects of all changes of the member; read when needed. */
   #expected: ReadonlySet<string> | undefined;
-  /** The new keys among them that actions have made on the hub. */
-  readonly #rekeyed = new Set<string>();
+  /** The updates among them that actions have made on the hub. */
+  readonly #made = new Set<string>();
 
   constructor(memberChanges: () => Iterable<TableChange>) {
     this.#memberChanges = memberChanges;
@@ -22,8 +22,8 @@ export class Cascades {
     const effect = effectOf(cascaded);
     this.#expected ??= new Set(Array.from(this.#memberChanges(), effectOf));
     if (this.#expected.has(effect)) {
-      if (isRekeyed(change)) {
-        this.#rekeyed.add(effect);
+      if (change.kind === rowItems.update) {
+        this.#made.add(effect);
       }
       return undefined;
     }
@@ -43,9 +43,9 @@ export class Cascades {
       : { ...conflict, kept, lost };
   }
 
-  /** Returns once whether an action has already given a row the new key of this change. Its old key no longer finds it. */
+  /** Returns once whether an action has already made this update. The log has it before the change of the parent, so it has waited. */
   hasMade(change: TableChange): boolean {
-    return this.#rekeyed.size > 0 && this.#rekeyed.delete(effectOf(change));
+    return this.#made.size > 0 && this.#made.delete(effectOf(change));
   }
 }
 

@@ -194,6 +194,8 @@ export class PendingRows {
   readonly #rows = new Map<string, number>();
   /** Rows that may differ from the hub's even when it has merged their changes. */
   readonly #postponed = new Set<string>();
+  /** Those that show the hub's content instead of their own, until a client changes them again. */
+  readonly #displaced = new Set<string>();
   /** Whether the log is being read from the beginning, after a restart. */
   #isRestoring = false;
   /** Rows that were changed before this transaction may have been postponed before the restart. */
@@ -220,13 +222,20 @@ export class PendingRows {
     return this.#rows.has(row);
   }
 
-  /** Whether a row is pending. If so, it will be released to be taken: it has changed on the hub, or now shows the hub's content. */
+  /** Call this for a row that has changed on the hub. Returns whether it must keep its local content; it is then taken when it is released. */
   postpone(row: string): boolean {
     const isPending = this.has(row);
     if (isPending) {
       this.#postponed.add(row);
     }
-    return isPending;
+    return isPending && !this.#displaced.has(row);
+  }
+
+  /** Call this for a row that gets the hub's content. A pending one follows the hub from then on. */
+  displace(row: string): void {
+    if (this.postpone(row)) {
+      this.#displaced.add(row);
+    }
   }
 
   [Symbol.iterator](): Iterator<string> {
@@ -241,6 +250,7 @@ export class PendingRows {
     if (txId < this.#after || !this.#continues()) {
       this.#rows.clear();
       this.#postponed.clear();
+      this.#displaced.clear();
       this.#isRestoring = true;
       this.#restoredTxId = 0;
       this.#after = txId;
@@ -274,6 +284,7 @@ export class PendingRows {
           this.#postponed.add(id);
         }
         this.#rows.set(id, txId);
+        this.#displaced.delete(id);
       }
     }
   }
@@ -307,6 +318,7 @@ export class PendingRows {
         released.push(row);
       }
       this.#rows.delete(row);
+      this.#displaced.delete(row);
     }
     this.#after = Math.max(this.#after, mergedTxId);
     return released;

@@ -2,7 +2,6 @@ import { ByteReader } from '../operations/byte-reader.ts';
 import { rowItems } from '../operations/operation-format.ts';
 import {
   changesSchema,
-  isRekeyed,
   mergePayload,
   type RecordHistory,
   type RowChange,
@@ -19,7 +18,7 @@ import type { TableShape } from '../schema/table-shape.ts';
 import { foldCase } from '../sql/tokenizer.ts';
 import type { MergeConnection } from './captured-rows.ts';
 import { type ChangeTime, decodeMerge, isLater } from './merge-positions.ts';
-import { identityOf, keyedShape } from './row-identity.ts';
+import { identityOf, keyedShape, newIdentityOf } from './row-identity.ts';
 import type { SourceSchemas, TranslatedTable } from './source-schemas.ts';
 
 /** Who has changed something, and when. */
@@ -124,18 +123,22 @@ export class LastChanges {
     const { seenTxId, joinedTxId } = this.#noteOwn(row, takenTxId, member);
     this.#reachBack(() => this.#from <= seenTxId + 1);
     const changes = this.#rows.get(row);
+    if (changes?.isGone) {
+      // If the row exists, the transaction that is being merged has created it.
+      return undefined;
+    }
     // A join ends with the deletion of the row.
     const isJoined = joinedTxId > 0 && joinedTxId >= (changes?.whole?.txId ?? 0);
     if (!isJoined && Math.max(changes?.last.txId ?? 0, changes?.joined?.txId ?? 0) <= seenTxId) {
       return undefined;
     }
-    const { whole, deleted, joined, isGone, isRekeyed, columns = new Map<number, Change>() } = changes ?? {};
+    const { whole, deleted, joined, isRekeyed, columns = new Map<number, Change>() } = changes ?? {};
     const isOwn = (change: Change | undefined) => isBy(member, change);
     const isUnseen = (change: Change | undefined) => change !== undefined && change.txId > seenTxId && !isOwn(change);
     return {
       isReplaced: isUnseen(deleted) && Number(deleted?.txId) > joinedTxId && ![whole, ...columns.values()].some(isOwn),
-      isNew: !isGone && (isJoined || isUnseen(whole) || isUnseen(joined)),
-      isInserted: !isGone && !isRekeyed && isUnseen(whole),
+      isNew: isJoined || isUnseen(whole) || isUnseen(joined),
+      isInserted: !isRekeyed && isUnseen(whole),
       isJoined,
       has: (column) => isUnseen(columns.get(column) ?? whole),
     };
@@ -150,7 +153,7 @@ export class LastChanges {
     const { history, maxRows } = this.#options;
     this.#follow();
     const txId = history.lastTxId + 1;
-    const id = row + Buffer.from(member).toString('latin1');
+    const id = ownId(row, member);
     const found = this.#own.get(id);
     const before = found !== undefined && found.txId > takenTxId ? found : { seenTxId: takenTxId, joinedTxId: 0 };
     const own = { txId, seenTxId: before.seenTxId, joinedTxId: isJoined ? txId : before.joinedTxId };
@@ -198,6 +201,16 @@ export class LastChanges {
     addChanges(this.#rows, row, { last: change, columns: new Map(columns.map((column) => [column, change])) });
   }
 
+  /** Notes that the open transaction of a member has given a row a new key. Its later changes name that key. */
+  noteRekeyed(row: string, newRow: string, time: ChangeTime, member: Uint8Array): void {
+    const change = this.#openChange(time, member);
+    addChanges(this.#rows, newRow, rekeyed(change, this.#rows.get(row)?.columns));
+    const own = this.#own.get(ownId(row, member));
+    if (own !== undefined) {
+      this.#own.set(ownId(newRow, member), { ...own, joinedTxId: 0 });
+    }
+  }
+
   /** A change of the transaction that is being merged. */
   #openChange({ timeMs, timeCounter }: ChangeTime, source: Uint8Array): Change {
     const time = { timeMs, timeCounter };
@@ -207,7 +220,9 @@ export class LastChanges {
   #find(row: string, column: number | undefined, isEnough: () => boolean): Change | undefined {
     const find = () => {
       const { last, columns, whole } = this.#rows.get(row) ?? {};
-      return column === undefined ? last : (columns?.get(column) ?? whole);
+      return column === undefined
+        ? latestOf([last, whole, ...(columns?.values() ?? [])])
+        : (columns?.get(column) ?? whole);
     };
     this.#follow();
     this.#reachBack(() => find() !== undefined || isEnough());
@@ -329,15 +344,11 @@ export class LastChanges {
           ? { table: found.table, change: logged }
           : this.#options.schemas.identify(found, this.#reader.withValues());
       const id = identityOf(table, row.key);
-      if (row.kind === rowItems.insert) {
-        addChanges(rows, id, { last: change, whole: change });
-      } else if (row.kind === rowItems.delete) {
-        addChanges(rows, id, { last: change, whole: change, isGone: true });
-      } else if (isRekeyed(row)) {
-        addChanges(rows, id, { last: change, whole: change, isGone: true });
-        addChanges(rows, identityOf(table, row.newKey), { last: change, whole: change, isRekeyed: true });
+      if (row.kind === rowItems.update) {
+        const columns = this.#columnsOf(found, logged, change);
+        addUpdate(rows, { id, newId: newIdentityOf(table, row), change, columns });
       } else {
-        addChanges(rows, id, { last: change, columns: this.#columnsOf(found, logged, change) });
+        addChanges(rows, id, { last: change, whole: change, isGone: row.kind === rowItems.delete });
       }
     }
   }
@@ -367,6 +378,15 @@ export class LastChanges {
   }
 }
 
+function ownId(row: string, member: Uint8Array): string {
+  return row + Buffer.from(member).toString('latin1');
+}
+
+/** The change with the latest time. A merged change can be older than one that was logged before it. */
+function latestOf(changes: readonly (Change | undefined)[]): Change | undefined {
+  return changes.reduce((latest, change) => (latest && !(change && isLater(change, latest)) ? latest : change));
+}
+
 function isBy(member: Uint8Array, change: Change | undefined): boolean {
   return change?.source !== undefined && Buffer.compare(change.source, member) === 0;
 }
@@ -381,6 +401,28 @@ function changeOf({ txId, timeMs, timeCounter, operations }: SourceRecord): Chan
 
 function referenceOf({ name, keyedByPrimaryKey, keyColumns, valueColumns }: TableShape): TableReference {
   return { name, keyedByPrimaryKey, shadow: false, keyCount: keyColumns.length, valueCount: valueColumns.length };
+}
+
+interface Update {
+  readonly id: string;
+  /** Only if the row gets another identity. */
+  readonly newId: string | undefined;
+  readonly change: Change;
+  readonly columns: ReadonlyMap<number, Change>;
+}
+
+function addUpdate(rows: Map<string, RowChanges>, { id, newId, change, columns }: Update): void {
+  if (newId === undefined) {
+    return addChanges(rows, id, { last: change, columns });
+  }
+  const kept = new Map([...(rows.get(id)?.columns ?? []), ...columns]);
+  addChanges(rows, id, { last: change, whole: change, isGone: true });
+  addChanges(rows, newId, rekeyed(change, kept));
+}
+
+/** A row under its new key. Its values keep their last changes. */
+function rekeyed(change: Change, columns: ReadonlyMap<number, Change> = new Map()): RowChanges {
+  return { last: change, whole: change, isRekeyed: true, columns };
 }
 
 /** Adds later changes of a row. */

@@ -8,7 +8,6 @@ import { ByteReader } from '../operations/byte-reader.ts';
 import { changeFlags, operationKinds, rowItems } from '../operations/operation-format.ts';
 import type { RecordHistory } from '../operations/row-changes.ts';
 import {
-  allColumns,
   changesRows,
   isRekeyed,
   payloadOf,
@@ -43,7 +42,9 @@ import {
   declaredKeyOf,
   identityOf,
   isSameKey,
+  keyedShape,
   type MergedChange,
+  type MergedShape,
   type TableChange,
 } from './row-identity.ts';
 import { type RowFunction, RowResolver } from './row-resolver.ts';
@@ -379,10 +380,16 @@ export class RecordMerger {
     if (change.hasStaleRowid) {
       return this.#applyExactly(table, change);
     }
-    const unseen = change.kind === rowItems.insert ? undefined : this.#resolver.unseenIn(table, change);
+    // A deletion also removes the values of columns that the member does not know.
+    const affected = change.kind === rowItems.delete ? this.#withAllColumns(table) : table;
+    const unseen = change.kind === rowItems.insert ? undefined : this.#resolver.unseenIn(affected, change);
     const outcome = unseen === undefined && this.#write(table, change);
     if (outcome === true) {
       return undefined;
+    }
+    const respelled = change.kind === rowItems.insert ? undefined : this.#respelled(table, change);
+    if (respelled !== undefined) {
+      return this.#apply(table, respelled);
     }
     switch (change.kind) {
       case rowItems.insert:
@@ -392,6 +399,19 @@ export class RecordMerger {
       default:
         return this.#mergeUpdate(table, change, unseen);
     }
+  }
+
+  /** The current version of a table. Subscribers must not learn of columns that are not published. */
+  #withAllColumns(table: MergedShape): TableShape {
+    const current = this.#limits === undefined ? this.#connection.catalogue.current.tables.get(table.name) : undefined;
+    return (current && table.stored ? keyedShape(current) : current) ?? table;
+  }
+
+  /** The same change for the row whose key differs only for its collation, if the hub has no row with exactly its key. */
+  #respelled(table: TableShape, change: MergedChange): MergedChange | undefined {
+    const isMissing = table.keyedByPrimaryKey && this.#current(table, change) === undefined;
+    const found = isMissing ? this.#withEqualKey(table, change) : undefined;
+    return found && { ...change, key: found.key, hasInferredKey: true };
   }
 
   /** Applies a change whose rowid may belong to another row only if it fits without merging. */
@@ -405,14 +425,17 @@ export class RecordMerger {
   }
 
   #write(table: TableShape, change: MergedChange): boolean | QuorateError {
-    const { capture } = this.#connection;
-    if (change.kind === rowItems.insert || !this.#rows.hasDependents(table)) {
-      return this.#rows.attempt(table, change);
+    const { buffer } = this.#connection.capture;
+    const mayCascade = change.kind !== rowItems.insert && this.#rows.hasDependents(table);
+    if (mayCascade) {
+      buffer.closeRows();
     }
-    capture.buffer.closeRows();
-    const fromOffset = capture.buffer.length;
+    const fromOffset = buffer.length;
     const outcome = this.#rows.attempt(table, change);
-    if (outcome === true) {
+    if (outcome === true && change.kind === rowItems.update) {
+      this.#resolver.noteUpdate(table, change);
+    }
+    if (outcome === true && mayCascade) {
       this.#noteCascade(identityOf(table, change.key), fromOffset);
     }
     return outcome;
@@ -440,9 +463,7 @@ export class RecordMerger {
     if (isRewritten && (current === undefined || unseen?.isReplaced)) {
       return this.#apply(table, { ...wholeRow(rowItems.insert, { key, values: change.after }), rowid });
     }
-    // The hub can give the rowid of a deleted row to a new one.
-    const isOtherRow = change.hasInferredKey && unseen?.isInserted && !unseen.isJoined;
-    if (isOtherRow || (unseen?.isReplaced && !this.#resolver.updateWins(table))) {
+    if (findsOtherRow(change, unseen) || (unseen?.isReplaced && !this.#resolver.updateWins(table))) {
       return this.#updateDeleted(table, change, false);
     }
     if (current === undefined) {
@@ -474,14 +495,15 @@ export class RecordMerger {
     ]);
   }
 
-  #mergeDelete(table: TableShape, change: RowChange, unseen: UnseenChanges | undefined): QuorateError | undefined {
-    const current = unseen?.isReplaced ? undefined : this.#current(table, change);
+  #mergeDelete(known: TableShape, change: MergedChange, unseen: UnseenChanges | undefined): QuorateError | undefined {
+    const table = this.#withAllColumns(known);
+    const current = unseen?.isReplaced || findsOtherRow(change, unseen) ? undefined : this.#current(table, change);
     if (current === undefined) {
       return undefined;
     }
     const row = { table, key: current.key };
-    const isChanged = current.values.some((value, i) => !isSame(value, change.before[i]));
-    const isTouched = isChanged || unseen?.isNew || allColumns(table).some((column) => unseen?.has(column));
+    const isChanged = this.#current(known, change)?.values.some((value, i) => !isSame(value, change.before[i]));
+    const isTouched = isChanged || unseen !== undefined;
     // The member has deleted its own new row, and has never seen the one that it was merged with.
     const isNewer = unseen?.isJoined && this.#resolver.isEarlier(row);
     if (isNewer || (isTouched && this.#resolver.updateWins(table))) {
@@ -624,6 +646,11 @@ export class RecordMerger {
       }
     }
   }
+}
+
+/** Whether an inferred key leads to a row that others have inserted since, for example with the rowid of a deleted one. */
+function findsOtherRow({ hasInferredKey = false }: MergedChange, unseen: UnseenChanges | undefined): boolean {
+  return hasInferredKey && unseen?.isInserted === true && !unseen.isJoined;
 }
 
 /** Whether the row changes of a record are these, in the same order. */

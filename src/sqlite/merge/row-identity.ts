@@ -33,7 +33,7 @@ export interface MergedChange extends RowChange {
   readonly rowid?: StoredValue | undefined;
   /** An update that the member has made by deleting the row and inserting it again. It has all columns, and writes all of them. */
   readonly isReinserted?: boolean;
-  /** The record lacks the key, which was read from the row that has its rowid on the hub. */
+  /** Its key was read from the hub: the record has only a rowid, or another spelling of the key. */
   readonly hasInferredKey?: boolean;
   /** A rebuild may have given its rowid to another row. */
   readonly hasStaleRowid?: boolean;
@@ -79,6 +79,16 @@ export function hasHiddenRowid({ keyedByPrimaryKey, keyColumns, primaryKey }: Ta
 /** Identifies a row among all rows of the hub. The rowid of a row with NULL in its key must not be taken for the key of another row. */
 export function identityOf(table: TableShape, key: readonly StoredValue[]): string {
   return rowId(table.name, table.primaryKey.length > 0 && hasHiddenRowid(table) ? [null, ...key] : key);
+}
+
+/** The identity that an update gives to its row; undefined if it stays the same. A row gets one when the NULL in its key is replaced. */
+export function newIdentityOf(table: TableShape, change: RowChange): string | undefined {
+  const keyed = keyedShape(table);
+  const key = keyed?.stored?.keyPositions.map((position) => change.after[change.changed.indexOf(position)] ?? null);
+  if (keyed !== undefined && key !== undefined && !key.includes(null)) {
+    return identityOf(keyed, key);
+  }
+  return isRekeyed(change) ? identityOf(table, change.newKey) : undefined;
 }
 
 /** The key of a stored row; undefined if the table has no keyed shape, or the key has NULL. */

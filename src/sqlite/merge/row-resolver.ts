@@ -13,7 +13,7 @@ import { type Conflict, readableColumns } from './conflict-log.ts';
 import type { Writer, Writers } from './conflicts.ts';
 import type { Change, LastChanges, UnseenChanges } from './last-changes.ts';
 import { type ChangeTime, isLater } from './merge-positions.ts';
-import { identityOf, type TableChange } from './row-identity.ts';
+import { identityOf, newIdentityOf, type TableChange } from './row-identity.ts';
 
 /** A row of the hub that a member and another writer have changed. */
 interface ContestedRow {
@@ -116,6 +116,15 @@ export class RowResolver {
     const { databaseId, seenTxId, time } = this.#current;
     if (seenTxId !== undefined) {
       this.#changes.noteJoined(identityOf(table, key), seenTxId, databaseId, time);
+    }
+  }
+
+  /** Call this when an update of the member is applied. */
+  noteUpdate(table: TableShape, change: RowChange): void {
+    const { databaseId, time } = this.#current;
+    const newRow = newIdentityOf(table, change);
+    if (newRow !== undefined) {
+      this.#changes.noteRekeyed(identityOf(table, change.key), newRow, time, databaseId);
     }
   }
 

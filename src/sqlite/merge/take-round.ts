@@ -257,7 +257,7 @@ export class TakeRound {
       count += 1;
       const place = this.#taken.has(id) ? undefined : this.#placeOf(id);
       this.#taken.add(id);
-      this.#parts.pending.postpone(id);
+      this.#parts.pending.displace(id);
       if (place !== undefined) {
         this.#replace(id, place, later);
       }

@@ -42,8 +42,7 @@ interface Row {
   readonly cells: ReadonlyMap<Column, Version>;
   /** Number of other inserts that the hub has merged into it. */
   readonly joins: number;
-  /** When the write was made that has changed it last. */
-  readonly changedAtMs: number;
+  readonly insertedAtMs: number;
 }
 
 interface Schema {
@@ -182,7 +181,7 @@ export class VersionWorld implements Disposable {
     const version = (over?: Version): Version => ({ by, atMs: this.#nowMs, value: this.#source.pick(values), over });
     if (row === undefined) {
       const cells = new Map(columns.map((column) => [column, version()]));
-      return { kind: 'insert', table, id, row: { life: {}, cells, joins: 0, changedAtMs: this.#nowMs }, columns };
+      return { kind: 'insert', table, id, row: { life: {}, cells, joins: 0, insertedAtMs: this.#nowMs }, columns };
     }
     if (this.#source.chance(0.2)) {
       return { kind: 'delete', table, id, row, columns, atMs: this.#nowMs };
@@ -253,11 +252,12 @@ export class VersionWorld implements Disposable {
     const isUnseen = (column: Column) => {
       const current = found.cells.get(column);
       const isOthers = current !== undefined && current.by !== by && current !== write.row.cells.get(column);
-      return isOthers || valueIn(found, column) !== valueIn(write.row, column);
+      return isOthers || (write.columns.includes(column) && valueIn(found, column) !== valueIn(write.row, column));
     };
-    const isChanged = write.columns.some((column) => hasColumn(schema, column) && isUnseen(column));
+    const isChanged = [...schema.columns.values()].some(isUnseen);
     this.#lost += Number(isChanged || found.joins !== write.row.joins);
-    const stays = write.row.life !== found.life && found.changedAtMs > write.atMs;
+    const writtenAtMs = Math.max(found.insertedAtMs, ...Array.from(found.cells.values(), ({ atMs }) => atMs));
+    const stays = write.row.life !== found.life && writtenAtMs > write.atMs;
     this.#view.rows = stays ? rows : written(rows, write);
   }
 
@@ -292,7 +292,6 @@ export class VersionWorld implements Disposable {
       return;
     }
     const next = new Map(found.cells);
-    let { changedAtMs } = found;
     const groups = Map.groupBy(known, ([column]) => {
       const name = nameOf(schema, column);
       return this.#earlier.has(name) ? name : '';
@@ -304,14 +303,10 @@ export class VersionWorld implements Disposable {
       this.#lost += Number(group.some(([column, { value }]) => valueIn(found, column) !== value));
       for (const [column, version] of wins ? group : []) {
         next.set(column, version);
-        changedAtMs = version.atMs;
       }
     }
     lifeOf(write.row.life).joined = lifeOf(found.life);
-    this.#view.rows = new Map([
-      ...rows,
-      [write.id, { life: found.life, cells: next, joins: found.joins + 1, changedAtMs }],
-    ]);
+    this.#view.rows = new Map([...rows, [write.id, { ...found, cells: next, joins: found.joins + 1 }]]);
   }
 
   #take(member: Member): void {
@@ -435,7 +430,7 @@ function written(rows: ReadonlyMap<number, Row>, write: Write): ReadonlyMap<numb
     return next.set(write.id, row);
   }
   const { column, version } = write;
-  return next.set(write.id, { ...row, cells: new Map([...row.cells, [column, version]]), changedAtMs: version.atMs });
+  return next.set(write.id, { ...row, cells: new Map([...row.cells, [column, version]]) });
 }
 
 function sqlOf(schema: Schema, write: Write): string {
