@@ -66,6 +66,8 @@ export interface UnseenChanges {
   readonly isInserted: boolean;
   /** The member has inserted the row, too, and both were merged into one. */
   readonly isJoined: boolean;
+  /** The row has values that the member has written. */
+  readonly hasOwnValues: boolean;
   has(column: number): boolean;
 }
 
@@ -135,11 +137,13 @@ export class LastChanges {
     const { whole, deleted, joined, isRekeyed, columns = new Map<number, Change>() } = changes ?? {};
     const isOwn = (change: Change | undefined) => isBy(member, change);
     const isUnseen = (change: Change | undefined) => change !== undefined && change.txId > seenTxId && !isOwn(change);
+    const hasOwnValues = [whole, ...columns.values()].some(isOwn);
     return {
-      isReplaced: isUnseen(deleted) && Number(deleted?.txId) > joinedTxId && ![whole, ...columns.values()].some(isOwn),
+      isReplaced: isUnseen(deleted) && Number(deleted?.txId) > joinedTxId && !hasOwnValues,
       isNew: isJoined || isUnseen(whole) || isUnseen(joined),
       isInserted: !isRekeyed && isUnseen(whole),
       isJoined,
+      hasOwnValues,
       has: (column) => isUnseen(columns.get(column) ?? whole),
     };
   }

@@ -505,7 +505,7 @@ export class RecordMerger {
     const isChanged = this.#current(known, change)?.values.some((value, i) => !isSame(value, change.before[i]));
     const isTouched = isChanged || unseen !== undefined;
     // The member has deleted its own new row, and has never seen the one that it was merged with.
-    const isNewer = unseen?.isJoined && this.#resolver.isEarlier(row);
+    const isNewer = unseen?.isJoined && !unseen.hasOwnValues && this.#resolver.isEarlier(row);
     if (isNewer || (isTouched && this.#resolver.updateWins(table))) {
       this.#conflicts.push({
         table: table.name,

@@ -245,7 +245,7 @@ export class VersionWorld implements Disposable {
 
   /**
    * A deletion that meets anything that its member had not seen is logged. It loses if the member has only deleted its own new row, and the
-   * row with the same key was written later.
+   * row with the same key was written later, by others alone.
    */
   #mergeDelete(write: Write & { readonly kind: 'delete' }, found: Row, by: number): void {
     const { schema, rows } = this.#view;
@@ -257,7 +257,8 @@ export class VersionWorld implements Disposable {
     const isChanged = [...schema.columns.values()].some(isUnseen);
     this.#lost += Number(isChanged || found.joins !== write.row.joins);
     const writtenAtMs = Math.max(found.insertedAtMs, ...Array.from(found.cells.values(), ({ atMs }) => atMs));
-    const stays = write.row.life !== found.life && writtenAtMs > write.atMs;
+    const hasOwnValues = [...found.cells.values()].some((version) => version.by === by);
+    const stays = write.row.life !== found.life && !hasOwnValues && writtenAtMs > write.atMs;
     this.#view.rows = stays ? rows : written(rows, write);
   }
 
