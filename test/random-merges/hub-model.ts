@@ -97,7 +97,7 @@ export class HubModel {
       const kept = old?.values[column] === value ? (known.columns.get(column) ?? []) : [];
       const write = own?.columns.get(column);
       const added = write !== undefined && rowOf(write).values[column] === value ? [write] : [];
-      const isUnclear = kept.length + added.length > 1 && merge.isValueLogged(name, column, value);
+      const isUnclear = added.length > 0 && old?.values[column] === value && merge.isValueLogged(name, column, value);
       columns.set(column, isUnclear ? [] : [...kept, ...added]);
     }
     const creates = ({ kind, after, isIdle }: Write): boolean => kind !== 'update' && after?.name === name && !isIdle;

@@ -28,10 +28,13 @@ export function joinedMember({ schema, content, version }: HubModel): MemberStat
 }
 
 /** What a member knew about the rows of an effect. */
-export function knownBy({ taken, held, reverted }: MemberState, effect: RowEffect): Pick<Write, 'seen' | 'isBlind'> {
+export function knownBy(
+  { taken, held, reverted }: MemberState,
+  effect: RowEffect,
+): Pick<Write, 'seen' | 'seenOfAll' | 'isBlind'> {
   const names = namesOf(effect);
   const seen = Math.min(...names.map((name) => held.get(name) ?? taken));
-  return { seen, isBlind: names.some((name) => reverted.has(name)) };
+  return { seen, seenOfAll: Math.min(taken, ...held.values()), isBlind: names.some((name) => reverted.has(name)) };
 }
 
 export function afterTransaction(state: MemberState, transaction: Transaction, content: Content): MemberState {
@@ -51,14 +54,14 @@ export function afterTaking(state: MemberState, hub: HubModel, content: Content)
 
 /**
  * After taking rows, a member without pending writes equals the hub. Otherwise each row is the hub's, or as the member had it. If a row was
- * deleted or has got another key, the member may not yet show the next row with its key.
+ * deleted or has got another key, the member may not yet show the row that has the old or the new key now.
  */
 export function checkTaken(state: MemberState, hub: HubModel, content: Content): void {
   if (state.pending.length === 0) {
     assert.deepEqual(content, hub.content, `a member differs from the hub: ${show(content)}, not ${show(hub.content)}`);
   }
   for (const name of new Set([...content.keys(), ...hub.content.keys()])) {
-    const removes = ({ before, after }: Write): boolean => before?.name === name && after?.name !== name;
+    const removes = ({ kind }: Write): boolean => kind === 'delete' || kind === 'move';
     const isRemoved = !content.has(name) && hub.writesSince(state.held.get(name) ?? state.taken, [name]).some(removes);
     const isWritten = isRemoved || isAlike(name, content, hub.content) || isAlike(name, content, state.content);
     assert.ok(isWritten, `a member shows what nobody wrote: ${name} in ${show(content)}`);

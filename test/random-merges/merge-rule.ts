@@ -140,7 +140,7 @@ class MergeRule {
       node !== last.node && kind !== 'update' && after?.name === name;
     const isOtherRow = this.#hub.writesSince(last.seen, [name]).some(isCreation);
     const wasRefused = this.#conflictsSince(last.seen, [name]).some((rule) => rule !== 'later');
-    const isExplained = this.#merge.observed.before.has(name) && (isOtherRow || wasRefused);
+    const isExplained = this.#merge.observed.before.has(name) && (isOtherRow || wasRefused || last.isBlind);
     assert.ok(isExplained, `a deletion is lost silently: ${describeWrite(last)}`);
   }
 
@@ -183,7 +183,7 @@ class MergeRule {
     }
     if (rule === 'foreign key' || /constraint/i.test(rule)) {
       const isOther = (event: HubEvent): boolean => event.kind !== 'write' || event.write.node !== member;
-      return this.#eventsSince(oldest(all)).some(isOther);
+      return this.#eventsSince(Math.min(...all.map(({ seenOfAll }) => seenOfAll))).some(isOther);
     }
     return this.#isContested(name, rule, oldest(writes));
   }

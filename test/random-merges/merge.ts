@@ -32,7 +32,7 @@ export class Merge {
 
   constructor(observed: ObservedMerge) {
     this.observed = observed;
-    for (const write of observed.writes.filter(({ isIdle }) => !isIdle)) {
+    for (const write of observed.writes) {
       this.#follow(write);
     }
   }
@@ -45,6 +45,12 @@ export class Merge {
     // A blind write replaces the earlier ones of its node without showing them.
     const earlier = write.isBlind ? [] : (known?.columns ?? []);
     const columns = new Map([...earlier, ...write.columns.map((column) => [column, write] as const)]);
+    if (write.isIdle) {
+      if (known !== undefined) {
+        this.outcomes.set(from, { ...known, columns });
+      }
+      return;
+    }
     this.outcomes.set(from, { last: write, isGone: true, columns, origin: undefined });
     if (after !== undefined) {
       this.outcomes.set(after.name, {

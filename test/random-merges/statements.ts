@@ -28,8 +28,8 @@ export interface ClientStatement {
   readonly sql: string;
   /** The row that it writes as a whole, even if all values stay the same. */
   readonly replaces?: RowName;
-  /** The names of a row before and after it changes its key. */
-  readonly moves?: readonly [from: RowName, to: RowName];
+  /** The row whose key it changes. */
+  readonly moves?: RowName;
 }
 
 /** The statement of an action and, for most actions, the one that takes it back. Empty if there is no row to change. */
@@ -151,7 +151,7 @@ class ActionWriter {
 
   #update({ id, name, role }: Column, before: Values, after: Values): ClientStatement {
     const sql = `UPDATE ${this.#table.name} SET ${name} = ${literal(after[id])} WHERE ${this.#condition(before)}`;
-    return role === 'key' ? { sql, moves: [rowName(this.#table, before), rowName(this.#table, after)] } : { sql };
+    return role === 'key' ? { sql, moves: rowName(this.#table, before) } : { sql };
   }
 
   #delete(values: Values): ClientStatement {

@@ -24,6 +24,8 @@ export interface Write extends RowEffect {
   readonly time: number;
   /** The version of the hub from which its node had the row. */
   readonly seen: number;
+  /** The oldest version from which its node had any row, which matters for constraints. */
+  readonly seenOfAll: number;
   /** Whether its node showed the hub's row instead of its own pending write, as it does after a migration or a violated constraint. */
   readonly isBlind: boolean;
 }
@@ -62,16 +64,17 @@ export function effectsOf(
 
 /** Each row that remains counts as updated. */
 function* changesOf(
-  { moves: [from, to] = ['', ''], replaces = '' }: ClientStatement,
+  { moves = '', replaces = '' }: ClientStatement,
   before: Map<RowName, Row>,
   after: Map<RowName, Row>,
 ): Generator<Omit<RowEffect, 'columns'>> {
   const isEqual = isDeepStrictEqual(before.get(replaces), after.get(replaces));
   const isIdle = ({ name }: Row): boolean => name === replaces && isEqual;
-  if (before.has(from) && after.has(to) && (from === to || !after.has(from))) {
-    yield { kind: 'move', before: before.get(from), after: after.get(to), isIdle: false };
-    before.delete(from);
-    after.delete(to);
+  const moved = after.get(moves) ?? after.values().find(({ name }) => !before.has(name));
+  if (before.has(moves) && moved !== undefined) {
+    yield { kind: 'move', before: before.get(moves), after: moved, isIdle: false };
+    before.delete(moves);
+    after.delete(moved.name);
   }
   for (const row of before.values().filter(({ name }) => !after.has(name) || name === replaces)) {
     yield { kind: 'delete', before: row, after: undefined, isIdle: isIdle(row) };
