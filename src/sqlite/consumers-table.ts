@@ -4,7 +4,7 @@
  * The named consumers of change streams. An ordinary table, so that every node has their positions. `tx_id` is the last transaction
  * whose log the consumer does not need. Members of a multi-primary database have logs of their own, hence `database_id`. `token` is
  * empty until the consumer has processed some of the existing rows that it wants first. `session` has the id of the last stream, then
- * what the consumer has selected.
+ * what the consumer has selected, whether it keeps a copy, and why it cannot continue.
  */
 export const consumersTableSql = `CREATE TABLE IF NOT EXISTS quorate_consumers (
   database_id BLOB NOT NULL,

@@ -119,7 +119,7 @@ export class ChangeFilter implements Disposable {
         ? 'dropped or rebuilt, and the log does not have its rows'
         : `renamed to ${to.name}, and copies have its rows under the old name`;
     return new QuorateError('DIVERGED', `table ${name} was ${what}`, {
-      hint: `${restartAdvice} If you keep no copy, continue with ignoreDrops.`,
+      hint: `If you keep no copy, continue with ignoreDrops. Otherwise: ${restartAdvice}`,
       details,
     });
   }

@@ -1,4 +1,4 @@
-import { ByteReader } from '../operations/byte-reader.ts';
+import { ByteReader, type StoredValue } from '../operations/byte-reader.ts';
 import { rowItems } from '../operations/operation-format.ts';
 import {
   changesSchema,
@@ -11,6 +11,7 @@ import {
   schemaStatements,
   type TableReference,
   tableOf,
+  valueChanges,
 } from '../operations/row-changes.ts';
 import { createdTable } from '../schema/schema-statements.ts';
 import type { SchemaSnapshot } from '../schema/table-catalogue.ts';
@@ -54,6 +55,20 @@ interface OwnChange {
   readonly seenTxId: number;
   /** The transaction that has merged a row of the member with another one that has the same key; 0 if there is none. */
   readonly joinedTxId: number;
+}
+
+/** A row that the record which is being read has deleted. */
+interface Deletion {
+  readonly values: readonly StoredValue[];
+  /** Its last changes before that. */
+  readonly changes: RowChanges | undefined;
+}
+
+interface MergedRow {
+  readonly id: string;
+  readonly found: TranslatedTable;
+  readonly row: RowChange;
+  readonly change: Change;
 }
 
 /** What others have changed in a row. */
@@ -338,26 +353,54 @@ export class LastChanges {
     // A migration copies rows into a new table, and so changes none of them.
     const statements = changesSchema(record.operations) ? schemaStatements(record.operations) : [];
     const created = new Set(statements.map((sql) => foldCase(createdTable(sql) ?? '')));
+    const deleted = new Map<string, Deletion>();
     for (const { table: reference, change: logged } of rowChanges(record.operations, this.#reader)) {
       const found = this.#options.schemas.find(reference, record);
       if (found.table === undefined || (logged.kind === rowItems.insert && created.has(found.table.foldedName))) {
         continue;
       }
+      const withValues = keyedShape(found.table) && this.#reader.withValues();
       const { table, change: row } =
-        keyedShape(found.table) === undefined
+        withValues === undefined
           ? { table: found.table, change: logged }
-          : this.#options.schemas.identify(found, this.#reader.withValues());
+          : this.#options.schemas.identify(found, withValues);
       const id = identityOf(table, row.key);
       if (row.kind === rowItems.update) {
-        const columns = this.#columnsOf(found, logged, change);
+        const columns = this.#columnsOf(found, logged.changed, change);
         addUpdate(rows, { id, newId: newIdentityOf(table, row), change, columns });
-      } else {
+      } else if (withValues === undefined || change.source === undefined) {
         addChanges(rows, id, { last: change, whole: change, isGone: row.kind === rowItems.delete });
+      } else {
+        this.#addMerged(rows, deleted, { id, found, row: withValues, change });
       }
     }
   }
 
-  #columnsOf(found: TranslatedTable, { changed }: RowChange, change: Change): ReadonlyMap<number, Change> {
+  /**
+   * Adds an insert or a deletion that the hub has merged into a table with a hidden rowid. Moving a row to the rowid of a member can be
+   * logged as both, and is no write of its unchanged values.
+   */
+  #addMerged(
+    rows: Map<string, RowChanges>,
+    deleted: Map<string, Deletion>,
+    { id, found, row, change }: MergedRow,
+  ): void {
+    const deletion = deleted.get(id);
+    deleted.delete(id);
+    if (row.kind === rowItems.delete) {
+      deleted.set(id, { values: [...row.before], changes: rows.get(id) });
+      addChanges(rows, id, { last: change, whole: change, isGone: true });
+    } else if (deletion === undefined) {
+      addChanges(rows, id, { last: change, whole: change });
+    } else {
+      const changed = valueChanges(deletion.values, row.after).map(({ column }) => column);
+      const update = { last: change, columns: this.#columnsOf(found, changed, change) };
+      rows.delete(id);
+      rows.set(id, deletion.changes === undefined ? update : joined(deletion.changes, update));
+    }
+  }
+
+  #columnsOf(found: TranslatedTable, changed: readonly number[], change: Change): ReadonlyMap<number, Change> {
     return new Map(changed.map((column) => [this.#positionOf(found, column), change]));
   }
 

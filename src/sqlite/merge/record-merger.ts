@@ -478,7 +478,7 @@ export class RecordMerger {
     const { written, conflicts, confirm } = this.#resolver.resolve({ table, key }, values);
     // A new key removes the row that somebody else has created under the old one.
     const removed = isRekeyed(change) && unseen?.isNew ? [this.#deletionOf(table, current)] : [];
-    return this.#settle(table, { ...updateOf(change, written), rowid }, [...removed, ...conflicts]) ?? confirm();
+    return this.#settle(table, { ...change, ...updateOf(change, written) }, [...removed, ...conflicts]) ?? confirm();
   }
 
   #updateDeleted(table: TableShape, change: RowChange, isRestored: boolean): QuorateError | undefined {

@@ -226,3 +226,14 @@ test('an update of the fifth and sixth column is not mistaken for one of the fir
   group.exchange();
   assertEverywhere(group, 'SELECT a, e, f FROM t', [[2, 5, 6]]);
 });
+
+test('a new row does not get the automatic key of one that a rebuild has hidden on its member', () => {
+  using group = new Trio(invoices(withoutKey));
+  const { hub, berlin } = group;
+  group.write(hub, ...rebuild('(id TEXT, state TEXT NOT NULL)'));
+  group.write(berlin, "INSERT INTO invoice VALUES ('ed', 'new')");
+  berlin.take(hub);
+  group.write(berlin, "INSERT INTO invoice VALUES ('flo', 'new')");
+  group.exchange();
+  assertEverywhere(group, states, [...allOpen, ['ed new'], ['flo new']]);
+});

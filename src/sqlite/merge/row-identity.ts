@@ -35,6 +35,8 @@ export interface MergedChange extends RowChange {
   readonly isReinserted?: boolean;
   /** Its key was read from the hub: the record has only a rowid, or another spelling of the key. */
   readonly hasInferredKey?: boolean;
+  /** Only if an update puts NULL into the key: the rowid that identifies the row from then on. */
+  readonly rowidAsKey?: StoredValue | undefined;
   /** A rebuild may have given its rowid to another row. */
   readonly hasStaleRowid?: boolean;
 }
@@ -82,7 +84,10 @@ export function identityOf(table: TableShape, key: readonly StoredValue[]): stri
 }
 
 /** The identity that an update gives to its row; undefined if it stays the same. A row gets one when the NULL in its key is replaced. */
-export function newIdentityOf(table: TableShape, change: RowChange): string | undefined {
+export function newIdentityOf(table: MergedShape, change: MergedChange): string | undefined {
+  if (table.stored !== undefined && change.rowidAsKey !== undefined) {
+    return identityOf(table.stored.table, [change.rowidAsKey]);
+  }
   const keyed = keyedShape(table);
   const key = keyed?.stored?.keyPositions.map((position) => change.after[change.changed.indexOf(position)] ?? null);
   if (keyed !== undefined && key !== undefined && !key.includes(null)) {
@@ -137,7 +142,9 @@ function keyedUpdate(layout: StoredLayout, change: RowChange, lookUp?: KeyLookup
     { flags: hasNewKey ? changeFlags.rekeyed : 0, key, newKey: hasNewKey ? newKey : [] },
     layout.valuePositions.flatMap((position, column) => logged(position, column) ?? []),
   );
-  return { ...update, rowid: change.newKey[0], hasInferredKey };
+  const [rowid] = change.newKey;
+  const rowidAsKey = newKey.includes(null) ? (rowid ?? change.key[0]) : undefined;
+  return { ...update, rowid, rowidAsKey, hasInferredKey };
 }
 
 /** Finds keys by rowids in the middle of a transaction that is not applied yet. */

@@ -169,9 +169,16 @@ export class TakeRound {
     return isWhole ? this.compared >= maxComparedWhole : this.compared >= maxCompared || this.#writtenBytes >= maxBytes;
   }
 
-  /** Takes all pending rows of a table. */
+  /** Takes all pending rows of a table. The hub will still get them, so new rows must not get their automatic keys. */
   takePending(table: string): void {
-    this.#overwriteAll(this.#withChildren([...this.#parts.pending].filter((row) => tableOf(row) === table)));
+    const { pending, connection } = this.#parts;
+    const rows = [...pending].filter((row) => tableOf(row) === table);
+    this.#overwriteAll(this.#withChildren(rows));
+    for (const place of rows.map((row) => this.#placeOf(row))) {
+      if (place !== undefined && connection.capture.keys?.retire(place.table, place.key[0])) {
+        connection.noteSequence(table);
+      }
+    }
   }
 
   /**
