@@ -3,7 +3,7 @@ import type { StoredRow } from '../digest/stored-rows.ts';
 import { RawText, type StoredValue } from '../operations/byte-reader.ts';
 import { changeFlags, rowItems } from '../operations/operation-format.ts';
 import { isRekeyed, type RowChange } from '../operations/row-changes.ts';
-import type { ColumnShape, TableShape } from '../schema/table-shape.ts';
+import { type ColumnShape, collateClause, type TableShape } from '../schema/table-shape.ts';
 import { quoteIdentifier } from '../sql/tokenizer.ts';
 import { StatementCache } from '../statements/sqlite-statement.ts';
 import type { SqlValue } from '../types.ts';
@@ -123,7 +123,7 @@ export class TableWriter {
   #condition(change: RowChange, columns: readonly ColumnShape[], next: () => string): string {
     const keys = this.#table.keyColumns.map((column) => {
       const parameter = next();
-      const found = `${quoteIdentifier(column.name)} = ${parameter}`;
+      const found = `${quoteIdentifier(column.name)} = ${parameter}${collateClause(column)}`;
       return this.#table.keyedByPrimaryKey ? `${found} AND ${sameAs(column, parameter)}` : found;
     });
     const verified = (change.flags & changeFlags.unverified) === 0;

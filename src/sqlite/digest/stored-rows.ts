@@ -1,7 +1,7 @@
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { RawText, type StoredValue } from '../operations/byte-reader.ts';
 import { encodeValues, isSame } from '../operations/row-image.ts';
-import type { ColumnShape, TableShape } from '../schema/table-shape.ts';
+import { type ColumnShape, collateClause, type TableShape } from '../schema/table-shape.ts';
 import { quoteIdentifier } from '../sql/tokenizer.ts';
 import { closeStatement } from '../statements/sqlite-statement.ts';
 import type { SqlValue } from '../types.ts';
@@ -84,7 +84,9 @@ export function bound(
     return { condition: 'true', parameters: [] };
   }
   const names = columns.map((column) => quoteIdentifier(column.name)).join(', ');
-  const marks = key.map((value) => (value instanceof RawText ? 'CAST(? AS TEXT)' : '?')).join(', ');
+  const marks = key
+    .map((value, i) => (value instanceof RawText ? 'CAST(? AS TEXT)' : '?') + collateClause(columns[i]))
+    .join(', ');
   const parameters = key.map((value) => (value instanceof RawText ? value.bytes : value));
   return { condition: `(${names}) ${operator} (${marks})`, parameters };
 }

@@ -6,7 +6,7 @@ import type { ChangeCapture, WriteResult } from '../capture/change-capture.ts';
 import { RowReader, type StoredRow } from '../digest/stored-rows.ts';
 import type { StoredValue } from '../operations/byte-reader.ts';
 import { rowItems } from '../operations/operation-format.ts';
-import { isRekeyed, type RowChange } from '../operations/row-changes.ts';
+import { copyOf, isRekeyed, type RowChange, rowChanges } from '../operations/row-changes.ts';
 import { publicationTable } from '../publications/publication.ts';
 import type { SavepointStack } from '../savepoint-stack.ts';
 import type { SchemaSnapshot, TableCatalogue } from '../schema/table-catalogue.ts';
@@ -14,7 +14,14 @@ import type { TableShape } from '../schema/table-shape.ts';
 import { foldCase } from '../sql/tokenizer.ts';
 import { mapSqliteError } from '../sqlite-errors.ts';
 import type { Statement, StatementResult } from '../types.ts';
-import { type MergedChange, type MergedShape, type StoredLayout, storedInsert, storedUpdate } from './row-identity.ts';
+import {
+  type MergedChange,
+  type MergedShape,
+  type StoredLayout,
+  storedInsert,
+  storedUpdate,
+  type TableChange,
+} from './row-identity.ts';
 
 /** What merging and importing need from the connection of a primary. */
 export interface MergeConnection {
@@ -46,6 +53,23 @@ export function retireKey({ connection, snapshot }: Taking, table: TableShape, [
   if (isSubscriber && connection.capture.keys?.retire(table, key)) {
     connection.noteSequence(table.name);
   }
+}
+
+/** Copies of the changes that were captured after an offset of the buffer. No rows operation may have been open there. */
+export function capturedSince({ capture, catalogue }: MergeConnection, offset: number): TableChange[] {
+  const { buffer } = capture;
+  buffer.closeRows();
+  const found: TableChange[] = [];
+  // The values are views of these bytes, which the buffer would overwrite.
+  for (const { table: reference, change } of rowChanges(
+    Buffer.from(buffer.writer.bytes.subarray(offset, buffer.length)),
+  )) {
+    const table = catalogue.current.tables.get(reference.name);
+    if (table !== undefined) {
+      found.push({ table, change: copyOf(change) });
+    }
+  }
+  return found;
 }
 
 interface OpenTable {

@@ -9,8 +9,8 @@ export class Cascades {
   readonly #memberChanges: () => Iterable<TableChange>;
   /** The effects of all changes of the member; read when needed. */
   #expected: ReadonlySet<string> | undefined;
-  /** The updates among them that actions have made on the hub. */
-  readonly #made = new Set<string>();
+  /** How often actions on the hub have made each update among them. */
+  readonly #made = new Map<string, number>();
 
   constructor(memberChanges: () => Iterable<TableChange>) {
     this.#memberChanges = memberChanges;
@@ -23,7 +23,7 @@ export class Cascades {
     this.#expected ??= new Set(Array.from(this.#memberChanges(), effectOf));
     if (this.#expected.has(effect)) {
       if (change.kind === rowItems.update) {
-        this.#made.add(effect);
+        this.#made.set(effect, (this.#made.get(effect) ?? 0) + 1);
       }
       return undefined;
     }
@@ -45,7 +45,12 @@ export class Cascades {
 
   /** Returns once whether an action has already made this update. The log has it before the change of the parent, so it has waited. */
   hasMade(change: TableChange): boolean {
-    return this.#made.size > 0 && this.#made.delete(effectOf(change));
+    const effect = this.#made.size === 0 ? '' : effectOf(change);
+    const count = this.#made.get(effect) ?? 0;
+    if (count > 0) {
+      this.#made.set(effect, count - 1);
+    }
+    return count > 0;
   }
 }
 

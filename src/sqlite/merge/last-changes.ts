@@ -38,7 +38,7 @@ interface RowChanges {
   /** Of the row as a whole: it was inserted or deleted. */
   readonly whole?: Change | undefined;
   readonly isGone?: boolean;
-  /** Whether it has got its key by an update, not by an insert. */
+  /** Whether it has got or lost this key by an update. */
   readonly isRekeyed?: boolean;
   /** The last insert of a member that was merged into it. The log does not show one that has changed no value. */
   readonly joined?: Change | undefined;
@@ -55,16 +55,19 @@ interface OwnChange {
   readonly seenTxId: number;
   /** The transaction that has merged a row of the member with another one that has the same key; 0 if there is none. */
   readonly joinedTxId: number;
+  /** Whether the hub has refused to give this key to a row of the member. */
+  readonly isRefused?: boolean | undefined;
 }
 
 /** A row that the record which is being read has deleted. */
 interface Deletion {
+  readonly rowid: StoredValue | undefined;
   readonly values: readonly StoredValue[];
   /** Its last changes before that. */
   readonly changes: RowChanges | undefined;
 }
 
-interface MergedRow {
+interface KeyedRow {
   readonly id: string;
   readonly found: TranslatedTable;
   readonly row: RowChange;
@@ -137,7 +140,7 @@ export class LastChanges {
    * @param takenTxId the transaction of this database up to which the member had taken rows
    */
   unseen(row: string, takenTxId: number, member: Uint8Array): UnseenChanges | undefined {
-    const { seenTxId, joinedTxId } = this.#noteOwn(row, takenTxId, member);
+    const { seenTxId, joinedTxId, isRefused = false } = this.#noteOwn(row, takenTxId, member);
     this.#reachBack(() => this.#from <= seenTxId + 1);
     const changes = this.#rows.get(row);
     if (changes?.isGone) {
@@ -154,7 +157,7 @@ export class LastChanges {
     const isUnseen = (change: Change | undefined) => change !== undefined && change.txId > seenTxId && !isOwn(change);
     const hasOwnValues = [whole, ...columns.values()].some(isOwn);
     return {
-      isReplaced: isUnseen(deleted) && Number(deleted?.txId) > joinedTxId && !hasOwnValues,
+      isReplaced: (isRefused || (isUnseen(deleted) && Number(deleted?.txId) > joinedTxId)) && !hasOwnValues,
       isNew: isJoined || isUnseen(whole) || isUnseen(joined),
       isInserted: !isRekeyed && isUnseen(whole),
       isJoined,
@@ -166,16 +169,15 @@ export class LastChanges {
   /**
    * Notes a change of a member for its later ones: it keeps its own content of a row until the hub has merged the change, so it does not see
    * more until then.
-   * @param isJoined whether it has inserted the row, and there is another one with the same key
    */
-  #noteOwn(row: string, takenTxId: number, member: Uint8Array, isJoined = false): OwnChange {
+  #noteOwn(row: string, takenTxId: number, member: Uint8Array, news: Partial<OwnChange> = {}): OwnChange {
     const { history, maxRows } = this.#options;
     this.#follow();
     const txId = history.lastTxId + 1;
     const id = ownId(row, member);
     const found = this.#own.get(id);
     const before = found !== undefined && found.txId > takenTxId ? found : { seenTxId: takenTxId, joinedTxId: 0 };
-    const own = { txId, seenTxId: before.seenTxId, joinedTxId: isJoined ? txId : before.joinedTxId };
+    const own = { ...before, txId, ...news };
     this.#own.delete(id);
     this.#own.set(id, own);
     const [oldest] = this.#own.size > maxRows ? this.#own.keys() : [];
@@ -185,7 +187,17 @@ export class LastChanges {
 
   /** Notes that a row of a member is merged with another one that has the same key. */
   noteJoined(row: string, takenTxId: number, member: Uint8Array, time: ChangeTime): void {
-    this.#noteOwn(row, takenTxId, member, true);
+    this.#noteOwn(row, takenTxId, member, { joinedTxId: this.#options.history.lastTxId + 1, isRefused: false });
+    this.noteInsertedAgain(row, takenTxId, member, time);
+  }
+
+  /** Notes that the hub has refused to give a key to a row of a member. Its later changes under that key are not about the hub's row. */
+  noteRefused(row: string, takenTxId: number, member: Uint8Array): void {
+    this.#noteOwn(row, takenTxId, member, { isRefused: true });
+  }
+
+  /** Notes an insert of a member that has become an update of an existing row, so that deletions of others know of it. */
+  noteInsertedAgain(row: string, takenTxId: number, member: Uint8Array, time: ChangeTime): void {
     const joined = this.#openChange(time, member);
     const last = this.#find(row, undefined, () => this.#from <= takenTxId + 1) ?? joined;
     addChanges(this.#rows, row, { last, joined });
@@ -226,7 +238,7 @@ export class LastChanges {
     addChanges(this.#rows, newRow, rekeyed(change, this.#rows.get(row)?.columns));
     const own = this.#own.get(ownId(row, member));
     if (own !== undefined) {
-      this.#own.set(ownId(newRow, member), { ...own, joinedTxId: 0 });
+      this.#own.set(ownId(newRow, member), { ...own, joinedTxId: 0, isRefused: false });
     }
   }
 
@@ -368,32 +380,29 @@ export class LastChanges {
       if (row.kind === rowItems.update) {
         const columns = this.#columnsOf(found, logged.changed, change);
         addUpdate(rows, { id, newId: newIdentityOf(table, row), change, columns });
-      } else if (withValues === undefined || change.source === undefined) {
-        addChanges(rows, id, { last: change, whole: change, isGone: row.kind === rowItems.delete });
+      } else if (withValues === undefined) {
+        addChanges(rows, id, wholeChange(change, row));
       } else {
-        this.#addMerged(rows, deleted, { id, found, row: withValues, change });
+        this.#addKeyed(rows, deleted, { id, found, row: withValues, change });
       }
     }
   }
 
   /**
-   * Adds an insert or a deletion that the hub has merged into a table with a hidden rowid. Moving a row to the rowid of a member can be
-   * logged as both, and is no write of its unchanged values.
+   * Adds an insert or a deletion in a table with a hidden rowid. The log can have both for an update: if unique values move between rows, or
+   * if the hub moves a row to the rowid of a member. That is no write of the unchanged values.
    */
-  #addMerged(
-    rows: Map<string, RowChanges>,
-    deleted: Map<string, Deletion>,
-    { id, found, row, change }: MergedRow,
-  ): void {
+  #addKeyed(rows: Map<string, RowChanges>, deleted: Map<string, Deletion>, { id, found, row, change }: KeyedRow): void {
     const deletion = deleted.get(id);
     deleted.delete(id);
     if (row.kind === rowItems.delete) {
-      deleted.set(id, { values: [...row.before], changes: rows.get(id) });
-      addChanges(rows, id, { last: change, whole: change, isGone: true });
-    } else if (deletion === undefined) {
-      addChanges(rows, id, { last: change, whole: change });
+      deleted.set(id, { rowid: row.key[0], values: [...row.before], changes: rows.get(id) });
+    }
+    const isAgain = deletion !== undefined && row.kind === rowItems.insert;
+    const changed = isAgain ? valueChanges(deletion.values, row.after).map(({ column }) => column) : [];
+    if (!isAgain || (change.source === undefined && (deletion.rowid !== row.key[0] || changed.length === 0))) {
+      addChanges(rows, id, wholeChange(change, row));
     } else {
-      const changed = valueChanges(deletion.values, row.after).map(({ column }) => column);
       const update = { last: change, columns: this.#columnsOf(found, changed, change) };
       rows.delete(id);
       rows.set(id, deletion.changes === undefined ? update : joined(deletion.changes, update));
@@ -463,13 +472,18 @@ function addUpdate(rows: Map<string, RowChanges>, { id, newId, change, columns }
     return addChanges(rows, id, { last: change, columns });
   }
   const kept = new Map([...(rows.get(id)?.columns ?? []), ...columns]);
-  addChanges(rows, id, { last: change, whole: change, isGone: true });
+  addChanges(rows, id, { last: change, whole: change, isGone: true, isRekeyed: true });
   addChanges(rows, newId, rekeyed(change, kept));
 }
 
 /** A row under its new key. Its values keep their last changes. */
 function rekeyed(change: Change, columns: ReadonlyMap<number, Change> = new Map()): RowChanges {
   return { last: change, whole: change, isRekeyed: true, columns };
+}
+
+/** A row after its insert or deletion. */
+function wholeChange(change: Change, { kind }: RowChange): RowChanges {
+  return { last: change, whole: change, isGone: kind === rowItems.delete };
 }
 
 /** Adds later changes of a row. */
@@ -487,8 +501,9 @@ function joined(before: RowChanges, after: RowChanges): RowChanges {
     const columns = new Map([...(before.columns ?? []), ...(after.columns ?? [])]);
     return { ...before, last: after.last, joined: after.joined ?? before.joined, columns };
   }
-  // Deleted and inserted by one transaction, it is the same row.
-  const isAgain = before.isGone === true && after.isGone !== true && before.last.txId !== after.last.txId;
+  // Deleted and inserted by one transaction, it is the same row. A key that moves goes to another one.
+  const isOther = before.last.txId !== after.last.txId || before.isRekeyed === true || after.isRekeyed === true;
+  const isAgain = before.isGone === true && after.isGone !== true && isOther;
   const deleted = after.deleted ?? (isAgain ? before.whole : before.deleted);
   return deleted === undefined ? after : { ...after, deleted };
 }

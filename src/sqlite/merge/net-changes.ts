@@ -1,9 +1,9 @@
 /** Finds the changes of one transaction that belong together: a row that is deleted and inserted again, or inserted and deleted again. */
-import { rowItems } from '../operations/operation-format.ts';
+import { changeFlags, rowItems } from '../operations/operation-format.ts';
 import { changedValues, isRekeyed, type RowChange, updateOf, valueChanges } from '../operations/row-changes.ts';
 import { isSame } from '../operations/row-image.ts';
 import type { TableShape } from '../schema/table-shape.ts';
-import { identityOf, type MergedChange, type TableChange } from './row-identity.ts';
+import { identityOf, isSameKey, type MergedChange, type TableChange } from './row-identity.ts';
 
 /** A row that a transaction has deleted and inserted again, with the positions of both changes. */
 interface Reinsertion {
@@ -23,8 +23,9 @@ export function withJoinedUpdates(
   changes: readonly TableChange[],
   uniqueColumnsOf: (table: TableShape) => ReadonlySet<number>,
 ): TableChange[] {
-  const result: (TableChange | undefined)[] = [...changes];
-  for (const [table, rows] of Map.groupBy(reinsertionsIn(changes), (row) => row.table)) {
+  const rekeyed = changes.some(({ change }) => change.kind === rowItems.delete) ? withChangedKeys(changes) : changes;
+  const result: (TableChange | undefined)[] = [...rekeyed];
+  for (const [table, rows] of Map.groupBy(reinsertionsIn(rekeyed), (row) => row.table)) {
     // The capture logs an UPDATE in this way if unique values may move between its rows. Then only the differences were written.
     const areUpdates = rows.length > 1 && rows.some((row) => movesUniqueValue(row, uniqueColumnsOf(table)));
     for (const { deleted, inserted, deletedAt, insertedAt } of rows) {
@@ -33,6 +34,80 @@ export function withJoinedUpdates(
     }
   }
   return result.filter((each) => each !== undefined && !isEmpty(each.change)) as TableChange[];
+}
+
+/**
+ * Finds the updates of several keys that the capture has logged as their net effect: deletions, directly followed by inserts with the same
+ * rowids. If the keys have only changed places, it was no UPDATE, because SQLite checks them row by row.
+ */
+function withChangedKeys(changes: readonly TableChange[]): readonly TableChange[] {
+  const result: TableChange[] = [];
+  for (let at = 0; at < changes.length; ) {
+    const deletions = runOf(changes, at, rowItems.delete);
+    const inserts = deletions.length > 1 ? runOf(changes, at + deletions.length, rowItems.insert) : [];
+    const run = changes.slice(at, at + Math.max(1, deletions.length + inserts.length));
+    for (const change of changedKeysIn(deletions, inserts) ?? run) {
+      result.push(change);
+    }
+    at += run.length;
+  }
+  return result;
+}
+
+/** The consecutive changes of one kind and one keyed shape from a position on. */
+function runOf(changes: readonly TableChange[], from: number, kind: number): readonly TableChange[] {
+  const { table } = changes[from] ?? {};
+  let end = from;
+  while (table?.stored !== undefined && changes[end]?.table === table && changes[end]?.change.kind === kind) {
+    end += 1;
+  }
+  return changes.slice(from, end);
+}
+
+/** The same changes with updates for the rows that have kept their rowid and got another key; undefined if there are none. */
+function changedKeysIn(deletions: readonly TableChange[], inserts: readonly TableChange[]): TableChange[] | undefined {
+  const table = inserts[0]?.table;
+  if (table === undefined || table !== deletions[0]?.table) {
+    return undefined;
+  }
+  const byRowid = new Map(inserts.map(({ change }) => [change.rowid, change]));
+  const moves = new Map<string, Move>();
+  for (const { change: deleted } of deletions) {
+    const inserted = byRowid.get(deleted.rowid);
+    if (inserted !== undefined && !isSameKey(deleted.key, inserted.key)) {
+      moves.set(identityOf(table, deleted.key), { deleted, inserted, target: identityOf(table, inserted.key) });
+    }
+  }
+  const ordered = inOrder(moves);
+  if (ordered === undefined || ordered.length === 0) {
+    return undefined;
+  }
+  const paired = new Set(ordered.flatMap(({ deleted, inserted }) => [deleted, inserted]));
+  const updates = ordered.map(({ deleted, inserted }) => {
+    const keys = { flags: changeFlags.rekeyed, key: deleted.key, newKey: inserted.key };
+    return { table, change: updateOf(keys, valueChanges(deleted.before, inserted.after)) };
+  });
+  const isOther = ({ change }: TableChange) => !paired.has(change);
+  return [...deletions.filter(isOther), ...updates, ...inserts.filter(isOther)];
+}
+
+interface Move {
+  readonly deleted: MergedChange;
+  readonly inserted: MergedChange;
+  /** The identity that the row gets. */
+  readonly target: string;
+}
+
+/** Orders moves, given by the identities that they leave, so that each finds its target free. Undefined if they form a cycle. */
+function inOrder(moves: ReadonlyMap<string, Move>): Move[] | undefined {
+  const byTarget = new Map(Array.from(moves, ([source, { target }]) => [target, source]));
+  const ordered: Move[] = [];
+  for (const [first, { target }] of moves) {
+    for (let source = moves.has(target) ? undefined : first; source !== undefined; source = byTarget.get(source)) {
+      ordered.push(moves.get(source) as Move);
+    }
+  }
+  return ordered.length === moves.size ? ordered : undefined;
 }
 
 function reinsertionsIn(changes: readonly TableChange[]): Reinsertion[] {

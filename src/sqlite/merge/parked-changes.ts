@@ -2,11 +2,11 @@ import type { QuorateError } from '../../errors/interface.ts';
 import { wholeRow } from '../apply/table-writer.ts';
 import type { StoredRow } from '../digest/stored-rows.ts';
 import { rowItems } from '../operations/operation-format.ts';
-import type { RowChange } from '../operations/row-changes.ts';
+import { isRekeyed, type RowChange, rowId } from '../operations/row-changes.ts';
 import { isSame } from '../operations/row-image.ts';
 import type { TableShape } from '../schema/table-shape.ts';
-import type { CapturedRows, MergeConnection } from './captured-rows.ts';
-import { identityOf, type TableChange } from './row-identity.ts';
+import { type CapturedRows, capturedSince, type MergeConnection } from './captured-rows.ts';
+import { identityOf, newIdentityOf, type TableChange } from './row-identity.ts';
 
 /** A change that violates a constraint, and may not do so after other changes of the transaction. */
 export interface Parked extends TableChange {
@@ -17,6 +17,8 @@ export interface Parked extends TableChange {
 /** Changes that wait for others of their transaction. Those of the same row stay in order. */
 export class ParkedChanges {
   readonly #rows = new Map<string, Parked[]>();
+  /** For the new key of a waiting change, the row under which it waits. */
+  readonly #rekeyed = new Map<string, string>();
 
   get isEmpty(): boolean {
     return this.#rows.size === 0;
@@ -29,11 +31,19 @@ export class ParkedChanges {
 
   /** Whether an earlier change of the same row waits. */
   hasRow(table: TableShape, { key }: RowChange): boolean {
-    return !this.isEmpty && this.#rows.has(identityOf(table, key));
+    return !this.isEmpty && this.#rows.has(this.#rowOf(identityOf(table, key)));
+  }
+
+  #rowOf(id: string): string {
+    return this.#rekeyed.get(id) ?? id;
   }
 
   add(parked: Parked): void {
-    const row = identityOf(parked.table, parked.change.key);
+    const row = this.#rowOf(identityOf(parked.table, parked.change.key));
+    const newId = newIdentityOf(parked.table, parked.change);
+    if (newId !== undefined) {
+      this.#rekeyed.set(newId, row);
+    }
     const waiting = this.#rows.get(row);
     if (waiting === undefined) {
       this.#rows.set(row, [parked]);
@@ -81,14 +91,15 @@ export class ParkedChanges {
 
 /**
  * Updates rows that exchange unique values, for example after an application has deleted and inserted them in another order. They
- * can only change together: all are deleted, then inserted. False if a constraint or another write prevents it; then nothing has
+ * can only change together: all are deleted, then inserted, and what foreign keys have done to their children is undone. False if a constraint or another write prevents it; then nothing has
  * changed.
  */
 export function exchangeValues(
-  { savepoints, capture, catalogue }: MergeConnection,
+  connection: MergeConnection,
   rows: CapturedRows,
   updates: readonly TableChange[],
 ): boolean {
+  const { savepoints, capture, catalogue } = connection;
   const replaced = updates.map(({ table: known, change }) => {
     // The record may know fewer columns.
     const table = catalogue.current.tables.get(known.name) ?? known;
@@ -97,15 +108,43 @@ export function exchangeValues(
     return { table, ...replacement(key && rows.read(table, key), { ...change, changed }) };
   });
   capture.flush();
+  capture.buffer.closeRows();
   const savepoint = savepoints.push();
+  const isApplied = ({ table, change }: TableChange) => rows.attempt(table, change) === true;
+  const cascaded: TableChange[] = [];
+  const isDeleted = ({ table, before }: (typeof replaced)[number]) => {
+    capture.buffer.closeRows();
+    const fromOffset = capture.buffer.length;
+    if (before === undefined || !isApplied({ table, change: wholeRow(rowItems.delete, before) })) {
+      return false;
+    }
+    const row = rowId(table.name, before.key);
+    for (const each of capturedSince(connection, fromOffset)) {
+      if (rowId(each.table.name, each.change.key) !== row) {
+        cascaded.push(each);
+      }
+    }
+    return true;
+  };
   const isDone =
-    replaced.every(({ table, before }) => before && rows.attempt(table, wholeRow(rowItems.delete, before)) === true) &&
-    replaced.every(({ table, after }) => after && rows.attempt(table, wholeRow(rowItems.insert, after)) === true);
+    replaced.every(isDeleted) &&
+    replaced.every(({ table, after }) => after && isApplied({ table, change: wholeRow(rowItems.insert, after) })) &&
+    cascaded.toReversed().every(({ table, change }) => isApplied({ table, change: inverseOf(change) }));
   if (!isDone) {
     savepoints.rollbackTo(savepoint);
   }
   savepoints.release(savepoint);
   return isDone;
+}
+
+/** The change that undoes a deletion or an update. */
+function inverseOf(change: RowChange): RowChange {
+  const { kind, key, newKey, before, after } = change;
+  if (kind === rowItems.delete) {
+    return wholeRow(rowItems.insert, { key, values: before });
+  }
+  const keys = isRekeyed(change) ? { key: newKey, newKey: key } : { key, newKey };
+  return { ...change, ...keys, before: after, after: before };
 }
 
 /** The position of a column of one table in another version of it. */

@@ -21,7 +21,7 @@ import type { PrimaryConnection } from '../primary-connection.ts';
 import { mergeTable, StateTable } from '../schema/internal-schema.ts';
 import type { TableShape } from '../schema/table-shape.ts';
 import type { CapturedTransaction, SqlValue } from '../types.ts';
-import { CapturedRows, type MergeConnection } from './captured-rows.ts';
+import { CapturedRows, capturedSince, type MergeConnection } from './captured-rows.ts';
 import { Cascades } from './cascades.ts';
 import { type Conflict, ConflictLog, renumberedRow, valuesAfter, wholeValues, withHiddenKey } from './conflict-log.ts';
 import { LastChanges, type UnseenChanges } from './last-changes.ts';
@@ -238,7 +238,7 @@ export class RecordMerger {
     this.#state = new StateTable(connection.db);
     this.#log = new ConflictLog(connection);
     this.#positions = new MergePositions(connection.db);
-    this.#knownLimits = new KnownLimits(connection, this.#rows);
+    this.#knownLimits = new KnownLimits(connection, history, this.#rows);
   }
 
   /** Call this first. @param scope a `SubscriberScope` as JSON, for a subscriber of a publication */
@@ -348,7 +348,10 @@ export class RecordMerger {
     this.#temporary = undefined;
     this.#skipped.clear();
     const schemas = this.#limits?.schemas ?? this.#schemas;
-    this.#cascades = new Cascades(() => schemas.loggedChangesOf({ ...record, seenTxId }, () => {}));
+    this.#cascades = new Cascades(() => [
+      ...schemas.loggedChangesOf({ ...record, seenTxId }, () => {}),
+      ...this.#changes,
+    ]);
   }
 
   #logConflicts(): void {
@@ -411,7 +414,7 @@ export class RecordMerger {
   #respelled(table: TableShape, change: MergedChange): MergedChange | undefined {
     const isMissing = table.keyedByPrimaryKey && this.#current(table, change) === undefined;
     const found = isMissing ? this.#withEqualKey(table, change) : undefined;
-    return found && { ...change, key: found.key, hasInferredKey: true };
+    return found && { ...change, key: found.key, isRespelled: true };
   }
 
   /** Applies a change whose rowid may belong to another row only if it fits without merging. */
@@ -460,10 +463,12 @@ export class RecordMerger {
   #mergeUpdate(table: TableShape, change: MergedChange, unseen: UnseenChanges | undefined): QuorateError | undefined {
     const current = this.#current(table, change);
     const { key, rowid, isReinserted: isRewritten } = change;
-    if (isRewritten && (current === undefined || unseen?.isReplaced)) {
+    if (isRewritten && current === undefined) {
       return this.#apply(table, { ...wholeRow(rowItems.insert, { key, values: change.after }), rowid });
     }
-    if (findsOtherRow(change, unseen) || (unseen?.isReplaced && !this.#resolver.updateWins(table))) {
+    if (isRewritten && unseen?.isReplaced) {
+      this.#resolver.noteJoined({ table, key });
+    } else if (findsOtherRow(change, unseen) || (unseen?.isReplaced && !this.#resolver.updateWins(table))) {
       return this.#updateDeleted(table, change, false);
     }
     if (current === undefined) {
@@ -481,9 +486,14 @@ export class RecordMerger {
     return this.#settle(table, { ...change, ...updateOf(change, written) }, [...removed, ...conflicts]) ?? confirm();
   }
 
-  #updateDeleted(table: TableShape, change: RowChange, isRestored: boolean): QuorateError | undefined {
+  #updateDeleted(table: MergedShape, change: MergedChange, isRestored: boolean): QuorateError | undefined {
     const writers = this.#resolver.writersOf({ table, key: change.key }, isRestored);
-    const conflict = { table: table.name, key: readableValues(table.keyColumns, change.key), writers };
+    // An inferred key is that of another row now.
+    const key =
+      table.stored !== undefined && change.inferredFrom !== undefined
+        ? readableValues(table.stored.table.keyColumns, [change.inferredFrom])
+        : readableValues(table.keyColumns, change.key);
+    const conflict = { table: table.name, key, writers };
     if (!isRestored) {
       this.#conflicts.push({ ...conflict, rule: 'deleted', kept: null, lost: valuesAfter(table, change) });
       return undefined;
@@ -595,6 +605,9 @@ export class RecordMerger {
   #refuseParked(): void {
     for (const changes of this.#parked.rows) {
       this.#refuse(changes);
+      for (const change of changes) {
+        this.#resolver.noteRefused(change);
+      }
     }
   }
 
@@ -631,12 +644,9 @@ export class RecordMerger {
    * the same way.
    */
   #noteCascade(parent: string, fromOffset: number): void {
-    const { buffer } = this.#connection.capture;
-    buffer.closeRows();
-    for (const { table: reference, change } of rowChanges(buffer.writer.bytes.subarray(fromOffset, buffer.length))) {
-      const stored = this.#connection.catalogue.current.tables.get(reference.name);
-      const cascaded = stored && byPrimaryKey(stored, change);
-      if (cascaded === undefined || identityOf(cascaded.table, cascaded.change.key) === parent) {
+    for (const { table, change } of capturedSince(this.#connection, fromOffset)) {
+      const cascaded = byPrimaryKey(table, change);
+      if (identityOf(cascaded.table, cascaded.change.key) === parent) {
         continue;
       }
       const conflict = this.#cascades.conflictOf(cascaded);
@@ -648,9 +658,10 @@ export class RecordMerger {
   }
 }
 
-/** Whether an inferred key leads to a row that others have inserted since, for example with the rowid of a deleted one. */
-function findsOtherRow({ hasInferredKey = false }: MergedChange, unseen: UnseenChanges | undefined): boolean {
-  return hasInferredKey && unseen?.isInserted === true && !unseen.isJoined;
+/** Whether a key that was read from the hub leads to a row that others have created since, for example with the rowid of a deleted one. */
+function findsOtherRow({ inferredFrom, isRespelled }: MergedChange, unseen: UnseenChanges | undefined): boolean {
+  const isCreated = (inferredFrom !== undefined && unseen?.isNew) || (isRespelled && unseen?.isInserted);
+  return isCreated === true && unseen?.isJoined !== true;
 }
 
 /** Whether the row changes of a record are these, in the same order. */

@@ -33,8 +33,10 @@ export interface MergedChange extends RowChange {
   readonly rowid?: StoredValue | undefined;
   /** An update that the member has made by deleting the row and inserting it again. It has all columns, and writes all of them. */
   readonly isReinserted?: boolean;
-  /** Its key was read from the hub: the record has only a rowid, or another spelling of the key. */
-  readonly hasInferredKey?: boolean;
+  /** Only if the record lacks the key: the rowid in the record. The key was read from the row that has it on the hub. */
+  readonly inferredFrom?: StoredValue | undefined;
+  /** The record has another spelling of the key, which is the same for its collation. */
+  readonly isRespelled?: boolean;
   /** Only if an update puts NULL into the key: the rowid that identifies the row from then on. */
   readonly rowidAsKey?: StoredValue | undefined;
   /** A rebuild may have given its rowid to another row. */
@@ -88,7 +90,7 @@ export function newIdentityOf(table: MergedShape, change: MergedChange): string 
   if (table.stored !== undefined && change.rowidAsKey !== undefined) {
     return identityOf(table.stored.table, [change.rowidAsKey]);
   }
-  const keyed = keyedShape(table);
+  const keyed = change.kind === rowItems.update ? keyedShape(table) : undefined;
   const key = keyed?.stored?.keyPositions.map((position) => change.after[change.changed.indexOf(position)] ?? null);
   if (keyed !== undefined && key !== undefined && !key.includes(null)) {
     return identityOf(keyed, key);
@@ -144,7 +146,12 @@ function keyedUpdate(layout: StoredLayout, change: RowChange, lookUp?: KeyLookup
   );
   const [rowid] = change.newKey;
   const rowidAsKey = newKey.includes(null) ? (rowid ?? change.key[0]) : undefined;
-  return { ...update, rowid, rowidAsKey, hasInferredKey };
+  return {
+    ...update,
+    rowid: rowid ?? rowidAsKey,
+    rowidAsKey,
+    inferredFrom: hasInferredKey ? change.key[0] : undefined,
+  };
 }
 
 /** Finds keys by rowids in the middle of a transaction that is not applied yet. */

@@ -13,7 +13,7 @@ import { type Conflict, readableColumns } from './conflict-log.ts';
 import type { Writer, Writers } from './conflicts.ts';
 import type { Change, LastChanges, UnseenChanges } from './last-changes.ts';
 import { type ChangeTime, isLater } from './merge-positions.ts';
-import { identityOf, newIdentityOf, type TableChange } from './row-identity.ts';
+import { identityOf, type MergedChange, newIdentityOf, type TableChange } from './row-identity.ts';
 
 /** A row of the hub that a member and another writer have changed. */
 interface ContestedRow {
@@ -120,11 +120,22 @@ export class RowResolver {
   }
 
   /** Call this when an update of the member is applied. */
-  noteUpdate(table: TableShape, change: RowChange): void {
-    const { databaseId, time } = this.#current;
+  noteUpdate(table: TableShape, change: MergedChange): void {
+    const { databaseId, seenTxId, time } = this.#current;
     const newRow = newIdentityOf(table, change);
     if (newRow !== undefined) {
       this.#changes.noteRekeyed(identityOf(table, change.key), newRow, time, databaseId);
+    } else if (change.isReinserted && seenTxId !== undefined) {
+      this.#changes.noteInsertedAgain(identityOf(table, change.key), seenTxId, databaseId, time);
+    }
+  }
+
+  /** Call this when a constraint has refused a change of the member. */
+  noteRefused({ table, change }: TableChange): void {
+    const { databaseId, seenTxId } = this.#current;
+    const newRow = change.kind === rowItems.update ? newIdentityOf(table, change) : undefined;
+    if (newRow !== undefined && seenTxId !== undefined) {
+      this.#changes.noteRefused(newRow, seenTxId, databaseId);
     }
   }
 

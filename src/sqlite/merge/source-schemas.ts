@@ -1,8 +1,9 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { StoredValue } from '../operations/byte-reader.ts';
-import { changeFlags, rowItems } from '../operations/operation-format.ts';
+import { rowItems } from '../operations/operation-format.ts';
 import type { RecordHistory } from '../operations/row-changes.ts';
 import {
+  copyOf,
   type RowChange,
   RowChangeReader,
   rowChanges,
@@ -37,8 +38,8 @@ export interface TranslatedTable {
   readonly positions?: readonly number[];
   /** The columns of the record that no longer exist, if there are any. */
   readonly dropped?: DroppedColumns;
-  /** Whether a rebuild has converted the keys, for example from numbers to texts, so that the record no longer finds its rows. */
-  readonly hasOtherKeyTypes?: boolean;
+  /** Whether a rebuild has changed the columns or types of the primary key, so that the record no longer finds its rows. */
+  readonly hasOtherKey?: boolean;
   /** Whether the table was rebuilt after the record; `perhaps` if it was rebuilt, and the age of the record is not known. */
   readonly rebuilt?: 'yes' | 'perhaps' | undefined;
 }
@@ -115,7 +116,7 @@ export class SourceSchemas {
       return last.found;
     }
     const age = this.#ageOf({ schemaHash, seenTxId }, current);
-    const isDated = this.#isDated({ schemaHash, seenTxId });
+    const isDated = this.#isDated({ schemaHash, seenTxId }, current);
     const id = `${schemaHash} ${age} ${isDated} ${reference.name}`;
     const found = this.#tables.get(id) ?? this.#translate(reference, { hash: schemaHash, age, isDated }, current);
     this.#tables.set(id, found);
@@ -133,10 +134,13 @@ export class SourceSchemas {
     return ages.findLast((age) => age <= changes) ?? ages[0];
   }
 
-  /** Whether the result of `#ageOf` is certain. */
-  #isDated({ schemaHash, seenTxId }: DatedSchema): boolean {
+  /** Whether the result of `#ageOf` is certain. For a subscriber: whether no table was replaced after what it had seen. */
+  #isDated({ schemaHash, seenTxId }: DatedSchema, current: SchemaSnapshot): boolean {
     const { length } = this.#ages.get(schemaHash) ?? [];
     const isInLog = seenTxId !== undefined && seenTxId + 1 >= (this.#log?.firstTxId ?? Number.POSITIVE_INFINITY);
+    if (this.#published !== undefined) {
+      return isInLog && this.#changesSince(seenTxId, current.rows.hash) === 0;
+    }
     return length === 1 || (length > 1 && isInLog);
   }
 
@@ -171,7 +175,7 @@ export class SourceSchemas {
     const keys = new RowKeys(this.#storedKey);
     for (const { table: reference, change: logged } of rowChanges(record.operations, this.#reader)) {
       const translated = this.find(reference, record);
-      if (translated.table === undefined || (logged.kind !== rowItems.insert && translated.hasOtherKeyTypes)) {
+      if (translated.table === undefined || (logged.kind !== rowItems.insert && translated.hasOtherKey)) {
         lose(unknownTable(reference.name, logged, translated.before));
         continue;
       }
@@ -187,11 +191,13 @@ export class SourceSchemas {
 
   /**
    * A copy of a change for the current table, by its primary key if that is known. After a rebuild, the rowid cannot tell the key.
+   * Subscribers always log it, and must not learn the keys of hidden rows by naming their rowids.
    * @param translated must have a table
    */
   identify(translated: TranslatedTable, logged: RowChange, lookUp: KeyLookup = this.#storedKey): TableChange {
     const change = translateChange(translated, logged);
-    return byPrimaryKey(translated.table as TableShape, change, translated.rebuilt === undefined ? lookUp : undefined);
+    const mayInfer = translated.rebuilt === undefined && this.#published === undefined;
+    return byPrimaryKey(translated.table as TableShape, change, mayInfer ? lookUp : undefined);
   }
 
   readonly #storedKey: KeyLookup = (table, rowid) => {
@@ -293,6 +299,7 @@ function commonColumns(before: TableShape, table: TableShape, renames: readonly 
     return {};
   }
   const valueColumns = table.valueColumns.filter(({ name }) => names.includes(name));
+  const hasSameKey = isDeepStrictEqual(renamed(before.primaryKey, renames).toSorted(), table.primaryKey.toSorted());
   const isConverted = ({ name, affinity, inPrimaryKey }: ColumnShape) => {
     const was = [...before.keyColumns, ...before.valueColumns][all.indexOf(name)]?.affinity ?? affinity;
     return inPrimaryKey === true && storedAs(was) !== storedAs(affinity);
@@ -300,7 +307,7 @@ function commonColumns(before: TableShape, table: TableShape, renames: readonly 
   const common = {
     table: { ...table, valueColumns },
     positions: valueColumns.map(({ name }) => names.indexOf(name)),
-    hasOtherKeyTypes: [...table.keyColumns, ...valueColumns].some(isConverted),
+    hasOtherKey: !hasSameKey || [...table.keyColumns, ...valueColumns].some(isConverted),
   };
   const positions = [...names.keys()].filter((position) => !common.positions.includes(position));
   const dropped = { ...table, valueColumns: positions.flatMap((position) => before.valueColumns[position] ?? []) };
@@ -313,22 +320,20 @@ function storedAs(affinity: Affinity): Affinity {
 }
 
 /** A copy of a change for the translated table. Conflicts are resolved by merging, so it replaces no other rows. */
-function translateChange({ positions }: TranslatedTable, change: RowChange): RowChange {
-  const { kind, changedKey, key, newKey } = change;
-  const base = { kind, flags: change.flags & changeFlags.rekeyed, key: [...key], newKey: [...newKey] };
-  if (kind !== rowItems.update) {
-    const pick = (values: readonly StoredValue[]) => positions?.map((i) => values[i] ?? null) ?? [...values];
-    const before = kind === rowItems.insert ? [] : pick(change.before);
-    const after = kind === rowItems.insert ? pick(change.after) : [];
-    return { ...base, changed: [], changedKey: '', before, after };
-  }
+function translateChange({ positions }: TranslatedTable, logged: RowChange): RowChange {
+  const change = copyOf(logged);
   if (positions === undefined) {
-    const { changed, before, after } = change;
-    return { ...base, changed: [...changed], changedKey, before: [...before], after: [...after] };
+    return change;
+  }
+  const pick = (values: readonly StoredValue[]) => positions.map((i) => values[i] ?? null);
+  if (change.kind !== rowItems.update) {
+    return change.kind === rowItems.insert
+      ? { ...change, after: pick(change.after) }
+      : { ...change, before: pick(change.before) };
   }
   const kept = positions.flatMap((position, column) => {
     const at = change.changed.indexOf(position);
     return at < 0 ? [] : [{ column, before: change.before[at] ?? null, after: change.after[at] ?? null }];
   });
-  return updateOf(base, kept);
+  return updateOf(change, kept);
 }

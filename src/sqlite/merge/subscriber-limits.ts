@@ -1,7 +1,7 @@
 import { QuorateError } from '../../errors/interface.ts';
 import type { StoredValue } from '../operations/byte-reader.ts';
 import { rowItems } from '../operations/operation-format.ts';
-import { keysOf } from '../operations/row-changes.ts';
+import { keysOf, type RecordHistory } from '../operations/row-changes.ts';
 import { readableValues } from '../operations/row-image.ts';
 import { findTables, PublishedRows, type SourceTable } from '../publications/published-schema.ts';
 import { conflictsOf, isReserved, type SubscriberScope } from '../publications/subscribers.ts';
@@ -47,11 +47,11 @@ export class SubscriberLimits {
   readonly #refused = new Map<string, Refusal>();
 
   /** @param text a `SubscriberScope` as JSON */
-  constructor(connection: MergeConnection, text: string) {
+  constructor(connection: MergeConnection, history: RecordHistory, text: string) {
     this.#connection = connection;
     this.#scope = JSON.parse(text) as SubscriberScope;
     this.#rows = new PublishedRows(connection.db, []);
-    this.schemas = new SourceSchemas(connection, undefined, {
+    this.schemas = new SourceSchemas(connection, history, {
       table: (name) => this.#shapeOf(name),
       definition: (name, hash) => this.#scope.schemas[String(hash)]?.[name],
     });
@@ -178,11 +178,13 @@ const maxKnown = 50;
 /** Keeps the limits of publications, because preparing them takes longer than merging a transaction. */
 export class KnownLimits {
   readonly #connection: MergeConnection;
+  readonly #history: RecordHistory;
   readonly #rows: CapturedRows;
   readonly #known = new Map<string, SubscriberLimits>();
 
   /** @param rows keeps statements for the tables of all limits */
-  constructor(connection: MergeConnection, rows: CapturedRows) {
+  constructor(connection: MergeConnection, history: RecordHistory, rows: CapturedRows) {
+    this.#history = history;
     this.#connection = connection;
     this.#rows = rows;
   }
@@ -197,7 +199,7 @@ export class KnownLimits {
       this.#known.clear();
       this.#rows.close();
     }
-    const limits = new SubscriberLimits(this.#connection, scope);
+    const limits = new SubscriberLimits(this.#connection, this.#history, scope);
     this.#known.set(scope, limits);
     return limits;
   }

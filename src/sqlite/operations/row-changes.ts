@@ -330,6 +330,21 @@ export function updateOf(
   return { kind: rowItems.update, flags, key, newKey, changed, changedKey, before, after };
 }
 
+/** A change that its reader does not overwrite. It replaces no other rows. */
+export function copyOf({ kind, flags, key, newKey, changed, changedKey, before, after }: RowChange): RowChange {
+  const isUpdate = kind === rowItems.update;
+  return {
+    kind,
+    flags: flags & changeFlags.rekeyed,
+    key: [...key],
+    newKey: [...newKey],
+    changed: isUpdate ? [...changed] : [],
+    changedKey: isUpdate ? changedKey : '',
+    before: kind === rowItems.insert ? [] : [...before],
+    after: kind === rowItems.delete ? [] : [...after],
+  };
+}
+
 /** The positions of all value columns. */
 export function allColumns({ valueColumns }: { readonly valueColumns: readonly ColumnShape[] }): number[] {
   return [...valueColumns.keys()];

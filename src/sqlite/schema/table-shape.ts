@@ -1,6 +1,6 @@
 import type { DatabaseSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
-import { foldCase, tokenize } from '../sql/tokenizer.ts';
+import { foldCase, quoteIdentifier, tokenize } from '../sql/tokenizer.ts';
 
 /** https://www.sqlite.org/datatype3.html section 3.1; BLOB is also called "no affinity". */
 export type Affinity = 'INTEGER' | 'TEXT' | 'BLOB' | 'REAL' | 'NUMERIC';
@@ -14,6 +14,8 @@ export interface ColumnShape {
   readonly untyped: boolean;
   /** It belongs to the primary key. Among the value columns, that occurs in tables with a hidden rowid. */
   readonly inPrimaryKey?: boolean;
+  /** In a table with a hidden rowid, the collation that its primary key has for the column. Only a comparison with it uses that index. */
+  readonly keyCollation?: string;
 }
 
 type TableKind = 'ordinary' | 'shadow' | 'virtual';
@@ -233,7 +235,29 @@ function deriveTableShape(db: DatabaseSync, declaration: TableDeclaration, numbe
     untyped: false,
   } as const;
   const values = stored.filter((column) => column !== rowid);
-  return { ...base, primaryKey, keyedByPrimaryKey, keyColumns: [key], valueColumns: shapes(values, strict) };
+  return {
+    ...base,
+    primaryKey,
+    keyedByPrimaryKey,
+    keyColumns: [key],
+    valueColumns: withKeyCollations(db, declaration, shapes(values, strict)),
+  };
+}
+
+function withKeyCollations(db: DatabaseSync, { name, sql }: TableDeclaration, columns: ColumnShape[]): ColumnShape[] {
+  const select = `SELECT x.name, x.coll FROM pragma_index_list(?, 'main') l, pragma_index_xinfo(l.name, 'main') x
+    WHERE l.origin = 'pk' AND x.key`;
+  const rows = /collate/i.test(sql) ? db.prepare(select).all(name) : [];
+  const collations = new Map(rows.map((row) => [row.name, String(row.coll)]));
+  return columns.map((column) => {
+    const keyCollation = collations.get(column.name);
+    return keyCollation === undefined ? column : { ...column, keyCollation };
+  });
+}
+
+/** What follows a value that is compared with a key column, so that the index of the key is used. */
+export function collateClause({ keyCollation }: Pick<ColumnShape, 'keyCollation'> = {}): string {
+  return keyCollation === undefined ? '' : ` COLLATE ${quoteIdentifier(keyCollation)}`;
 }
 
 function shapes(columns: readonly ColumnRow[], strict: boolean): ColumnShape[] {

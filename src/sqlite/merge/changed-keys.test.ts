@@ -1,0 +1,142 @@
+/** Keys and unique values that move between rows, on either side, let no change hit another row. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { Trio } from './testing/merge-trio.ts';
+
+/** Exchanges everything, and returns the rows that all three have, and the key and rule of each conflict. */
+function outcome(group: Trio, sql: string) {
+  group.exchange();
+  const rows = group.read(sql, group.hub);
+  assert.deepEqual([group.read(sql, group.berlin), group.read(sql, group.paris)], [rows, rows]);
+  return { rows, lost: group.read("SELECT key || ' ' || rule FROM quorate_conflicts").flat() };
+}
+
+/** Only Berlin writes, so all must get what it has written, without a conflict. */
+function assertMergedAlone(schema: readonly string[], statements: readonly string[], sql: string): void {
+  using group = new Trio(schema);
+  group.write(group.berlin, ...statements);
+  const rows = group.read(sql, group.berlin);
+  assert.deepEqual(outcome(group, sql), { rows, lost: [] });
+}
+
+const family = "SELECT 'parent', id, v FROM parent UNION ALL SELECT 'child', parent, n FROM child ORDER BY 1, 2, 3";
+const rename = (from: string, to: string) => `UPDATE parent SET id = '${to}' WHERE id = '${from}'`;
+const renames = {
+  'in one statement': ["UPDATE parent SET id = id || 'x'"],
+  'with OR REPLACE': ["UPDATE OR REPLACE parent SET id = id || 'x'"],
+  'by exchanging them': [rename('a', 'z'), rename('b', 'a'), rename('z', 'b')],
+  'there and back': [rename('a', 'z'), rename('z', 'a'), rename('a', 'z')],
+};
+
+for (const [way, statements] of Object.entries(renames)) {
+  for (const key of ['id', 'parent, n']) {
+    test(`children with the key (${key}) follow parents whose keys change ${way}`, () => {
+      const schema = [
+        'CREATE TABLE parent (id TEXT PRIMARY KEY, v)',
+        `CREATE TABLE child (id INTEGER, parent TEXT REFERENCES parent ON UPDATE CASCADE ON DELETE CASCADE, n, PRIMARY KEY (${key}))`,
+        "INSERT INTO parent VALUES ('a', 1), ('b', 2)",
+        "INSERT INTO child VALUES (1, 'a', 1), (2, 'b', 2), (3, 'a', 2)",
+      ];
+      assertMergedAlone(schema, statements, family);
+    });
+  }
+}
+
+test('parents that exchange unique values keep their children, also those that the member has not seen', () => {
+  using group = new Trio([
+    'CREATE TABLE parent (id TEXT PRIMARY KEY, v UNIQUE)',
+    'CREATE TABLE child (id TEXT PRIMARY KEY, parent TEXT REFERENCES parent ON DELETE CASCADE, n)',
+    "INSERT INTO parent VALUES ('a', 1), ('b', 2)",
+    "INSERT INTO child VALUES ('x', 'a', 1)",
+  ]);
+  group.write(group.hub, "INSERT INTO child VALUES ('y', 'b', 2)");
+  group.write(
+    group.berlin,
+    'DELETE FROM parent',
+    "INSERT INTO parent VALUES ('b', 1), ('a', 2)",
+    "INSERT INTO child VALUES ('x', 'a', 1)",
+  );
+  const rows = [
+    ['child', 'a', 1],
+    ['child', 'b', 2],
+    ['parent', 'a', 2],
+    ['parent', 'b', 1],
+  ];
+  assert.deepEqual(outcome(group, family), { rows, lost: [] });
+});
+
+test('an update does not hit the row that the hub has moved onto its key', () => {
+  using group = new Trio([
+    'CREATE TABLE item (list TEXT, place INT, name TEXT, done INT, PRIMARY KEY (list, place))',
+    "INSERT INTO item VALUES ('shop', 1, 'tea', 0), ('shop', 2, 'cups', 0), ('shop', 3, 'milk', 0)",
+  ]);
+  group.write(group.hub, 'DELETE FROM item WHERE place = 1', 'UPDATE item SET place = place - 1');
+  group.write(group.berlin, "UPDATE item SET done = 1 WHERE name = 'cups'");
+  assert.deepEqual(outcome(group, 'SELECT name FROM item WHERE done'), {
+    rows: [],
+    lost: ['{"list":"shop","place":2} deleted'],
+  });
+});
+
+const stock = [
+  'CREATE TABLE stock (k TEXT PRIMARY KEY, n)',
+  "INSERT INTO stock VALUES ('a', 100)",
+  "INSERT INTO quorate_resolvers VALUES ('stock', 'n', 'sum')",
+];
+
+test('after a refused new key, later changes leave the row that has this key alone', () => {
+  for (const isOneTransaction of [true, false]) {
+    using group = new Trio(stock);
+    group.write(group.hub, "INSERT INTO stock VALUES ('b', 100)");
+    const statements = ["UPDATE stock SET k = 'b'", 'UPDATE stock SET n = n - 4'];
+    for (const transaction of isOneTransaction ? [statements] : statements.map((sql) => [sql])) {
+      group.write(group.berlin, ...transaction);
+    }
+    assert.deepEqual(outcome(group, 'SELECT n FROM stock').rows, [[100], [100]]);
+  }
+});
+
+test('two members that save a deleted row again do not double its sum', () => {
+  using group = new Trio(stock);
+  group.write(group.hub, 'DELETE FROM stock');
+  group.write(group.berlin, "REPLACE INTO stock VALUES ('a', 98)");
+  group.write(group.paris, "REPLACE INTO stock VALUES ('a', 97)");
+  assert.deepEqual(outcome(group, 'SELECT n FROM stock').rows, [[95]]);
+});
+
+test('a change is a conflict if a rebuild has shortened the key', () => {
+  using group = new Trio([
+    'CREATE TABLE t (page TEXT, language TEXT, v, PRIMARY KEY (page, language))',
+    "INSERT INTO t VALUES ('home', 'de', 0), ('home', 'en', 0)",
+  ]);
+  group.write(group.berlin, "UPDATE t SET v = 1 WHERE language = 'de'");
+  group.write(
+    group.hub,
+    'CREATE TABLE new_t (page TEXT PRIMARY KEY, language TEXT, v)',
+    "INSERT INTO new_t SELECT * FROM t WHERE language = 'en'",
+    'DROP TABLE t',
+    'ALTER TABLE new_t RENAME TO t',
+  );
+  assert.deepEqual(outcome(group, 'SELECT v FROM t'), {
+    rows: [[0]],
+    lost: ['{"page":"home","language":"de"} schema'],
+  });
+});
+
+test('an update without its key does not hit a new row that has got its rowid', () => {
+  using group = new Trio(['CREATE TABLE t (k TEXT PRIMARY KEY, v)', "INSERT INTO t VALUES ('ada', 'open')"]);
+  group.berlin.connection.merging.capture.buffer.logsPrimaryKeys = false;
+  group.write(group.hub, 'DELETE FROM t');
+  group.write(group.hub, "INSERT INTO t (rowid, k, v) VALUES (1, 'draft', 'open')");
+  group.write(group.hub, "UPDATE t SET k = 'bob'");
+  group.write(group.berlin, "UPDATE t SET v = 'paid'");
+  assert.deepEqual(outcome(group, 'SELECT * FROM t'), { rows: [['bob', 'open']], lost: ['{"rowid":1} deleted'] });
+});
+
+test('keys are compared with the collation of the primary key, not that of the column', () => {
+  using group = new Trio(['CREATE TABLE t (k TEXT, v, PRIMARY KEY (k COLLATE NOCASE))']);
+  group.write(group.berlin, "INSERT INTO t VALUES ('ada', 1)");
+  group.write(group.hub, "INSERT INTO t VALUES ('ADA', 1)");
+  group.write(group.berlin, 'UPDATE t SET v = 2');
+  assert.deepEqual(outcome(group, 'SELECT * FROM t'), { rows: [['ADA', 2]], lost: ['{"k":"ADA"} later'] });
+});
