@@ -11,6 +11,7 @@
 import type { DatabaseSync } from 'node:sqlite';
 import { asQuorateError, assertInvariant, QuorateError } from '../../errors/interface.ts';
 import type { KeyBlocks } from '../merge/key-blocks.ts';
+import { hasHiddenRowid } from '../merge/row-identity.ts';
 import { changeFlags, rowItems } from '../operations/operation-format.ts';
 import { defaultMaxHeldBytes, defaultMaxTransactionBytes, type PrimaryOptions } from '../primary-options.ts';
 import type { TableCatalogue } from '../schema/table-catalogue.ts';
@@ -413,9 +414,8 @@ export class ChangeCapture {
   #capture(values: readonly SqlValue[], raw: boolean): 0 | 1 {
     const table = this.#catalogue.shape(values[0] as number);
     const item = values[1] as number;
-    if (this.keys !== undefined && item !== rowItems.delete && !table.keyedByPrimaryKey) {
-      // An update has the old key first.
-      this.keys.used(table.number, values[item === rowItems.update ? 3 : 2] as bigint);
+    if (this.keys !== undefined && !table.keyedByPrimaryKey) {
+      noteRowid(this.keys, table, item, values);
     }
     const isNet = this.#isNet(table);
     if (this.#replaces && !isNet && item === rowItems.insert && !table.keyedByPrimaryKey && values[2] === -1n) {
@@ -452,4 +452,13 @@ function comparisonTooLarge({ name }: TableShape, reason: ComparisonReason, caus
   const { problem, hint } = comparisonReasons[reason];
   const message = `${problem} of ${name}, and the table is too large to find all changed rows`;
   return new QuorateError('TRANSACTION_TOO_LARGE', message, { cause, hint, details: { table: name } });
+}
+
+/** Tells the automatic keys of a change. Its values are the arguments of a capture trigger, in which a new key follows the old one. */
+function noteRowid(keys: KeyBlocks, table: TableShape, item: number, values: readonly SqlValue[]): void {
+  if (item !== rowItems.delete) {
+    keys.used(table.number, values[item === rowItems.update ? 3 : 2] as bigint);
+  } else if (hasHiddenRowid(table)) {
+    keys.deleted(table.number, values[2] as bigint);
+  }
 }

@@ -48,6 +48,8 @@ export class KeyBlocks {
   readonly #slot: number;
   /** By the number of the table, which changes with its declaration. */
   readonly #tables = new Map<number, FreeKeys>();
+  /** The largest deleted key of each table that has not assigned one yet, by its number. */
+  readonly #deleted = new Map<number, number>();
   #statement = 0;
 
   constructor(db: DatabaseSync, catalogue: TableCatalogue, slot: number) {
@@ -98,6 +100,13 @@ export class KeyBlocks {
     }
   }
 
+  /** Call this for a deleted row with a hidden rowid. A new row with the same one would be taken for it by the hub. */
+  deleted(table: number, key: bigint): void {
+    if (!this.#tables.has(table) && key < Number.MAX_SAFE_INTEGER) {
+      this.#deleted.set(table, Math.max(this.#deleted.get(table) ?? 0, Number(key)));
+    }
+  }
+
   /**
    * Call this for a row that has disappeared here, but may still exist on the hub. Its key must not be assigned again, so it counts like
    * those of AUTOINCREMENT tables. Returns whether that has changed.
@@ -116,7 +125,8 @@ export class KeyBlocks {
     let keys = this.#tables.get(table);
     if (keys === undefined) {
       const shape = this.#catalogue.shape(table);
-      keys = this.#free(shape, this.#highest(shape) + 1);
+      keys = this.#free(shape, Math.max(this.#highest(shape), this.#deleted.get(table) ?? 0) + 1);
+      this.#deleted.delete(table);
       this.#tables.set(table, keys);
     }
     if (keys.statement !== this.#statement) {

@@ -368,7 +368,7 @@ export class LastChanges {
     const deleted = new Map<string, Deletion>();
     for (const { table: reference, change: logged } of rowChanges(record.operations, this.#reader)) {
       const found = this.#options.schemas.find(reference, record);
-      if (found.table === undefined || (logged.kind === rowItems.insert && created.has(found.table.foldedName))) {
+      if (found.table === undefined || (logged.kind === rowItems.insert && created.has(foldCase(reference.name)))) {
         continue;
       }
       const withValues = keyedShape(found.table) && this.#reader.withValues();

@@ -227,13 +227,18 @@ test('an update of the fifth and sixth column is not mistaken for one of the fir
   assertEverywhere(group, 'SELECT a, e, f FROM t', [[2, 5, 6]]);
 });
 
-test('a new row does not get the automatic key of one that a rebuild has hidden on its member', () => {
-  using group = new Trio(invoices(withoutKey));
-  const { hub, berlin } = group;
-  group.write(hub, ...rebuild('(id TEXT, state TEXT NOT NULL)'));
-  group.write(berlin, "INSERT INTO invoice VALUES ('ed', 'new')");
-  berlin.take(hub);
-  group.write(berlin, "INSERT INTO invoice VALUES ('flo', 'new')");
-  group.exchange();
-  assertEverywhere(group, states, [...allOpen, ['ed new'], ['flo new']]);
-});
+for (const [migration, name] of [
+  [rebuild('(id TEXT, state TEXT NOT NULL)'), 'invoice'],
+  [['ALTER TABLE invoice RENAME TO bill'], 'bill'],
+] as const) {
+  test(`a new row of ${name} does not get the automatic key of one that a migration has hidden on its member`, () => {
+    using group = new Trio(invoices(withoutKey));
+    const { hub, berlin } = group;
+    group.write(hub, ...migration);
+    group.write(berlin, "INSERT INTO invoice VALUES ('ed', 'new')");
+    berlin.take(hub);
+    group.write(berlin, `INSERT INTO ${name} VALUES ('flo', 'new')`);
+    group.exchange();
+    assertEverywhere(group, states.replace('invoice', name), [...allOpen, ['ed new'], ['flo new']]);
+  });
+}

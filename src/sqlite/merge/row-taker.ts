@@ -4,7 +4,7 @@ import { assertInvariant, QuorateError } from '../../errors/interface.ts';
 import { locate, type Position, type ShownHistory, type TermStart, termAt } from '../../position/interface.ts';
 import { ByteReader, type StoredValue } from '../operations/byte-reader.ts';
 import { operationKinds } from '../operations/operation-format.ts';
-import type { RecordHistory } from '../operations/row-changes.ts';
+import { type RecordHistory, tableOf } from '../operations/row-changes.ts';
 import { encodeValues } from '../operations/row-image.ts';
 import { CollectedContent } from '../publications/collection.ts';
 import { publicationSource, publicationTable, readPublication } from '../publications/publication.ts';
@@ -293,9 +293,7 @@ export class RowTaker implements Disposable {
     try {
       const { changes, merged, rows } = this.#read(begin, schema);
       const changed = schema.takeTables(changes?.alterations ?? []);
-      for (const table of new Set([...schema.created, ...renumberedTables(connection, changes)])) {
-        round.takePending(table);
-      }
+      this.#hidePending(round, schema, changes, changed);
       const { collected } = snapshot.published ?? {};
       if (begin.hub.publication !== undefined || collected?.isStored === false) {
         // The definition must be stored with the first rows that depend on it.
@@ -323,6 +321,24 @@ export class RowTaker implements Disposable {
       return { rows: round.changes, isTaken, next, merged };
     } finally {
       round.close();
+    }
+  }
+
+  /** Lets pending rows show the hub's content where a migration has taken their place. */
+  #hidePending(
+    round: TakeRound,
+    schema: SchemaTaker,
+    changes: HubChanges | undefined,
+    changed: ReadonlySet<string>,
+  ): void {
+    const replaced = new Set([...schema.created, ...renumberedTables(this.#connection, changes)]);
+    for (const table of replaced) {
+      round.takePending(table);
+    }
+    const { tables } = this.#connection.catalogue.current;
+    const isRenamed = changed.size > 0 && [...this.#pending].some((row) => !tables.has(tableOf(row)));
+    for (const table of isRenamed ? new Set([...replaced, ...changed]) : replaced) {
+      round.retirePendingKeys(table);
     }
   }
 

@@ -14,7 +14,7 @@ import {
   readRowWith,
   type StoredRow,
 } from '../digest/stored-rows.ts';
-import { RawText, type StoredValue } from '../operations/byte-reader.ts';
+import { ByteReader, RawText, type StoredValue } from '../operations/byte-reader.ts';
 import { rowItems } from '../operations/operation-format.ts';
 import { keyBytesOf, type RowChange, rowId, tableOf, updateOf, valueChanges } from '../operations/row-changes.ts';
 import { decodeValues } from '../operations/row-image.ts';
@@ -169,14 +169,23 @@ export class TakeRound {
     return isWhole ? this.compared >= maxComparedWhole : this.compared >= maxCompared || this.#writtenBytes >= maxBytes;
   }
 
-  /** Takes all pending rows of a table. The hub will still get them, so new rows must not get their automatic keys. */
+  /** Takes all pending rows of a table. */
   takePending(table: string): void {
+    this.#overwriteAll(this.#withChildren([...this.#parts.pending].filter((row) => tableOf(row) === table)));
+  }
+
+  /**
+   * Call this for a table whose pending rows may disappear here. The hub will still get them, so new rows must not get their automatic
+   * keys. It may have had another name when they were written.
+   */
+  retirePendingKeys(name: string): void {
     const { pending, connection } = this.#parts;
-    const rows = [...pending].filter((row) => tableOf(row) === table);
-    this.#overwriteAll(this.#withChildren(rows));
-    for (const place of rows.map((row) => this.#placeOf(row))) {
-      if (place !== undefined && connection.capture.keys?.retire(place.table, place.key[0])) {
-        connection.noteSequence(table);
+    const { tables } = connection.catalogue.current;
+    const table = tables.get(name);
+    const rows = [...pending].filter((row) => tableOf(row) === name || !tables.has(tableOf(row)));
+    for (const key of rows.map((row) => new ByteReader(keyBytesOf(row)).value())) {
+      if (table !== undefined && typeof key === 'bigint' && connection.capture.keys?.retire(table, key)) {
+        connection.noteSequence(name);
       }
     }
   }

@@ -417,3 +417,14 @@ test('a subscriber does not take over a row of another owner by its primary key'
   region.converge();
   assert.equal(select(region.shop, "SELECT v FROM tag WHERE k = 'y'")[0]?.['v'], 'munich');
 });
+
+test('a subscriber cannot learn the key of a hidden row by naming its rowid', () => {
+  using region = new Region(["INSERT INTO tag VALUES ('secret', 'us', 1)"]);
+  const [subscriber] = region.subscribers as [MergeNode];
+  region.write(subscriber, "INSERT INTO tag (rowid, k, region, v) VALUES (1, NULL, 'eu', 0)");
+  Object.assign(subscriber.connection.merging.capture.buffer, { logsPrimaryKeys: false, fullRows: new Set() });
+  region.write(subscriber, 'UPDATE tag SET v = 2');
+  region.exchange(subscriber);
+  const keys = select(subscriber, 'SELECT key FROM quorate_conflicts').map(({ key }) => key);
+  assert.deepEqual(keys, ['{"rowid":1}', '{"rowid":1}']);
+});
