@@ -501,6 +501,16 @@ function joined(before: RowChanges, after: RowChanges): RowChanges {
     const columns = new Map([...(before.columns ?? []), ...(after.columns ?? [])]);
     return { ...before, last: after.last, joined: after.joined ?? before.joined, columns };
   }
+  if (
+    before.isRekeyed &&
+    !before.isGone &&
+    !after.isGone &&
+    !after.isRekeyed &&
+    before.whole?.txId === after.last.txId
+  ) {
+    // The log can show the new key of `noteRekeyed` as an insert.
+    return before;
+  }
   // Deleted and inserted by one transaction, it is the same row. A key that moves goes to another one.
   const isOther = before.last.txId !== after.last.txId || before.isRekeyed === true || after.isRekeyed === true;
   const isAgain = before.isGone === true && after.isGone !== true && isOther;
