@@ -1,3 +1,4 @@
+import { isDeepStrictEqual } from 'node:util';
 import { ByteReader, type StoredValue } from '../operations/byte-reader.ts';
 import { rowItems } from '../operations/operation-format.ts';
 import {
@@ -121,8 +122,12 @@ export class LastChanges {
   #from = 0;
   /** … to this one were read. */
   #through = -1;
+  /** The time of that record. One that replaces it after a rollback has another. */
+  #throughTime: ChangeTime = unknownTime;
   /** All earlier records were logged at this time or before. */
   #start: ChangeTime = unknownTime;
+  /** The last change that was noted instead of read. */
+  #lastNote: Change | undefined;
   #olderBytes = 0;
   /** Whether older records cannot be read, because there is too much in them. */
   #isFull = false;
@@ -245,7 +250,8 @@ export class LastChanges {
   /** A change of the transaction that is being merged. */
   #openChange({ timeMs, timeCounter }: ChangeTime, source: Uint8Array): Change {
     const time = { timeMs, timeCounter };
-    return { txId: this.#options.history.lastTxId + 1, ...time, source, logged: time };
+    this.#lastNote = { txId: this.#options.history.lastTxId + 1, ...time, source, logged: time };
+    return this.#lastNote;
   }
 
   #find(row: string, column: number | undefined, isEnough: () => boolean): Change | undefined {
@@ -260,19 +266,22 @@ export class LastChanges {
     return find();
   }
 
-  /** Reads new records. After a rollback, it starts again. */
+  /** Reads new records. It starts again if a rollback has removed some that it has read, and then loses what only the notes knew. */
   #follow(): void {
     const { connection, history, maxRows } = this.#options;
     const { rollbacks, catalogue } = connection;
     const { lastTxId } = history;
-    if (this.#schema === undefined || this.#rollbacks !== rollbacks) {
+    const isIntact = this.#rollbacks === rollbacks || this.#isInLog();
+    this.#rollbacks = rollbacks;
+    if (this.#schema === undefined || !isIntact) {
       this.#rows.clear();
+      this.#lastNote = undefined;
       this.#from = lastTxId + 1;
       this.#start = unknownTime;
       this.#olderBytes = 0;
       this.#isFull = false;
       this.#through = lastTxId;
-      this.#rollbacks = rollbacks;
+      this.#throughTime = this.#changeAt(lastTxId)?.logged ?? unknownTime;
     }
     if (this.#schema?.tables !== catalogue.current.tables) {
       this.#translate(this.#schema, catalogue.current);
@@ -280,10 +289,26 @@ export class LastChanges {
     if (this.#through < lastTxId) {
       for (const record of history.records(this.#through + 1)) {
         this.#add(this.#rows, record);
+        this.#throughTime = { timeMs: record.timeMs, timeCounter: record.timeCounter };
       }
       this.#forget(maxRows);
       this.#through = lastTxId;
     }
+  }
+
+  /** Whether the log still has the last record that was read, and the transaction of the last note. */
+  #isInLog(): boolean {
+    const { txId = 0, source } = this.#lastNote ?? {};
+    const isNoteRead = source === undefined || txId <= this.#through;
+    const isReadInLog = isDeepStrictEqual(this.#changeAt(this.#through)?.logged, this.#throughTime);
+    return isReadInLog && (isNoteRead || isBy(source, this.#changeAt(txId)));
+  }
+
+  /** Who has made a transaction, and when; undefined if the log does not have it. */
+  #changeAt(txId: number): Change | undefined {
+    const { history } = this.#options;
+    const [record] = txId >= Math.max(1, history.firstTxId) && txId <= history.lastTxId ? history.records(txId) : [];
+    return record && changeOf(record);
   }
 
   /** Gives everything the names and positions that it has after a change of the schema. */

@@ -118,3 +118,16 @@ for (const [kind, columns] of Object.entries(tables)) {
     });
   });
 }
+
+test('a failed write on the hub does not make it forget an equal insert of a member', () => {
+  using group = new Trio(['CREATE TABLE t (k INTEGER PRIMARY KEY, v)']);
+  const { hub, berlin, paris } = group;
+  group.write(berlin, insert('a'));
+  group.exchange([berlin]);
+  group.write(berlin, set('b'));
+  group.write(paris, insert('a'));
+  group.exchange([paris]);
+  assert.throws(() => group.write(hub, insert('c')), { code: 'CONSTRAINT_VIOLATION' });
+  group.exchange();
+  assert.deepEqual(group.read('SELECT v, lost FROM t, quorate_conflicts'), [['a', '{"v":"b"}']]);
+});
