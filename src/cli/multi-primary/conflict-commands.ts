@@ -77,9 +77,9 @@ function lostText(lost: ReadableRow | null): string {
   return lost === null ? 'a deletion' : valuesText(lost);
 }
 
-function keptText(kept: ReadableRow | null): string {
+function keptText(rule: string, kept: ReadableRow | null): string {
   if (kept === null) {
-    return 'nothing: the hub has no such row';
+    return rule === 'rebuilt' ? 'what the hub had; its rows have other rowids now' : 'nothing: the hub has no such row';
   }
   // The hub has refused the change, and does not show what it has instead.
   return Object.keys(kept).length === 0 ? 'what the hub had, which is not published' : valuesText(kept);
@@ -90,7 +90,7 @@ function conflictText({ id, at, member, table, key, rule, kept, lost, appliedAt,
     `conflict ${id}, when the hub merged a transaction of ${member} from ${at}`,
     `row     ${table}: ${valuesText(key)}`,
     `reason  ${rule}`,
-    `kept    ${keptText(kept)}${writerText(writers.kept)}`,
+    `kept    ${keptText(rule, kept)}${writerText(writers.kept)}`,
     `lost    ${lostText(lost)}${writerText(writers.lost)}`,
     ...(appliedAt === null ? [] : [`applied ${appliedAt}`]),
   ];

@@ -119,11 +119,19 @@ export class ImportSource implements Disposable {
   }
 
   sequences(): [SqlValue, SqlValue][] {
-    const present = hasTable(this.#db, 'sqlite_sequence');
+    const present = hasTable(this.#db, 'sqlite_sequence') && this.#hasAutoincrement();
     const select = 'SELECT name, seq FROM sqlite_sequence';
     const rows = present ? this.#db.prepare(select, { readBigInts: true }).all() : [];
     const kept = rows.filter((row) => !this.#omitted.has(row.name));
     return kept.map((row) => [row.name as SqlValue, row.seq as SqlValue]);
+  }
+
+  /** Only an AUTOINCREMENT table creates sqlite_sequence in the copy. The source keeps it and its other rows when the last one is gone. */
+  #hasAutoincrement(): boolean {
+    const tables = this.#db.prepare("SELECT name, sql FROM sqlite_schema WHERE type = 'table'").all();
+    return tables
+      .filter(({ name }) => !this.#omitted.has(name))
+      .some(({ sql }) => tokenize(String(sql)).some(({ kind, text }) => kind === 'word' && text === 'AUTOINCREMENT'));
   }
 
   /** Statistics of the query planner, as SQL statements. */

@@ -31,7 +31,10 @@ const kinds: Readonly<Record<string, (directory: string) => MergeNode[]>> = {
   hub: (directory) => [newHub(directory)],
   member: (directory) => {
     const hub = newHub(directory);
-    return [MergeNode.join(hub, path.join(directory, 'member'), 1, clock), hub];
+    const member = MergeNode.join(hub, path.join(directory, 'member'), 1, clock);
+    // Members also keep retired keys of tables without AUTOINCREMENT there.
+    write(member, "INSERT INTO sqlite_sequence VALUES ('item', 1001)");
+    return [member, hub];
   },
   publication: (directory) => {
     const hub = newHub(directory);
