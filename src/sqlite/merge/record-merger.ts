@@ -628,8 +628,17 @@ export class RecordMerger {
     if (isDeletion && current === undefined) {
       return;
     }
-    const differences = current && this.#resolver.differences(table, changes);
-    const lost: ReadableRow = Object.assign({}, ...changes.map((each) => valuesAfter(table, each.change)), differences);
+    const differences =
+      current &&
+      this.#resolver.differences(
+        table,
+        changes.filter((each) => each.table === table),
+      );
+    const lost: ReadableRow = Object.assign(
+      {},
+      ...changes.map((each) => valuesAfter(each.table, each.change)),
+      differences,
+    );
     this.#conflicts.push({
       table: table.name,
       key: readableValues(table.keyColumns, change.key),
