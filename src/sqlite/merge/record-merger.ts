@@ -1,30 +1,18 @@
 import type { StatementSync } from 'node:sqlite';
 import { asQuorateError, type ErrorCode, QuorateError } from '../../errors/interface.ts';
 import type { Position } from '../../position/interface.ts';
-import { wholeRow } from '../apply/table-writer.ts';
-import { readRow, type StoredRow } from '../digest/stored-rows.ts';
 import { decodeKey, type KeyedTransaction } from '../idempotency-keys.ts';
 import { ByteReader } from '../operations/byte-reader.ts';
-import { changeFlags, operationKinds, rowItems } from '../operations/operation-format.ts';
+import { operationKinds } from '../operations/operation-format.ts';
 import type { RecordHistory } from '../operations/row-changes.ts';
-import {
-  changesRows,
-  isRekeyed,
-  payloadOf,
-  type RowChange,
-  rowChanges,
-  type SourceRecord,
-  updateOf,
-} from '../operations/row-changes.ts';
-import { isSame, type ReadableRow, readableValues } from '../operations/row-image.ts';
+import { changesRows, payloadOf, rowChanges, type SourceRecord } from '../operations/row-changes.ts';
 import type { PrimaryConnection } from '../primary-connection.ts';
 import { mergeTable, StateTable } from '../schema/internal-schema.ts';
-import type { TableShape } from '../schema/table-shape.ts';
 import type { CapturedTransaction, SqlValue } from '../types.ts';
-import { CapturedRows, capturedSince, type MergeConnection } from './captured-rows.ts';
-import { Cascades } from './cascades.ts';
-import { type Conflict, ConflictLog, renumberedRow, valuesAfter, wholeValues, withHiddenKey } from './conflict-log.ts';
-import { LastChanges, type UnseenChanges } from './last-changes.ts';
+import { CapturedRows, type MergeConnection } from './captured-rows.ts';
+import { ChangeMerger, type MergeParts } from './change-merger.ts';
+import { type Conflict, ConflictLog } from './conflict-log.ts';
+import { LastChanges } from './last-changes.ts';
 import { transactionOf } from './member-history.ts';
 import {
   type ChangeTime,
@@ -35,18 +23,6 @@ import {
   memberPosition,
   never,
 } from './merge-positions.ts';
-import { temporaryRows } from './net-changes.ts';
-import { exchangeValues, type Parked, ParkedChanges } from './parked-changes.ts';
-import {
-  byPrimaryKey,
-  declaredKeyOf,
-  identityOf,
-  isSameKey,
-  keyedShape,
-  type MergedChange,
-  type MergedShape,
-  type TableChange,
-} from './row-identity.ts';
 import { type RowFunction, RowResolver } from './row-resolver.ts';
 import { SourceSchemas } from './source-schemas.ts';
 import { KnownLimits, type SubscriberLimits } from './subscriber-limits.ts';
@@ -190,14 +166,12 @@ const memberSql = `SELECT name, tx_id, term, own_term FROM main.quorate_members 
   WHERE database_id = ? AND publication IS ?`;
 
 /**
- * Merges transactions of members into the hub's database, inside an open client transaction.
- *
- * A change is applied if nobody else has changed the same values since the member had seen them. Otherwise the later write of each column
- * wins. A change that a constraint refuses is lost, as if its statement had run on the hub. What is lost is logged in `quorate_conflicts`.
+ * Merges transactions of members into the hub's database, inside an open client transaction: finds their changes in the current schema,
+ * lets `ChangeMerger` apply them, logs what is lost in `quorate_conflicts`, and moves the position of the member.
  */
 export class RecordMerger {
   readonly #connection: MergeConnection;
-  readonly #rows: CapturedRows;
+  readonly #parts: MergeParts;
   readonly #schemas: SourceSchemas;
   readonly #resolver: RowResolver;
   readonly #log: ConflictLog;
@@ -214,22 +188,16 @@ export class RecordMerger {
   #findMember: StatementSync | undefined;
   /** When the transaction counts as written. */
   #time: ChangeTime = { timeMs: 0, timeCounter: 0 };
-  #parked = new ParkedChanges();
-  #conflicts: Conflict[] = [];
-  #changes: readonly TableChange[] = [];
-  /** See `temporaryRows`; found when needed. */
-  #temporary: ReadonlyMap<RowChange, readonly RowChange[]> | undefined;
-  /** Changes of temporary rows whose keys the hub has given to other rows. */
-  readonly #skipped = new Set<RowChange>();
+  /** The conflicts of the changes that `#mergerOf` has left out. */
+  #leftOut: Conflict[] = [];
   /** Only for subscribers of a publication. */
   #limits: SubscriberLimits | undefined;
   readonly #knownLimits: KnownLimits;
-  #cascades = new Cascades(() => []);
 
   /** @param rowFunction calls the functions that decide conflicts */
   constructor(connection: MergeConnection, history: RecordHistory, rowFunction?: RowFunction) {
     this.#connection = connection;
-    this.#rows = new CapturedRows(connection);
+    const rows = new CapturedRows(connection);
     this.#history = history;
     this.#schemas = new SourceSchemas(connection, history);
     // Each remembers the last table.
@@ -238,7 +206,8 @@ export class RecordMerger {
     this.#state = new StateTable(connection.db);
     this.#log = new ConflictLog(connection);
     this.#positions = new MergePositions(connection.db);
-    this.#knownLimits = new KnownLimits(connection, history, this.#rows);
+    this.#knownLimits = new KnownLimits(connection, history, rows);
+    this.#parts = { connection, rows, resolver: this.#resolver };
   }
 
   /** Call this first. @param scope a `SubscriberScope` as JSON, for a subscriber of a publication */
@@ -286,14 +255,9 @@ export class RecordMerger {
     for (const record of records) {
       const start = buffer.length;
       this.#begin(databaseId, record, now);
-      this.#changes = this.#changesOf(record);
-      for (const { table, change } of this.#changes) {
-        this.#take(table, change);
-      }
-      this.#parked.retry((table, change) => this.#apply(table, change));
-      this.#exchangeParked();
-      this.#refuseParked();
-      this.#logConflicts();
+      const merger = this.#mergerOf(record);
+      merger.merge();
+      this.#logConflicts(merger.conflicts);
       buffer.closeRows();
       if (alteredFrom === 0 && !hasExactly(record.operations, buffer.writer.bytes.subarray(start, buffer.length))) {
         alteredFrom = record.txId;
@@ -305,28 +269,27 @@ export class RecordMerger {
   /** Refuses a transaction as a whole, for example because it violates a deferred foreign key. */
   refuse(databaseId: Uint8Array, record: MemberRecord, now: ChangeTime, cause: QuorateError): void {
     this.#begin(databaseId, record, now);
-    for (const change of this.#changesOf(record)) {
-      this.#parked.add({ ...change, cause });
-    }
-    this.#refuseParked();
-    this.#logConflicts();
+    const merger = this.#mergerOf(record);
+    merger.refuseAll(cause);
+    this.#logConflicts(merger.conflicts);
     this.#move(databaseId, record);
   }
 
   /** Moves the position of the member past a transaction whose content cannot be logged, or whose client has repeated it. */
   skip(databaseId: Uint8Array, record: MemberRecord, now: ChangeTime, conflicts: readonly Conflict[]): void {
     this.#begin(databaseId, record, now);
-    this.#conflicts.push(...conflicts);
-    this.#logConflicts();
+    this.#logConflicts(conflicts);
     this.#move(databaseId, record);
   }
 
-  #changesOf(record: MemberRecord): TableChange[] {
-    const schemas = this.#limits?.schemas ?? this.#schemas;
-    const lose = (...conflicts: readonly Conflict[]) => this.#conflicts.push(...conflicts);
-    const { operations, schemaHash } = record;
-    const changes = schemas.changesOf({ operations, schemaHash, seenTxId: this.#seenTxId(record) }, lose);
-    return this.#limits?.allowed(changes, this.#conflicts) ?? changes;
+  /** The merger of a record's changes, without those that no longer fit the schema or that a subscriber may not make. */
+  #mergerOf(record: MemberRecord): ChangeMerger {
+    const limits = this.#limits;
+    const schemas = limits?.schemas ?? this.#schemas;
+    const dated = { operations: record.operations, schemaHash: record.schemaHash, seenTxId: this.#seenTxId(record) };
+    const all = schemas.changesOf(dated, (...conflicts) => this.#leftOut.push(...conflicts));
+    const changes = limits?.allowed(all, this.#leftOut) ?? all;
+    return new ChangeMerger(this.#parts, { changes, limits, logged: () => schemas.loggedChangesOf(dated, () => {}) });
   }
 
   /** After a failover, a member may have seen transactions that this hub has lost. */
@@ -343,19 +306,11 @@ export class RecordMerger {
     const seenTxId = this.#seenTxId(record);
     const txId = this.#history.lastTxId + 1;
     this.#resolver.begin({ member: this.#member, databaseId, time: this.#time, seenTxId, txId });
-    this.#parked = new ParkedChanges();
-    this.#conflicts = [];
-    this.#temporary = undefined;
-    this.#skipped.clear();
-    const schemas = this.#limits?.schemas ?? this.#schemas;
-    this.#cascades = new Cascades(() => [
-      ...schemas.loggedChangesOf({ ...record, seenTxId }, () => {}),
-      ...this.#changes,
-    ]);
+    this.#leftOut = [];
   }
 
-  #logConflicts(): void {
-    for (const conflict of this.#conflicts) {
+  #logConflicts(conflicts: readonly Conflict[]): void {
+    for (const conflict of [...this.#leftOut, ...conflicts]) {
       this.#log.add(this.#resolver.writer, this.#limits?.shown(conflict) ?? conflict);
     }
   }
@@ -365,312 +320,6 @@ export class RecordMerger {
     const payload = this.#positions.move(databaseId, this.#before, position, { ...this.#time, alteredFrom });
     this.#connection.capture.buffer.append(operationKinds.merge, payload);
   }
-
-  /** Applies a change, or keeps it for later. */
-  #take(table: TableShape, change: RowChange): void {
-    const follows = this.#parked.hasRow(table, change);
-    const cause = follows ? undefined : this.#apply(table, change);
-    if (follows || cause !== undefined) {
-      this.#parked.add({ table, change, cause });
-    }
-  }
-
-  /** Applies a change and resolves its conflicts. Returns the violated constraint, if any; then nothing has changed. */
-  #apply(table: TableShape, change: MergedChange): QuorateError | undefined {
-    if (this.#skipped.has(change) || this.#cascades.hasMade({ table, change })) {
-      return undefined;
-    }
-    if (change.hasStaleRowid) {
-      return this.#applyExactly(table, change);
-    }
-    // A deletion also removes the values of columns that the member does not know.
-    const affected = change.kind === rowItems.delete ? this.#withAllColumns(table) : table;
-    const unseen = change.kind === rowItems.insert ? undefined : this.#resolver.unseenIn(affected, change);
-    const outcome = unseen === undefined && this.#write(table, change);
-    if (outcome === true) {
-      return undefined;
-    }
-    const respelled = change.kind === rowItems.insert ? undefined : this.#respelled(table, change);
-    if (respelled !== undefined) {
-      return this.#apply(table, respelled);
-    }
-    switch (change.kind) {
-      case rowItems.insert:
-        return this.#mergeInsert(table, change, outcome);
-      case rowItems.delete:
-        return this.#mergeDelete(table, change, unseen);
-      default:
-        return this.#mergeUpdate(table, change, unseen);
-    }
-  }
-
-  /** The current version of a table. Subscribers must not learn of columns that are not published. */
-  #withAllColumns(table: MergedShape): TableShape {
-    const current = this.#limits === undefined ? this.#connection.catalogue.current.tables.get(table.name) : undefined;
-    return (current && table.stored ? keyedShape(current) : current) ?? table;
-  }
-
-  /** The same change for the row whose key differs only for its collation, if the hub has no row with exactly its key. */
-  #respelled(table: TableShape, change: MergedChange): MergedChange | undefined {
-    const isMissing = table.keyedByPrimaryKey && this.#current(table, change) === undefined;
-    const found = isMissing ? this.#withEqualKey(table, change) : undefined;
-    return found && { ...change, key: found.key, isRespelled: true };
-  }
-
-  /** Applies a change whose rowid may belong to another row only if it fits without merging. */
-  #applyExactly(table: TableShape, change: MergedChange): QuorateError | undefined {
-    const isTaken = change.kind === rowItems.insert && this.#rows.read(table, change.key) !== undefined;
-    const outcome = !isTaken && this.#write(table, change);
-    if (outcome === false) {
-      this.#conflicts.push(renumberedRow(table.name, { table, change }));
-    }
-    return typeof outcome === 'object' ? outcome : undefined;
-  }
-
-  #write(table: TableShape, change: MergedChange): boolean | QuorateError {
-    const { buffer } = this.#connection.capture;
-    const mayCascade = change.kind !== rowItems.insert && this.#rows.hasDependents(table);
-    if (mayCascade) {
-      buffer.closeRows();
-    }
-    const fromOffset = buffer.length;
-    const outcome = this.#rows.attempt(table, change);
-    if (outcome === true && change.kind === rowItems.update) {
-      this.#resolver.noteUpdate(table, change);
-    }
-    if (outcome === true && mayCascade) {
-      this.#noteCascade(identityOf(table, change.key), fromOffset);
-    }
-    return outcome;
-  }
-
-  /** Writes a change that matches the current row, and logs what is lost by that. */
-  #settle(table: TableShape, change: MergedChange, lost: readonly Conflict[]): QuorateError | undefined {
-    const outcome = this.#write(table, change);
-    if (typeof outcome === 'object') {
-      return outcome;
-    }
-    this.#conflicts.push(...lost);
-    return undefined;
-  }
-
-  /** The row on the hub that a change is about. A rowid identifies no row that has a key. */
-  #current(table: TableShape, { key }: RowChange): StoredRow | undefined {
-    const row = this.#rows.read(table, key);
-    return row && declaredKeyOf(table, row) === undefined ? row : undefined;
-  }
-
-  #mergeUpdate(table: TableShape, change: MergedChange, unseen: UnseenChanges | undefined): QuorateError | undefined {
-    const current = this.#current(table, change);
-    const { key, rowid, isReinserted: isRewritten } = change;
-    if (isRewritten && current === undefined) {
-      return this.#apply(table, { ...wholeRow(rowItems.insert, { key, values: change.after }), rowid });
-    }
-    if (isRewritten && unseen?.isReplaced) {
-      this.#resolver.noteJoined({ table, key });
-    } else if (findsOtherRow(change, unseen) || (unseen?.isReplaced && !this.#resolver.updateWins(table))) {
-      return this.#updateDeleted(table, change, false);
-    }
-    if (current === undefined) {
-      const isWhole = change.changed.length === table.valueColumns.length;
-      return this.#updateDeleted(table, change, isWhole && this.#resolver.updateWins(table));
-    }
-    const values = change.changed.map((column, i) => {
-      const [before = null, after = null] = [change.before[i], change.after[i]];
-      const isUnseen = unseen?.has(column) === true;
-      return { column, found: current.values[column] ?? null, before, after, isUnseen, isRewritten };
-    });
-    const { written, conflicts, confirm } = this.#resolver.resolve({ table, key }, values);
-    // A new key removes the row that somebody else has created under the old one.
-    const removed = isRekeyed(change) && unseen?.isNew ? [this.#deletionOf(table, current)] : [];
-    return this.#settle(table, { ...change, ...updateOf(change, written) }, [...removed, ...conflicts]) ?? confirm();
-  }
-
-  #updateDeleted(table: MergedShape, change: MergedChange, isRestored: boolean): QuorateError | undefined {
-    const writers = this.#resolver.writersOf({ table, key: change.key }, isRestored);
-    // An inferred key is that of another row now.
-    const key =
-      table.stored !== undefined && change.inferredFrom !== undefined
-        ? readableValues(table.stored.table.keyColumns, [change.inferredFrom])
-        : readableValues(table.keyColumns, change.key);
-    const conflict = { table: table.name, key, writers };
-    if (!isRestored) {
-      this.#conflicts.push({ ...conflict, rule: 'deleted', kept: null, lost: valuesAfter(table, change) });
-      return undefined;
-    }
-    const row = { key: isRekeyed(change) ? change.newKey : change.key, values: change.after };
-    const kept = wholeValues(table, row);
-    return this.#settle(table, wholeRow(rowItems.insert, row), [
-      { ...conflict, rule: 'update-wins', kept, lost: null },
-    ]);
-  }
-
-  #mergeDelete(known: TableShape, change: MergedChange, unseen: UnseenChanges | undefined): QuorateError | undefined {
-    const table = this.#withAllColumns(known);
-    const current = unseen?.isReplaced || findsOtherRow(change, unseen) ? undefined : this.#current(table, change);
-    if (current === undefined) {
-      return undefined;
-    }
-    const row = { table, key: current.key };
-    const isChanged = this.#current(known, change)?.values.some((value, i) => !isSame(value, change.before[i]));
-    const isTouched = isChanged || unseen !== undefined;
-    // The member has deleted its own new row, and has never seen the one that it was merged with.
-    const isNewer = unseen?.isJoined && !unseen.hasOwnValues && this.#resolver.isEarlier(row);
-    if (isNewer || (isTouched && this.#resolver.updateWins(table))) {
-      this.#conflicts.push({
-        table: table.name,
-        key: readableValues(table.keyColumns, current.key),
-        rule: isNewer ? 'later' : 'update-wins',
-        kept: wholeValues(table, current),
-        lost: null,
-        writers: this.#resolver.writersOf(row, false),
-      });
-      return undefined;
-    }
-    return this.#settle(table, wholeRow(rowItems.delete, current), isTouched ? [this.#deletionOf(table, current)] : []);
-  }
-
-  /** The conflict of a row that others have written, and the member removes. */
-  #deletionOf(table: TableShape, { key, values }: StoredRow): Conflict {
-    return {
-      table: table.name,
-      key: readableValues(table.keyColumns, key),
-      rule: 'deleted',
-      kept: null,
-      lost: wholeValues(table, { key, values }),
-      writers: this.#resolver.writersOf({ table, key }, true),
-    };
-  }
-
-  /** Two inserts of the same key. Without other rules, the later one wins as a whole. */
-  #mergeInsert(table: TableShape, change: MergedChange, outcome: false | QuorateError): QuorateError | undefined {
-    const current = this.#current(table, change) ?? this.#withEqualKey(table, change);
-    if (current === undefined) {
-      return outcome === false ? undefined : outcome;
-    }
-    if (this.#skipsTemporary(change)) {
-      return undefined;
-    }
-    const row = { table, key: current.key };
-    const isLatest = this.#resolver.isLatest(row);
-    this.#resolver.noteJoined(row);
-    const values = change.after.map((after, column) => {
-      return { column, found: current.values[column] ?? null, before: undefined, after, isUnseen: true };
-    });
-    const { written, conflicts, confirm } = this.#resolver.resolve(row, values);
-    const isSpelledAlike = isSameKey(change.key, current.key);
-    const newKey = isLatest && !isSpelledAlike ? change.key : [];
-    const update = updateOf({ flags: newKey.length > 0 ? changeFlags.rekeyed : 0, key: current.key, newKey }, written);
-    const keptKey = isLatest ? change.key : current.key;
-    const key = readableValues(table.keyColumns, keptKey);
-    const whole = (part: ReadableRow | null, { rule }: Conflict) =>
-      part && rule === 'later' ? withHiddenKey(table, keptKey, part) : part;
-    const lost = conflicts.map(
-      (one): Conflict => ({ ...one, key, kept: whole(one.kept, one), lost: whole(one.lost, one) }),
-    );
-    if (!isSpelledAlike) {
-      const spelling = readableValues(table.keyColumns, isLatest ? current.key : change.key);
-      const writers = this.#resolver.writersOf(row, isLatest);
-      lost.push({ table: table.name, key, rule: 'later', kept: key, lost: spelling, writers });
-    }
-    // Later changes of members of earlier versions name only their own rowid.
-    return this.#settle(table, { ...update, rowid: isLatest ? change.rowid : undefined }, lost) ?? confirm();
-  }
-
-  /** The row whose key is the same for the collations of its columns, such as NOCASE. */
-  #withEqualKey(table: TableShape, { key }: RowChange): StoredRow | undefined {
-    const found = table.keyedByPrimaryKey ? readRow(this.#connection.db, table, key) : undefined;
-    return found && this.#limits?.refusalOf(table, found.key) === undefined ? found : undefined;
-  }
-
-  /** Skips the changes of a row that its transaction inserts and deletes again, so that it leaves the hub's row alone. Returns whether it is one. */
-  #skipsTemporary(insert: RowChange): boolean {
-    this.#temporary ??= temporaryRows(this.#changes);
-    const later = this.#temporary.get(insert);
-    for (const change of later ?? []) {
-      this.#skipped.add(change);
-    }
-    return later !== undefined;
-  }
-
-  #exchangeParked(): void {
-    const isUpdate = ({ change }: Parked) => change.kind === rowItems.update && !isRekeyed(change);
-    const updates = [...this.#parked.rows].flat().filter(isUpdate);
-    if (updates.length > 1 && exchangeValues(this.#connection, this.#rows, updates)) {
-      this.#parked.remove(new Set(updates));
-      this.#parked.retry((table, change) => this.#apply(table, change));
-    }
-  }
-
-  #refuseParked(): void {
-    for (const changes of this.#parked.rows) {
-      this.#refuse(changes);
-      for (const change of changes) {
-        this.#resolver.noteRefused(change);
-      }
-    }
-  }
-
-  /** Logs the changes of one row that a constraint has refused. */
-  #refuse(changes: readonly Parked[]): void {
-    const [first] = changes;
-    const last = changes.at(-1);
-    if (first === undefined || last === undefined) {
-      return;
-    }
-    const { table, change } = first;
-    if (change.hasStaleRowid && change.kind !== rowItems.insert) {
-      this.#conflicts.push(...changes.map((each) => renumberedRow(table.name, each)));
-      return;
-    }
-    const current = this.#current(table, change);
-    const isDeletion = last.change.kind === rowItems.delete;
-    if (isDeletion && current === undefined) {
-      return;
-    }
-    const differences =
-      current &&
-      this.#resolver.differences(
-        table,
-        changes.filter((each) => each.table === table),
-      );
-    const lost: ReadableRow = Object.assign(
-      {},
-      ...changes.map((each) => valuesAfter(each.table, each.change)),
-      differences,
-    );
-    this.#conflicts.push({
-      table: table.name,
-      key: readableValues(table.keyColumns, change.key),
-      rule: first.cause?.message ?? 'constraint',
-      kept: current === undefined ? null : wholeValues(table, current),
-      lost: isDeletion ? null : lost,
-    });
-  }
-
-  /**
-   * Logs the rows that the deletion or the new key of a parent has changed, unless the transaction of the member has changed them in
-   * the same way.
-   */
-  #noteCascade(parent: string, fromOffset: number): void {
-    for (const { table, change } of capturedSince(this.#connection, fromOffset)) {
-      const cascaded = byPrimaryKey(table, change);
-      if (identityOf(cascaded.table, cascaded.change.key) === parent) {
-        continue;
-      }
-      const conflict = this.#cascades.conflictOf(cascaded);
-      if (conflict !== undefined) {
-        const writers = this.#resolver.writersOf({ table: cascaded.table, key: cascaded.change.key }, true);
-        this.#conflicts.push({ ...conflict, writers });
-      }
-    }
-  }
-}
-
-/** Whether a key that was read from the hub leads to a row that others have created since, for example with the rowid of a deleted one. */
-function findsOtherRow({ inferredFrom, isRespelled }: MergedChange, unseen: UnseenChanges | undefined): boolean {
-  const isCreated = (inferredFrom !== undefined && unseen?.isNew) || (isRespelled && unseen?.isInserted);
-  return isCreated === true && unseen?.isJoined !== true;
 }
 
 /** Whether the row changes of a record are these, in the same order. */
