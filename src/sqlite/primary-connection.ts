@@ -56,6 +56,7 @@ export class PrimaryConnection extends WritingConnection {
   readonly multi: PrimaryOptions['multi'];
   readonly #savepoints: SavepointStack;
   readonly #replay: ReplayCheck | undefined;
+  readonly #readers: PrimaryOptions['readers'];
   #client: ClientTransaction | undefined;
   #compacted = false;
   /** Whether there was no room for something in the group. */
@@ -70,6 +71,7 @@ export class PrimaryConnection extends WritingConnection {
     this.#catalogue = new TableCatalogue(db);
     const { multi = partIn(db, options.identity) } = options;
     this.multi = multi;
+    this.#readers = options.readers;
     const keys = multi && new KeyBlocks(db, this.#catalogue, 'slot' in multi ? multi.slot : 0);
     this.#capture = new ChangeCapture(db, this.#catalogue, keys, options);
     this.#preparer = new StatementPreparer(db, this.#catalogue, this.#capture, options);
@@ -138,6 +140,7 @@ export class PrimaryConnection extends WritingConnection {
       catalogue: this.#catalogue,
       capture: this.#capture,
       savepoints: this.#savepoints,
+      hasEarlierReplicas: () => this.#readers?.().some(({ versions }) => versions === undefined) === true,
       write: (writes, statement) => this.#guarded(() => this.#executor.write(writes, statement)),
       run: (statement) => this.#run(this.#mergingClient(), statement, false),
       asReplication: (action) => this.#mergingClient() && this.asReplication(action),

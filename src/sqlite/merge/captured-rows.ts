@@ -17,6 +17,7 @@ import type { Statement, StatementResult } from '../types.ts';
 import {
   type MergedChange,
   type MergedShape,
+  rowidsOf,
   type StoredLayout,
   storedInsert,
   storedUpdate,
@@ -31,6 +32,8 @@ export interface MergeConnection {
   readonly savepoints: SavepointStack;
   /** Number of groups that were undone. */
   readonly rollbacks: number;
+  /** Whether a known replica has a released version that does not report its versions. */
+  hasEarlierReplicas(): boolean;
   /** Runs a statement in the open client transaction, even one that changes the schema of a member. */
   run(statement: Statement): StatementResult;
   /** Runs a prepared statement of Quorate that changes rows. It is captured and audited, and undone if it fails. */
@@ -102,7 +105,7 @@ export class CapturedRows {
       return key;
     }
     const open = this.#open(table);
-    open.rowids ??= new RowReader(this.#connection.db, { ...table, valueColumns: table.stored.table.keyColumns });
+    open.rowids ??= new RowReader(this.#connection.db, rowidsOf(table));
     return open.rowids.read(key)?.values;
   }
 

@@ -4,6 +4,7 @@ import { ByteReader } from '../operations/byte-reader.ts';
 import { operationKinds, rowItems } from '../operations/operation-format.ts';
 import type { RecordHistory } from '../operations/row-changes.ts';
 import {
+  isRekeyed,
   keysOf,
   listOperations,
   mergePayload,
@@ -11,12 +12,15 @@ import {
   rowChanges,
   rowId,
   type SourceRecord,
+  tableOf,
 } from '../operations/row-changes.ts';
 import { tableSuccessors } from '../schema/table-successors.ts';
 import { foldCase } from '../sql/tokenizer.ts';
 import type { HubReplica, HubSnapshot } from './hub-file.ts';
 import { decodeMerge, type MergeOperation } from './merge-positions.ts';
+import { identityOf, keyedShape } from './row-identity.ts';
 import { alterationsIn, remadeIn } from './schema-taker.ts';
+import type { SourceSchemas, TranslatedTable } from './source-schemas.ts';
 
 interface ChangeSource {
   readonly hub: HubReplica;
@@ -196,6 +200,9 @@ export class PendingRows {
   readonly #postponed = new Set<string>();
   /** Those that show the hub's content instead of their own, until a client changes them again. */
   readonly #displaced = new Set<string>();
+  /** The last transaction that has deleted or changed each primary key, by its identity; only for tables with a hidden rowid. */
+  readonly #removedKeys = new Map<string, number>();
+  readonly #schemas: Pick<SourceSchemas, 'find' | 'identify'>;
   /** Whether the log is being read from the beginning, after a restart. */
   #isRestoring = false;
   /** Rows that were changed before this transaction may have been postponed before the restart. */
@@ -205,7 +212,8 @@ export class PendingRows {
   /** … up to this one. */
   #last = { txId: -1, timeMs: 0, timeCounter: 0 };
 
-  constructor(history: RecordHistory) {
+  constructor(history: RecordHistory, schemas: Pick<SourceSchemas, 'find' | 'identify'>) {
+    this.#schemas = schemas;
     this.#history = history;
   }
 
@@ -220,6 +228,20 @@ export class PendingRows {
 
   has(row: string): boolean {
     return this.#rows.has(row);
+  }
+
+  /** Whether a pending change has removed the row with this identity, or has given it another key. */
+  hasRemoved(identity: string): boolean {
+    return this.#removedKeys.has(identity);
+  }
+
+  /** Call this for a table whose rows are all replaced by those of the hub. */
+  forgetRemoved(table: string): void {
+    for (const identity of this.#removedKeys.keys()) {
+      if (tableOf(identity) === table) {
+        this.#removedKeys.delete(identity);
+      }
+    }
   }
 
   /** Call this for a row that has changed on the hub. Returns whether it must keep its local content; it is then taken when it is released. */
@@ -251,6 +273,7 @@ export class PendingRows {
       this.#rows.clear();
       this.#postponed.clear();
       this.#displaced.clear();
+      this.#removedKeys.clear();
       this.#isRestoring = true;
       this.#restoredTxId = 0;
       this.#after = txId;
@@ -269,7 +292,8 @@ export class PendingRows {
     return true;
   }
 
-  #add({ txId, timeMs, timeCounter, operations }: SourceRecord): void {
+  #add(record: SourceRecord): void {
+    const { txId, timeMs, timeCounter, operations } = record;
     this.#last = { txId, timeMs, timeCounter };
     if (mergePayload(operations) !== undefined) {
       // The hub's rows were taken.
@@ -286,6 +310,20 @@ export class PendingRows {
         this.#rows.set(id, txId);
         this.#displaced.delete(id);
       }
+      if (change.kind !== rowItems.insert) {
+        this.#addRemovedKey(this.#schemas.find(table, record), txId);
+      }
+    }
+  }
+
+  /** Notes the old key of the current change of the reader, if the change removes it. */
+  #addRemovedKey(found: TranslatedTable, txId: number): void {
+    const isKeyed = found.table !== undefined && keyedShape(found.table) !== undefined && !found.hasOtherKey;
+    const { table, change } = isKeyed ? this.#schemas.identify(found, this.#reader.withValues(), () => undefined) : {};
+    if (table?.stored !== undefined && change !== undefined && (change.kind === rowItems.delete || isRekeyed(change))) {
+      const identity = identityOf(table, change.key);
+      this.#removedKeys.delete(identity);
+      this.#removedKeys.set(identity, txId);
     }
   }
 
@@ -302,6 +340,19 @@ export class PendingRows {
       return record.timeMs === timeMs && record.timeCounter === timeCounter;
     }
     return false;
+  }
+
+  /** Removes and returns the removed keys whose last change the hub has merged. */
+  releaseKeys(mergedTxId: number): string[] {
+    const released: string[] = [];
+    for (const [identity, txId] of this.#removedKeys) {
+      if (txId > mergedTxId) {
+        break;
+      }
+      released.push(identity);
+      this.#removedKeys.delete(identity);
+    }
+    return released;
   }
 
   /**

@@ -242,3 +242,26 @@ for (const [migration, name] of [
     assertEverywhere(group, states.replace('invoice', name), [...allOpen, ['ed new'], ['flo new']]);
   });
 }
+
+for (const isRestarted of [false, true]) {
+  test(`a member shows its pending writes although the hub has their keys under other rowids${isRestarted ? ', also after a restart' : ''}`, () => {
+    using group = new Trio(invoices(withKey));
+    const { hub, berlin } = group;
+    group.write(
+      berlin,
+      "INSERT INTO invoice VALUES ('ed', 'berlin')",
+      "UPDATE invoice SET state = 'paid' WHERE id = 'ada'",
+    );
+    group.write(hub, "INSERT INTO quorate_resolvers VALUES ('invoice', '*', 'update-wins')");
+    group.write(berlin, "DELETE FROM invoice WHERE id = 'bob'");
+    group.write(hub, "REPLACE INTO invoice VALUES ('ada', 'hub'), ('bob', 'hub'), ('ed', 'hub')");
+    berlin.take(hub);
+    assert.deepEqual(group.read(states, berlin), [['ada paid'], ['cy open'], ['di open'], ['ed berlin']]);
+    if (isRestarted) {
+      berlin.restart();
+    }
+    // All three writes lose, so the hub's log does not name these rows again.
+    group.exchange();
+    assertEverywhere(group, states, [['ada hub'], ['bob hub'], ['cy open'], ['di open'], ['ed hub']]);
+  });
+}

@@ -75,6 +75,11 @@ function deriveKeyedShape(table: TableShape): MergedShape | undefined {
   };
 }
 
+/** A keyed shape whose only value is the rowid, for finding it by the key. */
+export function rowidsOf(keyed: MergedShape): TableShape {
+  return { ...keyed, valueColumns: keyed.stored?.table.keyColumns ?? [] };
+}
+
 /** Whether a table identifies its rows by a rowid that is no column, so that a rebuild renumbers them. */
 export function hasHiddenRowid({ keyedByPrimaryKey, keyColumns, primaryKey }: TableShape): boolean {
   return !keyedByPrimaryKey && keyColumns[0]?.name !== primaryKey[0];

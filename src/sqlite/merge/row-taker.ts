@@ -29,6 +29,7 @@ import {
 import { hasHiddenRowid } from './row-identity.ts';
 import { tablesWithRules } from './row-resolver.ts';
 import { SchemaTaker } from './schema-taker.ts';
+import { SourceSchemas } from './source-schemas.ts';
 import {
   type ComparedRows,
   type Comparison,
@@ -36,6 +37,7 @@ import {
   continued,
   extended,
   isAtEnd,
+  type Released,
   rowShare,
   type TakeRest,
   TakeRound,
@@ -103,7 +105,7 @@ export class RowTaker implements Disposable {
     this.#databaseId = databaseId;
     this.#rows = new CapturedRows(connection);
     this.#content = new TakenContent(connection);
-    this.#pending = new PendingRows(history);
+    this.#pending = new PendingRows(history, new SourceSchemas(connection));
     this.#positions = new MergePositions(connection.db);
     this.#state = new StateTable(connection.db);
   }
@@ -277,11 +279,14 @@ export class RowTaker implements Disposable {
     });
     const isAtTip = changes === undefined || changes.through.txId === snapshot.position.txId;
     const merged = isAtTip ? mergedAtEnd : changes.merged;
-    const released = this.#pending.release(merged.txId, changes?.altered);
+    const released = {
+      rows: this.#pending.release(merged.txId, changes?.altered),
+      keys: this.#pending.releaseKeys(merged.txId),
+    };
     const { collected } = snapshot.published ?? {};
     const changed = changes?.rows ?? new Set();
     const rows = collected === undefined ? changed : new Set([...changed].map((row) => collected.ownRow(row)));
-    return { changes, merged, rows: released.length === 0 ? rows : new Set([...released, ...rows]) };
+    return { changes, merged, released, rows };
   }
 
   #write(begin: RoundStart): RoundEnd {
@@ -291,15 +296,16 @@ export class RowTaker implements Disposable {
     const round = new TakeRound({ connection, rows: this.#rows, pending: this.#pending, snapshot, maxBytes, isWhole });
     const schema = new SchemaTaker(connection, snapshot);
     try {
-      const { changes, merged, rows } = this.#read(begin, schema);
+      const { changes, merged, released, rows } = this.#read(begin, schema);
       const changed = schema.takeTables(changes?.alterations ?? []);
-      this.#hidePending(round, schema, changes, changed);
+      const replaced = this.#hidePending(round, schema, changes, changed);
       const { collected } = snapshot.published ?? {};
       if (begin.hub.publication !== undefined || collected?.isStored === false) {
         // The definition must be stored with the first rows that depend on it.
         round.compare(comparisonOf([publicationTable]));
       }
-      const isTaken = round.take(rows, changes?.inserted);
+      const first = [...round.leftOutFor(released, replaced), ...released.rows];
+      const isTaken = round.take(first.length === 0 ? rows : new Set([...first, ...rows]), changes?.inserted);
       const remade = [...connection.catalogue.current.tables.values()].filter((table) =>
         changes?.remade.has(table.foldedName),
       );
@@ -324,15 +330,16 @@ export class RowTaker implements Disposable {
     }
   }
 
-  /** Lets pending rows show the hub's content where a migration has taken their place. */
+  /** Lets pending rows show the hub's content where a migration has taken their place. Returns the tables in which it has. */
   #hidePending(
     round: TakeRound,
     schema: SchemaTaker,
     changes: HubChanges | undefined,
     changed: ReadonlySet<string>,
-  ): void {
+  ): ReadonlySet<string> {
     const replaced = new Set([...schema.created, ...renumberedTables(this.#connection, changes)]);
     for (const table of replaced) {
+      this.#pending.forgetRemoved(table);
       round.takePending(table);
     }
     const { tables } = this.#connection.catalogue.current;
@@ -340,6 +347,7 @@ export class RowTaker implements Disposable {
     for (const table of isRenamed ? new Set([...replaced, ...changed]) : replaced) {
       round.retirePendingKeys(table);
     }
+    return replaced;
   }
 
   [Symbol.dispose](): void {
@@ -388,7 +396,8 @@ interface ReadChanges {
   readonly changes: HubChanges | undefined;
   /** See `RoundEnd`. */
   readonly merged: Position;
-  /** Rows to take. */
+  readonly released: Released;
+  /** Rows that the hub has changed. */
   readonly rows: ReadonlySet<string>;
 }
 

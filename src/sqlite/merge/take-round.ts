@@ -24,6 +24,7 @@ import { type CapturedRows, type MergeConnection, retireKey } from './captured-r
 import type { PendingRows } from './hub-changes.ts';
 import type { HubSnapshot } from './hub-file.ts';
 import type { MergePosition } from './merge-positions.ts';
+import { SameKeyRows } from './same-key-rows.ts';
 
 interface RoundParts {
   readonly connection: MergeConnection;
@@ -45,6 +46,14 @@ const maxCompared = 50_000;
 /** The same if it takes everything. Meanwhile, the source cannot reset its WAL. */
 const maxComparedWhole = 10_000_000;
 
+/** What has stopped being pending in a round. */
+export interface Released {
+  /** See `PendingRows.release`. */
+  readonly rows: readonly string[];
+  /** See `PendingRows.releaseKeys`. */
+  readonly keys: readonly string[];
+}
+
 /** A row of this database, by its table and key. */
 interface Place {
   readonly table: TableShape;
@@ -65,6 +74,7 @@ interface LaterWrites {
  */
 export class TakeRound {
   readonly #parts: RoundParts;
+  readonly #sameKey: SameKeyRows;
   /** Rows that have the hub's content. */
   readonly #taken = new Set<string>();
   /** Rows with foreign keys that were inserted or updated, in this order. */
@@ -84,6 +94,16 @@ export class TakeRound {
 
   constructor(parts: RoundParts) {
     this.#parts = parts;
+    this.#sameKey = new SameKeyRows(parts);
+  }
+
+  /**
+   * The rows of the hub that may have been left out while these rows and keys were pending. Take them before the released rows.
+   * @param replaced tables whose rows are all compared, and whose keys may have other columns now
+   */
+  leftOutFor({ rows, keys }: Released, replaced: ReadonlySet<string>): string[] {
+    const kept = keys.filter((key) => !replaced.has(tableOf(key)));
+    return [...rows.flatMap((row) => this.#sameKey.ofRow(row)), ...kept.flatMap((key) => this.#sameKey.ofKey(key))];
   }
 
   /**
@@ -104,7 +124,8 @@ export class TakeRound {
     const others: string[] = [];
     for (const id of rows) {
       const row = inserted.get(id);
-      if (!this.#parts.pending.postpone(id) && (row === undefined || !this.#insertNew(id, row))) {
+      const isPending = this.#parts.pending.postpone(id) || this.#sameKey.isPending(id, () => row ?? this.#onHubAt(id));
+      if (!isPending && (row === undefined || !this.#insertNew(id, row))) {
         others.push(id);
       }
     }
@@ -216,6 +237,7 @@ export class TakeRound {
   }
 
   close(): void {
+    this.#sameKey.close();
     for (const reader of this.#readers.values()) {
       reader.close();
     }
@@ -226,6 +248,11 @@ export class TakeRound {
     return table?.kind === 'ordinary'
       ? { table, key: decodeValues(keyBytesOf(row), table.keyColumns.length) }
       : undefined;
+  }
+
+  #onHubAt(id: string): StoredRow | undefined {
+    const place = this.#placeOf(id);
+    return place && this.#reader(place.table).read(place.key);
   }
 
   #reader(table: TableShape): RowReader {
@@ -265,6 +292,7 @@ export class TakeRound {
    */
   #overwrite(rows: readonly string[], maxBytes = this.#parts.maxBytes): number {
     const later: LaterWrites = { updates: [], inserts: [] };
+    const leftOut: string[] = [];
     let count = 0;
     for (const id of rows) {
       if (count > 0 && this.#writtenBytes >= maxBytes) {
@@ -273,6 +301,7 @@ export class TakeRound {
       count += 1;
       const place = this.#taken.has(id) ? undefined : this.#placeOf(id);
       this.#taken.add(id);
+      leftOut.push(...(place !== undefined && this.#parts.pending.has(id) ? this.#sameKey.ofRow(id) : []));
       this.#parts.pending.displace(id);
       if (place !== undefined) {
         this.#replace(id, place, later);
@@ -281,6 +310,12 @@ export class TakeRound {
     for (const write of [...later.updates, ...later.inserts]) {
       write();
     }
+    this.#overwriteAll(
+      this.#insertSome(
+        leftOut.filter((id) => !this.#taken.has(id)),
+        new Map(),
+      ),
+    );
     return count;
   }
 

@@ -9,6 +9,7 @@ import type { Statement } from '../../types.ts';
 import { conflictsTableSql, membersTableSql } from '../conflict-log.ts';
 import { PendingRows } from '../hub-changes.ts';
 import { type RowFunction, resolversTableSql } from '../row-resolver.ts';
+import { SourceSchemas } from '../source-schemas.ts';
 import { mergeChecked } from './merge-check.ts';
 import { databaseIdOf, MergeNode, type NodeCopy } from './merge-node.ts';
 import { RandomShop } from './random-shop.ts';
@@ -313,7 +314,7 @@ export class MergeWorld implements Disposable {
 
   #take(member: Member, hub: NodeCopy): void {
     const { node } = member;
-    const pending = new PendingRows(node);
+    const pending = new PendingRows(node, new SourceSchemas(node.connection.merging));
     pending.read(node.mergedBy(this.#hub));
     const isSameSchema = node.connection.schemaHash === this.#hub.connection.schemaHash;
     const before = new Map((isSameSchema ? [...pending] : []).map((row) => [row, node.rowAt(row)]));

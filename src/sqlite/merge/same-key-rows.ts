@@ -1,0 +1,83 @@
+/**
+ * Keeps a pending row by its primary key, although a member takes rows by their rowids.
+ *
+ * The hub can have the same key under another rowid, for example after both have inserted it. Taking that row would hide the member's own
+ * write, or bring back a row that it has deleted. So it is left out while its key is pending. Nothing remembers which rows were left
+ * out, because a restart would forget them: whenever a key stops being pending, its row on the hub is looked up and taken.
+ */
+import { RowReader, type StoredRow } from '../digest/stored-rows.ts';
+import type { StoredValue } from '../operations/byte-reader.ts';
+import { keyBytesOf, rowId, tableOf } from '../operations/row-changes.ts';
+import { decodeValues } from '../operations/row-image.ts';
+import type { TableShape } from '../schema/table-shape.ts';
+import type { CapturedRows, MergeConnection } from './captured-rows.ts';
+import type { PendingRows } from './hub-changes.ts';
+import type { HubSnapshot } from './hub-file.ts';
+import { declaredKeyOf, identityOf, keyedShape, type MergedShape, rowidsOf } from './row-identity.ts';
+
+interface SameKeyParts {
+  readonly connection: MergeConnection;
+  readonly rows: CapturedRows;
+  readonly pending: PendingRows;
+  readonly snapshot: HubSnapshot;
+}
+
+/** See the top of this file. It needs the tables of the hub, so use it after they were taken. */
+export class SameKeyRows {
+  readonly #parts: SameKeyParts;
+  readonly #hubRowids = new Map<TableShape, RowReader>();
+  /** An earlier version would not look for rows that were left out if it became the primary of this member. */
+  readonly #mayLeaveOut: boolean;
+
+  constructor(parts: SameKeyParts) {
+    this.#parts = parts;
+    this.#mayLeaveOut = !parts.connection.hasEarlierReplicas();
+  }
+
+  /** Whether a row of the hub must be left out. @param read reads it from the hub */
+  isPending(id: string, read: () => StoredRow | undefined): boolean {
+    const { rows, pending } = this.#parts;
+    const { table, keyed } = (this.#mayLeaveOut && pending.size > 0 && this.#tableOf(id)) || {};
+    const row = table && read();
+    const key = table && row && declaredKeyOf(table, row);
+    if (keyed === undefined || key === undefined) {
+      return false;
+    }
+    const own = rows.storedKey(keyed, key);
+    return own === undefined ? pending.hasRemoved(identityOf(keyed, key)) : pending.postpone(rowId(keyed.name, own));
+  }
+
+  /** The row of the hub that has the key of a row here, if there is one. */
+  ofRow(id: string): string[] {
+    const { table, keyed } = this.#tableOf(id) ?? {};
+    const row = table && this.#parts.rows.read(table, decodeValues(keyBytesOf(id), 1));
+    const key = table && row && declaredKeyOf(table, row);
+    return keyed === undefined || key === undefined ? [] : this.#find(keyed, key);
+  }
+
+  /** The same for the identity of a row that a client has removed. */
+  ofKey(identity: string): string[] {
+    const { keyed } = this.#tableOf(identity) ?? {};
+    return keyed === undefined ? [] : this.#find(keyed, decodeValues(keyBytesOf(identity), keyed.keyColumns.length));
+  }
+
+  #find(keyed: MergedShape, key: readonly StoredValue[]): string[] {
+    const reader = this.#hubRowids.get(keyed) ?? new RowReader(this.#parts.snapshot.db, rowidsOf(keyed));
+    this.#hubRowids.set(keyed, reader);
+    const rowid = reader.read(key)?.values;
+    return rowid === undefined ? [] : [rowId(keyed.name, rowid)];
+  }
+
+  /** Undefined unless the table has a primary key beside its rowid. */
+  #tableOf(id: string): { readonly table: TableShape; readonly keyed: MergedShape } | undefined {
+    const table = this.#parts.connection.catalogue.current.tables.get(tableOf(id));
+    const keyed = table && keyedShape(table);
+    return table && keyed && { table, keyed };
+  }
+
+  close(): void {
+    for (const reader of this.#hubRowids.values()) {
+      reader.close();
+    }
+  }
+}
