@@ -16,16 +16,17 @@ test('heartbeats say where the log ended before the term, also when it has grown
   };
   let durable = { term: 1, txId: 60 };
   const local = { position: () => ({ durable }), setLease: () => {}, silentMs: () => 0 };
+  const runtime = createNodeRuntime(nullLogger);
   const lease = new PrimaryLease({
     store: store as unknown as GroupStore,
     local: local as unknown as MemberDatabase,
     peers: {} as GroupPeers,
-    runtime: createNodeRuntime(nullLogger),
+    runtime,
     nodeId: 'anna',
     database: 'db',
     acquiredRevision: 2,
     term: 2,
-    sinceMs: performance.now(),
+    sinceMs: runtime.clock.monotonicMs(),
     leaseMs: 60_000,
     config: () => undefined,
     slackMs: () => 0,
@@ -39,6 +40,36 @@ test('heartbeats say where the log ended before the term, also when it has grown
     [60, 60],
     [75, 60],
   ]);
+});
+
+test('after a long silence, no heartbeat overwrites a later term that a restored coordinator has given the same revision', async () => {
+  const sent: LeaderEntry[] = [];
+  const store = {
+    read: async () => ({ leader: { nodeId: 'bert', term: 1_000_002 }, revisions: { term: 2, leader: 3 } }),
+    heartbeat: async (_revision: number, heartbeat: LeaderEntry) => void sent.push(heartbeat),
+    flush: () => {},
+  };
+  const local = { position: () => undefined, setLease: () => {}, silentMs: () => 0 };
+  const runtime = createNodeRuntime(nullLogger);
+  const lost = Promise.withResolvers<void>();
+  const lease = new PrimaryLease({
+    store: store as unknown as GroupStore,
+    local: local as unknown as MemberDatabase,
+    peers: {} as GroupPeers,
+    runtime,
+    nodeId: 'anna',
+    database: 'db',
+    acquiredRevision: 2,
+    term: 2,
+    sinceMs: runtime.clock.monotonicMs() - 180_000,
+    leaseMs: 60_000,
+    config: () => undefined,
+    slackMs: () => 0,
+    onLost: lost.resolve,
+  });
+  lease.useHeartbeat();
+  await lost.promise;
+  assert.deepEqual([sent, lease.isValid], [[], false]);
 });
 
 const marks = { priority: 0, nofailover: false, nosync: false, witness: false, learner: false };

@@ -212,12 +212,12 @@ export class NodeLease {
   }
 
   async #renew(epoch: number): Promise<void> {
-    const { store, runtime, leaseMs } = this.#options;
+    const { runtime, leaseMs } = this.#options;
     const startMs = this.#nowMs;
     this.#count += 1;
     const lastRevision = this.#beatRevision;
     // An answer that comes after the time limit still extends the lease, from the time at which the beat was sent.
-    const beat = store.beat(this.#options, epoch, this.#count).then((revision) => {
+    const beat = this.#beat(epoch).then((revision) => {
       // A coordinator whose revisions have gone back was restored. It may know this epoch, but not the terms that were attached since.
       if (revision === undefined || revision <= lastRevision) {
         return this.#endEpoch(epoch);
@@ -233,6 +233,16 @@ export class NodeLease {
       this.#renewsSinceMs = Infinity;
       await this.#askMembers(epoch, asQuorateError(error));
     }
+  }
+
+  /** After a long silence, the coordinator may have been restored, and may have given the revision of this epoch to its end. */
+  #beat(epoch: number): Promise<number | undefined> {
+    const { store, leaseMs, incarnation } = this.#options;
+    const beat = () => store.beat(this.#options, epoch, this.#count);
+    const wasSilent = this.#nowMs - this.#renewedUntilMs > leaseMs;
+    return wasSilent
+      ? store.isHeldBy(this.#options, incarnation).then((isHeld) => (isHeld ? beat() : undefined))
+      : beat();
   }
 
   #extend(epoch: number, startMs: number): void {

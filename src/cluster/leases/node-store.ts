@@ -68,9 +68,9 @@ export function epochEntryOf(entry: CoordinatorEntry): EpochEntry {
 
 /** Changes the entries of nodes. All calls can throw COORDINATOR_UNAVAILABLE. */
 export class NodeStore {
-  readonly #coordinator: Pick<Coordinator, 'commit' | 'renew'>;
+  readonly #coordinator: Pick<Coordinator, 'get' | 'commit' | 'renew'>;
 
-  constructor(coordinator: Pick<Coordinator, 'commit' | 'renew'>) {
+  constructor(coordinator: Pick<Coordinator, 'get' | 'commit' | 'renew'>) {
     this.#coordinator = coordinator;
   }
 
@@ -100,6 +100,13 @@ export class NodeStore {
     const change = { key: epochsPrefix + leaseKey(name), value: JSON.stringify(entry) };
     const { done, revision } = await this.#coordinator.commit(conditions, [change]);
     return done ? revision : undefined;
+  }
+
+  /** Whether the epoch of a lease was begun by this start of its node, whatever its revision is. */
+  async isHeldBy(name: LeaseName, incarnation: string): Promise<boolean> {
+    const stored = await this.#coordinator.get(epochsPrefix + leaseKey(name));
+    const entry = stored && epochEntryOf(stored);
+    return entry?.state === 'held' && entry.incarnation === incarnation;
   }
 
   /** Renews a lease of this node. Returns the revision of the beat; undefined if the epoch has ended. */

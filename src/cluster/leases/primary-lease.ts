@@ -1,4 +1,5 @@
 import type { Position } from '../../database/interface.ts';
+import { QuorateError } from '../../errors/interface.ts';
 import type { Runtime } from '../../runtime/interface.ts';
 import type { GroupState } from '../group-state.ts';
 import type { GroupStore } from '../group-store.ts';
@@ -101,7 +102,8 @@ export class PrimaryLease implements LeaseHolder {
     if (isAttached && leader.nodeId === nodeId && leader.term === term && revisions.term > this.#acquiredRevision) {
       this.#acquiredRevision = revisions.term;
     }
-    return revisions.term === this.#acquiredRevision;
+    // A restored coordinator uses its revisions again, so a later term can have the same one.
+    return revisions.term === this.#acquiredRevision && (leader?.term ?? 0) <= term;
   }
 
   /** Starts heartbeats, unless they run. */
@@ -115,7 +117,7 @@ export class PrimaryLease implements LeaseHolder {
       database,
       leaseMs: this.#leaseMs,
       untilMs: Math.min(this.#lease.untilMs, leaseEnd(runtime.clock.monotonicMs(), this.#leaseMs)),
-      send: (count) => store.heartbeat(this.#acquiredRevision, { ...this.#entry(), count }),
+      send: (count) => this.#sendHeartbeat(count),
       flush: () => store.flush(),
       confirm: (forMs) => Promise.all(this.others().map((member) => peers.confirm(member, database, term, forMs))),
       isStalled: () => this.isStalled,
@@ -133,6 +135,21 @@ export class PrimaryLease implements LeaseHolder {
     });
     this.#replace(heartbeat);
     heartbeat.start();
+  }
+
+  /**
+   * After a long silence, the coordinator may have been restored, and the revision alone no longer identifies this term.
+   * @throws QuorateError LEASE_LOST, COORDINATOR_UNAVAILABLE
+   */
+  async #sendHeartbeat(count: number): Promise<void> {
+    const { store, runtime } = this.#options;
+    const lease = this.#lease;
+    const wasSilent = runtime.clock.monotonicMs() - lease.untilMs > this.#leaseMs;
+    // While the read is on its way, the term can resign or change to the node's lease. A heartbeat must not overwrite that entry.
+    if (wasSilent && !(this.recognizes(await store.read()) && this.#lease === lease)) {
+      throw new QuorateError('LEASE_LOST', 'another member has become primary');
+    }
+    await store.heartbeat(this.#acquiredRevision, { ...this.#entry(), count });
   }
 
   /** Commits under an epoch that the entry in the coordinator names. It must not hold a node lease yet. */

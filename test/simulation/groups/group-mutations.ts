@@ -113,12 +113,15 @@ export const returningEpoch: Mutation = {
   ...faithful,
   name: 'a lease of an old epoch that returns when the node beats again',
   install: () =>
-    patch(NodeStore.prototype, 'beat', (beat) => {
-      return function (this: NodeStore, ...request) {
-        const [, , count] = request;
-        return beat.apply(this, request).then((revision) => revision ?? 2 ** 40 + count);
-      };
-    }),
+    all([
+      patch(NodeStore.prototype, 'isHeldBy', () => async () => true),
+      patch(NodeStore.prototype, 'beat', (beat) => {
+        return function (this: NodeStore, ...request) {
+          const [, , count] = request;
+          return beat.apply(this, request).then((revision) => revision ?? 2 ** 40 + count);
+        };
+      }),
+    ]),
 };
 
 const lateByMs = 750;
