@@ -124,12 +124,32 @@ export class TakeRound {
     const others: string[] = [];
     for (const id of rows) {
       const row = inserted.get(id);
-      const isPending = this.#parts.pending.postpone(id) || this.#sameKey.isPending(id, () => row ?? this.#onHubAt(id));
-      if (!isPending && (row === undefined || !this.#insertNew(id, row))) {
+      if (this.#parts.pending.postpone(id)) {
+        continue;
+      }
+      if (this.#sameKey.isPending(id, () => row ?? this.#onHubAt(id))) {
+        this.#leaveOut(id);
+      } else if (row === undefined || !this.#insertNew(id, row)) {
         others.push(id);
       }
     }
     return others;
+  }
+
+  /** Deletes what this database has under the rowid of a row that is left out: the hub no longer has that. */
+  #leaveOut(id: string): void {
+    const place = this.#placeOf(id);
+    const local = place && this.#parts.rows.read(place.table, place.key);
+    if (place !== undefined && local !== undefined) {
+      this.changes++;
+      this.#delete(place.table, local);
+    }
+  }
+
+  #delete(table: TableShape, row: StoredRow): void {
+    this.#reduced.add(table.foldedName);
+    this.#reductions += 1;
+    this.#write(table, wholeRow(rowItems.delete, row));
   }
 
   /** Inserts a row without reading it from the hub. Returns false if that violates a constraint. */
@@ -330,9 +350,7 @@ export class TakeRound {
     this.#writtenBytes += sizeOf(local) + sizeOf(row) + rowShare * this.#parts.maxBytes;
     const update = local && row && this.#updateOf(table, local, row);
     if (local !== undefined && update === undefined) {
-      this.#reduced.add(table.foldedName);
-      this.#reductions += 1;
-      this.#write(table, wholeRow(rowItems.delete, local));
+      this.#delete(table, local);
     }
     if (row === undefined) {
       retireKey(this.#parts, table, key);
