@@ -25,8 +25,8 @@ const elsewhere: Readonly<Record<string, string>> = {
   'docs/snapshots.md': 'one watches a replica until Ctrl-C, the other one forgets a replica that the reader has lost',
 };
 
-/** What the earlier examples print. */
-const outputs: typeof exampleOutputs = {
+/** What the examples before e90763ca print. Its own print the same as today's. */
+const earlierOutputs: typeof exampleOutputs = {
   ...exampleOutputs,
   'cache-invalidation': ['<h1>Teapot</h1> 24.5 €', '<h1>Teapot</h1> 19 €'],
   kafka: [
@@ -86,7 +86,7 @@ interface Program {
   readonly prints: readonly string[];
 }
 
-function programsOf(folder: string): Program[] {
+function programsOf(folder: string, outputs: typeof exampleOutputs): Program[] {
   const pages = programPages.filter((page) => hasOthers(folder, page, 'ts'));
   // The applications in the subfolders have tests of their own.
   const examples = globSync('*.ts', { cwd: path.join(folder, 'examples') }).filter((file) => {
@@ -153,7 +153,7 @@ for (const release of releaseMissing === false ? releases : []) {
     });
   }
 
-  const programs = programsOf(folder);
+  const programs = programsOf(folder, release === releases[2] ? exampleOutputs : earlierOutputs);
   if (programs.length > 0) {
     test(`the programs in the docs of ${title} compile, and print what they did`, (t) =>
       runPrograms(t, folder, programs));
