@@ -7,6 +7,7 @@ import {
   type RecordHistory,
   type RowChange,
   RowChangeReader,
+  recordAt,
   rowChanges,
   type SourceRecord,
   schemaStatements,
@@ -306,8 +307,7 @@ export class LastChanges {
 
   /** Who has made a transaction, and when; undefined if the log does not have it. */
   #changeAt(txId: number): Change | undefined {
-    const { history } = this.#options;
-    const [record] = txId >= Math.max(1, history.firstTxId) && txId <= history.lastTxId ? history.records(txId) : [];
+    const record = recordAt(this.#options.history, txId);
     return record && changeOf(record);
   }
 

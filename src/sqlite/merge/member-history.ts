@@ -4,7 +4,7 @@
  */
 import { QuorateError } from '../../errors/interface.ts';
 import { laterPosition, type Position } from '../../position/interface.ts';
-import type { RecordHistory } from '../operations/row-changes.ts';
+import { type RecordHistory, recordAt } from '../operations/row-changes.ts';
 import type { MergedTransaction } from './merge-positions.ts';
 
 type HashedPosition = Position & { readonly hash?: Uint8Array | undefined };
@@ -44,11 +44,6 @@ export function requireInLog(merged: MergedTransaction, history: RecordHistory):
   // Reading the last record is only needed if the merged one is missing.
   const tip = own?.term === merged.term ? own : recordAt(history, history.lastTxId);
   requireOwnTransaction(merged, tip ?? merged, own);
-}
-
-function recordAt(history: RecordHistory, txId: number): HashedPosition | undefined {
-  const [record] = txId >= history.firstTxId && txId <= history.lastTxId ? history.records(txId) : [];
-  return record;
 }
 
 /**

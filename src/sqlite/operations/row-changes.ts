@@ -268,6 +268,12 @@ export interface RecordHistory {
   records(fromTxId: number): Iterable<SourceRecord>;
 }
 
+/** One record of a log; undefined if the log does not have it. */
+export function recordAt(history: RecordHistory, txId: number): SourceRecord | undefined {
+  const [record] = txId >= Math.max(1, history.firstTxId) && txId <= history.lastTxId ? history.records(txId) : [];
+  return record;
+}
+
 /** Identifies a row among all rows of a database. */
 export function rowId(table: string, key: readonly StoredValue[]): string {
   return `${table}\0${encodedText(key)}`;
