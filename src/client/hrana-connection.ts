@@ -2,7 +2,7 @@ import type { Socket } from 'node:net';
 import { WebSocket } from 'ws';
 import { type BinaryRead, decodeRows, encodeRead, type UndecodedRows } from '../api/interface.ts';
 import { QuorateError } from '../errors/interface.ts';
-import { MessageBatch, type Runtime, Schedule, WebSocketFrames } from '../runtime/interface.ts';
+import { isFastPathOn, MessageBatch, type Runtime, Schedule, WebSocketFrames } from '../runtime/interface.ts';
 import { type StoredText, StoredTexts } from './stored-texts.ts';
 import { unreachable } from './unreachable.ts';
 import { AnswerLost, errorFromWire, type WireError } from './wire-error.ts';
@@ -196,7 +196,7 @@ export class HranaConnection {
     switch (message.type) {
       case 'hello_ok':
         this.#maxBytes = message.quorate?.max_request_bytes ?? this.#maxBytes;
-        this.#hasBinaryReads = message.quorate?.binary_reads === true;
+        this.#hasBinaryReads = message.quorate?.binary_reads === true && isFastPathOn('binary-reads');
         this.#greeted.resolve();
         this.#schedule.cancel();
         this.#keepAlive();

@@ -136,6 +136,11 @@ export interface TransactOptions {
   readonly pragmas?: TransactionPragmas | undefined;
   /** Users take turns when many transactions wait. Default: the application itself. */
   readonly user?: string | undefined;
+  /**
+   * How long it may wait for the write lock or for a primary, in milliseconds. If it has not begun by then, it is withdrawn, and fails with
+   * DATABASE_LOCKED. Default: no limit of its own.
+   */
+  readonly lockTimeoutMs?: number | undefined;
 }
 
 export interface TransactResult {
@@ -146,7 +151,7 @@ export interface TransactResult {
   readonly position: Position;
 }
 
-export type BeginOptions = TransactionPragmas & Pick<TransactOptions, 'user'>;
+export type BeginOptions = TransactionPragmas & Pick<TransactOptions, 'user' | 'lockTimeoutMs'>;
 
 /** An open BEGIN … COMMIT. */
 export interface ClientTransaction {

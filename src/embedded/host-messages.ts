@@ -47,7 +47,7 @@ export interface HostCalls {
   /** Moves the writer to the application's thread; see `Database.lendWriter`. */
   lend: {
     readonly request: { readonly name: string; readonly to?: DataThreadStart; readonly limitMs: number };
-    readonly answer: boolean;
+    readonly answer: WriterPlace;
   };
   /** Ends the use of an attachment: the database may then be closed while nothing else uses it. */
   detach: { readonly request: { readonly name: string }; readonly answer: undefined };
@@ -140,3 +140,9 @@ export interface HostStart {
 
 /** Sent through the second channel while a request takes long. */
 export const aliveMessage = 'alive';
+
+/**
+ * Where a writer is after a program has asked for it: on the program's thread; in use by others during the whole time limit; or where it
+ * cannot come from, such as another process or machine.
+ */
+export type WriterPlace = 'here' | 'busy' | 'elsewhere';

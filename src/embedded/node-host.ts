@@ -31,7 +31,7 @@ import {
 } from '../node/interface.ts';
 import { holdsInTime } from '../runtime/interface.ts';
 import { createInGroup, deleteEverywhere } from '../server/interface.ts';
-import type { Attachment, HostCall, HostCalls } from './host-messages.ts';
+import type { Attachment, HostCall, HostCalls, WriterPlace } from './host-messages.ts';
 import { openDatabaseStatus } from './open-database-status.ts';
 import { forwardedWrites } from './processes/forwarded-writes.ts';
 import type { DatabaseStatus, UpstreamOptions } from './types.ts';
@@ -175,13 +175,16 @@ export class NodeHost {
   }
 
   /** @param to the application's thread, with the first request */
-  async #lend(name: string, to: DataThreadStart | undefined, limitMs: number): Promise<boolean> {
+  async #lend(name: string, to: DataThreadStart | undefined, limitMs: number): Promise<WriterPlace> {
     this.#program = to ?? this.#program;
     assertInvariant(this.#program !== undefined, 'the first request says where the writer goes');
     const database = await this.#require(name);
     // Some databases write more than their own rows.
     const isPlain = database.settings.role === 'primary' && writerOf(this.#node, database, false) === database.writer;
-    return isPlain && (await database.lendWriter(this.#program, limitMs));
+    if (!isPlain) {
+      return 'elsewhere';
+    }
+    return (await database.lendWriter(this.#program, limitMs)) ? 'here' : 'busy';
   }
 
   /** A channel to the writer of the database; to that of its primary for a replica that forwards writes, and in a cluster. */

@@ -107,7 +107,9 @@ export interface ExecuteOptions {
   readonly signal?: AbortSignal | undefined;
 }
 
-interface ForwardOptions extends Pick<ExecuteOptions, 'acks' | 'key' | 'pragmas' | 'signal'> {
+interface ForwardOptions
+  extends Pick<ExecuteOptions, 'acks' | 'key' | 'pragmas' | 'signal'>,
+    Pick<ExecuteRequest, 'lockTimeoutMs' | 'integersAsReals'> {
   /** The user whose write this is. Default: the user of this connection. */
   readonly user?: string | undefined;
   /** Whether a repeated write gets the same results again, if they are small. Default false. */
@@ -330,11 +332,11 @@ export class NodeClient implements Disposable {
   async transact(
     database: string,
     statements: readonly Statement[],
-    { acks, key, keepsResults = false, pragmas, signal, user }: ForwardOptions,
+    { acks, key, keepsResults = false, pragmas, signal, user, lockTimeoutMs, integersAsReals }: ForwardOptions,
   ): Promise<ExecuteResponse> {
     const wire = statements.map(toWireStatement);
     const request = { database, statements: wire, waitForTxId: 0n, timeoutMs: 0, acks, keepResults: keepsResults };
-    const keyed = { ...request, idempotencyKey: key ?? '' };
+    const keyed = { ...request, idempotencyKey: key ?? '', lockTimeoutMs, integersAsReals };
     return await this.#execute({ ...keyed, ...toWirePragmas(pragmas) }, signal, this.#forwarding(user));
   }
 

@@ -1,5 +1,5 @@
 import type { ClientDuplexStream, ServiceError } from '@grpc/grpc-js';
-import type { BeginOptions, InteractiveTransaction, Position } from '../database/interface.ts';
+import type { BeginOptions, InteractiveTransaction, Position, TransactOptions } from '../database/interface.ts';
 import { QuorateError, type SerializedError } from '../errors/interface.ts';
 import type { TransactionRequest, TransactionResponse } from '../proto/interface.ts';
 import { errorFromGrpc } from '../replication/interface.ts';
@@ -54,12 +54,12 @@ export class RemoteTransaction implements InteractiveTransaction, Disposable {
   static async begin(
     connection: TransactionConnection,
     database: string,
-    { deferred = false, user, ...pragmas }: RemoteBeginOptions = {},
+    { deferred = false, user, lockTimeoutMs, ...pragmas }: RemoteBeginOptions = {},
   ): Promise<RemoteTransaction> {
     const transaction = new RemoteTransaction(connection, user);
-    const begin = { database, deferred, ...toWirePragmas(pragmas) };
+    const begin = { database, deferred, lockTimeoutMs, ...toWirePragmas(pragmas) };
     try {
-      transaction.position = positionOf(await transaction.#ask({ $case: 'begin', value: begin }));
+      transaction.position = positionOf(await transaction.#ask({ request: { $case: 'begin', value: begin } }));
       await (begin.legacyAlterTable ? transaction.#requireLegacyAlterTable() : undefined);
       return transaction;
     } catch (error) {
@@ -78,12 +78,14 @@ export class RemoteTransaction implements InteractiveTransaction, Disposable {
     }
   }
 
-  async run(statement: Statement): Promise<StatementResult> {
-    return await this.#result({ $case: 'run', value: toWireStatement(statement) });
+  /** Integers of the result are bigint, unless the option `bigint` is false. */
+  async run(statement: Statement, { bigint = true }: TransactOptions = {}): Promise<StatementResult> {
+    const request = { $case: 'run', value: toWireStatement(statement) } as const;
+    return await this.#result({ request, integersAsReals: !bigint });
   }
 
   async describe(sql: string): Promise<StatementDescription> {
-    return await this.#result({ $case: 'describe', value: sql });
+    return await this.#result({ request: { $case: 'describe', value: sql } });
   }
 
   async commit(key?: string): Promise<Position> {
@@ -100,7 +102,7 @@ export class RemoteTransaction implements InteractiveTransaction, Disposable {
     this.#call.cancel();
   }
 
-  async #result(request: NonNullable<TransactionRequest['request']>): Promise<StatementResult> {
+  async #result(request: TransactionRequest): Promise<StatementResult> {
     const answer = await this.#ask(request);
     return answer.$case === 'result' ? fromWireStatementResult(answer.value) : unexpected(answer);
   }
@@ -108,14 +110,14 @@ export class RemoteTransaction implements InteractiveTransaction, Disposable {
   /** Sends the last request of the transaction. */
   async #askLast(request: NonNullable<TransactionRequest['request']>, toLost?: ToLost): Promise<Answer> {
     try {
-      return await this.#ask(request, toLost);
+      return await this.#ask({ request }, toLost);
     } finally {
       this.#call.end();
     }
   }
 
   /** @param toLost converts the connection's error if the answer is lost, where it would say too little */
-  #ask(request: NonNullable<TransactionRequest['request']>, toLost: ToLost = (error) => error): Promise<Answer> {
+  #ask(request: TransactionRequest, toLost: ToLost = (error) => error): Promise<Answer> {
     if (this.#failure !== undefined) {
       return Promise.reject(this.#failure);
     }
@@ -124,7 +126,7 @@ export class RemoteTransaction implements InteractiveTransaction, Disposable {
         resolve: (answer) => (answer.$case === 'errorJson' ? reject(sentError(answer.value)) : resolve(answer)),
         reject: (error) => reject(toLost(error)),
       });
-      this.#call.write({ request });
+      this.#call.write(request);
     });
   }
 

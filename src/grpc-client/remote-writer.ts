@@ -9,7 +9,7 @@ import type {
 import { isQuorateError, QuorateError } from '../errors/interface.ts';
 import type { AckLevel as WireAckLevel } from '../proto/interface.ts';
 import type { Timers } from '../runtime/interface.ts';
-import { classify, type Statement, splitKey } from '../sqlite/interface.ts';
+import { classify, type SqlValue, type Statement, type StatementResult, splitKey } from '../sqlite/interface.ts';
 import type { NodeClient } from './node-client.ts';
 import { RemoteTransaction } from './remote-transaction.ts';
 import { fromWireStatementResult } from './value-codec.ts';
@@ -28,6 +28,9 @@ export interface WriterConnection {
  * such requests to find out whether the key was used.
  */
 const noWrite: Statement = { sql: 'DROP TABLE IF EXISTS "no such table"' };
+
+/** How long a connection may take even for a write that must not wait for a lock, in milliseconds. */
+const minConnectMs = 2_000;
 
 type Connect = () => Promise<WriterConnection>;
 
@@ -51,13 +54,17 @@ export class RemoteWriter implements Writer {
 
   transact(
     statements: readonly Statement[],
-    { acks, key, keepsResults, pragmas, user }: TransactOptions = {},
+    { bigint = false, acks, key, keepsResults, pragmas, user, lockTimeoutMs }: TransactOptions = {},
   ): Promise<TransactResult> {
-    return this.#authenticated(async ({ client: connected, database }) => {
+    return this.#authenticated(lockTimeoutMs, async ({ client: connected, database }) => {
       using client = connected;
       if (pragmas?.foreignKeys === false) {
         // A primary that ignores this would delete the rows that refer to a table that is being rebuilt.
-        const probe = await RemoteTransaction.begin({ client }, database, { legacyAlterTable: true, user });
+        const probe = await RemoteTransaction.begin({ client }, database, {
+          legacyAlterTable: true,
+          user,
+          lockTimeoutMs,
+        });
         await probe.rollback();
       }
       const isLookup = key !== undefined && statements.every(({ sql }) => classify(sql) === 'read');
@@ -67,20 +74,22 @@ export class RemoteWriter implements Writer {
         keepsResults,
         pragmas,
         user,
+        lockTimeoutMs,
+        integersAsReals: !bigint,
         signal: this.#options.gone,
       });
       const position = { txId: Number(answer.txId), term: Number(answer.term) };
       const results = answer.results.slice(0, statements.length).map(fromWireStatementResult);
-      return { results, position, acks: answer.acks };
+      return { results: bigint ? results : results.map(withNumbers), position, acks: answer.acks };
     });
   }
 
   begin(options: BeginOptions = {}): Promise<InteractiveTransaction> {
-    return this.#authenticated(async ({ client, database }) => {
+    return this.#authenticated(options.lockTimeoutMs, async ({ client, database }) => {
       const { gone } = this.#options;
       const connection = { client, gone, onEnd: () => client[Symbol.dispose]() };
       try {
-        return await RemoteTransaction.begin(connection, database, options);
+        return withRequestedIntegers(await RemoteTransaction.begin(connection, database, options));
       } catch (error) {
         throw gone?.aborted === true ? unreachable(error) : error;
       }
@@ -88,8 +97,12 @@ export class RemoteWriter implements Writer {
   }
 
   /** A server that rejects a token has not started the request, so it is safe to retry once with a new token. */
-  async #authenticated<T>(action: (connection: WriterConnection) => Promise<T>): Promise<T> {
-    const connection = await this.#reach();
+  async #authenticated<T>(
+    lockTimeoutMs: number | undefined,
+    action: (connection: WriterConnection) => Promise<T>,
+  ): Promise<T> {
+    const waitMs = Math.min(this.#options.waitMs, Math.max(lockTimeoutMs ?? Number.POSITIVE_INFINITY, minConnectMs));
+    const connection = await this.#reach(waitMs);
     try {
       return await action(connection);
     } catch (error) {
@@ -97,13 +110,13 @@ export class RemoteWriter implements Writer {
         throw error;
       }
       connection.tokenRefused();
-      return await action(await this.#reach());
+      return await action(await this.#reach(waitMs));
     }
   }
 
   /** @throws QuorateError UNAVAILABLE if the primary is gone */
-  async #reach(): ReturnType<Connect> {
-    const { timers, waitMs, gone } = this.#options;
+  async #reach(waitMs: number): ReturnType<Connect> {
+    const { timers, gone } = this.#options;
     const opening = this.#connect();
     const connecting = opening.then(async (connection) => {
       // A write that is cancelled before it was sent is not in doubt.
@@ -128,6 +141,30 @@ export class RemoteWriter implements Writer {
       gone?.removeEventListener('abort', onGone);
     }
   }
+}
+
+/** Like every `Writer`, this one returns integers as numbers by default. */
+function withRequestedIntegers(transaction: RemoteTransaction): InteractiveTransaction {
+  return {
+    position: transaction.position,
+    run: async (statement, { bigint = false } = {}) => {
+      const result = await transaction.run(statement, { bigint });
+      return bigint ? result : withNumbers(result);
+    },
+    describe: (sql) => transaction.describe(sql),
+    commit: (key) => transaction.commit(key),
+    rollback: () => transaction.rollback(),
+  };
+}
+
+/**
+ * A primary of an earlier version always returns integers as such. One that no number can hold stays a bigint: its statement has taken
+ * effect, so an error would be false.
+ */
+function withNumbers(result: StatementResult): StatementResult {
+  const convert = (value: SqlValue) =>
+    typeof value === 'bigint' && Number.isSafeInteger(Number(value)) ? Number(value) : value;
+  return { ...result, rows: result.rows.map((row) => row.map(convert)) };
 }
 
 function wireLevel(level: AckLevel | undefined): WireAckLevel | undefined {

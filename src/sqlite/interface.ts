@@ -195,12 +195,14 @@ export type { PreparedStatement } from './statements/prepared-statement.ts';
 export {
   type AggregateFunction,
   aggregateFunction,
+  hasSameSignature,
+  noFunctions,
   type ProgramFunction,
-  type ScalarFunction,
   scalarFunction,
 } from './statements/program-functions.ts';
 export { rowBytes } from './statements/sqlite-statement.ts';
 export { acceptsValues, boundValues, type ParameterList } from './statements/value-binding.ts';
+export { onlyInQueries } from './statements/writer-functions.ts';
 export type {
   AppliedPosition,
   CapturedTransaction,

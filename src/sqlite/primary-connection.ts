@@ -1,5 +1,6 @@
 import type { DatabaseSync } from 'node:sqlite';
 import { assertInvariant, QuorateError } from '../errors/interface.ts';
+import { isFastPathOn } from '../runtime/interface.ts';
 import { ChangeCapture } from './capture/change-capture.ts';
 import { DeferredForeignKeys } from './capture/foreign-keys.ts';
 import { ReplayCheck } from './capture/replay-check.ts';
@@ -24,6 +25,7 @@ import { isDiskFull } from './sqlite-errors.ts';
 import type { ProgramFunction } from './statements/program-functions.ts';
 import { SizeLimit } from './statements/resource-limits.ts';
 import { StatementPreparer } from './statements/statement-preparer.ts';
+import { WriterFunctions } from './statements/writer-functions.ts';
 import type {
   CapturedTransaction,
   Statement,
@@ -57,6 +59,8 @@ export class PrimaryConnection extends WritingConnection {
   readonly #savepoints: SavepointStack;
   readonly #replay: ReplayCheck | undefined;
   readonly #readers: PrimaryOptions['readers'];
+  readonly #functions: WriterFunctions;
+  readonly #skipsFirstSavepoint = isFastPathOn('no-first-savepoint');
   #client: ClientTransaction | undefined;
   #compacted = false;
   /** Whether there was no room for something in the group. */
@@ -75,6 +79,7 @@ export class PrimaryConnection extends WritingConnection {
     const keys = multi && new KeyBlocks(db, this.#catalogue, 'slot' in multi ? multi.slot : 0);
     this.#capture = new ChangeCapture(db, this.#catalogue, keys, options);
     this.#preparer = new StatementPreparer(db, this.#catalogue, this.#capture, options);
+    this.#functions = new WriterFunctions(db, this.#preparer.authorizer.refusedFunctions);
     this.#savepoints = new SavepointStack(db, {
       catalogue: this.#catalogue,
       capture: this.#capture,
@@ -112,10 +117,16 @@ export class PrimaryConnection extends WritingConnection {
     );
   }
 
-  /** Makes functions available to statements. */
-  define(functions: Iterable<ProgramFunction>): void {
-    for (const define of functions) {
-      define(this.#db);
+  /** Whether `useFunctions` can remove all other functions. Otherwise this connection must be opened again first. */
+  canUseFunctions(functions: readonly ProgramFunction[]): boolean {
+    return this.#functions.canSwitchTo(functions);
+  }
+
+  /** Makes exactly these functions of a program available to the following statements. */
+  useFunctions(functions: readonly ProgramFunction[]): void {
+    if (functions !== this.#functions.current) {
+      translated(() => this.#functions.switchTo(functions));
+      this.#preparer.clear();
     }
   }
 
@@ -198,7 +209,8 @@ export class PrimaryConnection extends WritingConnection {
    * which SQLite would keep a copy of each page, first in memory and then, until the group ends, in a file
    */
   beginClient(pragmas?: TransactionPragmas, undoesGroup = false): void {
-    const start = translated(() => (undoesGroup ? this.#savepoints.top : this.#savepoints.push()));
+    const skipsSavepoint = undoesGroup && this.#skipsFirstSavepoint;
+    const start = translated(() => (skipsSavepoint ? this.#savepoints.top : this.#savepoints.push()));
     const client = new ClientTransaction(start, this.#catalogue.current);
     this.#client = client;
     this.#size?.begin();

@@ -21,11 +21,18 @@ import {
   readPragmaRefusal,
 } from './sql/pragmas.ts';
 import { classify, singleStatement } from './sql/statement-splitter.ts';
+import { foldCase } from './sql/tokenizer.ts';
 import { mapSqliteError } from './sqlite-errors.ts';
 import { PreparedStatement } from './statements/prepared-statement.ts';
-import type { ProgramFunction } from './statements/program-functions.ts';
+import { calledFunctions, type ProgramFunction } from './statements/program-functions.ts';
 import { isSchemaTable, withVisibleSchema } from './statements/rewritten-statement.ts';
-import { collectRows, type ResultLimits, StatementCache, stepped } from './statements/sqlite-statement.ts';
+import {
+  closeStatement,
+  collectRows,
+  type ResultLimits,
+  StatementCache,
+  stepped,
+} from './statements/sqlite-statement.ts';
 import { internalRefusal, readRefusal, revealsPath } from './statements/statement-authorizer.ts';
 import { bindParameters } from './statements/value-binding.ts';
 import type {
@@ -69,6 +76,8 @@ export class ReadConnection implements Disposable {
   #readSchemaVersion: StatementSync | undefined;
   #refusal: QuorateError | undefined;
   #preparing = false;
+  /** Collects the functions of the statement that is being prepared. */
+  #called: Set<string> | undefined;
 
   private constructor(db: DatabaseSync, options: ReadOptions, makeshift: MakeshiftAccess | undefined) {
     this.#db = db;
@@ -136,8 +145,25 @@ export class ReadConnection implements Disposable {
 
   /** Makes functions of the program available to queries. */
   define(functions: Iterable<ProgramFunction>): void {
-    for (const define of functions) {
-      define(this.#db);
+    for (const defined of functions) {
+      defined.register(this.#db);
+    }
+  }
+
+  /**
+   * The functions that a statement calls, also through views, in lower case. If it cannot be prepared here, because it needs a table of an
+   * open transaction, these are the calls in its text.
+   */
+  functionsOf(sql: string): ReadonlySet<string> {
+    const called = new Set<string>();
+    this.#called = called;
+    try {
+      closeStatement(this.prepare(sql).statement);
+      return called;
+    } catch {
+      return calledFunctions(sql);
+    } finally {
+      this.#called = undefined;
     }
   }
 
@@ -314,6 +340,9 @@ export class ReadConnection implements Disposable {
     }
     if (!this.#preparing || (first === suspendedTable && isSchemaTable(inside))) {
       return sqlite.SQLITE_OK;
+    }
+    if (code === sqlite.SQLITE_FUNCTION) {
+      this.#called?.add(foldCase(second as string));
     }
     if (code !== sqlite.SQLITE_PRAGMA) {
       this.#refusal ??= readRefusal(code, first, second);

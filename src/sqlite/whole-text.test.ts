@@ -4,6 +4,7 @@ import { DatabaseSync } from 'node:sqlite';
 import { test } from 'node:test';
 import { ReadConnection } from './read-connection.ts';
 import { ReplicatedPair } from './testing/replicated-pair.ts';
+import { testFunction } from './testing/test-function.ts';
 
 test('queries return text with NUL whole, also after their columns have changed', () => {
   using pair = new ReplicatedPair();
@@ -50,6 +51,6 @@ test('the way in which text is read changes nothing else about a result', () => 
   const endless = 'WITH n(i) AS (VALUES (1) UNION ALL SELECT i + 1 FROM n) SELECT i FROM n';
   assert.throws(() => reader.query({ sql: endless }, { maxRows: 10 }), { code: 'RESULT_TOO_LARGE' });
   let calls = 0;
-  reader.define([(db) => db.function('counted', () => `call ${++calls}`)]);
+  reader.define([testFunction('counted', () => `call ${++calls}`)]);
   assert.deepEqual(reader.query({ sql: 'SELECT counted() FROM t' }).rows, [['call 1'], ['call 2'], ['call 3']]);
 });

@@ -8,6 +8,7 @@ import {
   type KeyedTransaction,
   loggedOutcome,
   type PrimaryConnection,
+  type ProgramFunction,
   type RecordReader,
   refuseLoneSavepoint,
   type Statement,
@@ -29,6 +30,10 @@ export interface PendingTransaction {
   /** False: foreign keys are not enforced, and their actions do not run. */
   readonly foreignKeys: boolean;
   readonly pragmas?: TransactionPragmas | undefined;
+  /** Functions of its client. Default: none. */
+  readonly functions?: readonly ProgramFunction[] | undefined;
+  /** When it is withdrawn unless it has begun, by the monotonic clock. Default: never. */
+  readonly lockDeadlineMs?: number | undefined;
   /** Idempotency key, if any. */
   readonly key?: string | undefined;
   /** Whether it gets its results again if it repeats an earlier one. Default false. */

@@ -7,6 +7,7 @@ import {
   isPartial,
   type KeyedTransaction,
   type PrimaryConnection,
+  type ProgramFunction,
   type RecordHistory,
   tablesWithRules,
 } from '../../sqlite/interface.ts';
@@ -508,7 +509,6 @@ export class PrimaryPipeline {
       connection.logFullRows(tablesWithRules(connection.merging));
     }
     connection.takeCheckpoints();
-    connection.define(this.#services.functions);
     this.#connection = connection;
     positions.set('term', this.#term);
     positions.set('commit', log.tip.txId);
@@ -546,6 +546,10 @@ export class PrimaryPipeline {
   #reopenAfter({ message }: QuorateError): void {
     const { runtime, start } = this.#services;
     runtime.logger.error({ database: start.name, error: message }, 'SQLite refused a commit; recovering from the log');
+    this.#reopen();
+  }
+
+  #reopen(): void {
     try {
       this.close();
       this.#open(true);
@@ -602,6 +606,16 @@ export class PrimaryPipeline {
       throw new QuorateError('UNAVAILABLE', 'the database is closed');
     }
     return this.#connection;
+  }
+
+  /** The same for a client with these functions. Call it between two batches: removing those of another client can need a new connection. */
+  ensureOpenWith(functions: readonly ProgramFunction[]): PrimaryConnection {
+    if (!this.ensureOpen().canUseFunctions(functions)) {
+      this.#reopen();
+    }
+    const connection = this.#opened;
+    connection.useFunctions(functions);
+    return connection;
   }
 
   /** Fails transactions that wait for acknowledgements with an unknown outcome, because the database is closing. */

@@ -8,8 +8,8 @@ import {
   enforcesForeignKeys,
   importDatabase,
   isCompaction,
+  noFunctions,
   type PrimaryConnection,
-  type ProgramFunction,
   ReplicaConnection,
   type Statement,
   type StatementResult,
@@ -37,7 +37,7 @@ import { defaultAckSettings, noGoal } from './acks.ts';
 import { EndReasons, InteractiveSession } from './interactive-session.ts';
 import type { PendingTransaction } from './pending-transaction.ts';
 import { PrimaryPipeline } from './primary-pipeline.ts';
-import { closing, notBegun } from './write-errors.ts';
+import { closing, lockTimedOut, notBegun } from './write-errors.ts';
 
 /** How often time limits are checked while something waits for replicas, in milliseconds. */
 const waitTickMs = 50;
@@ -160,24 +160,24 @@ export class PrimaryRole implements WriterRole {
 
   accept(request: ClientRequest, call: Call): void {
     switch (request[0]) {
-      case 'transact': {
-        const pending = this.#pendingOf(call, request[2], request[3], request[4], request[5]);
-        pending.request = request[1];
-        const kind = isCompaction(pending.statements) ? 'compact' : 'transact';
-        return this.#enqueue({ kind, pending, sinceMs: pending.sinceMs });
-      }
+      case 'transact':
+        return this.#withLockTimeout(call, request[4]?.lockTimeoutMs, (timed, lockDeadlineMs) => {
+          const pending = this.#pendingOf(timed, request[2], request[3], request[4], request[5]);
+          pending.request = request[1];
+          pending.lockDeadlineMs = lockDeadlineMs;
+          const kind = isCompaction(pending.statements) ? 'compact' : 'transact';
+          this.#enqueue({ kind, pending, sinceMs: pending.sinceMs });
+        });
       case 'begin':
-        return this.#enqueue({
-          kind: 'begin',
-          call,
-          pragmas: request[2],
-          user: request[3] ?? '',
-          sinceMs: this.#services.runtime.clock.monotonicMs(),
+        return this.#withLockTimeout(call, request[2]?.lockTimeoutMs, (timed, lockDeadlineMs) => {
+          const sinceMs = this.#services.runtime.clock.monotonicMs();
+          const user = request[3] ?? '';
+          this.#enqueue({ kind: 'begin', call: timed, pragmas: request[2], user, sinceMs, lockDeadlineMs });
         });
       case 'run':
-        return call.succeed(compactResult(this.run(request[2], request[3], request[4])));
+        return call.succeed(compactResult(this.run(request[2], request[3], request[4], call.functions)));
       case 'describe':
-        return call.succeed(this.#sessionOf(request[2]).describe(request[3]));
+        return call.succeed(this.#sessionWith(request[2], call.functions).describe(request[3]));
       case 'commit':
         return this.#sessionOf(request[2]).commit(this.#pendingOf(call, [], false, request[3]));
       case 'rollback':
@@ -186,10 +186,40 @@ export class PrimaryRole implements WriterRole {
     }
   }
 
+  /** Queues a request with `enqueue`, and withdraws it if it is still in the queue after `limitMs`. */
+  #withLockTimeout(call: Call, limitMs: number | undefined, enqueue: (call: Call, deadlineMs?: number) => void): void {
+    if (limitMs === undefined) {
+      return enqueue(call);
+    }
+    const { clock, timers } = this.#services.runtime;
+    const deadlineMs = clock.monotonicMs() + limitMs;
+    let timer: Timer | undefined;
+    const timed: Call = {
+      functions: call.functions,
+      succeed: (value) => {
+        timer?.cancel();
+        call.succeed(value);
+      },
+      fail: (error) => {
+        timer?.cancel();
+        call.fail(error);
+      },
+    };
+    enqueue(timed, deadlineMs);
+    timer = timers.after(limitMs, () => this.#queue.withdrawUntil(deadlineMs, lockTimedOut(limitMs)));
+  }
+
   /** Runs a statement of an interactive transaction. */
-  run(transaction: number, statement: Statement, bigint: boolean): StatementResult {
+  run(transaction: number, statement: Statement, bigint: boolean, functions?: Call['functions']): StatementResult {
     this.#lease.check();
-    return this.#sessionOf(transaction).run(statement, bigint);
+    return this.#sessionWith(transaction, functions).run(statement, bigint);
+  }
+
+  /** A program can define further functions while its transaction is open. */
+  #sessionWith(id: number, functions = noFunctions): InteractiveSession {
+    const session = this.#sessionOf(id);
+    this.#pipeline.connection?.useFunctions(functions);
+    return session;
   }
 
   #enqueue(entry: Queued): void {
@@ -245,11 +275,12 @@ export class PrimaryRole implements WriterRole {
   #run(first: Queued): void {
     try {
       this.#lease.check();
-      const connection = this.#pipeline.ensureOpen();
+      const { functions = noFunctions } = 'pending' in first ? first.pending : first.call;
+      const connection = this.#pipeline.ensureOpenWith(functions);
       switch (first.kind) {
         case 'transact': {
           const { foreignKeys } = first.pending;
-          const next = () => this.#queue.shiftTransaction(foreignKeys);
+          const next = () => this.#queue.shiftTransaction(first.pending);
           this.#queue.putBack(this.#pipeline.runGroup(next, { foreignKeys }));
           break;
         }
@@ -317,11 +348,6 @@ export class PrimaryRole implements WriterRole {
       this.#endReasons.note(id, reason);
     }
     this.#services.wake();
-  }
-
-  /** Makes a function available to statements. */
-  define(define: ProgramFunction): void {
-    this.#pipeline.connection?.define([define]);
   }
 
   /** Queues a record that changes nothing. Answers when SQLite has committed it and nothing after it. */
@@ -416,7 +442,7 @@ export class PrimaryRole implements WriterRole {
     bigint: boolean,
     { acks, key, keepsResults = false, pragmas, trace: traceparent }: TransactionExtras = {},
     user?: string,
-  ): PendingTransaction & { readonly sinceMs: number; request: number } {
+  ): PendingTransaction & { readonly sinceMs: number; request: number; lockDeadlineMs: number | undefined } {
     if (key !== undefined) {
       checkKey(key);
     }
@@ -432,6 +458,8 @@ export class PrimaryRole implements WriterRole {
       bigint,
       foreignKeys,
       pragmas,
+      functions: call.functions,
+      lockDeadlineMs: undefined,
       key,
       keepsResults,
       acks: rule,

@@ -69,6 +69,16 @@ export function notBegun(limitMs: number, isShort: boolean): QuorateError {
   });
 }
 
+/** A write was withdrawn, because it could not begin in time. Clients recognize SQLite's error number, and may repeat it. */
+export function lockTimedOut(limitMs: number, cause?: unknown): QuorateError {
+  const reason = cause === undefined ? '' : `: ${asQuorateError(cause).message}`;
+  return new QuorateError('DATABASE_LOCKED', `database is locked${reason}`, {
+    cause,
+    hint: 'Nothing was written: another client has an open transaction, or the primary is not ready. Retry, or raise the option timeout.',
+    details: { sqliteErrorNumber: 5, timeoutMs: limitMs },
+  });
+}
+
 /** For writes that were not started. */
 export function closing(): QuorateError {
   return new QuorateError('CANCELLED', 'the database is closing', {

@@ -1,5 +1,5 @@
 import type { Position } from '../../position/interface.ts';
-import type { Runtime, Timer, Timers } from '../../runtime/interface.ts';
+import { isFastPathOn, type Runtime, type Timer, type Timers } from '../../runtime/interface.ts';
 import { ReadConnection, rowBytes, type Statement, type StatementResult } from '../../sqlite/interface.ts';
 import type { ReadOptions, ReadRequest, WatchedWriter } from './read-queue.ts';
 import type { QueryOutcome, ReadAnswer } from './reader-messages.ts';
@@ -31,6 +31,7 @@ export class ShortReads implements Disposable {
   #answered = 0;
   /** When the last one ended, by the monotonic clock in milliseconds. */
   answeredMs = 0;
+  readonly #isEnabled = isFastPathOn('node-lookups');
   #closed = false;
 
   /** @param held files that must not be read now */
@@ -50,6 +51,7 @@ export class ShortReads implements Disposable {
       const [first] = statements;
       if (
         first !== undefined &&
+        this.#isEnabled &&
         !this.#closed &&
         statements.length === 1 &&
         !options.describe &&
@@ -142,6 +144,9 @@ const maxTexts = 100;
 /** Maximum size of one value. When a statement finds a larger one, a reader process runs it again. */
 const maxValueBytes = 64 * 1024;
 
+/** A lookup never waits for a lock: the node's thread would miss the renewal of its lease meanwhile. A reader process waits instead. */
+const connectionOptions = { maxValueBytes, maxCachedStatements: maxTexts, busyTimeoutMs: 0 };
+
 /** How long a read may take on average, and how much longer all of them together, in milliseconds. */
 const usualMs = 0.5;
 const maxExcessMs = 30;
@@ -193,6 +198,7 @@ class ShortReadFile {
   /** Number of reads that have seen this content. */
   #knownReads = 0;
   readonly #timers: Timers;
+  readonly #mayShare = isFastPathOn('shared-snapshots');
   /** Ends the snapshot that reads share. */
   #sharing: Timer | undefined;
   #excessMs = 0;
@@ -255,7 +261,7 @@ class ShortReadFile {
   #open(nowMs: number): ReadConnection | undefined {
     if (this.#connection === undefined) {
       this.#pausedUntilMs = nowMs + unreadablePauseMs;
-      const connection = ReadConnection.open(this.#filePath, { maxValueBytes, maxCachedStatements: maxTexts });
+      const connection = ReadConnection.open(this.#filePath, connectionOptions);
       if (connection.isSingleUse) {
         connection.close();
         return undefined;
@@ -292,7 +298,7 @@ class ShortReadFile {
   /** While the writer does nothing, reads share a snapshot: SQLite then needs no locks, which take half of the time of a lookup. */
   #share(connection: ReadConnection): void {
     this.#knownReads += 1;
-    if (this.#knownReads > readsBeforeSharing && this.#sharing === undefined) {
+    if (this.#mayShare && this.#knownReads > readsBeforeSharing && this.#sharing === undefined) {
       connection.pin();
       this.#sharing = this.#timers.after(maxSharedMs, () => this.#endSharing());
     }

@@ -1,7 +1,7 @@
 import { QuorateError, type SerializedError } from '../../errors/interface.ts';
 import type { Clock } from '../../runtime/interface.ts';
-import type { Statement, StatementDescription, StatementResult, TransactionPragmas } from '../../sqlite/interface.ts';
-import type { Position } from '../types.ts';
+import type { Statement, StatementDescription, StatementResult } from '../../sqlite/interface.ts';
+import type { BeginOptions, Position, TransactOptions } from '../types.ts';
 import type { BlockingChannel } from './blocking-port.ts';
 import type { SharedPositions } from './shared-positions.ts';
 import {
@@ -16,35 +16,47 @@ import {
 /** How often it is checked whether the writer is at work, in milliseconds. */
 const checkMs = 50;
 
+/** How long a request may go without an answer at least, whatever its lock timeout, in milliseconds. */
+const minPatienceMs = 5_000;
+
+/** How long the answer of a writer that has withdrawn a request may take to arrive, in milliseconds. */
+const answerMs = 1_000;
+
 export interface BlockingWriterOptions {
   readonly port: BlockingChannel;
   readonly positions: SharedPositions;
   readonly clock: Clock;
-  /** How long to wait while the writer does nothing for this request, in milliseconds. */
+  /** The longest lock timeout of its requests, in milliseconds. */
   readonly timeoutMs: number;
 }
 
-/** Client of a writer whose methods block this thread until the writer has answered. Integers of results are `bigint`. */
+/**
+ * Client of a writer whose methods block this thread until the writer has answered. Integers of results are `bigint`.
+ *
+ * Only the writer knows whether a request has begun, so it is the writer that enforces `lockTimeoutMs`. This client gives up later, when
+ * even that answer is missing, and then cannot tell whether a write will commit.
+ */
 export class BlockingWriter {
   readonly #options: BlockingWriterOptions;
+  readonly #patienceMs: number;
   #lastId = 0;
   /** Requests for a transaction that were given up. Whatever they begin is rolled back. */
   readonly #abandoned = new Set<number>();
 
   constructor(options: BlockingWriterOptions) {
     this.#options = options;
+    this.#patienceMs = Math.max(options.timeoutMs, minPatienceMs) + answerMs;
   }
 
-  /** Runs a statement in its own transaction. @throws QuorateError COMMIT_IN_DOUBT if the time limit has passed */
-  transact(statement: Statement, pragmas: TransactionPragmas | undefined): StatementResult {
-    const extras = pragmas && { pragmas };
+  /** Runs a statement in its own transaction. @throws QuorateError DATABASE_LOCKED; COMMIT_IN_DOUBT without an answer */
+  transact(statement: Statement, extras: Pick<TransactOptions, 'pragmas' | 'lockTimeoutMs'>): StatementResult {
     const [, , results] = this.#request<TransactValue>((id) => ['transact', id, [statement], true, extras], inDoubt);
     return expandResult(results[0] as CompactResult);
   }
 
   /** Begins a transaction, which has the writer to itself. @throws QuorateError DATABASE_LOCKED if others keep it for too long */
-  begin(pragmas: TransactionPragmas = {}): { readonly transaction: number; readonly position: Position } {
-    const [transaction, position] = this.#request<BegunValue>((id) => ['begin', id, pragmas], locked);
+  begin(options: Omit<BeginOptions, 'user'>): { readonly transaction: number; readonly position: Position } {
+    const [transaction, position] = this.#request<BegunValue>((id) => ['begin', id, options], locked);
     return { transaction, position };
   }
 
@@ -57,20 +69,20 @@ export class BlockingWriter {
   }
 
   #runThere(transaction: number, statement: Statement): StatementResult {
-    return expandResult(this.#request<CompactResult>((id) => ['run', id, transaction, statement, true], locked));
+    return expandResult(this.#request<CompactResult>((id) => ['run', id, transaction, statement, true], rolledBack));
   }
 
   describe(transaction: number, sql: string): StatementDescription {
-    return this.#request((id) => ['describe', id, transaction, sql], locked);
+    return this.#request((id) => ['describe', id, transaction, sql], rolledBack);
   }
 
-  /** Returns when the transaction is durable. @throws QuorateError COMMIT_IN_DOUBT if the time limit has passed */
+  /** Returns when the transaction is durable. @throws QuorateError COMMIT_IN_DOUBT without an answer */
   commit(transaction: number): void {
     this.#request((id) => ['commit', id, transaction], inDoubt);
   }
 
   rollback(transaction: number): void {
-    this.#request((id) => ['rollback', id, transaction], locked);
+    this.#request((id) => ['rollback', id, transaction], rolledBack);
   }
 
   close(): void {
@@ -84,10 +96,8 @@ export class BlockingWriter {
     this.#options.port.post([request]);
     const reply = this.#await(id);
     if (reply === undefined) {
-      if (request[0] === 'begin') {
-        this.#abandoned.add(id);
-      }
-      throw expired(this.#options.timeoutMs);
+      this.#abandon(request);
+      throw expired(this.#patienceMs);
     }
     if (reply[1] !== null) {
       throw QuorateError.deserialize(reply[1] as SerializedError);
@@ -95,12 +105,26 @@ export class BlockingWriter {
     return reply[2] as T;
   }
 
+  /** A statement that was reported as failed may still run, so its transaction must not commit. */
+  #abandon(request: WriterRequest): void {
+    if (request[0] === 'begin') {
+      this.#abandoned.add(request[1]);
+    } else if (request[0] === 'run' || request[0] === 'describe') {
+      this.#rollBackWithoutAnswer(request[2]);
+    }
+  }
+
+  #rollBackWithoutAnswer(transaction: number): void {
+    this.#lastId += 1;
+    this.#options.port.post([['rollback', this.#lastId, transaction]]);
+  }
+
   /** A statement may take any time. What counts is how long the writer does nothing: others hold it, replicas are missing, or it has ended. */
   #await(id: number): WriterReply | undefined {
-    const { port, positions, clock, timeoutMs } = this.#options;
+    const { port, positions, clock } = this.#options;
     let idleMs = 0;
     let sinceMs = clock.monotonicMs();
-    while (idleMs <= timeoutMs) {
+    while (idleMs <= this.#patienceMs) {
       const replies = port.receive(checkMs) as readonly WriterReply[] | undefined;
       const reply = replies && this.#take(id, replies);
       if (reply !== undefined) {
@@ -117,8 +141,7 @@ export class BlockingWriter {
     for (const reply of replies) {
       if (this.#abandoned.delete(reply[0]) && reply[1] === null) {
         const [transaction] = reply[2] as BegunValue;
-        this.#lastId += 1;
-        this.#options.port.post([['rollback', this.#lastId, transaction]]);
+        this.#rollBackWithoutAnswer(transaction);
       }
     }
     return replies.find((reply) => reply[0] === id);
@@ -128,6 +151,14 @@ export class BlockingWriter {
 function locked(timeoutMs: number): QuorateError {
   return new QuorateError('DATABASE_LOCKED', `database is locked: its writer was not free within ${timeoutMs} ms`, {
     hint: 'Another client has an open transaction, or replicas are missing. Retry, or raise the option timeout.',
+    details: { sqliteErrorNumber: 5, timeoutMs },
+  });
+}
+
+function rolledBack(timeoutMs: number): QuorateError {
+  const message = `database is locked: its writer has not answered within ${timeoutMs} ms, so the transaction is rolled back`;
+  return new QuorateError('DATABASE_LOCKED', message, {
+    hint: 'Run the transaction again. If one of its statements takes this long on the primary, raise the option timeout.',
     details: { sqliteErrorNumber: 5, timeoutMs },
   });
 }

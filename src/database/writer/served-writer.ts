@@ -70,8 +70,8 @@ export class ServedWriter {
     }
   }
 
-  async #begin([, , pragmas, user]: Extract<ClientRequest, readonly ['begin', ...unknown[]]>): Promise<BegunValue> {
-    const transaction = await this.#writer().begin({ ...pragmas, user });
+  async #begin([, , options, user]: Extract<ClientRequest, readonly ['begin', ...unknown[]]>): Promise<BegunValue> {
+    const transaction = await this.#writer().begin({ ...options, user });
     if (this.#isClosed) {
       await transaction.rollback();
     }

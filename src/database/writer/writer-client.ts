@@ -170,7 +170,7 @@ export class WriterClient implements Writer {
 
   async #transact(
     statements: readonly Statement[],
-    { bigint = false, acks: level, key, keepsResults, pragmas, user }: TransactOptions,
+    { bigint = false, acks: level, key, keepsResults, pragmas, user, lockTimeoutMs }: TransactOptions,
     span: Span | undefined,
   ): Promise<TransactResult> {
     let size = 0;
@@ -178,8 +178,8 @@ export class WriterClient implements Writer {
       size += statementBytes(statement);
     }
     const trace = traceOf(span);
-    const isPlain = level === undefined && key === undefined && pragmas === undefined && trace === undefined;
-    const extras = isPlain ? undefined : { acks: level, key, keepsResults, pragmas, trace };
+    const isPlain = (level ?? key ?? pragmas ?? lockTimeoutMs ?? trace) === undefined;
+    const extras = isPlain ? undefined : { acks: level, key, keepsResults, pragmas, lockTimeoutMs, trace };
     const [term, txId, results, acks, parts = []] = await this.#request<TransactValue>(
       (id) =>
         extras === undefined && user === undefined
@@ -193,12 +193,12 @@ export class WriterClient implements Writer {
     return { results: results.map(expandResult), position: { term, txId }, acks };
   }
 
-  async begin({ user, ...pragmas }: BeginOptions = {}): Promise<InteractiveTransaction> {
-    const begin = (id: number) => ['begin', id, pragmas, user] as const;
+  async begin({ user, ...options }: BeginOptions = {}): Promise<InteractiveTransaction> {
+    const begin = (id: number) => ['begin', id, options, user] as const;
     const [transaction, position] = await this.#request<BegunValue>(begin, { user });
     return {
       position,
-      run: (statement, options = {}) => this.#run(transaction, statement, { ...options, user }),
+      run: (statement, runOptions = {}) => this.#run(transaction, statement, { ...runOptions, user }),
       describe: (sql) => this.#request((id) => ['describe', id, transaction, sql], { sizeBytes: sql.length, user }),
       commit: (key) =>
         inSpan(

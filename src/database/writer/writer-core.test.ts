@@ -242,7 +242,7 @@ test('a program on the thread of the writer cannot fill the disk in a transactio
   writer.work();
   const [, , begun] = writer.replies.at(-1) as WriterReply;
   const [transaction] = begun as BegunValue;
-  const insert = () => writer.core.runHere(transaction, { sql: 'INSERT INTO item VALUES (NULL)' });
+  const insert = () => writer.core.runHere(transaction, { sql: 'INSERT INTO item VALUES (NULL)' }, []);
   assert.equal(insert()?.changes, 1);
   writer.files.freeBytesSync = () => 0;
   writer.nowMs += 1_000;

@@ -161,19 +161,13 @@ export class WriterCore {
     },
   };
 
-  /**
-   * @param schedule runs a function after the messages that have already arrived
-   * @param functions of the program on this thread, for its statements; `define` adds others
-   */
+  /** @param schedule runs a function after the messages that have already arrived */
   constructor(
     runtime: Runtime,
     start: WriterStart,
     host: WriterPort,
     schedule: (work: () => void) => void,
-    {
-      feedRunner,
-      functions = [],
-    }: { feedRunner?: FeedRunner | undefined; functions?: readonly ProgramFunction[] | undefined } = {},
+    { feedRunner }: { feedRunner?: FeedRunner | undefined } = {},
   ) {
     this.#host = host;
     this.#schedule = schedule;
@@ -220,7 +214,6 @@ export class WriterCore {
       start,
       file: () => sqlitePath(this.#handover.directory),
       positions,
-      functions,
       hybridClock: new HybridClock(clock),
       markers: new MarkerWatch({
         timers,
@@ -285,20 +278,17 @@ export class WriterCore {
   }
 
   /** Runs a statement of an open transaction for the program on this thread. Returns undefined if the writer has moved. */
-  runHere(transaction: number, statement: Statement): StatementResult | undefined {
+  runHere(
+    transaction: number,
+    statement: Statement,
+    functions: readonly ProgramFunction[],
+  ): StatementResult | undefined {
     let result: StatementResult | undefined;
     this.#turns.run(() => {
       this.#floor.check();
-      result = this.#as(PrimaryRole).run(transaction, statement, true);
+      result = this.#as(PrimaryRole).run(transaction, statement, true, functions);
     });
     return result;
-  }
-
-  /** Makes a function available to the statements of the program on this thread. */
-  define(define: ProgramFunction): void {
-    if (this.#role instanceof PrimaryRole) {
-      this.#role.define(define);
-    }
   }
 
   /** Whether another thread may continue, after this turn. */
@@ -414,6 +404,7 @@ export class WriterCore {
 
   #receive(request: WriterRequest, port: WriterPort): void {
     this.#handle(request, {
+      functions: port.functions?.(),
       succeed: (value) => this.#reply(port, [request[1], null, value]),
       fail: (error) => this.#reply(port, [request[1], error.serialize()]),
     });

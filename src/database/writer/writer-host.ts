@@ -23,14 +23,22 @@ const { clock } = createNodeRuntime();
 /** A writer may block this thread when it was the only one that worked for this many turns. */
 const turnsAlone = 16;
 
+/** A client on the thread of its writer. */
+export interface OwnClient {
+  /** Brings the writer here. @throws QuorateError when that fails */
+  readonly claim: () => void;
+  /** The functions that its statements may call now. */
+  readonly functions: () => readonly ProgramFunction[];
+}
+
 /** The writers on one thread. They can come from other threads, and go there. */
 export class WriterHost {
   readonly #port: MessagePort;
   /** The same port, for waiting outside the event loop. */
   readonly #channel: BlockingPort;
   readonly #signals: ThreadSignals;
-  /** Present on the thread of a program, which calls its writer directly. */
-  readonly #program: { readonly functions: readonly ProgramFunction[] } | undefined;
+  /** Whether this is the thread of a program, which calls its writer directly. */
+  readonly #isOfProgram: boolean;
   readonly #writers = new Map<number, HostedWriter>();
   /** Messages that arrived while a writer waited for one of its own. */
   readonly #postponed: ToDataThread[] = [];
@@ -40,11 +48,11 @@ export class WriterHost {
   /** Number of the writer whose connections are running. */
   readonly #streaming = new AsyncLocalStorage<number>();
 
-  constructor({ port, signals }: DataThreadStart, program?: { readonly functions: readonly ProgramFunction[] }) {
+  constructor({ port, signals }: DataThreadStart, { isOfProgram = false } = {}) {
     this.#port = port;
     this.#signals = new ThreadSignals(signals);
     this.#channel = new BlockingPort(port, this.#signals);
-    this.#program = program;
+    this.#isOfProgram = isOfProgram;
   }
 
   /** Takes messages in the event loop. */
@@ -61,12 +69,9 @@ export class WriterHost {
     return writer?.isHere === true ? writer : undefined;
   }
 
-  /**
-   * A client on the same thread.
-   * @param claim brings the writer here. @throws QuorateError when that fails
-   */
-  connect(claim: () => void): BlockingChannel {
-    return new OwnChannel(this, claim);
+  /** Connects a client on the same thread. */
+  connect(client: OwnClient): BlockingChannel {
+    return new OwnChannel(this, client);
   }
 
   /** Takes messages that have arrived. Blocks this thread until there is one, for at most `limitMs`. */
@@ -114,7 +119,7 @@ export class WriterHost {
 
   #contextOf(id: number): WriterContext {
     return {
-      program: this.#program,
+      isOfProgram: this.#isOfProgram,
       post: (message, transfer) => this.#post(id, message, transfer),
       receive: (limitMs) => this.#receive(id, limitMs),
       during: (work) => this.#streaming.run(id, work),
@@ -177,16 +182,16 @@ export class WriterHost {
 /** The client of a writer on its own thread. The writer works while `post` and `receive` are called. */
 class OwnChannel implements BlockingChannel {
   readonly #host: WriterHost;
-  readonly #claim: () => void;
+  readonly #client: OwnClient;
   #writer: HostedWriter | undefined;
   #requests: unknown;
   #take: (requests: unknown) => void = () => {};
   #onClose = () => {};
   readonly #replies: unknown[] = [];
 
-  constructor(host: WriterHost, claim: () => void) {
+  constructor(host: WriterHost, client: OwnClient) {
     this.#host = host;
-    this.#claim = claim;
+    this.#client = client;
   }
 
   post(requests: unknown): void {
@@ -208,10 +213,11 @@ class OwnChannel implements BlockingChannel {
 
   #connect(): void {
     if (this.#host.present === undefined) {
-      this.#claim();
+      this.#client.claim();
     }
     this.#writer = this.#host.present;
     this.#writer?.core?.listen({
+      functions: this.#client.functions,
       post: (replies) => this.#replies.push(replies),
       onMessage: (listener) => {
         this.#take = listener;
@@ -226,7 +232,7 @@ class OwnChannel implements BlockingChannel {
   runHere(transaction: number, statement: Statement): StatementResult | SerializedError | undefined {
     const core = this.#writer?.core;
     try {
-      return core?.isBusy === false ? core.runHere(transaction, statement) : undefined;
+      return core?.isBusy === false ? core.runHere(transaction, statement, this.#client.functions()) : undefined;
     } catch (error) {
       // In the published package, the program has another copy of the error class.
       return asQuorateError(error).serialize();
@@ -253,7 +259,7 @@ class OwnChannel implements BlockingChannel {
 
 /** What a writer needs from its thread. */
 interface WriterContext {
-  readonly program: { readonly functions: readonly ProgramFunction[] } | undefined;
+  readonly isOfProgram: boolean;
   readonly post: (message: FromWriter, transfer?: Parameters<WriterPort['post']>[1]) => void;
   readonly receive: (limitMs: number) => boolean;
   /** Runs connections of this writer, whose errors end only this one. */
@@ -286,14 +292,12 @@ export class HostedWriter {
       this.#immediate ??= setImmediate(() => {
         this.#immediate = undefined;
         this.continue();
-        if (this.#context.program === undefined) {
+        if (!this.#context.isOfProgram) {
           this.#context.awaitRequests();
         }
       });
     };
-    const functions = this.#context.program?.functions;
-    const others = { feedRunner: this.#feeds(start), functions };
-    this.#core = new WriterCore(this.#runtime(), start, this.#host(), schedule, others);
+    this.#core = new WriterCore(this.#runtime(), start, this.#host(), schedule, { feedRunner: this.#feeds(start) });
     this.#core.open();
     this.#context.post({ opened: true });
     if (requests.length > 0) {
@@ -327,7 +331,7 @@ export class HostedWriter {
 
   #runtime(): Runtime {
     const runtime = createNodeRuntime(forwardingLogger((log) => this.#context.post({ log })));
-    const timers = this.#context.program === undefined ? runtime.timers : this.#pollable(runtime);
+    const timers = this.#context.isOfProgram ? this.#pollable(runtime) : runtime.timers;
     const after: Timers['after'] = (delayMs, action) => timers.after(delayMs, () => this.run(action));
     return { ...runtime, timers: { ...timers, after } };
   }
@@ -362,7 +366,7 @@ export class HostedWriter {
   }
 
   #host(): WriterPort {
-    const { post, receive, during, onTurn, program, signals } = this.#context;
+    const { post, receive, during, onTurn, isOfProgram, signals } = this.#context;
     const port: WriterPort = {
       post: (message, transfer) => post(message as FromWriter, transfer),
       onMessage: (listener) => {
@@ -375,9 +379,9 @@ export class HostedWriter {
       close: () => {},
     };
     // A program may compute for long, and read no connection meanwhile.
-    return program === undefined
-      ? { ...port, openPort: (...wanted) => during(() => openDirectPort(...wanted)) }
-      : { ...port, isOfProgram: true };
+    return isOfProgram
+      ? { ...port, isOfProgram }
+      : { ...port, openPort: (...wanted) => during(() => openDirectPort(...wanted)) };
   }
 
   take(requests: unknown): void {

@@ -5,6 +5,7 @@ import type { LogPosition, SizedSegment } from '../../log/interface.ts';
 import type {
   AppliedPosition,
   MergedTransaction,
+  ProgramFunction,
   RecordReader,
   SqlValue,
   Statement,
@@ -22,6 +23,7 @@ import type {
   AckSettings,
   AckStatus,
   Awaited,
+  BeginOptions,
   ConnectedReplicas,
   ConsumerHold,
   DatabaseFailure,
@@ -43,6 +45,7 @@ export interface TransactionExtras {
   readonly key?: string | undefined;
   readonly keepsResults?: boolean | undefined;
   readonly pragmas?: TransactionPragmas | undefined;
+  readonly lockTimeoutMs?: number | undefined;
   /** Trace context, in the format of `traceparent`. */
   readonly trace?: string | undefined;
 }
@@ -63,7 +66,7 @@ export type ClientRequest =
       extras?: TransactionExtras | undefined,
       user?: string | undefined,
     ]
-  | readonly [kind: 'begin', id: number, pragmas?: TransactionPragmas, user?: string | undefined]
+  | readonly [kind: 'begin', id: number, options?: Omit<BeginOptions, 'user'>, user?: string | undefined]
   | readonly [kind: 'run', id: number, transaction: number, statement: Statement, bigint: boolean]
   | readonly [kind: 'describe', id: number, transaction: number, sql: string]
   | readonly [kind: 'commit', id: number, transaction: number, extras?: Pick<TransactionExtras, 'key' | 'trace'>]
@@ -292,6 +295,8 @@ export interface WriterPort {
   readonly signals?: SharedArrayBuffer | undefined;
   /** Whether the writer is on the thread of a program. */
   readonly isOfProgram?: boolean;
+  /** The present functions of a client on the writer's thread. */
+  functions?(): readonly ProgramFunction[];
   /** Called when the writer begins a turn. Absent if nothing else runs on its thread. */
   onTurn?(): void;
   onClose(listener: () => void): void;

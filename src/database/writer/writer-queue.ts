@@ -19,6 +19,8 @@ export type Queued = {
       readonly call: Call;
       readonly pragmas: TransactionPragmas | undefined;
       readonly user: string;
+      /** See `PendingTransaction`. */
+      readonly lockDeadlineMs: number | undefined;
     }
   | { readonly kind: 'marker'; readonly call: Call; readonly marker: Uint8Array }
   | { readonly kind: 'import'; readonly call: Call; readonly spec: ImportSpec }
@@ -84,10 +86,14 @@ export class WriterQueue {
     this.#lanes.shift();
   }
 
-  /** The next transaction if it can join a group with this foreign-key setting and may start; otherwise undefined. */
-  shiftTransaction(foreignKeys: boolean): PendingTransaction | undefined {
+  /** The next transaction if it may start and needs the same settings of the connection as `first`; otherwise undefined. */
+  shiftTransaction({ foreignKeys, functions }: PendingTransaction): PendingTransaction | undefined {
     const entry = this.first;
-    if (entry?.kind !== 'transact' || entry.pending.foreignKeys !== foreignKeys) {
+    if (
+      entry?.kind !== 'transact' ||
+      entry.pending.foreignKeys !== foreignKeys ||
+      entry.pending.functions !== functions
+    ) {
       return undefined;
     }
     this.shift();
@@ -123,6 +129,11 @@ export class WriterQueue {
     this.#failWhere((entry) => (entry.sinceMs <= sinceMs ? error : undefined));
   }
 
+  /** Withdraws the requests whose clients wait for the write lock only until this time, or an earlier one. */
+  withdrawUntil(deadlineMs: number, error: QuorateError): void {
+    this.#failWhere((entry) => (lockDeadlineOf(entry) <= deadlineMs ? error : undefined));
+  }
+
   #failWhere(errorOf: (entry: Queued) => QuorateError | undefined): void {
     const keep = (entry: Queued) => {
       const error = errorOf(entry);
@@ -139,6 +150,11 @@ export class WriterQueue {
 
 function userOf(entry: Queued): string {
   return 'pending' in entry ? (entry.pending.user ?? ownLane) : entry.kind === 'begin' ? entry.user : ownLane;
+}
+
+function lockDeadlineOf(entry: Queued): number {
+  const request = 'pending' in entry ? entry.pending : entry.kind === 'begin' ? entry : undefined;
+  return request?.lockDeadlineMs ?? Number.POSITIVE_INFINITY;
 }
 
 /** Number of consumed entries after which the array is shortened. */

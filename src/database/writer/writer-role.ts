@@ -17,8 +17,6 @@ export interface WriterServices {
   /** The SQLite file. */
   readonly file: () => string;
   readonly positions: SharedPositions;
-  /** Functions of the program on this thread. */
-  readonly functions: readonly ProgramFunction[];
   readonly hybridClock: HybridClock;
   readonly markers: MarkerWatch;
   /** The known replicas that run an earlier version. */
@@ -37,6 +35,8 @@ export interface WriterServices {
 
 /** Answers one request. */
 export interface Call {
+  /** Functions of the client. Only a client on the writer's thread can have any. */
+  readonly functions?: readonly ProgramFunction[] | undefined;
   succeed(value: unknown): void;
   fail(error: QuorateError): void;
 }

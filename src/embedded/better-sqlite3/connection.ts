@@ -1,9 +1,11 @@
 import type { Engine } from './engine.ts';
+import { FunctionErrors } from './function-errors.ts';
 import { sqliteError } from './sqlite-error.ts';
 
 /** State that a connection shares with its statements. */
 export class Connection {
   readonly engine: Engine;
+  readonly functionErrors = new FunctionErrors();
   readonly #log: ((sql: string) => void) | undefined;
   isOpen = true;
   /** Whether a statement is running, so that a function of the program cannot run another one. */
@@ -55,12 +57,14 @@ export class Connection {
   /** Runs a statement, and converts its errors. @param text its SQL with all values, if `isVerbose` and this was not logged before */
   run<Result>(text: string | undefined, action: () => Result): Result {
     this.#isBusy = true;
+    this.functionErrors.clear();
     try {
       if (text !== undefined) {
         this.#log?.(text);
       }
       return action();
     } catch (error) {
+      this.functionErrors.rethrow();
       throw sqliteError(error);
     } finally {
       this.#isBusy = false;

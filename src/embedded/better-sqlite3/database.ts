@@ -1,7 +1,7 @@
 import path from 'node:path';
 import { inspect } from 'node:util';
 import { nodeFileSystem } from '../../runtime/interface.ts';
-import { readStatements, requireNodeFeatures, scalarFunction } from '../../sqlite/interface.ts';
+import { readStatements, requireNodeFeatures } from '../../sqlite/interface.ts';
 import { Connection } from './connection.ts';
 import type { Engine } from './engine.ts';
 import { openFile } from './file-node.ts';
@@ -122,13 +122,13 @@ export class Database {
   function(name: string, call: (...values: never[]) => unknown): this;
   function(name: string, options: FunctionOptions | null, call: (...values: never[]) => unknown): this;
   function(...args: unknown[]): this {
-    const scalar = programFunction(args, this.#connection.safeIntegers);
-    return this.#whenIdle(() => this.#connection.engine.define(scalarFunction(scalar), scalar));
+    const defined = programFunction(args, this.#connection);
+    return this.#whenIdle(() => this.#connection.engine.define(defined));
   }
 
   aggregate(name: string, options: AggregateOptions): this {
-    const define = programAggregate(name, options, this.#connection.safeIntegers);
-    return this.#whenIdle(() => this.#connection.engine.define(define));
+    const defined = programAggregate(name, options, this.#connection);
+    return this.#whenIdle(() => this.#connection.engine.define(defined));
   }
 
   /** @throws TypeError always: Node.js offers no virtual tables */

@@ -1,4 +1,4 @@
-import type { ParameterList, ProgramFunction, ScalarFunction, SqlValue } from '../../sqlite/interface.ts';
+import type { ParameterList, ProgramFunction, SqlValue } from '../../sqlite/interface.ts';
 
 /** A column of a result, with the table column that it shows; null for an expression. */
 export interface ResultColumn {
@@ -39,8 +39,7 @@ export interface Engine {
   readonly inTransaction: boolean;
   /** @param sql exactly one statement */
   prepare(sql: string): EngineStatement;
-  /** @param scalar the same function for use in other threads; undefined for an aggregate */
-  define(define: ProgramFunction, scalar?: ScalarFunction): void;
+  define(defined: ProgramFunction): void;
   /** The content as a SQLite file. */
   serialize(): Uint8Array;
   /** Copies the content to a SQLite file. */

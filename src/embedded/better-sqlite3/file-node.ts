@@ -1,12 +1,6 @@
 import path from 'node:path';
 import process from 'node:process';
-import {
-  type BlockingChannel,
-  BlockingPort,
-  BlockingWriter,
-  SharedPositions,
-  ThreadSignals,
-} from '../../database/interface.ts';
+import { BlockingPort, SharedPositions, ThreadSignals } from '../../database/interface.ts';
 import { isQuorateError, QuorateError } from '../../errors/interface.ts';
 import { type Clock, createNodeRuntime, nodeFileSystem } from '../../runtime/interface.ts';
 import { ConnectionSettings, checkpointFile, FileLock } from '../../sqlite/interface.ts';
@@ -78,27 +72,19 @@ function connect({ host, database, adopted, ownWriter }: FileNode, options: File
     directory,
     port,
     positions: memory,
+    isJoined = false,
   } = host.request('attach', {
     name: database,
     signals: signals.buffer,
     isMovable: true,
   });
   const positions = new SharedPositions(memory);
-  const { timeoutMs } = options;
-  const writerOf = (channel: BlockingChannel) => new BlockingWriter({ port: channel, positions, clock, timeoutMs });
-  const served = writerOf(new BlockingPort(port, signals));
-  let own: BlockingWriter | undefined;
   return new ReplicatedEngine({
-    ...{ directory, positions },
+    directory,
+    positions,
+    hasCurrentPositions: !isJoined,
     settings: new ConnectionSettings((message) => process.emitWarning(message)),
-    writer: (functions) => {
-      if (!ownWriter.claim(functions, timeoutMs)) {
-        return served;
-      }
-      own ??= writerOf(ownWriter.connect());
-      return own;
-    },
-    onFunction: (define) => ownWriter.define(define),
+    writing: { channel: new BlockingPort(port, signals), ownWriter, positions, clock, timeoutMs: options.timeoutMs },
     beforeWrite: () => {
       if (options.readonly) {
         const message = 'attempt to write a readonly database';
@@ -112,8 +98,6 @@ function connect({ host, database, adopted, ownWriter }: FileNode, options: File
     },
     exportNow: (target) => void host.request('export', { name: database, path: target }),
     onClose: () => {
-      served.close();
-      own?.close();
       host.request('detach', { name: database });
       release();
     },

@@ -1,4 +1,5 @@
-import { aggregateFunction, type ProgramFunction, type ScalarFunction, type SqlValue } from '../../sqlite/interface.ts';
+import { aggregateFunction, type ProgramFunction, type SqlValue, scalarFunction } from '../../sqlite/interface.ts';
+import type { Connection } from './connection.ts';
 import { programValue, rounded } from './rows.ts';
 
 interface CommonOptions {
@@ -24,6 +25,9 @@ export interface AggregateOptions extends CommonOptions {
   /** Converts the last value to the result. */
   result?: (total: never) => unknown;
 }
+
+/** What functions need from their connection. */
+type FunctionOwner = Pick<Connection, 'safeIntegers' | 'functionErrors'>;
 
 type AnyFunction = (...values: unknown[]) => unknown;
 
@@ -86,30 +90,37 @@ class Conversion {
   }
 }
 
-/** @param safeIntegers default of the connection */
-export function programFunction(args: readonly unknown[], safeIntegers: boolean): ScalarFunction {
+/** The function for the arguments of `Database.function`. */
+export function programFunction(args: readonly unknown[], owner: FunctionOwner): ProgramFunction {
   const [name, second, third] = args;
-  const [options, call] = typeof second === 'function' ? [{}, second] : [second ?? {}, third];
+  const hasOptions = typeof second !== 'function';
+  const call = hasOptions ? third : second;
   requireName(name);
   if (typeof call !== 'function') {
     throw new TypeError('Expected last argument to be a function');
   }
-  const settings = readSettings(name, options, safeIntegers, 'Expected second argument to be an options object');
-  const length = settings.varargs ? undefined : limitCount(requireCount(call.length));
-  const { conversion, deterministic, directOnly } = settings;
-  return {
-    ...{ name, length, deterministic, directOnly },
-    call: (...values) => conversion.returned((call as AnyFunction)(...values.map(conversion.given))),
-  };
+  const options = (hasOptions ? second : undefined) ?? {};
+  requireDefinition(name, options);
+  const { conversion, deterministic, directOnly, varargs } = readSettings(name, options, owner);
+  return scalarFunction({
+    name,
+    length: varargs ? undefined : limitCount(requireCount(call.length)),
+    deterministic,
+    directOnly,
+    call: owner.functionErrors.guard((...values) => conversion.returned(call(...values.map(conversion.given)))),
+  });
 }
 
-function readSettings(name: string, options: unknown, safeIntegers: boolean, message: string) {
+function requireDefinition(name: string, options: unknown): asserts options is object {
   if (typeof options !== 'object' || options === null) {
-    throw new TypeError(message);
+    throw new TypeError('Expected second argument to be an options object');
   }
   if (name === '') {
     throw new TypeError('User-defined function name cannot be an empty string');
   }
+}
+
+function readSettings(name: string, options: object, { safeIntegers }: FunctionOwner) {
   const bigints = 'safeIntegers' in options ? booleanOption(options, 'safeIntegers') : safeIntegers;
   return {
     conversion: new Conversion(name, bigints),
@@ -127,31 +138,37 @@ function functionOption(options: object, name: string): AnyFunction | undefined 
   return value as AnyFunction | undefined;
 }
 
-/** @param safeIntegers default of the connection */
-export function programAggregate(name: unknown, options: unknown, safeIntegers: boolean): ProgramFunction {
+/** The function for the arguments of `Database.aggregate`. */
+export function programAggregate(name: unknown, options: unknown, owner: FunctionOwner): ProgramFunction {
   requireName(name);
-  if (typeof options !== 'object' || options === null) {
-    throw new TypeError('Expected second argument to be an options object');
-  }
-  const settings = readSettings(name, options, safeIntegers, '');
+  requireDefinition(name, options);
+  const start = 'start' in options ? options.start : null;
   const step = functionOption(options, 'step');
   if (step === undefined) {
     throw new TypeError('Missing required option "step"');
   }
   const inverse = functionOption(options, 'inverse');
   const result = functionOption(options, 'result') ?? ((total: unknown) => total);
-  const start = 'start' in options ? options.start : null;
-  const count = Math.max(requireCount(step.length), inverse === undefined ? 0 : requireCount(inverse.length));
-  const { conversion, directOnly, varargs } = settings;
-  const next = (action: AnyFunction) => (state: unknown, values: readonly SqlValue[]) => {
-    const returned = action(state, ...values.map(conversion.given));
-    return returned === undefined ? state : returned;
-  };
+  const { conversion, directOnly, varargs } = readSettings(name, options, owner);
+  const errors = owner.functionErrors;
+  const stepping = (action: AnyFunction) =>
+    errors.guard((state: unknown, ...values: readonly SqlValue[]) => {
+      const returned = action(state, ...values.map(conversion.given));
+      return returned === undefined ? state : returned;
+    });
   return aggregateFunction<unknown>({
-    ...{ name, directOnly, length: varargs ? undefined : limitCount(Math.max(0, count - 1)) },
-    start: () => (typeof start === 'function' ? start() : start),
-    step: (state, ...values) => next(step)(state, values),
-    inverse: inverse && ((state, ...values) => next(inverse)(state, values)),
-    result: (state) => conversion.returned(result(state)),
+    name,
+    length: varargs ? undefined : aggregateLength(step, inverse),
+    directOnly,
+    start: errors.guard(() => (typeof start === 'function' ? start() : start)),
+    step: stepping(step),
+    inverse: inverse && stepping(inverse),
+    result: errors.guard((state) => conversion.returned(result(state))),
   });
+}
+
+/** The first argument of a step is the value so far, which SQL does not pass. */
+function aggregateLength(step: AnyFunction, inverse: AnyFunction | undefined): number {
+  const count = Math.max(requireCount(step.length), requireCount(inverse?.length ?? 0));
+  return limitCount(Math.max(0, count - 1));
 }

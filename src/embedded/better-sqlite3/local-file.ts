@@ -1,16 +1,18 @@
 import { contentPath, type Position, type SharedPositions, sqlitePath } from '../../database/interface.ts';
-import { createNodeRuntime } from '../../runtime/interface.ts';
+import { createNodeRuntime, isFastPathOn } from '../../runtime/interface.ts';
 import { type ConnectionSettings, type ProgramFunction, ReadConnection } from '../../sqlite/interface.ts';
 
 const { timers } = createNodeRuntime();
 
-/** Programs that mostly write gain nothing. */
+/** Reads share a snapshot only after so many without a write: each write has to end the snapshot, which costs more than one read saves. */
 const readsBeforeSharing = 8;
 
 export interface LocalFileOptions {
   /** Folder of the database. */
   readonly directory: string;
   readonly positions: SharedPositions;
+  /** Whether the writer itself stores the positions. Another process gets them some milliseconds later. */
+  readonly hasCurrentPositions: boolean;
   readonly settings: ConnectionSettings;
   /** Functions of each connection. */
   readonly functions: readonly ProgramFunction[];
@@ -23,26 +25,40 @@ export class LocalFile {
   #connection: ReadConnection | undefined;
   #isPinned = false;
   #holds = 0;
-  /** The last applied transaction at the last read, and how many reads in a row have seen it. */
-  #seenTxId = -1;
+  readonly #mayShare: boolean;
+  /** The turns of the writer at the last read, and how many reads in a row have seen this number. */
+  #seenTurns = -1;
   #reads = 0;
   /** Whether these reads share a snapshot. */
   #isShared = false;
 
   constructor(options: LocalFileOptions) {
     this.#options = options;
+    this.#mayShare = options.hasCurrentPositions && isFastPathOn('shared-snapshots');
   }
 
   /** Opened again after a snapshot has replaced the file, or when a full disk has room again, but not while it is pinned or held. */
   get connection(): ReadConnection {
-    const { positions, directory, settings, functions } = this.#options;
-    if (this.#isShared && positions.get('applied') !== this.#seenTxId) {
+    this.#loadTurns();
+    return this.#opened;
+  }
+
+  /** Ends the shared snapshot if the writer has begun a turn since it was taken. The file changes only during a turn. */
+  #loadTurns(): void {
+    const turns = this.#options.positions.get('turns');
+    if (turns !== this.#seenTurns) {
       this.endSharing();
+      this.#seenTurns = turns;
+      this.#reads = 0;
     }
+  }
+
+  get #opened(): ReadConnection {
+    const { positions, directory, settings, functions } = this.#options;
     const content = positions.get('content');
     const isOutdated = content !== this.#content || this.#connection?.isSingleUse === true;
     if (this.#connection === undefined || (isOutdated && !this.#isPinned && this.#holds === 0)) {
-      this.#connection?.close();
+      this.close();
       this.#content = content;
       this.#connection = ReadConnection.open(sqlitePath(contentPath(directory, content)), { settings });
       this.#connection.define(functions);
@@ -55,11 +71,12 @@ export class LocalFile {
    * loop: SQLite then needs no locks, which take almost half of the time of a short read.
    */
   get reader(): ReadConnection {
+    // The turns are loaded once, before the snapshot is taken. A later number would claim a write that the snapshot lacks.
     const { connection } = this;
-    const txId = this.#options.positions.get('applied');
-    this.#reads = txId === this.#seenTxId ? this.#reads + 1 : 0;
-    this.#seenTxId = txId;
-    if (this.#reads > readsBeforeSharing && !this.#isShared && this.#holds === 0 && !connection.isSingleUse) {
+    const isWriterIdle = this.#seenTurns % 2 === 0;
+    this.#reads += 1;
+    const isWorthIt = this.#mayShare && isWriterIdle && this.#reads > readsBeforeSharing;
+    if (isWorthIt && !this.#isShared && this.#holds === 0 && !connection.isSingleUse) {
       connection.pin();
       this.#isShared = true;
       timers.after(0, () => this.endSharing());

@@ -29,8 +29,8 @@ export class MemoryEngine implements Engine {
     return new MemoryStatement(this.#connection.prepare(sql), sql, this.#totalChanges);
   }
 
-  define(define: ProgramFunction): void {
-    this.#connection.define([define]);
+  define(defined: ProgramFunction): void {
+    this.#connection.define([defined]);
   }
 
   serialize(): Uint8Array {

@@ -1,9 +1,9 @@
 import { MessageChannel } from 'node:worker_threads';
-import { type BlockingChannel, loadWriterHost } from '../../database/interface.ts';
-import { QuorateError } from '../../errors/interface.ts';
-import type { Clock } from '../../runtime/interface.ts';
+import { type BlockingChannel, loadWriterHost, lockTimedOut } from '../../database/interface.ts';
+import { type Clock, isFastPathOn } from '../../runtime/interface.ts';
 import type { ProgramFunction } from '../../sqlite/interface.ts';
 import type { BlockingHost } from '../blocking-host.ts';
+import type { WriterPlace } from '../host-messages.ts';
 
 /** How long to wait for the writer while others use it, in milliseconds. After that, the node writes for this thread. */
 const patienceMs = 20;
@@ -21,9 +21,7 @@ export class OwnWriter {
   readonly #node: BlockingHost;
   readonly #database: string;
   readonly #clock: Clock;
-  /** Of the connection that writes. Others may have functions with the same names. */
-  readonly #functions: ProgramFunction[] = [];
-  #user: readonly ProgramFunction[] | undefined;
+  readonly #isPreferred = isFastPathOn('program-writer');
   #host: Host | undefined;
   #restsUntilMs = 0;
 
@@ -33,33 +31,43 @@ export class OwnWriter {
     this.#clock = clock;
   }
 
-  /** Returns whether a connection can write here. @param functions of this connection, which only work here */
-  claim(functions: readonly ProgramFunction[], timeoutMs: number): boolean {
-    const isHere =
-      this.#host?.present !== undefined ||
-      (functions.length > 0
-        ? this.#fetch(timeoutMs)
-        : this.#clock.monotonicMs() >= this.#restsUntilMs && this.#fetch());
-    if (isHere && functions !== this.#user) {
-      this.#user = functions;
-      this.#functions.splice(0, Infinity, ...functions);
-      for (const define of functions) {
-        this.define(define);
-      }
+  get isHere(): boolean {
+    return this.#host?.present !== undefined;
+  }
+
+  /** Brings the writer here if it is free at once, which makes writes faster. Returns whether it is here. */
+  tryFetch(): boolean {
+    if (this.isHere) {
+      return true;
     }
-    return isHere;
+    const mayAsk = this.#isPreferred && this.#clock.monotonicMs() >= this.#restsUntilMs;
+    return mayAsk && this.fetch(patienceMs) === 'here';
   }
 
-  define(define: ProgramFunction): void {
-    this.#host?.present?.core?.define(define);
+  /** Brings the writer here, and waits for that while others use it. Only here can it call functions of the program. */
+  fetch(timeoutMs: number): WriterPlace {
+    const host = this.#started;
+    if (this.isHere) {
+      return 'here';
+    }
+    const place = this.#node.request('lend', { name: this.#database, limitMs: Math.max(timeoutMs, patienceMs) });
+    host.takeMessages();
+    if (this.isHere) {
+      return 'here';
+    }
+    this.#restsUntilMs = this.#clock.monotonicMs() + restMs;
+    // The node may have taken the writer back already.
+    return place === 'elsewhere' ? place : 'busy';
   }
 
-  connect(): BlockingChannel {
-    return this.#started.connect(() => {
-      if (!this.#fetch()) {
-        throw new QuorateError('DATABASE_LOCKED', 'database is locked', { details: { sqliteErrorNumber: 5 } });
+  /** @param timeoutMs how long a request waits for the writer if the node has taken it back meanwhile */
+  connect(functions: () => readonly ProgramFunction[], timeoutMs: number): BlockingChannel {
+    const claim = () => {
+      if (this.fetch(timeoutMs) !== 'here') {
+        throw lockTimedOut(timeoutMs);
       }
-    });
+    };
+    return this.#started.connect({ claim, functions });
   }
 
   get #started(): Host {
@@ -70,7 +78,7 @@ export class OwnWriter {
   #start(): Host {
     const { port1, port2 } = new MessageChannel();
     const { signals } = this.#node;
-    const host = loadWriterHost({ port: port1, signals }, { functions: this.#functions });
+    const host = loadWriterHost({ port: port1, signals }, { isOfProgram: true });
     const to = { port: port2, signals };
     this.#node.request('lend', { name: this.#database, to, limitMs: 0 }, [port2]);
     host.listen();
@@ -79,18 +87,5 @@ export class OwnWriter {
     this.#node.meanwhile = () => host.takeMessages();
     host.takeMessages();
     return host;
-  }
-
-  #fetch(limitMs = patienceMs): boolean {
-    const host = this.#started;
-    if (host.present !== undefined) {
-      return true;
-    }
-    this.#node.request('lend', { name: this.#database, limitMs });
-    host.takeMessages();
-    if (host.present === undefined) {
-      this.#restsUntilMs = this.#clock.monotonicMs() + restMs;
-    }
-    return host.present !== undefined;
   }
 }

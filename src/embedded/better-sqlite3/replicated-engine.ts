@@ -1,22 +1,21 @@
-import type { BlockingWriter, Position, SharedPositions } from '../../database/interface.ts';
+import type { Position } from '../../database/interface.ts';
 import { assertInvariant, QuorateError } from '../../errors/interface.ts';
 import { nodeFileSystem, ScratchFolder } from '../../runtime/interface.ts';
 import {
-  type ConnectionSettings,
   type ProgramFunction,
   placeDatabaseFile,
   pragmaOf,
   quoteIdentifier,
   type ReadConnection,
-  type ScalarFunction,
   type Statement,
   type StatementResult,
   savepointsAfter,
   scalarFunction,
   type TransactionCommand,
 } from '../../sqlite/interface.ts';
+import { ConnectionWriter, type ConnectionWriterOptions, type WriteTransaction } from './connection-writer.ts';
 import type { Changes, Engine, EngineStatement } from './engine.ts';
-import { LocalFile } from './local-file.ts';
+import { LocalFile, type LocalFileOptions } from './local-file.ts';
 import { ReplicatedStatement, type StatementOwner } from './replicated-statement.ts';
 
 /** A transaction of the program. */
@@ -27,21 +26,12 @@ interface OpenTransaction {
   readonly isSavepoint: boolean;
   /** The state that its reads see, until it writes. */
   snapshot: Position | undefined;
-  /** The writer, and the number of the transaction there, from its first write. */
-  writing: { readonly writer: BlockingWriter; readonly number: number } | undefined;
+  /** Present from its first write. */
+  writing: WriteTransaction | undefined;
 }
 
-type Writing = NonNullable<OpenTransaction['writing']>;
-
-export interface ReplicatedEngineOptions {
-  /** Folder of the database. */
-  readonly directory: string;
-  readonly positions: SharedPositions;
-  readonly settings: ConnectionSettings;
-  /** Chooses the writer for a transaction. Functions of the program only work on this thread. */
-  readonly writer: (functions: readonly ProgramFunction[]) => BlockingWriter;
-  /** Called with a further function. */
-  readonly onFunction: (define: ProgramFunction) => void;
+export interface ReplicatedEngineOptions extends Omit<LocalFileOptions, 'functions'> {
+  readonly writing: Omit<ConnectionWriterOptions, 'functionsOf'>;
   /** Called before each transaction that writes. @throws when it must not */
   readonly beforeWrite: () => void;
   /** Called when one has committed. */
@@ -62,10 +52,7 @@ const noChanges: Changes = { changes: 0, lastInsertRowid: 0n };
 export class ReplicatedEngine implements Engine, StatementOwner {
   readonly #options: ReplicatedEngineOptions;
   readonly #functions: ProgramFunction[];
-  /** For statements that write. */
-  readonly #writeFunctions: ProgramFunction[] = [];
-  /** What a function has thrown. */
-  #thrown: { readonly error: unknown } | undefined;
+  readonly #writer: ConnectionWriter;
   readonly #file: LocalFile;
   #transaction: OpenTransaction | undefined;
   #lastChange = noChanges;
@@ -80,6 +67,7 @@ export class ReplicatedEngine implements Engine, StatementOwner {
       total_changes: () => this.#totalChanges,
     }).map(([name, call]) => scalarFunction({ name, length: 0, call: () => BigInt(call()) }));
     this.#file = new LocalFile({ ...options, functions: this.#functions });
+    this.#writer = new ConnectionWriter({ ...options.writing, functionsOf: (sql) => this.preparer.functionsOf(sql) });
   }
 
   get inTransaction(): boolean {
@@ -121,12 +109,13 @@ export class ReplicatedEngine implements Engine, StatementOwner {
       if (pragma !== undefined) {
         settings.set(pragma, { inTransaction: true });
       }
-      return this.#note(this.#inside(transaction, ({ writer, number }) => writer.run(number, statement)));
+      return this.#note(this.#inside(transaction, (writing) => this.#writer.run(writing, statement)));
     }
     beforeWrite();
     const { pragmas } = settings;
     settings.transactionEnded();
-    const result = this.#withFunctions(() => this.#writer.transact(statement, pragmas));
+    this.#file.endSharing();
+    const result = this.#writer.transact(statement, pragmas);
     afterWrite();
     return this.#note(result);
   }
@@ -134,7 +123,7 @@ export class ReplicatedEngine implements Engine, StatementOwner {
   describe(sql: string): readonly string[] {
     const transaction = this.#transaction;
     assertInvariant(transaction !== undefined, 'only a transaction can see another schema');
-    return this.#inside(transaction, ({ writer, number }) => writer.describe(number, sql).columns);
+    return this.#inside(transaction, (writing) => this.#writer.describe(writing, sql));
   }
 
   get lastChange(): Changes {
@@ -148,33 +137,18 @@ export class ReplicatedEngine implements Engine, StatementOwner {
     return result;
   }
 
-  get #writer(): BlockingWriter {
-    this.#file.endSharing();
-    return this.#options.writer(this.#writeFunctions);
-  }
-
-  #inside<Result>(transaction: OpenTransaction, action: (writing: Writing) => Result): Result {
+  #inside<Result>(transaction: OpenTransaction, action: (writing: WriteTransaction) => Result): Result {
     const writing = transaction.writing ?? this.#startWriting(transaction);
     try {
-      return this.#withFunctions(() => action(writing));
+      return action(writing);
     } catch (error) {
       this.#endIfLost(writing);
       throw error;
     }
   }
 
-  /** Throws what a function has thrown, if that made the statement fail. */
-  #withFunctions<Result>(action: () => Result): Result {
-    this.#thrown = undefined;
-    try {
-      return action();
-    } catch (error) {
-      throw this.#thrown === undefined ? error : (this.#thrown as { readonly error: unknown }).error;
-    }
-  }
-
   /** Some errors roll back the whole transaction, such as those of `ON CONFLICT ROLLBACK` and of time limits. */
-  #endIfLost({ writer, number }: Writing): void {
+  #endIfLost({ writer, number }: WriteTransaction): void {
     try {
       writer.describe(number, 'SELECT 1');
     } catch {
@@ -183,22 +157,22 @@ export class ReplicatedEngine implements Engine, StatementOwner {
   }
 
   /** Takes the writer. @throws QuorateError DATABASE_LOCKED if others have written since this transaction has read */
-  #startWriting(transaction: OpenTransaction): Writing {
+  #startWriting(transaction: OpenTransaction): WriteTransaction {
     const { settings, beforeWrite } = this.#options;
     beforeWrite();
-    const writer = this.#writer;
-    const begun = writer.begin(settings.pragmas);
+    this.#file.endSharing();
+    const writing = this.#writer.begin(settings.pragmas);
+    const { writer, number, position } = writing;
     const { snapshot } = transaction;
-    if (snapshot !== undefined && (snapshot.txId !== begun.position.txId || snapshot.term !== begun.position.term)) {
-      writer.rollback(begun.transaction);
+    if (snapshot !== undefined && (snapshot.txId !== position.txId || snapshot.term !== position.term)) {
+      writer.rollback(number);
       throw sqlError('database is locked', 517);
     }
     settings.transactionEnded();
     this.#release(transaction);
     for (const name of transaction.savepoints) {
-      writer.run(begun.transaction, { sql: `SAVEPOINT ${quoteIdentifier(name)}` });
+      writer.run(number, { sql: `SAVEPOINT ${quoteIdentifier(name)}` });
     }
-    const writing = { writer, number: begun.transaction };
     transaction.writing = writing;
     return writing;
   }
@@ -279,27 +253,10 @@ export class ReplicatedEngine implements Engine, StatementOwner {
     transaction.savepoints = savepointsAfter(command, transaction.savepoints);
   }
 
-  define(define: ProgramFunction, scalar?: ScalarFunction): void {
-    this.#functions.push(define);
-    this.#file.connection.define([define]);
-    if (scalar !== undefined) {
-      // Replicas lack the function, so triggers and the rest of the schema must not need it.
-      const forWrites = scalarFunction({ ...scalar, directOnly: true, call: this.#noting(scalar.call) });
-      this.#writeFunctions.push(forWrites);
-      this.#options.onFunction(forWrites);
-    }
-  }
-
-  /** The error passes through the writer, which only keeps its text. */
-  #noting(call: ScalarFunction['call']): ScalarFunction['call'] {
-    return (...values) => {
-      try {
-        return call(...values);
-      } catch (error) {
-        this.#thrown = { error };
-        throw error;
-      }
-    };
+  define(defined: ProgramFunction): void {
+    this.#functions.push(defined);
+    this.#file.connection.define([defined]);
+    this.#writer.define(defined);
   }
 
   serialize(): Uint8Array {
@@ -324,6 +281,7 @@ export class ReplicatedEngine implements Engine, StatementOwner {
       this.#rollBack();
     }
     this.#file.close();
+    this.#writer.close();
     this.#options.onClose();
   }
 }

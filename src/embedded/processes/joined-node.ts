@@ -150,7 +150,7 @@ export class JoinedNode {
       }
       // The clients of other processes come first.
       case 'lend':
-        return false as HostCalls[K]['answer'];
+        return 'elsewhere' as HostCalls[K]['answer'];
       // The end of its channel has done this.
       case 'detach':
         return undefined as HostCalls[K]['answer'];

@@ -74,7 +74,9 @@ interface SqlReadOptions {
   readonly bigint?: boolean | undefined;
 }
 
-export interface SqlWriteOptions {
+export interface SqlWriteOptions extends Pick<BeginOptions, 'lockTimeoutMs'> {
+  /** Return integers as bigint. Default true. */
+  readonly bigint?: boolean | undefined;
   /** Idempotency key. */
   readonly key?: string | undefined;
   /** Whether a repeated write gets the same results again, if they are small. Default false. */
@@ -204,13 +206,14 @@ export class DatabaseAccess {
   async #transact(
     database: Database,
     statements: readonly Statement[],
-    { key, keepsResults, acks: level, pragmas }: SqlWriteOptions = {},
+    { bigint = true, key: given, keepsResults, acks: level, pragmas, lockTimeoutMs }: SqlWriteOptions = {},
   ): Promise<SqlResults> {
     const { node } = this.#endpoint;
     node.waiting.callAll(this.name);
     const { user, keyOwner, isNode } = this.identity;
     const writer = writerOf(node, database, isNode);
-    const options = { bigint: true, key: ownedKey(key, keyOwner), keepsResults, acks: level, pragmas, user };
+    const key = ownedKey(given, keyOwner);
+    const options = { bigint, key, keepsResults, acks: level, pragmas, user, lockTimeoutMs };
     const running = node.activity.begin(this, statements, writing);
     try {
       const { results, position, acks } = await writer.transact(statements, options);

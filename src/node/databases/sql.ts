@@ -34,7 +34,7 @@ export async function executeSql(access: DatabaseAccess, request: SqlRequest): P
   await access.waitFor(request.waitFor, request.signal, timeoutMs);
   if (statements.every(({ sql }) => readKeyword.test(sql))) {
     try {
-      return await access.read(statements, { signal: request.signal, timeoutMs });
+      return await access.read(statements, { signal: request.signal, timeoutMs, bigint: request.bigint });
     } catch (error) {
       // A statement writes after all, such as WITH … INSERT.
       if (!isQuorateError(error) || error.code !== 'READ_ONLY_QUERY') {

@@ -1,5 +1,5 @@
 import type { ServerDuplexStream } from '@grpc/grpc-js';
-import type { ClientTransaction, Position } from '../../database/interface.ts';
+import type { ClientTransaction, Position, TransactOptions } from '../../database/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import { fromWirePragmas, fromWireStatement, toWireResult } from '../../grpc-client/interface.ts';
 import { ackLevelOf, DatabaseAccess, executeSql } from '../../node/interface.ts';
@@ -28,6 +28,8 @@ export function queryService(context: RpcContext): Methods<QueryServer> {
           key: request.idempotencyKey || undefined,
           keepsResults: request.keepResults,
           pragmas: fromWirePragmas(request),
+          lockTimeoutMs: request.lockTimeoutMs,
+          bigint: request.integersAsReals !== true,
         });
         return {
           results: answer.results.map(toWireResult),
@@ -65,7 +67,10 @@ class TransactionStream {
   }
 
   /** @throws QuorateError OVERLOADED, PERMISSION_DENIED */
-  accept(request: Request, sizeBytes: number): void {
+  accept({ request, integersAsReals = false }: TransactionRequest, sizeBytes: number): void {
+    if (request === undefined) {
+      return;
+    }
     if (this.#waiting >= maxWaiting) {
       throw new QuorateError('OVERLOADED', `this transaction already has ${maxWaiting} queued requests`);
     }
@@ -76,14 +81,14 @@ class TransactionStream {
     }
     const endReceived = this.#context.received.hold(this.#channel.identity.user, sizeBytes);
     this.#waiting += 1;
-    const answer = () => this.#answer(request).finally(endReceived);
+    const answer = () => this.#answer(request, { bigint: !integersAsReals }).finally(endReceived);
     this.#tail = this.#tail.then(() => this.#span?.run(answer) ?? answer());
   }
 
   /** The next request runs only after the response is sent; otherwise, results for a slow caller would pile up in memory. */
-  async #answer(request: Request): Promise<void> {
+  async #answer(request: Request, options: TransactOptions): Promise<void> {
     try {
-      await this.#channel.deliver(await this.#run(request));
+      await this.#channel.deliver(await this.#run(request, options));
     } catch (error) {
       await this.#channel.deliver({
         $case: 'errorJson',
@@ -94,7 +99,7 @@ class TransactionStream {
     }
   }
 
-  async #run(request: Request): Promise<Response> {
+  async #run(request: Request, options: TransactOptions): Promise<Response> {
     if (request.$case === 'begin') {
       return done(await this.#begin(request.value));
     }
@@ -104,7 +109,7 @@ class TransactionStream {
     }
     switch (request.$case) {
       case 'run': {
-        const result = await transaction.run(fromWireStatement(request.value), { bigint: true });
+        const result = await transaction.run(fromWireStatement(request.value), options);
         return { $case: 'result', value: toWireResult(result) };
       }
       case 'describe': {
@@ -122,17 +127,17 @@ class TransactionStream {
   }
 
   /** @returns the position before the transaction, if known */
-  async #begin({ database, deferred, ...wire }: TransactionBegin): Promise<Position | undefined> {
+  async #begin({ database, deferred, lockTimeoutMs, ...wire }: TransactionBegin): Promise<Position | undefined> {
     if (this.#transaction !== undefined) {
       throw new QuorateError('PROTOCOL_ERROR', 'a stream can have only one transaction');
     }
     const access = new DatabaseAccess(this.#context.sql, database, this.#channel.identity, this.#channel.client);
-    const pragmas = fromWirePragmas(wire);
+    const options = { ...fromWirePragmas(wire), lockTimeoutMs };
     if (deferred) {
-      this.#transaction = access.defer({ ...pragmas });
+      this.#transaction = access.defer(options);
       return undefined;
     }
-    const transaction = await access.begin(pragmas);
+    const transaction = await access.begin(options);
     this.#transaction = transaction;
     return transaction.position;
   }
@@ -157,8 +162,7 @@ function transactionRpc(context: RpcContext): QueryServer['transaction'] {
     const channel: Channel = new ServerChannel(context, call, (response) => ({ response }));
     const stream = new TransactionStream(context, channel, tracing()?.begin(rpcSpan(call)));
     serveStream<TransactionRequest, TransactionResponse>(call, channel, {
-      onMessage: (message) =>
-        message.request === undefined ? undefined : stream.accept(message.request, receivedBytes(message)),
+      onMessage: (message) => stream.accept(message, receivedBytes(message)),
       onDrain: () => {},
       onEnd: () => stream.close(),
     });

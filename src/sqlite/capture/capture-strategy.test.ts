@@ -3,6 +3,7 @@ import { test } from 'node:test';
 import { rowItems } from '../operations/operation-format.ts';
 import { rowChanges } from '../operations/row-changes.ts';
 import { ReplicatedPair, type Sql } from '../testing/replicated-pair.ts';
+import { testFunction } from '../testing/test-function.ts';
 
 const cascade = [
   'CREATE TABLE author (id INTEGER PRIMARY KEY)',
@@ -129,7 +130,7 @@ test('REPLACE logs the deleted row whatever else hides its rowid', () => {
   for (const { insert, trigger, key = '' } of cases) {
     using pair = new ReplicatedPair();
     let calls = 0;
-    pair.primary.define([(db) => db.function('next_id', () => calls++ % 5)]);
+    pair.primary.useFunctions([testFunction('next_id', () => calls++ % 5)]);
     pair.run(
       `CREATE TABLE t (id INTEGER PRIMARY KEY ${key}, a, same REAL, twice AS (a * 2))`,
       'CREATE TABLE other (a)',
@@ -154,7 +155,7 @@ test('REPLACE logs the deleted row if a unique value is computed from the id tha
 test('an UPDATE of a unique column is logged although it finds other rows each time that it runs', () => {
   using pair = new ReplicatedPair();
   let batch = 0;
-  pair.primary.define([(db) => db.function('next_batch', () => batch++)]);
+  pair.primary.useFunctions([testFunction('next_batch', () => batch++)]);
   pair.run(
     'CREATE TABLE job (id INTEGER PRIMARY KEY, batch INTEGER, token UNIQUE)',
     'CREATE INDEX by_batch ON job (batch)',

@@ -30,8 +30,8 @@ export class MemoryConnection implements Disposable {
   }
 
   define(functions: Iterable<ProgramFunction>): void {
-    for (const define of functions) {
-      define(this.#db);
+    for (const defined of functions) {
+      defined.register(this.#db);
     }
   }
 

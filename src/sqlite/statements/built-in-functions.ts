@@ -17,14 +17,16 @@ function builtInNames(): ReadonlySet<unknown> {
   return new Set(rows.map(({ name }) => name));
 }
 
+/** Whether SQLite has a function with this name, which is in lower case. */
+export function isBuiltIn(name: string): boolean {
+  builtIn ??= builtInNames();
+  return builtIn.has(name);
+}
+
 /** The least stability among these functions. One of the program can return anything. */
 export function stabilityOf(functions: Iterable<string>): Stability {
   const names = [...functions].map((name) => name.toLowerCase()).filter((name) => !isInternalName(name));
-  if (names.length === 0) {
-    return 'always';
-  }
-  builtIn ??= builtInNames();
-  if (names.some((name) => perCall.has(name) || !builtIn?.has(name))) {
+  if (names.some((name) => perCall.has(name) || !isBuiltIn(name))) {
     return 'call';
   }
   return names.some((name) => perStatement.test(name)) ? 'statement' : 'always';

@@ -1,7 +1,16 @@
 import type { AggregateOptions, DatabaseSync, FunctionOptions, SQLInputValue, SQLOutputValue } from 'node:sqlite';
+import { foldCase, identifierOf, tokenize } from '../sql/tokenizer.ts';
 
-/** Registers a function of the program on a connection. */
-export type ProgramFunction = (db: DatabaseSync) => void;
+/** A scalar function or an aggregate of the program. SQLite identifies it by its name and the number of its arguments. */
+export interface ProgramFunction {
+  /** In lower case. */
+  readonly name: string;
+  /** Absent if it takes any number of arguments. */
+  readonly length: number | undefined;
+  readonly isAggregate: boolean;
+  /** Registers it on a connection. The options replace its own. */
+  register(db: DatabaseSync, options?: Pick<FunctionOptions, 'directOnly'>): void;
+}
 
 type Values = readonly SQLOutputValue[];
 
@@ -25,7 +34,12 @@ export interface AggregateFunction<State> extends Pick<AggregateOptions, 'direct
 export function scalarFunction({ name, length, call, ...options }: ScalarFunction): ProgramFunction {
   const sized = withLength(call, length ?? 0);
   const all = { ...options, varargs: length === undefined, useBigIntArguments: true };
-  return (db) => db.function(name, all, sized);
+  return {
+    name: foldCase(name),
+    length,
+    isAggregate: false,
+    register: (db, replaced) => db.function(name, { ...all, ...replaced }, sized),
+  };
 }
 
 export function aggregateFunction<State>(given: AggregateFunction<State>): ProgramFunction {
@@ -35,10 +49,33 @@ export function aggregateFunction<State>(given: AggregateFunction<State>): Progr
     step: withLength(step, (length ?? 0) + 1),
     ...(inverse === undefined ? {} : { inverse: withLength(inverse, (length ?? 0) + 1) }),
   };
-  return (db) => db.aggregate(name, options as unknown as AggregateOptions);
+  return {
+    name: foldCase(name),
+    length,
+    isAggregate: true,
+    register: (db, replaced) => db.aggregate(name, { ...options, ...replaced } as unknown as AggregateOptions),
+  };
 }
 
 /** SQLite learns the number of arguments from the length of a function. */
 function withLength<F extends (...values: never[]) => unknown>(action: F, length: number): F {
   return Object.defineProperty((...values: never[]) => action(...values), 'length', { value: length }) as F;
+}
+
+/** The functions of a client that has none. Lists of functions are compared by identity. */
+export const noFunctions: readonly ProgramFunction[] = [];
+
+/** Whether one function replaces the other when it is registered. */
+export function hasSameSignature(one: ProgramFunction, other: ProgramFunction): boolean {
+  return one.name === other.name && one.length === other.length;
+}
+
+/** Operators that call the function with their name: https://www.sqlite.org/lang_expr.html#like */
+const callingOperators = new Set(['LIKE', 'GLOB', 'REGEXP', 'MATCH']);
+
+/** The names in a text that may be calls of functions, in lower case. */
+export function calledFunctions(sql: string): ReadonlySet<string> {
+  const tokens = tokenize(sql);
+  const calls = tokens.filter(({ text }, i) => callingOperators.has(text) || tokens[i + 1]?.text === '(');
+  return new Set(calls.map((token) => foldCase(identifierOf(sql, token))));
 }

@@ -115,6 +115,8 @@ export class StatementAuthorizer {
    * Names of the pragmas that have changed the connection since the last reset. SQLite applies them while it prepares them.
    */
   readonly appliedPragmas = new Set<string>();
+  /** The errors of functions that statements must not call now, by their names in lower case. */
+  readonly refusedFunctions = new Map<string, QuorateError>();
   #recording: Recording | undefined;
 
   constructor(db: DatabaseSync, schema: () => SchemaSnapshot) {
@@ -258,6 +260,7 @@ export class StatementAuthorizer {
       case sqlite.SQLITE_CREATE_VTABLE:
         return moduleRefusal(second as string) ?? internalRefusal(first as string) ?? tempRefusal(schema);
       case sqlite.SQLITE_FUNCTION:
+        return this.refusedFunctions.get((second as string).toLowerCase()) ?? readRefusal(code, first, second);
       case sqlite.SQLITE_READ:
         return readRefusal(code, first, second);
       case sqlite.SQLITE_SELECT:

@@ -78,6 +78,15 @@ export interface ExecuteRequest {
   deferForeignKeys: boolean;
   /** Return the results of a repeated transaction again, if they are small. They are logged with the key. Earlier versions return none. */
   keepResults: boolean;
+  /** Milliseconds that a write may wait for the write lock. Then it is withdrawn, and fails with DATABASE_LOCKED. Earlier versions ignore this. */
+  lockTimeoutMs?:
+    | number
+    | undefined;
+  /**
+   * Return integers as `real`. A statement whose result has one beyond 2^53 fails with INTEGER_OUT_OF_RANGE, and has no effect. Earlier
+   * versions ignore this.
+   */
+  integersAsReals?: boolean | undefined;
 }
 
 export interface Row {
@@ -117,6 +126,8 @@ export interface TransactionRequest {
     /** Commits with an idempotency key. If the key was already used, the transaction is rolled back. */
     { $case: "keyedCommit"; value: string }
     | undefined;
+  /** For `run`, as in ExecuteRequest. */
+  integersAsReals?: boolean | undefined;
 }
 
 export interface TransactionBegin {
@@ -127,6 +138,8 @@ export interface TransactionBegin {
   deferred: boolean;
   legacyAlterTable: boolean;
   deferForeignKeys: boolean;
+  /** As in ExecuteRequest. */
+  lockTimeoutMs?: number | undefined;
 }
 
 export interface TransactionResponse {
@@ -495,6 +508,8 @@ function createBaseExecuteRequest(): ExecuteRequest {
     legacyAlterTable: false,
     deferForeignKeys: false,
     keepResults: false,
+    lockTimeoutMs: undefined,
+    integersAsReals: undefined,
   };
 }
 
@@ -538,6 +553,12 @@ export const ExecuteRequest: MessageFns<ExecuteRequest> = {
     }
     if (message.keepResults !== false) {
       writer.uint32(88).bool(message.keepResults);
+    }
+    if (message.lockTimeoutMs !== undefined) {
+      writer.uint32(96).uint32(message.lockTimeoutMs);
+    }
+    if (message.integersAsReals !== undefined) {
+      writer.uint32(104).bool(message.integersAsReals);
     }
     return writer;
   },
@@ -643,6 +664,22 @@ export const ExecuteRequest: MessageFns<ExecuteRequest> = {
             message.keepResults = reader.bool();
             continue;
           }
+          case 12: {
+            if (tag !== 96) {
+              break;
+            }
+
+            message.lockTimeoutMs = reader.uint32();
+            continue;
+          }
+          case 13: {
+            if (tag !== 104) {
+              break;
+            }
+
+            message.integersAsReals = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -702,6 +739,16 @@ export const ExecuteRequest: MessageFns<ExecuteRequest> = {
         : isSet(object.keep_results)
         ? globalThis.Boolean(object.keep_results)
         : false,
+      lockTimeoutMs: isSet(object.lockTimeoutMs)
+        ? globalThis.Number(object.lockTimeoutMs)
+        : isSet(object.lock_timeout_ms)
+        ? globalThis.Number(object.lock_timeout_ms)
+        : undefined,
+      integersAsReals: isSet(object.integersAsReals)
+        ? globalThis.Boolean(object.integersAsReals)
+        : isSet(object.integers_as_reals)
+        ? globalThis.Boolean(object.integers_as_reals)
+        : undefined,
     };
   },
 };
@@ -965,7 +1012,7 @@ export const ExecuteResponse: MessageFns<ExecuteResponse> = {
 };
 
 function createBaseTransactionRequest(): TransactionRequest {
-  return { request: undefined };
+  return { request: undefined, integersAsReals: undefined };
 }
 
 export const TransactionRequest: MessageFns<TransactionRequest> = {
@@ -989,6 +1036,9 @@ export const TransactionRequest: MessageFns<TransactionRequest> = {
       case "keyedCommit":
         writer.uint32(50).string(message.request.value);
         break;
+    }
+    if (message.integersAsReals !== undefined) {
+      writer.uint32(56).bool(message.integersAsReals);
     }
     return writer;
   },
@@ -1054,6 +1104,14 @@ export const TransactionRequest: MessageFns<TransactionRequest> = {
             message.request = { $case: "keyedCommit", value: reader.string() };
             continue;
           }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.integersAsReals = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1083,12 +1141,24 @@ export const TransactionRequest: MessageFns<TransactionRequest> = {
         : isSet(object.keyed_commit)
         ? { $case: "keyedCommit", value: globalThis.String(object.keyed_commit) }
         : undefined,
+      integersAsReals: isSet(object.integersAsReals)
+        ? globalThis.Boolean(object.integersAsReals)
+        : isSet(object.integers_as_reals)
+        ? globalThis.Boolean(object.integers_as_reals)
+        : undefined,
     };
   },
 };
 
 function createBaseTransactionBegin(): TransactionBegin {
-  return { database: "", foreignKeysOff: false, deferred: false, legacyAlterTable: false, deferForeignKeys: false };
+  return {
+    database: "",
+    foreignKeysOff: false,
+    deferred: false,
+    legacyAlterTable: false,
+    deferForeignKeys: false,
+    lockTimeoutMs: undefined,
+  };
 }
 
 export const TransactionBegin: MessageFns<TransactionBegin> = {
@@ -1107,6 +1177,9 @@ export const TransactionBegin: MessageFns<TransactionBegin> = {
     }
     if (message.deferForeignKeys !== false) {
       writer.uint32(40).bool(message.deferForeignKeys);
+    }
+    if (message.lockTimeoutMs !== undefined) {
+      writer.uint32(48).uint32(message.lockTimeoutMs);
     }
     return writer;
   },
@@ -1164,6 +1237,14 @@ export const TransactionBegin: MessageFns<TransactionBegin> = {
             message.deferForeignKeys = reader.bool();
             continue;
           }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.lockTimeoutMs = reader.uint32();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1195,6 +1276,11 @@ export const TransactionBegin: MessageFns<TransactionBegin> = {
         : isSet(object.defer_foreign_keys)
         ? globalThis.Boolean(object.defer_foreign_keys)
         : false,
+      lockTimeoutMs: isSet(object.lockTimeoutMs)
+        ? globalThis.Number(object.lockTimeoutMs)
+        : isSet(object.lock_timeout_ms)
+        ? globalThis.Number(object.lock_timeout_ms)
+        : undefined,
     };
   },
 };

@@ -1,0 +1,148 @@
+import {
+  type BlockingChannel,
+  BlockingWriter,
+  lockTimedOut,
+  type Position,
+  type SharedPositions,
+} from '../../database/interface.ts';
+import type { Clock } from '../../runtime/interface.ts';
+import {
+  hasSameSignature,
+  noFunctions,
+  onlyInQueries,
+  type ProgramFunction,
+  type Statement,
+  type StatementResult,
+  type TransactionPragmas,
+} from '../../sqlite/interface.ts';
+import type { OwnWriter } from './own-writer.ts';
+
+export interface ConnectionWriterOptions {
+  /** To the node, which finds the writer wherever it is. */
+  readonly channel: BlockingChannel;
+  readonly ownWriter: OwnWriter;
+  readonly positions: SharedPositions;
+  readonly clock: Clock;
+  /** How long a write waits for the lock, in milliseconds. */
+  readonly timeoutMs: number;
+  /** The functions that a statement calls, in lower case. */
+  readonly functionsOf: (sql: string) => ReadonlySet<string>;
+}
+
+/** A transaction that has the write lock. */
+export interface WriteTransaction {
+  readonly writer: BlockingWriter;
+  /** Its number at that writer. */
+  readonly number: number;
+  /** The last transaction before it. */
+  readonly position: Position;
+}
+
+/**
+ * Sends the writes of one connection to the writer on this thread, or through the node.
+ *
+ * Only a writer on this thread can call functions of the program. Any other one is never sent a statement that uses one of their names: if
+ * SQLite has a function with that name, the statement would silently mean something else.
+ */
+export class ConnectionWriter {
+  readonly #options: ConnectionWriterOptions;
+  readonly #served: BlockingWriter;
+  #own: BlockingWriter | undefined;
+  /** Replaced, not changed: the writer compares lists by identity. */
+  #functions = noFunctions;
+
+  constructor(options: ConnectionWriterOptions) {
+    this.#options = options;
+    this.#served = this.#writerOn(options.channel);
+  }
+
+  define(defined: ProgramFunction): void {
+    this.#functions = [...this.#functions.filter((earlier) => !hasSameSignature(earlier, defined)), defined];
+  }
+
+  /** Runs a statement in a transaction of its own. */
+  transact(statement: Statement, pragmas: TransactionPragmas | undefined): StatementResult {
+    const { ownWriter, timeoutMs } = this.#options;
+    const options = { pragmas, lockTimeoutMs: timeoutMs };
+    const called = ownWriter.isHere ? undefined : this.#calledIn(statement.sql);
+    if (called === undefined) {
+      return this.#fastest().transact(statement, options);
+    }
+    const place = ownWriter.fetch(timeoutMs);
+    if (place !== 'here') {
+      throw place === 'busy' ? lockTimedOut(timeoutMs) : writerIsElsewhere(called);
+    }
+    return this.#here().transact(statement, options);
+  }
+
+  /** Takes the write lock. */
+  begin(pragmas: TransactionPragmas | undefined): WriteTransaction {
+    const { ownWriter, timeoutMs } = this.#options;
+    if (this.#functions.length === 0) {
+      return begin(this.#fastest(), pragmas, timeoutMs);
+    }
+    const place = ownWriter.fetch(timeoutMs);
+    // A writer that is busy has used up the time already. It may still be free for a transaction that calls no function.
+    return begin(place === 'here' ? this.#here() : this.#served, pragmas, place === 'busy' ? 0 : timeoutMs);
+  }
+
+  run({ writer, number }: WriteTransaction, statement: Statement): StatementResult {
+    this.#requireFunctions(writer, statement.sql);
+    return writer.run(number, statement);
+  }
+
+  /** The names of the columns that a statement returns inside a transaction. */
+  describe({ writer, number }: WriteTransaction, sql: string): readonly string[] {
+    this.#requireFunctions(writer, sql);
+    return writer.describe(number, sql).columns;
+  }
+
+  close(): void {
+    this.#served.close();
+    this.#own?.close();
+  }
+
+  #requireFunctions(writer: BlockingWriter, sql: string): void {
+    const called = writer === this.#own ? undefined : this.#calledIn(sql);
+    if (called !== undefined) {
+      throw writerIsElsewhere(called);
+    }
+  }
+
+  /** The name of a function of the program that a statement calls, if there is one. */
+  #calledIn(sql: string): string | undefined {
+    if (this.#functions.length === 0) {
+      return undefined;
+    }
+    const called = this.#options.functionsOf(sql);
+    return this.#functions.find(({ name }) => called.has(name))?.name;
+  }
+
+  #fastest(): BlockingWriter {
+    return this.#options.ownWriter.tryFetch() ? this.#here() : this.#served;
+  }
+
+  #here(): BlockingWriter {
+    const { ownWriter, timeoutMs } = this.#options;
+    this.#own ??= this.#writerOn(ownWriter.connect(() => this.#functions, timeoutMs));
+    return this.#own;
+  }
+
+  #writerOn(port: BlockingChannel): BlockingWriter {
+    const { positions, clock, timeoutMs } = this.#options;
+    return new BlockingWriter({ port, positions, clock, timeoutMs });
+  }
+}
+
+function begin(
+  writer: BlockingWriter,
+  pragmas: TransactionPragmas | undefined,
+  lockTimeoutMs: number,
+): WriteTransaction {
+  const { transaction: number, position } = writer.begin({ ...pragmas, lockTimeoutMs });
+  return { writer, number, position };
+}
+
+function writerIsElsewhere(name: string): Error {
+  return onlyInQueries(name, 'the writer runs in another thread or process, or on another machine');
+}

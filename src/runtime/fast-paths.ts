@@ -1,0 +1,23 @@
+import process from 'node:process';
+
+/** Optimizations that must not change any result. Tests run with each of them on and off (`test/paths`). */
+export type FastPath =
+  /** Consecutive reads share a snapshot while nothing is written. */
+  | 'shared-snapshots'
+  /** Lookups by unique key run on the node's thread instead of a reader process. */
+  | 'node-lookups'
+  /** `quorate/client` sends repeated reads as binary messages instead of JSON. */
+  | 'binary-reads'
+  /** The writer moves to the thread of a program that uses `quorate/better-sqlite3`. */
+  | 'program-writer'
+  /** The first transaction of a commit batch runs without a savepoint. */
+  | 'no-first-savepoint';
+
+/** Names the fast paths that are switched off, separated by commas, or `all`. Threads and child processes inherit it. */
+export const fastPathsVariable = 'QUORATE_FAST_PATHS_OFF';
+
+/** Whether a fast path may be used. Reading the environment is slow, so call this when a connection opens. */
+export function isFastPathOn(name: FastPath): boolean {
+  const disabled = process.env[fastPathsVariable]?.split(',') ?? [];
+  return !disabled.includes(name) && !disabled.includes('all');
+}
