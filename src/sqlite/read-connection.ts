@@ -23,6 +23,7 @@ import {
 import { classify, singleStatement } from './sql/statement-splitter.ts';
 import { foldCase } from './sql/tokenizer.ts';
 import { mapSqliteError } from './sqlite-errors.ts';
+import { withLimitAsSubquery } from './statements/limited-write.ts';
 import { PreparedStatement } from './statements/prepared-statement.ts';
 import { calledFunctions, type ProgramFunction } from './statements/program-functions.ts';
 import { isSchemaTable, withVisibleSchema } from './statements/rewritten-statement.ts';
@@ -304,7 +305,8 @@ export class ReadConnection implements Disposable {
 
   #preparedAlone(text: string, kind: StatementKind): PreparedStatement {
     const sql = kind === 'pragma' ? this.#pragma(text) : withVisibleSchema(text, { suspendedTriggers: true });
-    const statement = prepareWholeText(this.#db, sql, (query) => this.#authorized(query));
+    const accepted = withLimitAsSubquery(this.#db, sql, () => this.#state.read());
+    const statement = prepareWholeText(this.#db, accepted, (query) => this.#authorized(query));
     return new PreparedStatement(statement, sql);
   }
 

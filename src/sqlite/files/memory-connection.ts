@@ -1,5 +1,6 @@
 import { DatabaseSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
+import { withLimitAsSubquery } from '../statements/limited-write.ts';
 import { PreparedStatement } from '../statements/prepared-statement.ts';
 import type { ProgramFunction } from '../statements/program-functions.ts';
 
@@ -26,7 +27,7 @@ export class MemoryConnection implements Disposable {
   }
 
   prepare(sql: string): PreparedStatement {
-    return new PreparedStatement(this.#db.prepare(sql), sql);
+    return new PreparedStatement(this.#db.prepare(withLimitAsSubquery(this.#db, sql)), sql);
   }
 
   define(functions: Iterable<ProgramFunction>): void {

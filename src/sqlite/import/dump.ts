@@ -8,6 +8,7 @@ import { pragmaStatements } from '../sql/pragmas.ts';
 import { sqlLiteral } from '../sql/sql-literal.ts';
 import { firstKeyword, identifierOf, quoteIdentifier, quoteString, type Token, tokenize } from '../sql/tokenizer.ts';
 import { mapSqliteError } from '../sqlite-errors.ts';
+import { withLimitAsSubquery } from '../statements/limited-write.ts';
 import { withCopiedColumns } from '../statements/rewritten-statement.ts';
 import { descriptionOf } from '../statements/sqlite-statement.ts';
 import { bindParameters, listParameters } from '../statements/value-binding.ts';
@@ -229,7 +230,7 @@ export class LoadFile implements Disposable {
       if (!this.#db.isTransaction && firstKeyword(sql) !== 'PRAGMA') {
         this.#db.exec('BEGIN');
       }
-      const statement = this.#db.prepare(withCopiedColumns(this.#db, sql));
+      const statement = this.#db.prepare(withLimitAsSubquery(this.#db, withCopiedColumns(this.#db, sql)));
       const bound = bindParameters(listParameters(sql), parameters) as SqlValue[];
       const description = descriptionOf(statement);
       if (description.columns.length > 0) {

@@ -43,7 +43,7 @@ const explainWords = new Set(['EXPLAIN', 'QUERY', 'PLAN']);
 const takesExpressions = new Set(['WITH', 'SELECT', 'VALUES', 'INSERT', 'REPLACE', 'UPDATE', 'DELETE']);
 
 /** Names of the rowid, which a common table expression lacks. */
-const rowidNames = ['rowid', '_rowid_', 'oid'];
+export const rowidNames = ['rowid', '_rowid_', 'oid'];
 
 /** Whether SQLite reports reads of its schema table under this name, which is spelled as in the statement. */
 export function isSchemaTable(name: string | null): boolean {
@@ -126,7 +126,7 @@ function withPlainNames(sql: string): string {
 }
 
 /** Adds common table expressions to a statement, before its own. */
-function withExpressions(sql: string, expressions: readonly string[]): string {
+export function withExpressions(sql: string, expressions: readonly string[]): string {
   let token = nextToken(sql, 0);
   while (token !== undefined && explainWords.has(token.text)) {
     token = nextToken(sql, token.end);

@@ -17,6 +17,7 @@ import { classify, singleStatement } from '../sql/statement-splitter.ts';
 import { firstKeyword, keywordsOf, tokenize } from '../sql/tokenizer.ts';
 import type { SqlValue, Statement, StatementKind, StatementResult } from '../types.ts';
 import { stabilityOf } from './built-in-functions.ts';
+import { withLimitAsSubquery } from './limited-write.ts';
 import { type Limited, ValueBudget } from './resource-limits.ts';
 import { withCopiedColumns, withSelectedValues, withVisibleSchema, withVisibleSource } from './rewritten-statement.ts';
 import { collectRows, type ResultLimits, StatementCache } from './sqlite-statement.ts';
@@ -100,17 +101,17 @@ export class StatementPreparer {
     return prepared;
   }
 
-  /** Hides internal tables from a statement. Declarations in schema statements are not changed. */
+  /** Hides internal tables from a statement, and replaces syntax that node:sqlite lacks. Declarations in schema statements are not changed. */
   #rewritten(sql: string, kind: StatementKind): string {
     switch (kind) {
       case 'pragma':
         return pragmaToRun(sql, { writes: true });
       case 'schema':
         return withVisibleSource(sql);
-      default:
-        return withVisibleSchema(kind === 'write' ? withCopiedColumns(this.#db, sql) : sql, {
-          suspendedTriggers: false,
-        });
+      default: {
+        const copied = kind === 'write' ? withCopiedColumns(this.#db, sql) : sql;
+        return withLimitAsSubquery(this.#db, withVisibleSchema(copied, { suspendedTriggers: false }));
+      }
     }
   }
 
