@@ -1,6 +1,20 @@
 import { QuorateError } from '../errors/interface.ts';
-import type { NamedValue, SqlResult, SqlStatement, TransactionBegin, Value } from '../proto/interface.ts';
-import type { SqlParameters, SqlValue, Statement, StatementResult, TransactionPragmas } from '../sqlite/interface.ts';
+import type {
+  NamedValue,
+  SqlResult,
+  SqlStatement,
+  TransactionBegin,
+  Value,
+  ConnectionCounters as WireCounters,
+} from '../proto/interface.ts';
+import type {
+  ConnectionCounters,
+  SqlParameters,
+  SqlValue,
+  Statement,
+  StatementResult,
+  TransactionPragmas,
+} from '../sqlite/interface.ts';
 
 /** A result as received: integers are always bigint, so that no precision is lost. */
 export interface QueryResult {
@@ -58,21 +72,35 @@ export function fromWirePragmas(wire: WirePragmas): TransactionPragmas | undefin
     : undefined;
 }
 
+function toWireCounters(counters: ConnectionCounters | undefined): WireCounters | undefined {
+  return counters && { ...counters, changes: BigInt(counters.changes), totalChanges: BigInt(counters.totalChanges) };
+}
+
+/** The field `counters` of a statement or result, if it has one. */
+function fromWireCounters(wire: WireCounters | undefined): Pick<Statement, 'counters'> {
+  return wire === undefined
+    ? {}
+    : { counters: { ...wire, changes: Number(wire.changes), totalChanges: Number(wire.totalChanges) } };
+}
+
 /** Encodes a statement with its parameters for an ExecuteRequest. */
-export function toWireStatement({ sql, parameters = [], exactNumbers = false }: Statement): SqlStatement {
+export function toWireStatement(statement: Statement): SqlStatement {
+  const { sql, parameters = [], exactNumbers = false } = statement;
+  const counters = toWireCounters(statement.counters);
   const wire = (value: SqlValue) => toWireValue(value, exactNumbers);
   if (isPositional(parameters)) {
-    return { sql, positional: parameters.map(wire), named: [], exactNumbers };
+    return { sql, positional: parameters.map(wire), named: [], exactNumbers, counters };
   }
   const named = Object.entries(parameters).map(([name, value]): NamedValue => ({ name, value: wire(value) }));
-  return { sql, positional: [], named, exactNumbers };
+  return { sql, positional: [], named, exactNumbers, counters };
 }
 
 /** @throws QuorateError INVALID_ARGUMENT for a statement with both positional and named parameters */
 export function fromWireStatement(statement: SqlStatement): Statement {
   const { sql, positional, named, exactNumbers } = statement;
+  const plain = { sql, ...fromWireCounters(statement.counters) };
   if (named.length === 0) {
-    return positional.length === 0 ? { sql } : { sql, parameters: positional.map(fromWireValue), exactNumbers };
+    return positional.length === 0 ? plain : { ...plain, parameters: positional.map(fromWireValue), exactNumbers };
   }
   if (positional.length > 0) {
     throw new QuorateError('INVALID_ARGUMENT', 'a statement has both positional and named parameters', {
@@ -80,7 +108,7 @@ export function fromWireStatement(statement: SqlStatement): Statement {
     });
   }
   const parameters = Object.fromEntries(named.map(({ name, value }) => [name, fromWireValue(value)]));
-  return { sql, parameters, exactNumbers };
+  return { ...plain, parameters, exactNumbers };
 }
 
 /**
@@ -94,6 +122,7 @@ export function toWireResult(result: StatementResult): SqlResult {
     rows: result.rows.map((row) => ({ values: row.map(toWireResultValue) })),
     changes: BigInt(result.changes),
     lastInsertRowid: result.lastInsertRowid,
+    counters: toWireCounters(result.counters),
   };
 }
 
@@ -110,5 +139,12 @@ export function fromWireResult(result: SqlResult): QueryResult {
 export function fromWireStatementResult(result: SqlResult): StatementResult {
   const { columns, rows, changes, lastInsertRowid } = fromWireResult(result);
   const columnTypes = result.columnTypes.map((type) => (type === '' ? null : type));
-  return { columns, columnTypes, rows, changes: Number(changes), lastInsertRowid };
+  return {
+    columns,
+    columnTypes,
+    rows,
+    changes: Number(changes),
+    lastInsertRowid,
+    ...fromWireCounters(result.counters),
+  };
 }

@@ -1,6 +1,6 @@
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { assertInvariant, QuorateError } from '../errors/interface.ts';
-import type { CaptureStrategy, ScanOrder, WriteSet } from './capture/capture-strategy.ts';
+import type { CaptureStrategy, RowByRow, ScanOrder, WriteSet } from './capture/capture-strategy.ts';
 import { AmbiguousRowid, type ChangeCapture, type WriteResult } from './capture/change-capture.ts';
 import { setsLastRowid, unkeyedParent } from './capture/foreign-keys.ts';
 import { contentHash, reorderedByTrigger } from './capture/update-order.ts';
@@ -16,8 +16,10 @@ import type { TableShape } from './schema/table-shape.ts';
 import { besideTempTable, dropsTable } from './schema/table-successors.ts';
 import { parseSavepoint, requireSavepointRoom } from './sql/statement-text.ts';
 import { mapSqliteError, requireTransaction } from './sqlite-errors.ts';
+import { countersAfterFailure } from './statements/connection-counters.ts';
 import type { ClientStatement, StatementPreparer } from './statements/statement-preparer.ts';
 import type { BoundParameters } from './statements/value-binding.ts';
+import { WriterCounters } from './statements/writer-counters.ts';
 import type { Statement, StatementDescription, StatementResult } from './types.ts';
 
 interface ExecutorParts {
@@ -53,8 +55,9 @@ export class ClientExecutor {
   readonly #savepoints: SavepointStack;
   readonly #preparer: StatementPreparer;
   readonly #privateSchema: PrivateSchema | undefined;
-  /** For statements with RETURNING: SQLite's values for the last statement that wrote. */
-  readonly #lastChange: StatementSync;
+  readonly #counters: WriterCounters;
+  /** Whether SQLite has begun to run the current statement. One that cannot be prepared leaves the counters as they are. */
+  #hasStarted = false;
   readonly #options: PrimaryOptions;
   readonly #schemaVersion: StatementSync;
   readonly #checkSchema: ExecutorParts['checkSchema'];
@@ -68,7 +71,7 @@ export class ClientExecutor {
     this.#privateSchema = privateSchema;
     this.#checkSchema = checkSchema;
     this.#options = options;
-    this.#lastChange = db.prepare('SELECT changes(), last_insert_rowid()', { readBigInts: true, returnArrays: true });
+    this.#counters = new WriterCounters(db, capture);
     this.#schemaVersion = db.prepare('PRAGMA main.schema_version');
   }
 
@@ -79,6 +82,24 @@ export class ClientExecutor {
   }
 
   run(client: ClientTransaction, request: Statement, bigint: boolean): StatementResult {
+    if (request.counters !== undefined) {
+      client.counters = request.counters;
+      client.keepsCounters = true;
+    }
+    this.#hasStarted = false;
+    try {
+      const result = this.#runCaptured(client, request, bigint);
+      const counters = this.#hasStarted ? this.#counters.after(client.counters, result) : client.counters;
+      client.counters = counters;
+      const { columns, columnTypes, rows, changes, lastInsertRowid } = result;
+      return client.keepsCounters ? { columns, columnTypes, rows, changes, lastInsertRowid, counters } : result;
+    } catch (error) {
+      client.counters = this.#hasStarted ? countersAfterFailure(client.counters, request.sql) : client.counters;
+      throw error;
+    }
+  }
+
+  #runCaptured(client: ClientTransaction, request: Statement, bigint: boolean): StatementResult {
     try {
       return this.#prepareAndRun(client, request, bigint);
     } catch (error) {
@@ -90,7 +111,7 @@ export class ClientExecutor {
   /** Continues after errors that need other triggers before the statement is prepared. */
   #prepareAgain(error: unknown, client: ClientTransaction, request: Statement, bigint: boolean): StatementResult {
     if (error instanceof AmbiguousRowid && this.#preparer.captureNetEffect(error.table)) {
-      return this.run(client, request, bigint);
+      return this.#runCaptured(client, request, bigint);
     }
     const parent = unkeyedParent(error, request.sql, this.#catalogue.current);
     if (parent !== undefined) {
@@ -109,12 +130,16 @@ export class ClientExecutor {
     const bound = statement.bind(request);
     const { effects, finalState } = statement;
     if (effects.firesTriggers) {
-      this.#privateSchema?.install(effects.isVolatile);
+      this.#privateSchema?.install();
     }
     if (finalState !== undefined) {
       client.mayChange(this.#db, finalState);
     }
-    const execute = () => (statement.returnsRows ? this.#fetch(statement, bound, bigint) : statement.execute(bound));
+    const run = () => (statement.returnsRows ? this.#fetch(statement, bound, bigint) : statement.execute(bound));
+    const execute = () => {
+      this.#hasStarted = true;
+      return this.#counters.attempt(statement.counterUse, client.counters, run);
+    };
     const result = this.#runBy(statement.strategy, client, { statement, execute });
     client.usesTemp ||= effects.createsTemp;
     return result;
@@ -132,6 +157,8 @@ export class ClientExecutor {
           : this.#writeRows(strategy.writes, execution);
       case 'scan-order':
         return this.#updateInScanOrder(strategy, execution);
+      case 'row-by-row':
+        return this.#insertRowByRow(strategy, execution);
       case 'schema':
         return this.#runSchema(strategy.writes, client, execution);
     }
@@ -140,11 +167,10 @@ export class ClientExecutor {
   #fetch(statement: ClientStatement, bound: BoundParameters, bigint: boolean): StatementResult {
     const rows = statement.fetch(bound, bigint, { maxBytes: this.#options.maxResultBytes });
     const { columns, columnTypes } = statement;
-    if (statement.kind !== 'write' || statement.effects.optimizes) {
+    if (statement.counterUse.setsChanges === false) {
       return { columns, columnTypes, rows, changes: 0, lastInsertRowid: 0n };
     }
-    const [changes, rowid] = this.#lastChange.get() as unknown as readonly [bigint, bigint];
-    const lastInsertRowid = changes > 0n && statement.effects.inserts ? rowid : 0n;
+    const [changes, , lastInsertRowid] = this.#counters.native;
     return { columns, columnTypes, rows, changes: Number(changes), lastInsertRowid };
   }
 
@@ -236,17 +262,11 @@ export class ClientExecutor {
    * first runs like any other statement.
    */
   #updateInScanOrder(strategy: ScanOrder, execution: Execution): StatementResult {
-    const { writes, resolvesConflicts } = strategy;
+    const { writes } = strategy;
     return this.#savepoints.atomically(() => {
       const start = this.#savepoints.top;
-      if (!resolvesConflicts) {
-        const first = this.#unlessViolated(() => this.#writeRows(writes, execution));
-        if (first !== undefined && first.changes <= 1) {
-          return first;
-        }
-        this.#savepoints.rollbackTo(start);
-      }
-      const result = this.#capture.inScanOrder(strategy, execution.execute);
+      const result =
+        this.#writeSingleRow(strategy, execution) ?? this.#capture.inScanOrder(strategy, execution.execute);
       if (result !== undefined) {
         return result;
       }
@@ -268,6 +288,34 @@ export class ClientExecutor {
     return result !== undefined && content() === expected ? result : refuseLargeUpdate(table.name);
   }
 
+  /** Runs an INSERT as SQLite does without capture triggers. That only matters for several rows, so it first runs like any other statement. */
+  #insertRowByRow(strategy: RowByRow, execution: Execution): StatementResult {
+    const { writes, table } = strategy;
+    return this.#savepoints.atomically(() => {
+      const start = this.#savepoints.top;
+      const result = this.#writeSingleRow(strategy, execution) ?? this.#capture.appending(table, execution.execute);
+      if (result !== undefined) {
+        return result;
+      }
+      this.#savepoints.rollbackTo(start);
+      return this.#writeRows(writes, execution);
+    });
+  }
+
+  /** Runs a statement with its capture triggers, and undoes it unless it has changed at most one row. Call this in a new savepoint. */
+  #writeSingleRow(strategy: ScanOrder | RowByRow, execution: Execution): StatementResult | undefined {
+    if (strategy.resolvesConflicts) {
+      return undefined;
+    }
+    const start = this.#savepoints.top;
+    const result = this.#unlessViolated(() => this.#writeRows(strategy.writes, execution));
+    if (result !== undefined && result.changes <= 1) {
+      return result;
+    }
+    this.#savepoints.rollbackTo(start);
+    return undefined;
+  }
+
   #unlessViolated<Result>(action: () => Result): Result | undefined {
     try {
       return action();
@@ -286,20 +334,21 @@ export class ClientExecutor {
     if (effects.changesSchema) {
       this.#privateSchema?.remove();
     }
-    this.#savepoints.atomically(() => this.#changeSchema(writes, client, execution));
+    const changes = this.#savepoints.atomically(() => this.#changeSchema(writes, client, execution));
     this.#preparer.clear();
     client.changesSchema ||= effects.changesSchema;
-    return emptyResult;
+    return { ...emptyResult, changes };
   }
 
-  #changeSchema(writes: WriteSet, client: ClientTransaction, execution: Execution): void {
+  /** Returns the number of rows that DROP TABLE has deleted. */
+  #changeSchema(writes: WriteSet, client: ClientTransaction, execution: Execution): number {
     const { sql, effects } = execution.statement;
     const before = this.#catalogue.current;
     this.#capture.triggers.release(sql, effects.alteredTables);
     if (writes.virtual !== undefined) {
       this.#capture.shadow.openFor(writes.tables);
     }
-    this.#writeRows(writes, execution);
+    const { changes } = this.#writeRows(writes, execution);
     this.#capture.flush();
     const after = this.#catalogue.refresh(sql);
     refuseSchema(before, after, effects.createdTable);
@@ -310,6 +359,7 @@ export class ClientExecutor {
       const mayRebuild = client.usesTemp && this.#capture.keys !== undefined && dropsTable(sql);
       this.#logSchemaChange(before, execution.statement, mayRebuild ? logged + besideTempTable : logged);
     }
+    return changes;
   }
 
   #logSchemaChange(before: SchemaSnapshot, statement: ClientStatement, sql: string): void {

@@ -16,7 +16,8 @@ import {
 } from './schema/sqlite-tables.ts';
 import type { SchemaSnapshot } from './schema/table-catalogue.ts';
 import { quoteIdentifier } from './sql/tokenizer.ts';
-import type { SqlValue } from './types.ts';
+import { initialCounters } from './statements/connection-counters.ts';
+import type { ConnectionCounters, SqlValue } from './types.ts';
 
 /** State of the open client transaction. */
 export class ClientTransaction {
@@ -26,6 +27,9 @@ export class ClientTransaction {
   readonly schema: SchemaSnapshot;
   /** Statements that ran without an error. */
   statements = 0;
+  counters: ConnectionCounters = initialCounters;
+  /** Whether the client keeps its counters between transactions, so that its results must have them. */
+  keepsCounters = false;
   /** AUTOINCREMENT tables that may have new rows. */
   readonly sequences = new Set<string>();
   /** All of sqlite_sequence must be logged: a statement wrote to it, or the schema changed. */

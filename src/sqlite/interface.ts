@@ -190,6 +190,12 @@ export {
 } from './sql/statement-text.ts';
 export { firstKeyword, quoteIdentifier } from './sql/tokenizer.ts';
 export { newerSqliteHint } from './sqlite-errors.ts';
+export {
+  counterFunctions,
+  countersAfter,
+  countersAfterFailure,
+  initialCounters,
+} from './statements/connection-counters.ts';
 export { pragmaColumns } from './statements/pragma-columns.ts';
 export type { PreparedStatement } from './statements/prepared-statement.ts';
 export {
@@ -206,6 +212,7 @@ export { onlyInQueries } from './statements/writer-functions.ts';
 export type {
   AppliedPosition,
   CapturedTransaction,
+  ConnectionCounters,
   SqlParameters,
   SqlValue,
   Statement,

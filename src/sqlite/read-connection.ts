@@ -23,6 +23,7 @@ import {
 import { classify, singleStatement } from './sql/statement-splitter.ts';
 import { foldCase } from './sql/tokenizer.ts';
 import { mapSqliteError } from './sqlite-errors.ts';
+import { counterFunctions, initialCounters } from './statements/connection-counters.ts';
 import { withLimitAsSubquery } from './statements/limited-write.ts';
 import { PreparedStatement } from './statements/prepared-statement.ts';
 import { calledFunctions, type ProgramFunction } from './statements/program-functions.ts';
@@ -38,6 +39,7 @@ import { internalRefusal, readRefusal, revealsPath } from './statements/statemen
 import { bindParameters } from './statements/value-binding.ts';
 import type {
   AppliedPosition,
+  ConnectionCounters,
   SqlParameters,
   SqlValue,
   Statement,
@@ -77,6 +79,8 @@ export class ReadConnection implements Disposable {
   #readSchemaVersion: StatementSync | undefined;
   #refusal: QuorateError | undefined;
   #preparing = false;
+  /** Those of the client of the running query. */
+  readonly #counters = { current: initialCounters };
   /** Collects the functions of the statement that is being prepared. */
   #called: Set<string> | undefined;
 
@@ -88,6 +92,7 @@ export class ReadConnection implements Disposable {
     this.#begin = db.prepare('BEGIN');
     this.#rollback = db.prepare('ROLLBACK');
     this.#settings = options.settings;
+    this.define(functionsOf(this.#counters));
     db.setAuthorizer((code, first, second, _schema, inside) => this.#authorize(code, first, second, inside));
   }
 
@@ -110,7 +115,8 @@ export class ReadConnection implements Disposable {
    *
    * @throws QuorateError READ_ONLY_QUERY for statements that write; RESULT_TOO_LARGE; INTEGER_OUT_OF_RANGE; SQL_ERROR
    */
-  query({ sql, parameters, exactNumbers }: Statement, options: QueryOptions = {}): StatementResult {
+  query({ sql, parameters, exactNumbers, counters }: Statement, options: QueryOptions = {}): StatementResult {
+    this.#counters.current = counters ?? initialCounters;
     return translated(() => {
       const prepared = this.#prepared(sql);
       prepared.readsBigInts = options.bigint === true;
@@ -358,6 +364,11 @@ export class ReadConnection implements Disposable {
     this.#refusal = pragmaRefusal(call) ?? readOnlyRefusal(refusal.message);
     return sqlite.SQLITE_DENY;
   }
+}
+
+/** The functions must not refer to their connection, or the garbage collector could never free it. */
+function functionsOf(counters: { readonly current: ConnectionCounters }): ProgramFunction[] {
+  return counterFunctions(() => counters.current);
 }
 
 function readOnlyRefusal(what = 'the statement writes'): QuorateError {

@@ -8,6 +8,15 @@ export interface Statement {
   readonly parameters?: SqlParameters | undefined;
   /** Whether to store every `number` as REAL, even integers. Default false. */
   readonly exactNumbers?: boolean | undefined;
+  /** Those of the client's connection. Default: as the earlier statements of the transaction have left them, starting at 0. */
+  readonly counters?: ConnectionCounters | undefined;
+}
+
+/** What `changes()`, `total_changes()` and `last_insert_rowid()` return on the connection of one client. */
+export interface ConnectionCounters {
+  readonly changes: number;
+  readonly totalChanges: number;
+  readonly lastInsertRowid: bigint;
 }
 
 /** Pragmas of a client that affect its transactions. */
@@ -33,7 +42,10 @@ export interface StatementResult extends StatementDescription {
   readonly rows: readonly (readonly SqlValue[])[];
   /** Rows inserted, updated or deleted by this statement itself. */
   readonly changes: number;
+  /** Of the last row that this statement itself has inserted; 0 if there is none, or if its table has no rowids. */
   readonly lastInsertRowid: bigint;
+  /** Those after the statement, if it or an earlier one of its transaction has passed any to the writer. See `countersAfter`. */
+  readonly counters?: ConnectionCounters | undefined;
   /** How long the statement ran, in milliseconds. Only the node that ran it knows. */
   elapsedMs?: number | undefined;
 }

@@ -4,6 +4,7 @@ import type { QuorateError, SerializedError } from '../../errors/interface.ts';
 import type { LogPosition, SizedSegment } from '../../log/interface.ts';
 import type {
   AppliedPosition,
+  ConnectionCounters,
   MergedTransaction,
   ProgramFunction,
   RecordReader,
@@ -200,7 +201,7 @@ export interface RoleSettings {
 
 /** Result of a statement, with its columns and rows only if it returns any. Some are stored in the log, without their times. */
 export type CompactResult =
-  | readonly [changes: number, lastInsertRowid: bigint, elapsedMs?: number | undefined]
+  | readonly [changes: number, lastInsertRowid: bigint, elapsedMs?: number | undefined, counters?: ConnectionCounters]
   | readonly [
       changes: number,
       lastInsertRowid: bigint,
@@ -208,6 +209,7 @@ export type CompactResult =
       columnTypes: readonly (string | null)[],
       rows: readonly (readonly SqlValue[])[],
       elapsedMs?: number | undefined,
+      counters?: ConnectionCounters,
     ];
 
 export type WriterReply =
@@ -330,21 +332,34 @@ export function portChannel(port: MessagePort, onPost: () => void = () => {}): W
 const noColumns: readonly never[] = [];
 
 export function compactResult(result: StatementResult): CompactResult {
-  const { changes, lastInsertRowid, columns, columnTypes, rows, elapsedMs } = result;
+  const { changes, lastInsertRowid, columns, columnTypes, rows, elapsedMs, counters } = result;
+  if (counters !== undefined) {
+    return columns.length === 0
+      ? [changes, lastInsertRowid, elapsedMs, counters]
+      : [changes, lastInsertRowid, columns, columnTypes, rows, elapsedMs, counters];
+  }
   return columns.length === 0
     ? [changes, lastInsertRowid, elapsedMs]
     : [changes, lastInsertRowid, columns, columnTypes, rows, elapsedMs];
 }
 
 function hasColumns(compact: CompactResult): compact is Extract<CompactResult, { readonly 4: unknown }> {
-  return compact.length > 3;
+  return compact.length > 4;
 }
 
 export function expandResult(compact: CompactResult): StatementResult {
   if (!hasColumns(compact)) {
-    const [changes, lastInsertRowid, elapsedMs] = compact;
-    return { columns: noColumns, columnTypes: noColumns, rows: noColumns, changes, lastInsertRowid, elapsedMs };
+    const [changes, lastInsertRowid, elapsedMs, counters] = compact;
+    return {
+      columns: noColumns,
+      columnTypes: noColumns,
+      rows: noColumns,
+      changes,
+      lastInsertRowid,
+      elapsedMs,
+      counters,
+    };
   }
-  const [changes, lastInsertRowid, columns, columnTypes, rows, elapsedMs] = compact;
-  return { columns, columnTypes, rows, changes, lastInsertRowid, elapsedMs };
+  const [changes, lastInsertRowid, columns, columnTypes, rows, elapsedMs, counters] = compact;
+  return { columns, columnTypes, rows, changes, lastInsertRowid, elapsedMs, counters };
 }

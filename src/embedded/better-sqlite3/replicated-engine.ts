@@ -10,9 +10,9 @@ import {
   type Statement,
   type StatementResult,
   savepointsAfter,
-  scalarFunction,
   type TransactionCommand,
 } from '../../sqlite/interface.ts';
+import { CountedConnection } from './connection-counters.ts';
 import { ConnectionWriter, type ConnectionWriterOptions, type WriteTransaction } from './connection-writer.ts';
 import type { Changes, Engine, EngineStatement } from './engine.ts';
 import { LocalFile, type LocalFileOptions } from './local-file.ts';
@@ -43,8 +43,6 @@ export interface ReplicatedEngineOptions extends Omit<LocalFileOptions, 'functio
   readonly onClose: () => void;
 }
 
-const noChanges: Changes = { changes: 0, lastInsertRowid: 0n };
-
 /**
  * A connection to a database of this node. Reads run in this thread, on the file. Writes run on the writer's thread, and so do the reads
  * of a transaction after its first write.
@@ -55,17 +53,11 @@ export class ReplicatedEngine implements Engine, StatementOwner {
   readonly #writer: ConnectionWriter;
   readonly #file: LocalFile;
   #transaction: OpenTransaction | undefined;
-  #lastChange = noChanges;
-  #totalChanges = 0;
+  readonly #counted = new CountedConnection();
 
   constructor(options: ReplicatedEngineOptions) {
     this.#options = options;
-    // SQLite's own functions would tell about the connection for reads.
-    this.#functions = Object.entries({
-      changes: () => this.#lastChange.changes,
-      last_insert_rowid: () => this.#lastChange.lastInsertRowid,
-      total_changes: () => this.#totalChanges,
-    }).map(([name, call]) => scalarFunction({ name, length: 0, call: () => BigInt(call()) }));
+    this.#functions = [...this.#counted.functions];
     this.#file = new LocalFile({ ...options, functions: this.#functions });
     this.#writer = new ConnectionWriter({ ...options.writing, functionsOf: (sql) => this.preparer.functionsOf(sql) });
   }
@@ -102,6 +94,10 @@ export class ReplicatedEngine implements Engine, StatementOwner {
   }
 
   write(statement: Statement): StatementResult {
+    return this.#counted.write(statement, (counted) => this.#write(counted));
+  }
+
+  #write(statement: Statement): StatementResult {
     const { settings, beforeWrite, afterWrite } = this.#options;
     const transaction = this.#transaction;
     const pragma = pragmaOf(statement.sql);
@@ -109,7 +105,7 @@ export class ReplicatedEngine implements Engine, StatementOwner {
       if (pragma !== undefined) {
         settings.set(pragma, { inTransaction: true });
       }
-      return this.#note(this.#inside(transaction, (writing) => this.#writer.run(writing, statement)));
+      return this.#inside(transaction, (writing) => this.#writer.run(writing, statement));
     }
     beforeWrite();
     const { pragmas } = settings;
@@ -117,7 +113,7 @@ export class ReplicatedEngine implements Engine, StatementOwner {
     this.#file.endSharing();
     const result = this.#writer.transact(statement, pragmas);
     afterWrite();
-    return this.#note(result);
+    return result;
   }
 
   describe(sql: string): readonly string[] {
@@ -127,14 +123,7 @@ export class ReplicatedEngine implements Engine, StatementOwner {
   }
 
   get lastChange(): Changes {
-    return this.#lastChange;
-  }
-
-  #note(result: StatementResult): StatementResult {
-    const { changes, lastInsertRowid } = result;
-    this.#totalChanges += changes;
-    this.#lastChange = { changes, lastInsertRowid: lastInsertRowid || this.#lastChange.lastInsertRowid };
-    return result;
+    return this.#counted.counters;
   }
 
   #inside<Result>(transaction: OpenTransaction, action: (writing: WriteTransaction) => Result): Result {

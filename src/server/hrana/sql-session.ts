@@ -3,6 +3,9 @@ import { asQuorateError, assertInvariant, errorCodes, QuorateError } from '../..
 import type { DatabaseAccess, OpenTransaction, Receipt, SqlResults } from '../../node/interface.ts';
 import {
   ConnectionSettings,
+  countersAfter,
+  countersAfterFailure,
+  initialCounters,
   type PragmaCall,
   type Statement,
   type StatementDescription,
@@ -59,6 +62,7 @@ export class SqlSession {
   readonly #closing = new AbortController();
   #state: State = autocommit;
   readonly #settings: ConnectionSettings;
+  #counters = initialCounters;
 
   constructor(access: DatabaseAccess) {
     this.#access = access;
@@ -112,9 +116,47 @@ export class SqlSession {
         return { result: this.#settings.answer(setting), txId: undefined };
       }
     }
-    return this.#state.kind === 'autocommit'
-      ? await this.#runAlone(ready, extension)
-      : await this.#runInside(ready.statement);
+    return await (extension === undefined ? this.#runCounted(ready) : this.#run(ready, extension));
+  }
+
+  #run(ready: ReadyStatement, extension?: WireExtension): Promise<Execution> {
+    return this.#state.kind === 'autocommit' ? this.#runAlone(ready, extension) : this.#runInside(ready.statement);
+  }
+
+  /** Clients that send the field `quorate` use each stream for unrelated statements, so only those of others have its counters. */
+  async #runCounted({ text, statement }: ReadyStatement): Promise<Execution> {
+    try {
+      const execution = await this.#run({ text, statement: { ...statement, counters: this.#counters } });
+      return { ...execution, result: this.#count(statement, execution.result) };
+    } catch (error) {
+      this.#counters = hasRun(error) ? countersAfterFailure(this.#counters, statement.sql) : this.#counters;
+      throw error;
+    }
+  }
+
+  /** Returns the result with the last rowid of the stream, as SQLite reports it. */
+  #count({ sql }: Statement, result: StatementResult): StatementResult {
+    this.#counters = countersAfter(this.#counters, sql, result);
+    return { ...result, lastInsertRowid: this.#counters.lastInsertRowid };
+  }
+
+  /** Runs the statements of a batch that is one transaction, with one message to a reader or the writer. @throws QuorateError */
+  async runAtOnce(
+    statements: readonly Statement[],
+    isReadOnly: boolean,
+    extension: WireExtension | undefined,
+  ): Promise<SqlResults> {
+    const counters = extension === undefined ? this.#counters : undefined;
+    // The writer passes the counters from one statement to the next.
+    const list = statements.map((statement, i) =>
+      counters && (isReadOnly || i === 0) ? { ...statement, counters } : statement,
+    );
+    const answer = await (isReadOnly
+      ? this.#access.read(list, { signal: this.signal, consistency: extension?.consistency })
+      : this.#access.transactScript(list, extension));
+    return counters === undefined
+      ? answer
+      : { ...answer, results: answer.results.map((result, i) => this.#count(list[i] as Statement, result)) };
   }
 
   /** Runs all statements as one transaction, with one message to the writer. @throws QuorateError */
@@ -359,6 +401,11 @@ function only(answer: SqlResults, extension: WireExtension | undefined): Executi
 function committed(position: Position | undefined, key: string | undefined): Pick<Execution, 'txId' | 'receipt'> {
   const hasReceipt = position !== undefined && key !== undefined;
   return { txId: position?.txId, receipt: hasReceipt ? { position, acks: 0, repeated: false } : undefined };
+}
+
+/** Whether a statement has failed while it ran. SQLite's generic error code nearly always means that it could not be prepared. */
+function hasRun(error: unknown): boolean {
+  return Number(asQuorateError(error).details?.['sqliteErrorNumber']) > 1;
 }
 
 /** Ignores errors, because the transaction may already have ended. */

@@ -301,11 +301,8 @@ async function runAtOnce(
   const { statements, isReadOnly } = whole;
   const list = statements.map(({ statement }) => statement);
   try {
-    const { signal, access } = session;
-    const run = isReadOnly
-      ? access.read(list, { signal, consistency: extension?.consistency })
-      : access.transactScript(list, extension);
-    return outcomesOf(await run, steps.length, statements.length, extension !== undefined);
+    const answer = await session.runAtOnce(list, isReadOnly, extension);
+    return outcomesOf(answer, steps.length, statements.length, extension !== undefined);
   } catch (thrown) {
     const error = asQuorateError(thrown);
     const statement = error.details?.statement;

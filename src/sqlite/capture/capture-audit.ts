@@ -45,6 +45,11 @@ export class CaptureAudit {
     this.#tables = tables;
     this.#counter = counter;
     this.#capturedRows = 0;
+    this.restart();
+  }
+
+  /** Ignores what SQLite has counted so far. */
+  restart(): void {
     if (this.#usesTotal) {
       [this.#totalBefore] = this.#readCounters();
     }

@@ -4,7 +4,7 @@ import { droppedObject } from '../schema/schema-statements.ts';
 import type { SchemaSnapshot } from '../schema/table-catalogue.ts';
 import type { TableShape } from '../schema/table-shape.ts';
 import { parsePragma } from '../sql/pragmas.ts';
-import { firstKeyword, foldCase, keywordsOf } from '../sql/tokenizer.ts';
+import { firstKeyword, foldCase, keywordsOf, outerTokens, tokenize } from '../sql/tokenizer.ts';
 import { stabilityOf } from '../statements/built-in-functions.ts';
 import type { StatementEffects } from '../statements/statement-authorizer.ts';
 import type { StatementKind } from '../types.ts';
@@ -46,10 +46,22 @@ export type CaptureStrategy =
       /** Whether it is certain to find the same rows when it runs again. */
       readonly isRepeatable: boolean;
     }
+  /**
+   * An INSERT of several rows that calls `last_insert_rowid()`. With a trigger, SQLite computes all rows before it inserts the first one,
+   * so that none of them would see the rowid of the one before.
+   */
+  | {
+      readonly kind: 'row-by-row';
+      readonly writes: WriteSet;
+      readonly table: TableShape;
+      readonly resolvesConflicts: boolean;
+    }
   /** Its text is logged, after the rows that it changes: DROP TABLE runs the actions of foreign keys, and these fire triggers. */
   | { readonly kind: 'schema'; readonly writes: WriteSet };
 
 export type ScanOrder = Extract<CaptureStrategy, { readonly kind: 'scan-order' }>;
+
+export type RowByRow = Extract<CaptureStrategy, { readonly kind: 'row-by-row' }>;
 
 /** State that has no triggers. If a statement may change it, its value is logged at the end of the transaction. */
 export interface FinalState {
@@ -83,12 +95,16 @@ export function captureStrategy(db: DatabaseSync, schema: SchemaSnapshot, facts:
   if (kind === 'schema') {
     return { kind: 'schema', writes };
   }
-  const table = kind === 'write' ? reorderedTable(db, schema, facts) : undefined;
+  const appended = words.has('INSERT') ? tableOfDependentRows(schema, facts, words) : undefined;
+  const table = appended ?? (kind === 'write' ? reorderedTable(db, schema, facts) : undefined);
   if (table === undefined) {
     return { kind: 'rows', writes };
   }
   const resolvesConflicts =
     ['IGNORE', 'FAIL', 'ROLLBACK'].some((word) => words.has(word)) || table.fails || table.ignores;
+  if (appended !== undefined) {
+    return { kind: 'row-by-row', writes, table, resolvesConflicts };
+  }
   return {
     kind: 'scan-order',
     writes,
@@ -96,6 +112,24 @@ export function captureStrategy(db: DatabaseSync, schema: SchemaSnapshot, facts:
     resolvesConflicts,
     isRepeatable: stabilityOf(effects.functions) === 'always',
   };
+}
+
+/** The table of an INSERT whose rows may depend on the rowids of each other, if it changes nothing but these rows. */
+function tableOfDependentRows(
+  { tables }: SchemaSnapshot,
+  { sql, effects, returnsRows }: PreparedFacts,
+  words: ReadonlySet<string>,
+): TableShape | undefined {
+  const { insertTarget, functions, writtenByTriggers } = effects;
+  const table = insertTarget?.isTemp === false ? tables.get(insertTarget.name) : undefined;
+  // RETURNING is a trigger, too.
+  if (table?.kind !== 'ordinary' || table.keyedByPrimaryKey || !functions.has('last_insert_rowid') || returnsRows) {
+    return undefined;
+  }
+  const tokens = tokenize(sql);
+  const hasSeveralRows = outerTokens(tokens).some((i) => /^(?:SELECT|,)$/.test(tokens[i]?.text ?? ''));
+  const changesOthers = writtenByTriggers.size > 0 || table.replaces || words.has('REPLACE') || words.has('UPDATE');
+  return hasSeveralRows && !changesOthers ? table : undefined;
 }
 
 /** The tables that exist after a statement and whose rows it may change. */

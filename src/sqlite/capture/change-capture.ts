@@ -110,6 +110,10 @@ export class ChangeCapture {
   readonly #comparedTables = new Map<TableShape, ComparisonReason>();
   /** See `readingBack`. */
   #readBackTable: TableShape | undefined;
+  /** See `watchInserts`. */
+  #watchedTable: TableShape | undefined;
+  #hasInserted = false;
+  #spilledRows = 0;
   /** Memory held by trigger arguments since the statement started; SQLite releases it when the statement ends. */
   #heldBytes = 0;
   /** Values of the current change, for tables whose values do not fit into one call. */
@@ -153,7 +157,8 @@ export class ChangeCapture {
       this.#audit.begin(this.#usableCounter(writes.counter), writes.tables);
       const result = statement();
       this.#audit.end(result.changes);
-      this.#audit.rowsSpilled(this.#spill.drain((values) => this.#capture(values, true)));
+      this.#spilledRows = this.#spill.drain((values) => this.#capture(values, true));
+      this.#audit.rowsSpilled(this.#spilledRows);
       this.#readBack(result);
       this.#readComparedRows(rowItems.insert);
       this.#net.settle(this.buffer, replaced?.read());
@@ -172,7 +177,30 @@ export class ChangeCapture {
 
   #beginStatement(): void {
     this.#heldBytes = 0;
+    this.#spilledRows = 0;
     this.keys?.begin();
+  }
+
+  /** Call this after internal writes that precede a statement inside `run`, so that they do not count as its changes. */
+  restartAudit(): void {
+    this.#audit.restart();
+  }
+
+  /** The rows that the last statement has written to the table of `CaptureSpill`. SQLite counts them as changes. */
+  get spilledRows(): number {
+    return this.#spilledRows;
+  }
+
+  /** Call this right before a statement. Returns whether `hasInserted` will be true when it inserts a row into this table. */
+  watchInserts(table: TableShape): boolean {
+    this.#watchedTable = table;
+    this.#hasInserted = false;
+    return !this.triggers.isExchanged(table);
+  }
+
+  /** See `watchInserts`. */
+  get hasInserted(): boolean {
+    return this.#hasInserted;
   }
 
   /** See `CaptureAudit`. A comparison of all rows does not depend on triggers, and reports a row that changes often only once. */
@@ -192,17 +220,42 @@ export class ChangeCapture {
     }
   }
 
-  /** Captures all rows of a new table as if they had just been inserted. */
-  captureAllRows(table: TableShape): void {
+  /** Captures all rows of a new table as if they had just been inserted. @param condition for the rows `t`, if only some are new */
+  captureAllRows(table: TableShape, condition = 'true'): void {
     this.run(directWrite(this.#catalogue.current, table, []), () => {
-      this.#readAllRows(table, rowItems.insert);
-      const counted = this.#db.prepare(`SELECT count(*) AS rows FROM main.${quoteIdentifier(table.name)}`).get();
-      return { changes: Number(counted?.rows), lastInsertRowid: 0n };
+      this.#readAllRows(table, rowItems.insert, condition);
+      return { changes: this.#countRows(table, condition), lastInsertRowid: 0n };
     });
   }
 
-  #readAllRows(table: TableShape, item: number): void {
-    for (const _ of stepped(this.#db.prepare(captureAllRowsSql(table, item)), [])) {
+  #countRows({ name }: TableShape, condition: string): number {
+    const sql = `SELECT count(*) AS rows FROM main.${quoteIdentifier(name)} AS t WHERE ${condition}`;
+    return Number(this.#db.prepare(sql).get()?.rows);
+  }
+
+  /**
+   * Runs an INSERT that only adds rows to one table, without the triggers of that table. Then it reads the rows after the largest earlier
+   * rowid. Call this in a savepoint.
+   * @returns undefined if a new row has a smaller rowid, and with several primaries, whose keys need the triggers. The caller must then undo it
+   */
+  appending(table: TableShape, insert: () => StatementResult): StatementResult | undefined {
+    if (this.keys !== undefined) {
+      return undefined;
+    }
+    const rowid = `t.${quoteIdentifier(table.keyColumns[0]?.name ?? '')}`;
+    const last = this.#db.prepare(`SELECT max(${rowid}) AS id FROM main.${quoteIdentifier(table.name)} AS t`).get()?.id;
+    const condition = last === null ? 'true' : `${rowid} > ${last}`;
+    this.#beginStatement();
+    const result = this.triggers.exchange(table, [], insert);
+    if (this.#countRows(table, condition) !== result.changes) {
+      return undefined;
+    }
+    this.captureAllRows(table, condition);
+    return result;
+  }
+
+  #readAllRows(table: TableShape, item: number, condition = 'true'): void {
+    for (const _ of stepped(this.#db.prepare(`${captureAllRowsSql(table, item)} WHERE ${condition}`), [])) {
       // SQLite releases the values of each row.
       this.#heldBytes = this.#net.reportedRows * heldNetRowBytes;
     }
@@ -417,6 +470,7 @@ export class ChangeCapture {
     if (this.keys !== undefined && !table.keyedByPrimaryKey) {
       noteRowid(this.keys, table, item, values);
     }
+    this.#hasInserted ||= item === rowItems.insert && table === this.#watchedTable;
     const isNet = this.#isNet(table);
     if (this.#replaces && !isNet && item === rowItems.insert && !table.keyedByPrimaryKey && values[2] === -1n) {
       throw new AmbiguousRowid(table);

@@ -71,6 +71,11 @@ export class TriggerInstaller {
     return result;
   }
 
+  /** Whether this runs inside `exchange` for a table. */
+  isExchanged({ name }: TableShape): boolean {
+    return this.#exchanged.has(name);
+  }
+
   #whileExchanged<Result>({ name }: TableShape, action: () => Result): Result {
     this.#exchanged.add(name);
     try {

@@ -5,7 +5,6 @@ import type { SchemaSnapshot, TableCatalogue } from '../schema/table-catalogue.t
 import { triggerParts } from '../schema/trigger-traits.ts';
 import { triggersPragma } from '../sql/pragmas.ts';
 import { outerTokens, type TextEdit, tokenize, withEdits } from '../sql/tokenizer.ts';
-import { lastChanges, restoreChanges } from '../statements/resource-limits.ts';
 import type { KeyBlocks } from './key-blocks.ts';
 
 /** Only the private schema has this column, so a query shows which one SQLite uses. A primary does not write to the table. */
@@ -49,11 +48,8 @@ export class PrivateSchema {
     db.function(clientFunction, () => Number(this.#byClient && !appliedPragmas.has(triggersPragma)));
   }
 
-  /**
-   * Call this inside a transaction, before each statement that may fire triggers.
-   * @param readsChanges whether the statement may call changes(), which installing the schema would affect
-   */
-  install(readsChanges = false): void {
+  /** Call this inside a transaction, before each statement that may fire triggers. */
+  install(): void {
     const schema = this.#catalogue.current;
     if (schema === this.#withoutTriggers || this.#isInstalled()) {
       return;
@@ -64,7 +60,6 @@ export class PrivateSchema {
       this.#withoutTriggers = schema;
       return;
     }
-    const changes = readsChanges ? lastChanges(this.#db) : undefined;
     const savepoint = this.#savepoints.push();
     try {
       this.#db.exec('PRAGMA writable_schema = ON');
@@ -82,9 +77,6 @@ export class PrivateSchema {
     }
     this.#savepoints.undo(savepoint);
     this.#db.exec(schemaChange);
-    if (changes !== undefined) {
-      restoreChanges(this.#db, changes);
-    }
   }
 
   /** Call this before schema statements, so that SQLite never derives a change from the private version. */

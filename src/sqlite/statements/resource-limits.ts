@@ -43,13 +43,8 @@ export class ValueBudget {
     if (isUnlimited || kind === 'pragma' || kind === 'transaction-control' || firstKeyword(sql) === 'EXPLAIN') {
       return undefined;
     }
-    // Counting runs EXPLAIN, which resets changes().
-    const changes = kind === 'write' && effects.isVolatile && /changes/i.test(sql) ? lastChanges(this.#db) : undefined;
     const simple = kind === 'write' ? this.#countSimple(sql, effects) : undefined;
     const count = simple ?? countHeldValues(this.#db, sql);
-    if (changes !== undefined) {
-      restoreChanges(this.#db, changes);
-    }
     const limitBytes = Math.floor(this.#writerMemoryBytes / Math.max(1, count));
     return limitBytes < this.#maxValueBytes ? (action) => this.#run(action, count, limitBytes) : undefined;
   }
@@ -204,19 +199,6 @@ const results: Readonly<Record<string, 0 | 1 | 2>> = {
   PureFunc: 2,
   VColumn: 2,
 };
-
-/** Number of rows that `changes()` would return now. */
-export function lastChanges(db: DatabaseSync): number {
-  return Number(db.prepare('SELECT changes() AS n').get()?.n);
-}
-
-/** Makes `changes()` return a number again after internal statements, such as EXPLAIN of a write. */
-export function restoreChanges(db: DatabaseSync, changes: number): void {
-  const rows = 'WITH RECURSIVE c (x) AS (SELECT 1 UNION ALL SELECT x + 1 FROM c) SELECT x FROM c';
-  db.exec(`CREATE TEMP TABLE _quorate_changes AS ${rows} LIMIT ${changes};
-    UPDATE temp._quorate_changes SET x = x;
-    DROP TABLE temp._quorate_changes`);
-}
 
 /** https://www.sqlite.org/rescode.html#full */
 const full = 13;

@@ -18,6 +18,10 @@ class Recording {
   readonly writtenByTriggers = new Set<string>();
   /** It may insert rows, including rows of TEMP tables. */
   inserts = false;
+  /** The table or view into which the statement itself inserts. */
+  insertTarget: { readonly name: string; readonly isTemp: boolean } | undefined;
+  /** It may change rows of TEMP tables. */
+  writesTemp = false;
   /** Columns that it updates, in any table. */
   readonly updatedColumns = new Set<string>();
   /** The tables of columns that triggers of the schema may update, by `table.column`. */
@@ -196,6 +200,7 @@ export class StatementAuthorizer {
     const { code, first, second, schema, trigger } = action;
     recording.firesTriggers ||= trigger !== null;
     recording.inserts ||= code === sqlite.SQLITE_INSERT;
+    this.#noteTarget(recording, action);
     recording.mentions += code === sqlite.SQLITE_READ || code === sqlite.SQLITE_FUNCTION ? 1 : 0;
     if (schema === 'temp' || (code === sqlite.SQLITE_ALTER_TABLE && first === 'temp')) {
       noteTemp(recording, code, first as string);
@@ -212,6 +217,19 @@ export class StatementAuthorizer {
       recording.functions.add(second as string);
       recording.isVolatile ||= volatileFunctions.has(second as string);
       recording.optimizes ||= second?.toLowerCase() === 'optimize';
+    }
+  }
+
+  /** Connecting a virtual table reports writes to its shadow tables. */
+  #noteTarget(recording: Recording, { code, first, schema, trigger }: Action): void {
+    const [name, isTemp] = [first as string, schema === 'temp'];
+    recording.writesTemp ||= isTemp && rowCodes.has(code);
+    if (
+      code === sqlite.SQLITE_INSERT &&
+      trigger === null &&
+      (isTemp || this.#schema().tables.get(name)?.kind !== 'shadow')
+    ) {
+      recording.insertTarget ??= { name, isTemp };
     }
   }
 

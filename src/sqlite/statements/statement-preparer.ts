@@ -28,6 +28,7 @@ import {
   type StatementEffects,
 } from './statement-authorizer.ts';
 import { type BoundParameters, bindParameters, listParameters, type ParameterList } from './value-binding.ts';
+import { type CounterUse, counterUseOf, withClientTotal } from './writer-counters.ts';
 
 /** Prepares clients' statements and caches the most recent ones. */
 export class StatementPreparer {
@@ -86,14 +87,18 @@ export class StatementPreparer {
     if (kind === 'schema') {
       refuseHiddenFunctions(single);
     }
-    const { sql, statement, effects } = this.#compileOnce(this.#rewritten(single, kind), kind, runs);
+    const rewritten = this.#rewritten(single, kind);
+    const counted = kind === 'read' || kind === 'write' ? withClientTotal(rewritten) : rewritten;
+    // A column without an alias has the text of its expression as its name.
+    const original = counted === rewritten ? undefined : this.authorizer.prepare(rewritten, false).statement;
+    const { sql, statement, effects } = this.#compileOnce(counted, kind, runs);
     if (kind === 'write' || (kind === 'schema' && effects.firesTriggers)) {
       this.#captureReplaced(sql, effects);
     }
     const schema = this.#catalogue.current;
     this.#capture.triggers.install(writtenTables(schema, effects).map(({ name }) => name));
     const limited = this.#budget.limit(sql, kind, effects);
-    const prepared = new ClientStatement(this.#db, schema, { sql, statement, kind, effects }, limited);
+    const prepared = new ClientStatement(this.#db, schema, { sql, statement, kind, effects, original }, limited);
     // Some pragmas take effect when they are prepared, and schema statements run only once.
     if (kind === 'read' || kind === 'write') {
       this.#cache.set(text, prepared);
@@ -179,20 +184,22 @@ export class ClientStatement {
   readonly columnTypes: readonly (string | null)[];
   readonly finalState: FinalState | undefined;
   readonly strategy: CaptureStrategy;
-  /** Whether it changes rows. After other statements, SQLite still returns the values of the last one that did. */
-  readonly #changesRows: boolean;
+  readonly counterUse: CounterUse;
   readonly #limited: Limited | undefined;
   #bigint = true;
 
-  /** @param limited see `ValueBudget.limit` */
+  /**
+   * @param parts `original` has the names of the columns, if those of `statement` differ
+   * @param limited see `ValueBudget.limit`
+   */
   constructor(
     db: DatabaseSync,
     schema: SchemaSnapshot,
-    parts: Pick<ClientStatement, 'sql' | 'statement' | 'kind' | 'effects'>,
+    parts: Pick<ClientStatement, 'sql' | 'statement' | 'kind' | 'effects'> & { original: StatementSync | undefined },
     limited: Limited | undefined,
   ) {
-    const { sql, statement, kind, effects } = parts;
-    const columns = statement.columns();
+    const { sql, statement, kind, effects, original = statement } = parts;
+    const columns = original.columns();
     this.sql = sql;
     this.statement = statement;
     this.kind = kind;
@@ -203,10 +210,10 @@ export class ClientStatement {
     this.columnTypes = columns.length === 0 ? [] : columns.map((column) => column.type);
     statement.setReadBigInts(true);
     statement.setReturnArrays(true);
-    this.#changesRows = kind === 'write' && !/^(ANALYZE|REINDEX)$/.test(firstKeyword(sql));
     const facts = { sql, kind, effects, returnsRows: this.returnsRows };
     this.strategy = captureStrategy(db, schema, facts);
     this.finalState = finalStateOf(schema, facts);
+    this.counterUse = counterUseOf(db, schema, facts);
   }
 
   get returnsRows(): boolean {
@@ -217,18 +224,17 @@ export class ClientStatement {
     return bindParameters(this.parameters, parameters, exactNumbers);
   }
 
-  /** Runs a statement that returns no rows. */
+  /** Runs a statement that returns no rows. The result has SQLite's counters if the statement may have set them. */
   execute(bound: BoundParameters): StatementResult {
     const run = () => this.statement.run(...(bound as SqlValue[]));
     const { changes, lastInsertRowid } = this.#limited === undefined ? run() : this.#limited(run);
-    const changed = this.#changesRows ? Number(changes) : 0;
-    const inserted = changed > 0 && this.effects.inserts;
+    const { setsChanges, setsRowid } = this.counterUse;
     return {
       columns: noColumns,
       columnTypes: this.columnTypes as [],
       rows: noRows,
-      changes: changed,
-      lastInsertRowid: inserted ? (lastInsertRowid as bigint) : 0n,
+      changes: setsChanges === false ? 0 : Number(changes),
+      lastInsertRowid: setsRowid === false ? 0n : (lastInsertRowid as bigint),
     };
   }
 

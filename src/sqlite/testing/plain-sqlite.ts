@@ -160,12 +160,13 @@ export class PlainSqlite implements Disposable {
     const values = Array.isArray(parameters)
       ? parameters.map(bind)
       : [Object.fromEntries(Object.entries(parameters).map(([name, value]) => [name, bind(value)]))];
-    const [, rowidBefore] = this.#lastChange();
+    const [, rowidBefore, totalBefore] = this.#lastChange();
     const rows = this.#prepare(withoutTransfer(sql)).all(...(values as SqlValue[])) as unknown as SqlValue[][];
-    if (!/^(INSERT|REPLACE|UPDATE|DELETE|WITH)/i.test(sql)) {
+    const [changes, rowid, total] = this.#lastChange();
+    const hasDeletedRows = /^DROP TABLE/i.test(sql) && total !== totalBefore;
+    if (!hasDeletedRows && !/^(INSERT|REPLACE|UPDATE|DELETE|WITH)/i.test(sql)) {
       return { changes: 0, rows };
     }
-    const [changes, rowid] = this.#lastChange();
     const hasInserted = /^(INSERT|REPLACE)/i.test(sql) && changes > 0 && rowid !== rowidBefore;
     return { changes: Number(changes), rows, lastInsertRowid: hasInserted ? rowid : undefined };
   }
@@ -179,8 +180,8 @@ export class PlainSqlite implements Disposable {
     return statement;
   }
 
-  #lastChange(): readonly [bigint, bigint] {
-    return this.#prepare('SELECT changes(), last_insert_rowid()').get() as unknown as [bigint, bigint];
+  #lastChange(): readonly [changes: bigint, rowid: bigint, total: bigint] {
+    return this.#prepare('SELECT changes(), last_insert_rowid(), total_changes()').get() as never;
   }
 
   /** Runs an action while all tables have triggers without effect. */

@@ -44,6 +44,15 @@ export interface SqlStatement {
   named: NamedValue[];
   /** Store whole numbers of type `real` as REAL, too. */
   exactNumbers: boolean;
+  /** Those of the client's connection. Default: as the earlier statements of the transaction have left them, starting at 0. */
+  counters?: ConnectionCounters | undefined;
+}
+
+/** What changes(), total_changes() and last_insert_rowid() return for one client. Earlier versions ignore them, and return none. */
+export interface ConnectionCounters {
+  changes: bigint;
+  totalChanges: bigint;
+  lastInsertRowid: bigint;
 }
 
 /** Acknowledgement level of one transaction; see AckSettings. */
@@ -100,6 +109,8 @@ export interface SqlResult {
   lastInsertRowid: bigint;
   /** Declared type of each column; empty for an expression. */
   columnTypes: string[];
+  /** Those after a statement that ran on the writer, if it or an earlier one of its transaction had any. */
+  counters?: ConnectionCounters | undefined;
 }
 
 export interface ExecuteResponse {
@@ -338,7 +349,7 @@ export const NamedValue: MessageFns<NamedValue> = {
 };
 
 function createBaseSqlStatement(): SqlStatement {
-  return { sql: "", positional: [], named: [], exactNumbers: false };
+  return { sql: "", positional: [], named: [], exactNumbers: false, counters: undefined };
 }
 
 export const SqlStatement: MessageFns<SqlStatement> = {
@@ -354,6 +365,9 @@ export const SqlStatement: MessageFns<SqlStatement> = {
     }
     if (message.exactNumbers !== false) {
       writer.uint32(32).bool(message.exactNumbers);
+    }
+    if (message.counters !== undefined) {
+      ConnectionCounters.encode(message.counters, writer.uint32(42).fork()).join();
     }
     return writer;
   },
@@ -403,6 +417,14 @@ export const SqlStatement: MessageFns<SqlStatement> = {
             message.exactNumbers = reader.bool();
             continue;
           }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.counters = ConnectionCounters.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -427,6 +449,100 @@ export const SqlStatement: MessageFns<SqlStatement> = {
         : isSet(object.exact_numbers)
         ? globalThis.Boolean(object.exact_numbers)
         : false,
+      counters: isSet(object.counters) ? ConnectionCounters.fromJSON(object.counters) : undefined,
+    };
+  },
+};
+
+function createBaseConnectionCounters(): ConnectionCounters {
+  return { changes: 0n, totalChanges: 0n, lastInsertRowid: 0n };
+}
+
+export const ConnectionCounters: MessageFns<ConnectionCounters> = {
+  encode(message: ConnectionCounters, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.changes !== 0n) {
+      if (BigInt.asUintN(64, message.changes) !== message.changes) {
+        throw new globalThis.Error("value provided for field message.changes of type uint64 too large");
+      }
+      writer.uint32(8).uint64(message.changes);
+    }
+    if (message.totalChanges !== 0n) {
+      if (BigInt.asUintN(64, message.totalChanges) !== message.totalChanges) {
+        throw new globalThis.Error("value provided for field message.totalChanges of type uint64 too large");
+      }
+      writer.uint32(16).uint64(message.totalChanges);
+    }
+    if (message.lastInsertRowid !== 0n) {
+      if (BigInt.asIntN(64, message.lastInsertRowid) !== message.lastInsertRowid) {
+        throw new globalThis.Error("value provided for field message.lastInsertRowid of type sint64 too large");
+      }
+      writer.uint32(24).sint64(message.lastInsertRowid);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ConnectionCounters {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseConnectionCounters();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.changes = reader.uint64() as bigint;
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.totalChanges = reader.uint64() as bigint;
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.lastInsertRowid = reader.sint64() as bigint;
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): ConnectionCounters {
+    return {
+      changes: isSet(object.changes) ? BigInt(object.changes) : 0n,
+      totalChanges: isSet(object.totalChanges)
+        ? BigInt(object.totalChanges)
+        : isSet(object.total_changes)
+        ? BigInt(object.total_changes)
+        : 0n,
+      lastInsertRowid: isSet(object.lastInsertRowid)
+        ? BigInt(object.lastInsertRowid)
+        : isSet(object.last_insert_rowid)
+        ? BigInt(object.last_insert_rowid)
+        : 0n,
     };
   },
 };
@@ -804,7 +920,7 @@ export const Row: MessageFns<Row> = {
 };
 
 function createBaseSqlResult(): SqlResult {
-  return { columns: [], rows: [], changes: 0n, lastInsertRowid: 0n, columnTypes: [] };
+  return { columns: [], rows: [], changes: 0n, lastInsertRowid: 0n, columnTypes: [], counters: undefined };
 }
 
 export const SqlResult: MessageFns<SqlResult> = {
@@ -829,6 +945,9 @@ export const SqlResult: MessageFns<SqlResult> = {
     }
     for (const v of message.columnTypes) {
       writer.uint32(42).string(v!);
+    }
+    if (message.counters !== undefined) {
+      ConnectionCounters.encode(message.counters, writer.uint32(50).fork()).join();
     }
     return writer;
   },
@@ -886,6 +1005,14 @@ export const SqlResult: MessageFns<SqlResult> = {
             message.columnTypes.push(reader.string());
             continue;
           }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.counters = ConnectionCounters.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -913,6 +1040,7 @@ export const SqlResult: MessageFns<SqlResult> = {
         : globalThis.Array.isArray(object?.column_types)
         ? object.column_types.map((e: any) => globalThis.String(e))
         : [],
+      counters: isSet(object.counters) ? ConnectionCounters.fromJSON(object.counters) : undefined,
     };
   },
 };

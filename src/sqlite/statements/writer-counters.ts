@@ -1,0 +1,204 @@
+/**
+ * Gives each client its own `changes()`, `last_insert_rowid()` and `total_changes()` on the writer's connection, which all clients share.
+ *
+ * SQLite's own functions stay in use, because their values change while a statement and its triggers run. A statement that calls them
+ * finds the values of its client there. Others cost nothing: their effect on the counters follows from their result.
+ */
+import type { DatabaseSync, StatementSync } from 'node:sqlite';
+import type { PreparedFacts } from '../capture/capture-strategy.ts';
+import type { ChangeCapture } from '../capture/change-capture.ts';
+import type { SchemaSnapshot } from '../schema/table-catalogue.ts';
+import type { TableShape } from '../schema/table-shape.ts';
+import { dropsTable } from '../schema/table-successors.ts';
+import { foldCase, identifierOf, keywordsOf, type TextEdit, tokenize, withEdits } from '../sql/tokenizer.ts';
+import type { ConnectionCounters, StatementResult } from '../types.ts';
+import { setsChanges } from './connection-counters.ts';
+
+/** How a statement uses the counters. */
+export interface CounterUse {
+  readonly readsChanges: boolean;
+  readonly readsRowid: boolean;
+  readonly readsTotal: boolean;
+  /** `maybe`: DROP TABLE deletes the rows first if foreign keys need that. */
+  readonly setsChanges: boolean | 'maybe';
+  /** If it changes any rows. `maybe`: an upsert. */
+  readonly setsRowid: boolean | 'maybe';
+  /** The ordinary table that it inserts into, unless a trigger may do so, too. */
+  readonly insertedTable: TableShape | undefined;
+  /** Whether triggers, foreign keys or a virtual table may change further rows. */
+  readonly changesOthers: boolean;
+}
+
+const counterName = /changes|last_insert_rowid/i;
+
+/** The calls without arguments in a text, by the name of their function in lower case. */
+function callsIn(sql: string): TextEdit[] {
+  const tokens = counterName.test(sql) ? tokenize(sql) : [];
+  return tokens.flatMap((token, i) => {
+    const close = tokens[i + 1]?.text === '(' ? tokens[i + 2] : undefined;
+    return close?.text === ')'
+      ? [{ start: token.start, end: close.end, text: foldCase(identifierOf(sql, token)) }]
+      : [];
+  });
+}
+
+/** Converts the total of the connection to that of the client. SQLite's total cannot be set, and the audit needs it. */
+const totalFunction = '_quorate_total';
+
+/** Makes the calls of `total_changes()` in a statement count only the changes of its client. */
+export function withClientTotal(sql: string): string {
+  const calls = /total_changes/i.test(sql) ? callsIn(sql).filter(({ text }) => text === 'total_changes') : [];
+  return withEdits(
+    sql,
+    calls.map((call) => ({ ...call, text: `${totalFunction}(total_changes())` })),
+  );
+}
+
+export function counterUseOf(db: DatabaseSync, { tables }: SchemaSnapshot, facts: PreparedFacts): CounterUse {
+  const { sql, kind, effects } = facts;
+  const written = [...effects.writtenTables].flatMap((name) => tables.get(name) ?? []);
+  const temp = effects.writesTemp && kind === 'write' ? tempTables(db) : [];
+  // The authorizer does not report the functions of defaults and CHECK constraints.
+  const inTables = [...written, ...temp].flatMap((table) => callsIn(table.sql).map(({ text }) => text));
+  const calls = (name: string) => effects.functions.has(name) || inTables.includes(name);
+  const isRowChange = setsChanges(sql);
+  const target = isRowChange ? effects.insertTarget : undefined;
+  const table = target?.isTemp === false ? tables.get(target.name) : undefined;
+  const hasRowid =
+    target?.name.startsWith('sqlite_') ||
+    (table === undefined ? temp.some(({ name, wr }) => name === target?.name && !wr) : !table.keyedByPrimaryKey);
+  return {
+    readsChanges: calls('changes'),
+    readsRowid: calls('last_insert_rowid'),
+    readsTotal: effects.functions.has(totalFunction),
+    setsChanges: isRowChange || (kind === 'schema' && dropsTable(sql) && 'maybe'),
+    setsRowid: hasRowid && /update/i.test(sql) && keywordsOf(sql).has('UPDATE') ? 'maybe' : hasRowid,
+    insertedTable: table?.kind === 'ordinary' && !effects.writtenByTriggers.has(table.name) ? table : undefined,
+    changesOthers:
+      effects.firesTriggers ||
+      effects.writesTemp ||
+      written.length > 1 ||
+      written.some((own) => own.kind !== 'ordinary' || own.foreignKeys.some((key) => key.acts)),
+  };
+}
+
+/** The catalogue has only the tables of `main`. `wr`: WITHOUT ROWID. */
+function tempTables(db: DatabaseSync): readonly { name: string; sql: string; wr: number }[] {
+  const select = `SELECT name, sql, EXISTS (SELECT 1 FROM pragma_index_info(t.name, 'temp')) AS wr
+    FROM temp.sqlite_schema AS t WHERE type = 'table'`;
+  return db.prepare(select, { readBigInts: false }).all() as unknown as ReturnType<typeof tempTables>;
+}
+
+const counterTable = 'temp._quorate_counters';
+
+/** Replaces one row several times, which sets both the last rowid and the number of changes. */
+const setSql = `WITH RECURSIVE endless (x) AS (SELECT 1 UNION ALL SELECT 1 FROM endless)
+  REPLACE INTO ${counterTable} SELECT ? FROM endless LIMIT ?`;
+
+/** No table is expected to have this rowid, so a statement that leaves it in place has inserted no row. */
+const unusedRowid = -0x71c3_9a5e_04b7_d26fn;
+
+type NativeCounters = readonly [changes: bigint, totalChanges: bigint, lastInsertRowid: bigint];
+
+/** Runs statements with the counters of their client, and finds their effect on them. */
+export class WriterCounters {
+  readonly #capture: ChangeCapture;
+  readonly #read: StatementSync;
+  readonly #set: StatementSync;
+  readonly #clear: StatementSync;
+  readonly #changeNothing: StatementSync;
+  readonly #total = { offset: 0n };
+  /** What the last attempt has done. */
+  #hasSetChanges = false;
+  #hasSetRowid = false;
+  /** With the changes of triggers and foreign keys; undefined if there can be none. */
+  #totalChanges: number | undefined;
+
+  constructor(db: DatabaseSync, capture: ChangeCapture) {
+    this.#capture = capture;
+    const total = this.#total;
+    db.function(totalFunction, { useBigIntArguments: true }, (native) => (native as bigint) - total.offset);
+    db.exec(`CREATE TABLE ${counterTable} (id INTEGER PRIMARY KEY)`);
+    const exact = { readBigInts: true, returnArrays: true };
+    this.#read = db.prepare('SELECT changes(), total_changes(), last_insert_rowid()', exact);
+    this.#set = db.prepare(setSql);
+    this.#clear = db.prepare(`DELETE FROM ${counterTable}`);
+    this.#changeNothing = db.prepare(`DELETE FROM ${counterTable} WHERE false`);
+  }
+
+  /** SQLite's values now. */
+  get native(): NativeCounters {
+    return this.#read.get() as unknown as NativeCounters;
+  }
+
+  /**
+   * Runs a statement once. Call this right around it: savepoints, other triggers and attempts that were undone change SQLite's counters.
+   * @param run returns SQLite's values after the statement
+   */
+  attempt(use: CounterUse, client: ConnectionCounters, run: () => StatementResult): StatementResult {
+    const { setsRowid, insertedTable } = use;
+    // Capture triggers show whether an upsert has inserted a row, which is cheaper than setting the last rowid before.
+    const isSeen = setsRowid === 'maybe' && insertedTable !== undefined && this.#capture.watchInserts(insertedTable);
+    const before = this.#prepare(use, client, setsRowid === 'maybe' && !isSeen);
+    const result = run();
+    this.#noteChanges(use, before);
+    const changes = this.#hasSetChanges ? result.changes : 0;
+    const hasInserted = isSeen ? this.#capture.hasInserted : result.lastInsertRowid !== before?.[2];
+    this.#hasSetRowid = changes > 0 && (setsRowid === 'maybe' ? hasInserted : setsRowid);
+    const lastInsertRowid = this.#hasSetRowid ? result.lastInsertRowid : 0n;
+    const isSame = changes === result.changes && lastInsertRowid === result.lastInsertRowid;
+    return isSame ? result : { ...result, changes, lastInsertRowid };
+  }
+
+  #noteChanges({ setsChanges, changesOthers }: CounterUse, before: NativeCounters | undefined): void {
+    this.#hasSetChanges = setsChanges === true;
+    this.#totalChanges = undefined;
+    if (before !== undefined && (changesOthers || setsChanges === 'maybe')) {
+      const [changes, total] = this.native;
+      this.#totalChanges = Number(total - before[1]);
+      this.#hasSetChanges ||= setsChanges === 'maybe' && (total !== before[1] || changes !== before[0]);
+    }
+  }
+
+  /** The counters of a client after its statement, whose last attempt has given this result. */
+  after(client: ConnectionCounters, { changes, lastInsertRowid }: StatementResult): ConnectionCounters {
+    if (!this.#hasSetChanges) {
+      return client;
+    }
+    const total = this.#totalChanges === undefined ? changes : this.#totalChanges - this.#capture.spilledRows;
+    return {
+      changes,
+      totalChanges: client.totalChanges + total,
+      lastInsertRowid: this.#hasSetRowid ? lastInsertRowid : client.lastInsertRowid,
+    };
+  }
+
+  /**
+   * Sets what a statement reads, and what must show whether the statement sets it.
+   * @returns SQLite's values then; undefined if the statement does not need them
+   */
+  #prepare(use: CounterUse, client: ConnectionCounters, marksRowid: boolean): NativeCounters | undefined {
+    const markedChanges = use.setsChanges === 'maybe' ? 1 : undefined;
+    const changes = use.readsChanges ? client.changes : markedChanges;
+    const rowid = use.readsRowid ? client.lastInsertRowid : marksRowid ? unusedRowid : undefined;
+    if (changes === undefined && rowid === undefined && !use.readsTotal && !use.changesOthers) {
+      return undefined;
+    }
+    let native = this.native;
+    if (BigInt(changes ?? native[0]) !== native[0] || (rowid ?? native[2]) !== native[2]) {
+      this.#setNative(changes ?? 1, rowid ?? native[2]);
+      native = this.native;
+    }
+    this.#total.offset = native[1] - BigInt(client.totalChanges);
+    return native;
+  }
+
+  #setNative(changes: number, rowid: bigint): void {
+    this.#clear.run();
+    this.#set.run(rowid, BigInt(Math.max(changes, 1)));
+    if (changes === 0) {
+      this.#changeNothing.run();
+    }
+    this.#capture.restartAudit();
+  }
+}
