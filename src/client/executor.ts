@@ -68,7 +68,7 @@ export class Executor {
       });
     const decode =
       consistency === 'linearizable'
-        ? await withCaller(operations.onPrimary({ attempt, isRepeatable: true, timeoutMs }))
+        ? await withCaller(operations.onPrimary({ attempt, idempotency: 'no-effect', timeoutMs }))
         : await withCaller(operations.onAny(attempt, readPreference, timeoutMs));
     return decode<R>(rowOptions);
   }
@@ -114,16 +114,11 @@ export class Executor {
     const { key = this.#newKey(), acks, timeoutMs } = options;
     const written = this.#options.operations.onPrimary<Written>({
       timeoutMs,
-      isRepeatable: key !== undefined,
+      idempotency: key === undefined ? 'none' : options.key === undefined ? 'own-key' : 'caller-key',
       attempt: (link, limitMs) =>
         noting(session, link, () => onStream(link, limitMs, (stream) => send(stream, { key, acks }, limitMs))),
-      ...(key !== undefined && {
-        // The program may repeat the write with a key of its own, so that key must stay usable.
-        settle:
-          options.key === undefined
-            ? (link, limitMs) => noting(session, link, () => claim(key, link, limitMs))
-            : 'impossible',
-      }),
+      claimKey:
+        key === undefined ? undefined : (link, limitMs) => noting(session, link, () => claim(key, link, limitMs)),
     });
     const { results, receipt } = await withCaller(written);
     return { results: results.map((result) => decodeResult<R>(result, options)), ...committed(receipt) };
@@ -144,7 +139,7 @@ export class Executor {
     const { operations, limits } = this.#options;
     const tx = await operations.onPrimary({
       timeoutMs,
-      isRepeatable: true,
+      idempotency: 'no-effect',
       attempt: (link, limitMs) => RemoteTransaction.begin(link, { deferred, limitMs, limits, readBigInts }),
     });
     let value: T;
@@ -186,7 +181,7 @@ export class Executor {
     const { taken } = await this.#options.operations
       .onPrimary({
         timeoutMs,
-        isRepeatable: false,
+        idempotency: 'none',
         attempt: async (link, limitMs) => {
           requireSameDatabase(link, databaseId);
           return { taken: await lookUp(key, link, limitMs) };

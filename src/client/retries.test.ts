@@ -26,7 +26,7 @@ test('a read whose answers are lost is not reported as a write that may have bee
   const attempt = async () => {
     throw new AnswerLost(new QuorateError('UNAVAILABLE', 'the connection was closed'));
   };
-  const read = operations.onPrimary({ attempt, isRepeatable: true, timeoutMs: 100 });
+  const read = operations.onPrimary({ attempt, idempotency: 'no-effect', timeoutMs: 100 });
   await assert.rejects(read, { code: 'UNAVAILABLE' });
   assert.equal(operations.counts.doubts, 0);
 });
@@ -39,8 +39,8 @@ test('another member is not asked whether a write has taken effect', async () =>
       : new QuorateError('CONSTRAINT_VIOLATION', 'this name is taken');
   };
   // On Paris, the write has not taken effect, and never will.
-  const settle = async () => undefined;
-  const write = operations.onPrimary({ attempt, settle, isRepeatable: true, timeoutMs: 10_000 });
+  const claimKey = async () => undefined;
+  const write = operations.onPrimary({ attempt, claimKey, idempotency: 'own-key', timeoutMs: 10_000 });
   await assert.rejects(write, { code: 'COMMIT_IN_DOUBT' });
 });
 
@@ -50,6 +50,6 @@ test('a write with a key of the program stays in doubt when repeating it fails, 
   const attempt = async () => {
     throw errors.shift() ?? new QuorateError('CONSTRAINT_VIOLATION', 'this name is taken');
   };
-  const write = operations.onPrimary({ attempt, settle: 'impossible', isRepeatable: true, timeoutMs: 10_000 });
+  const write = operations.onPrimary({ attempt, idempotency: 'caller-key', timeoutMs: 10_000 });
   await assert.rejects(write, { code: 'COMMIT_IN_DOUBT', message: /this name is taken/ });
 });

@@ -1,4 +1,11 @@
-import { asQuorateError, errorCodes, QuorateError } from '../errors/interface.ts';
+import {
+  asQuorateError,
+  decideRetry,
+  errorCodes,
+  hasUnknownOutcome,
+  type Idempotency,
+  QuorateError,
+} from '../errors/interface.ts';
 import { type Backoff, createBackoff, type Runtime } from '../runtime/interface.ts';
 import type { Discovery } from './discovery.ts';
 import type { NodeLink } from './node-link.ts';
@@ -20,13 +27,12 @@ export type Attempt<T> = (link: NodeLink, timeoutMs: number) => Promise<T>;
 
 export interface PrimaryOperation<T> {
   readonly attempt: Attempt<T>;
-  /** Whether it can be sent repeatedly and still takes effect only once. */
-  readonly isRepeatable: boolean;
+  readonly idempotency: Idempotency;
   /**
-   * Called when the answer to one attempt was lost and a later attempt was rejected. Finds out whether the lost attempt took
-   * effect; if not, ensures that it never will and returns undefined. `impossible`: the outcome stays unknown then.
+   * For an operation with a key of this client, when the answer to one attempt was lost and a later attempt was rejected. Returns the result if
+   * the lost attempt took effect; if not, ensures that it never will and returns undefined.
    */
-  readonly settle?: Attempt<T | undefined> | 'impossible';
+  readonly claimKey?: Attempt<T | undefined> | undefined;
   readonly timeoutMs: number | undefined;
 }
 
@@ -109,7 +115,7 @@ export class Operations {
           try {
             return await attempt(link, this.#attemptMs(progress));
           } catch (error) {
-            this.#noteFailure(link, error, progress);
+            this.#noteFailure(link, error, progress, 'no-effect');
             this.#checkTime(progress);
           }
         }
@@ -143,64 +149,64 @@ export class Operations {
 
   async #tryOnPrimary<T>(
     link: NodeLink,
-    { attempt, settle, isRepeatable }: PrimaryOperation<T>,
+    { attempt, claimKey, idempotency }: PrimaryOperation<T>,
     progress: Progress,
   ): Promise<{ readonly value: T } | undefined> {
-    const settling = progress.refusal !== undefined && settle !== 'impossible' ? settle : undefined;
+    const claim = progress.refusal === undefined ? undefined : claimKey;
     try {
       const timeoutMs = this.#attemptMs(progress);
-      if (settling !== undefined) {
+      if (claim !== undefined) {
         requireSameDatabase(link, progress.doubtedDatabase);
       }
-      const value = await (settling ?? attempt)(link, timeoutMs);
+      const value = await (claim ?? attempt)(link, timeoutMs);
       if (value !== undefined) {
         return { value };
       }
     } catch (error) {
-      // Without `settle`, an operation that may be repeated changes nothing: a read, or the beginning of a transaction.
-      if (settle !== undefined || !isRepeatable) {
-        this.#noteDoubt(link, error, progress, isRepeatable && settling === undefined);
-      }
-      this.#noteFailure(link, error, progress);
-      if (progress.refusal !== undefined && settle === 'impossible') {
-        throw inDoubt(progress);
-      }
+      // A repeated claim would find the key of the first one, and take it for that of the write.
+      const isLostClaim = claim !== undefined && isUnclear(error);
+      this.#noteFailure(link, error, progress, isLostClaim ? 'none' : idempotency);
       return undefined;
     }
     throw progress.refusal;
   }
 
-  /** @throws QuorateError COMMIT_IN_DOUBT if it must not be sent again */
-  #noteDoubt(link: NodeLink, thrown: unknown, progress: Progress, isRepeatable: boolean): void {
-    if (!isUnclear(thrown)) {
-      return;
-    }
-    progress.doubtedDatabase ??= link.databaseId;
-    progress.doubt ??= reasonOf(thrown);
-    this.#doubts += 1;
-    if (!isRepeatable) {
-      throw inDoubt(progress);
-    }
-  }
-
-  /** @throws QuorateError if another attempt cannot help */
-  #noteFailure(link: NodeLink, thrown: unknown, progress: Progress): void {
+  /** @throws QuorateError if another attempt cannot help, or is not safe */
+  #noteFailure(link: NodeLink, thrown: unknown, progress: Progress, idempotency: Idempotency): void {
     const error = reasonOf(thrown);
+    const isAnswerLost = thrown instanceof AnswerLost;
     progress.last = error;
     this.#failedAttempts += 1;
-    if (thrown instanceof AnswerLost || error.code === 'UNAVAILABLE') {
+    if (isAnswerLost || error.code === 'UNAVAILABLE') {
       link.failed();
     }
-    if (isUnclear(thrown) || mayBeAccepted(error, link)) {
-      return;
+    if (idempotency !== 'no-effect' && isUnclear(thrown)) {
+      progress.doubtedDatabase ??= link.databaseId;
+      this.#doubts += 1;
     }
-    if (error.code === 'UNAUTHENTICATED' && this.#canAuthenticate(link, error, progress)) {
-      return;
-    }
-    if (progress.doubt === undefined) {
+    const isTransient =
+      isUnclear(thrown) ||
+      mayBeAccepted(error, link) ||
+      (error.code === 'UNAUTHENTICATED' && this.#canAuthenticate(link, error, progress));
+    // The time can also end between two attempts, so `#checkTime` reports that.
+    const { action, doubt } = decideRetry({
+      idempotency,
+      error,
+      isAnswerLost,
+      isTransient,
+      hasTime: true,
+      doubt: progress.doubt,
+    });
+    progress.doubt = doubt;
+    if (action === 'fail') {
       throw error;
     }
-    progress.refusal = error;
+    if (!isTransient) {
+      progress.refusal = error;
+    }
+    if (action === 'in-doubt') {
+      throw inDoubt(progress);
+    }
   }
 
   /** Whether another node accepts this client, or this one may after another login. */
@@ -307,7 +313,7 @@ export function requireSameDatabase({ url, databaseId }: NodeLink, doubted: stri
 
 /** Whether an operation may have taken effect although it failed. */
 export function isUnclear(thrown: unknown): boolean {
-  return thrown instanceof AnswerLost || errorCodes[asQuorateError(thrown).code].outcome === 'unknown';
+  return thrown instanceof AnswerLost || hasUnknownOutcome(asQuorateError(thrown));
 }
 
 /** Whether the operation was not started, and another node, or this one soon, may accept it. */

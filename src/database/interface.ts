@@ -41,6 +41,7 @@ export { ResolverFunction } from './merge/resolver-functions.ts';
 export type { LocalRecords, MergeContext, Merging, TakeOptions, TakeReport } from './merge/types.ts';
 export { checkAckSettings, defaultAckSettings, ruleOf } from './primary/acks.ts';
 export { DeferredTransaction } from './primary/deferred-transaction.ts';
+export { LockDeadline } from './primary/lock-deadline.ts';
 export { failureOf, lockTimedOut, positionReplaced, positionTimeout } from './primary/write-errors.ts';
 export type { ReadOptions, StopRead } from './readers/read-queue.ts';
 export type { ReadAnswer } from './readers/reader-messages.ts';

@@ -9,3 +9,10 @@ export {
   type SerializedError,
   withCaller,
 } from './quorate-error.ts';
+export {
+  decideRetry,
+  endsWithFailover,
+  type FailedAttempt,
+  hasUnknownOutcome,
+  type Idempotency,
+} from './retry-decision.ts';

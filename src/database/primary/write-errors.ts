@@ -69,9 +69,12 @@ export function notBegun(limitMs: number, isShort: boolean): QuorateError {
   });
 }
 
-/** A write was withdrawn, because it could not begin in time. Clients recognize SQLite's error number, and may repeat it. */
+/**
+ * A write was withdrawn, because it could not begin in time. Clients recognize SQLite's error number, and may repeat it.
+ * @param cause why it has not reached a primary; absent if it has waited for the lock there
+ */
 export function lockTimedOut(limitMs: number, cause?: unknown): QuorateError {
-  const reason = cause === undefined ? '' : `: ${asQuorateError(cause).message}`;
+  const reason = cause === undefined ? '' : `: no primary has accepted the write within ${limitMs} ms`;
   return new QuorateError('DATABASE_LOCKED', `database is locked${reason}`, {
     cause,
     hint: 'Nothing was written: another client has an open transaction, or the primary is not ready. Retry, or raise the option timeout.',

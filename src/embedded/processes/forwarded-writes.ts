@@ -1,5 +1,5 @@
 import type { Database } from '../../database/interface.ts';
-import { errorCodes, isQuorateError, type QuorateError } from '../../errors/interface.ts';
+import { endsWithFailover, isQuorateError, type QuorateError } from '../../errors/interface.ts';
 import { type Node, writerOf } from '../../node/interface.ts';
 import { SurvivingWriter } from './surviving-writer.ts';
 
@@ -25,14 +25,10 @@ export function forwardedWrites(node: Node, database: Database): SurvivingWriter
       await (lostMs === undefined ? undefined : timers.sleep(retryMs));
       return { writer: writerOf(node, database, false), hasEnded };
     };
-  });
+  }, node.runtime);
 }
 
-/** Whether a write may succeed on the next primary, which knows whether it was committed before. */
+/** A write that is known to be committed only waits for this replica, which another attempt does not speed up. */
 function isFailover(error: unknown): error is QuorateError {
-  if (!isQuorateError(error) || error.details?.['committed'] === true) {
-    return false;
-  }
-  const { retry } = errorCodes[error.code];
-  return ['UNAVAILABLE', 'COMMIT_IN_DOUBT'].includes(error.code) || retry === 'after a failover';
+  return isQuorateError(error) && error.details?.['committed'] !== true && endsWithFailover(error);
 }

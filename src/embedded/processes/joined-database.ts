@@ -8,11 +8,11 @@ import {
   type Writer,
 } from '../../database/interface.ts';
 import { isQuorateError } from '../../errors/interface.ts';
-import type { Timers } from '../../runtime/interface.ts';
+import type { Runtime } from '../../runtime/interface.ts';
 import type { Attachment, HostCalls } from '../host-messages.ts';
 import type { DatabaseEnd, OwnerSession } from './owner-session.ts';
 import type { PositionsNews } from './process-messages.ts';
-import { SurvivingWriter } from './surviving-writer.ts';
+import { type FindWriter, SurvivingWriter } from './surviving-writer.ts';
 
 interface Attached extends DatabaseEnd {
   readonly session: OwnerSession;
@@ -21,6 +21,8 @@ interface Attached extends DatabaseEnd {
   readonly isCalm: Promise<void>;
 }
 
+type Time = Pick<Runtime, 'clock' | 'timers'>;
+
 /** Head start of the transaction that was open when a process has ended, in milliseconds. Nobody else must write before it. */
 const headStartMs = 100;
 
@@ -28,7 +30,7 @@ const headStartMs = 100;
 export class JoinedDatabase {
   readonly #name: string;
   readonly #session: () => Promise<OwnerSession>;
-  readonly #timers: Timers;
+  readonly #runtime: Time;
   readonly #positions = new SharedPositions();
   readonly #channel = new MessageChannel();
   #attached: Promise<Attached> | undefined;
@@ -36,18 +38,18 @@ export class JoinedDatabase {
   #isClosed = false;
 
   /** @param session waits for a process that runs the node */
-  private constructor(name: string, session: () => Promise<OwnerSession>, timers: Timers) {
+  private constructor(name: string, session: () => Promise<OwnerSession>, runtime: Time) {
     this.#name = name;
     this.#session = session;
-    this.#timers = timers;
+    this.#runtime = runtime;
   }
 
   static async attach(
     { name, signals }: HostCalls['attach']['request'],
     session: () => Promise<OwnerSession>,
-    timers: Timers,
+    runtime: Time,
   ): Promise<Attachment> {
-    const database = new JoinedDatabase(name, session, timers);
+    const database = new JoinedDatabase(name, session, runtime);
     const { directory, limits } = await database.#present();
     database.#isNew = false;
     const port = database.#serve(signals);
@@ -56,11 +58,12 @@ export class JoinedDatabase {
 
   #serve(signals: SharedArrayBuffer | undefined): MessagePort {
     const { port1, port2 } = this.#channel;
-    const writer = new SurvivingWriter(() => async (continues) => {
+    const find: FindWriter = async (continues) => {
       const { session, writer: present, isCalm } = await this.#present();
       await (continues ? undefined : isCalm);
       return { writer: present, hasEnded: () => session.hasEnded };
-    });
+    };
+    const writer = new SurvivingWriter(() => find, this.#runtime);
     ServedWriter.serve(portChannel(port1, signals && notifier(signals)), () => writer);
     port1.on('close', () => void this.#close());
     return port2;
@@ -104,7 +107,12 @@ export class JoinedDatabase {
       onEnd: () => this.#channel.port1.close(),
     });
     const writer = attachWriter({ name, port: database.port, limits: database.limits });
-    return { ...database, session, writer, isCalm: this.#isNew ? Promise.resolve() : this.#timers.sleep(headStartMs) };
+    return {
+      ...database,
+      session,
+      writer,
+      isCalm: this.#isNew ? Promise.resolve() : this.#runtime.timers.sleep(headStartMs),
+    };
   }
 
   #note({ content, applied, turns, termStarts }: PositionsNews): void {

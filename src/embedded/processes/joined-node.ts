@@ -145,7 +145,7 @@ export class JoinedNode {
         return (await JoinedDatabase.attach(
           request as HostCalls['attach']['request'],
           session,
-          this.#options.runtime.timers,
+          this.#options.runtime,
         )) as HostCalls[K]['answer'];
       }
       // The clients of other processes come first.

@@ -1,14 +1,17 @@
 import { createHash, randomUUID } from 'node:crypto';
 import { serialize } from 'node:v8';
-import type {
-  BeginOptions,
-  InteractiveTransaction,
-  Position,
-  TransactOptions,
-  TransactResult,
-  Writer,
+import {
+  type BeginOptions,
+  type InteractiveTransaction,
+  LockDeadline,
+  lockTimedOut,
+  type Position,
+  type TransactOptions,
+  type TransactResult,
+  type Writer,
 } from '../../database/interface.ts';
-import { type ErrorCode, isQuorateError, QuorateError } from '../../errors/interface.ts';
+import { asQuorateError, decideRetry, type Idempotency, isQuorateError, QuorateError } from '../../errors/interface.ts';
+import { inTime, type Runtime } from '../../runtime/interface.ts';
 import { ownedKey, type Statement, type StatementResult } from '../../sqlite/interface.ts';
 
 /** The writer of a database in the process, or on the server, that is its primary now. */
@@ -27,14 +30,23 @@ export type FindWriter = (continues: boolean) => Promise<PresentWriter>;
 /** Owner of the keys that this file makes; never a user. */
 const application = '';
 
-/** Errors of the statement itself. A write that had taken effect before would not have run again. */
-const definite: ReadonlySet<ErrorCode> = new Set(['SQL_ERROR', 'CONSTRAINT_VIOLATION', 'UNSUPPORTED_STATEMENT']);
-
 /** Size of the statements of one transaction that can be repeated, in bytes. */
 const maxRepeatedBytes = 16 * 1024 * 1024;
 
 /** Always fails, but only after the primary has looked for the key. */
 const failing = 'SELECT abs(-9223372036854775808)';
+
+/** The only column of a transaction that claims a key. Its result is logged with the key, and tells a repeated claim from the write itself. */
+const claimColumn = 'quorate claimed key';
+
+/** One request, with all of its attempts. */
+interface Request<Options, Result> {
+  readonly idempotency: Idempotency;
+  readonly options: Options;
+  /** See `FindWriter`. */
+  readonly continues: boolean;
+  readonly attempt: (present: PresentWriter, options: Options) => Promise<Result>;
+}
 
 /**
  * Writes to a primary that may end at any time. Then its successor gets what was not answered. Each write has an idempotency key, so nothing
@@ -42,69 +54,85 @@ const failing = 'SELECT abs(-9223372036854775808)';
  */
 export class SurvivingWriter implements Writer {
   readonly #search: () => FindWriter;
+  readonly #runtime: Pick<Runtime, 'clock' | 'timers'>;
 
   /** @param search called for each request */
-  constructor(search: () => FindWriter) {
+  constructor(search: () => FindWriter, runtime: Pick<Runtime, 'clock' | 'timers'>) {
     this.#search = search;
+    this.#runtime = runtime;
   }
 
   async transact(statements: readonly Statement[], options: TransactOptions = {}): Promise<TransactResult> {
-    const result = await this.#transact(statements, {
-      ...options,
-      key: options.key ?? newKey(),
-      keepsResults: options.key === undefined || options.keepsResults,
+    const hasOwnKey = options.key === undefined;
+    const result = await this.#retried({
+      idempotency: hasOwnKey ? 'own-key' : 'caller-key',
+      options: { ...options, key: options.key ?? newKey(), keepsResults: hasOwnKey || options.keepsResults },
+      continues: false,
+      attempt: ({ writer }, keyed) => writer.transact(statements, keyed),
     });
-    if (options.key === undefined && result.results.length < statements.length) {
+    if (hasOwnKey && result.results.length < statements.length) {
       throw withoutResult(result.position);
     }
     return result;
   }
 
-  async #transact(
-    statements: readonly Statement[],
-    options: TransactOptions,
-    continues = false,
-  ): Promise<TransactResult> {
-    const find = this.#search();
-    let doubt: unknown;
-    for (;;) {
-      let present: PresentWriter | undefined;
-      try {
-        present = await find(continues);
-        return await present.writer.transact(statements, options);
-      } catch (error) {
-        if (present?.hasEnded(error) !== true) {
-          throw isDefinite(error) ? error : (doubt ?? error);
-        }
-        doubt ??= isQuorateError(error) && error.code === 'COMMIT_IN_DOUBT' ? error : undefined;
-      }
-    }
-  }
-
-  async begin(options?: BeginOptions): Promise<InteractiveTransaction> {
-    const begin = (continues: boolean) => this.#begin(options, continues);
+  async begin(options: BeginOptions = {}): Promise<InteractiveTransaction> {
+    const begin = (continues: boolean) =>
+      this.#retried({
+        idempotency: 'no-effect',
+        options,
+        continues,
+        attempt: async (present, limited) => ({ present, transaction: await present.writer.begin(limited) }),
+      });
     const transaction = new SurvivingTransaction(begin, (key) => this.#find(key));
     return await transaction.begin();
   }
 
-  async #begin(options: BeginOptions | undefined, continues: boolean): Promise<PresentTransaction> {
+  async #retried<Options extends TransactOptions, Result>(request: Request<Options, Result>): Promise<Result> {
+    const { idempotency, options, continues, attempt } = request;
     const find = this.#search();
+    const deadline = new LockDeadline(this.#runtime.clock, options.lockTimeoutMs);
+    let doubt: QuorateError | undefined;
     for (;;) {
-      const present = await find(continues);
+      let present: PresentWriter | undefined;
       try {
-        return { present, transaction: await present.writer.begin(options) };
-      } catch (error) {
-        if (!present.hasEnded(error)) {
-          throw error;
+        present = await this.#beforeDeadline(find(continues), deadline);
+        return await attempt(present, deadline.limit(options));
+      } catch (thrown) {
+        const isTransient = present?.hasEnded(thrown) === true;
+        const failed = { idempotency, error: asQuorateError(thrown), isTransient, hasTime: deadline.leftMs > 0, doubt };
+        const decision = decideRetry(failed);
+        doubt = decision.doubt;
+        switch (decision.action) {
+          case 'fail':
+            throw deadline.explain(failed);
+          case 'in-doubt':
+            throw doubt;
+          case 'claim-key':
+            if (await claimKey(present, deadline.limit(options), decision.doubt)) {
+              throw failed.error;
+            }
         }
       }
     }
+  }
+
+  /** A write that waits for a primary has not begun, so it is withdrawn like one that waits for the lock. */
+  #beforeDeadline(found: Promise<PresentWriter>, { leftMs }: LockDeadline): Promise<PresentWriter> {
+    const late = () => lockTimedOut(leftMs, new QuorateError('UNAVAILABLE', 'its primary is changing'));
+    return Number.isFinite(leftMs) ? inTime(this.#runtime.timers, leftMs, found, late) : found;
   }
 
   /** The position of the transaction with this key, if it was committed. */
   async #find(key: string): Promise<Position | undefined> {
     try {
-      return (await this.#transact([{ sql: failing }], { key }, true)).position;
+      const { position } = await this.#retried({
+        idempotency: 'no-effect',
+        options: { key },
+        continues: true,
+        attempt: ({ writer }, options) => writer.transact([{ sql: failing }], options),
+      });
+      return position;
     } catch (error) {
       if (isQuorateError(error) && error.code === 'SQL_ERROR') {
         return undefined;
@@ -112,6 +140,23 @@ export class SurvivingWriter implements Writer {
       throw error;
     }
   }
+}
+
+/**
+ * Makes sure that no earlier attempt with this key can commit any more. Returns false if one has committed; repeating it gets its result.
+ * @throws the doubt, if it remains
+ */
+async function claimKey(
+  present: PresentWriter | undefined,
+  options: TransactOptions,
+  doubt: QuorateError,
+): Promise<boolean> {
+  const claim = present?.writer.transact([{ sql: `SELECT 1 AS "${claimColumn}"` }], options);
+  const [result] = (await claim?.catch(() => undefined))?.results ?? [];
+  if (result === undefined) {
+    throw doubt;
+  }
+  return result.columns[0] === claimColumn;
 }
 
 interface PresentTransaction {
@@ -246,12 +291,9 @@ function newKey(): string {
   return ownedKey(randomUUID(), application) as string;
 }
 
-function hashOf(result: StatementResult): string {
+/** The time that a statement took is no part of its result. */
+function hashOf({ elapsedMs: _, ...result }: StatementResult): string {
   return createHash('sha256').update(serialize(result)).digest('base64');
-}
-
-function isDefinite(error: unknown): boolean {
-  return isQuorateError(error) && definite.has(error.code);
 }
 
 function withoutResult({ txId, term }: Position): QuorateError {

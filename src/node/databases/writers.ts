@@ -1,14 +1,23 @@
 import type { Membership } from '../../cluster/interface.ts';
-import type {
-  BeginOptions,
-  Database,
-  InteractiveTransaction,
-  Position,
-  TransactOptions,
-  TransactResult,
-  Writer,
+import {
+  type BeginOptions,
+  type Database,
+  type InteractiveTransaction,
+  LockDeadline,
+  type Position,
+  type TransactOptions,
+  type TransactResult,
+  type Writer,
 } from '../../database/interface.ts';
-import { errorCodes, isQuorateError, QuorateError } from '../../errors/interface.ts';
+import {
+  asQuorateError,
+  decideRetry,
+  endsWithFailover,
+  errorCodes,
+  type Idempotency,
+  isQuorateError,
+  QuorateError,
+} from '../../errors/interface.ts';
 import { createBackoff, type Runtime } from '../../runtime/interface.ts';
 import type { Statement } from '../../sqlite/interface.ts';
 import { resolveUpstream } from '../following/follow-settings.ts';
@@ -195,33 +204,39 @@ export class GroupWriter implements Writer {
     this.#options = options;
   }
 
-  transact(statements: readonly Statement[], options?: TransactOptions): Promise<TransactResult> {
-    return this.#retried((writer) => writer.transact(statements, options), options?.key !== undefined);
+  transact(statements: readonly Statement[], options: TransactOptions = {}): Promise<TransactResult> {
+    const idempotency = options.key === undefined ? 'none' : 'caller-key';
+    return this.#retried(idempotency, options, (writer, limited) => writer.transact(statements, limited));
   }
 
-  begin(options?: BeginOptions): Promise<InteractiveTransaction> {
-    return this.#retried((writer) => writer.begin(options));
+  begin(options: BeginOptions = {}): Promise<InteractiveTransaction> {
+    return this.#retried('no-effect', options, (writer, limited) => writer.begin(limited));
   }
 
-  /**
-   * @param isKeyed the action has an idempotency key, so it can be repeated even if its outcome is unknown
-   * @throws QuorateError COMMIT_IN_DOUBT if any attempt may have taken effect, whatever became of later ones
-   */
-  async #retried<T>(action: (writer: Writer) => Promise<T>, isKeyed = false): Promise<T> {
+  /** @throws QuorateError COMMIT_IN_DOUBT if any attempt may have taken effect, whatever became of later ones */
+  async #retried<Options extends BeginOptions | TransactOptions, Result>(
+    idempotency: Idempotency,
+    options: Options,
+    action: (writer: Writer, options: Options) => Promise<Result>,
+  ): Promise<Result> {
     const { clock } = this.#options.runtime;
-    const untilMs = clock.monotonicMs() + this.#options.waitMs;
+    const deadline = new LockDeadline(clock, options.lockTimeoutMs);
+    const untilMs = clock.monotonicMs() + Math.min(this.#options.waitMs, deadline.leftMs);
     let pause: (() => Promise<void>) | undefined;
     let doubt: QuorateError | undefined;
     for (;;) {
       try {
         // The primary may change while the write waits for its turn.
-        const start = () => action(this.#writer());
+        const start = () => action(this.#writer(), deadline.limit(options));
         return await (this.#options.pacer?.run(start) ?? start());
-      } catch (error) {
-        doubt ??= isInDoubt(error) ? error : undefined;
-        const mayRepeat = isInDoubt(error) ? isKeyed : isForNextPrimary(error);
-        if (!mayRepeat || clock.monotonicMs() > untilMs) {
-          throw doubt ?? error;
+      } catch (thrown) {
+        const error = asQuorateError(thrown);
+        const hasTime = clock.monotonicMs() <= untilMs;
+        const failed = { idempotency, error, isTransient: isForNextPrimary(error), hasTime, doubt };
+        const decision = decideRetry(failed);
+        doubt = decision.doubt;
+        if (decision.action !== 'repeat') {
+          throw doubt ?? deadline.explain(failed);
         }
       }
       pause ??= this.#pauses(untilMs);
@@ -277,18 +292,8 @@ export class GroupWriter implements Writer {
   }
 }
 
-function isInDoubt(error: unknown): error is QuorateError {
-  return isQuorateError(error) && error.code === 'COMMIT_IN_DOUBT';
-}
-
-/**
- * Whether the write was not started because the primary has changed, is changing or cannot be reached. A failover does not help a
- * member of a multi-primary database whose hub is unreachable.
- */
-function isForNextPrimary(error: unknown): boolean {
-  if (!isQuorateError(error) || error.details?.['hub'] !== undefined) {
-    return false;
-  }
-  const { retry } = errorCodes[error.code];
-  return retry === 'after a failover' || retry === 'on the primary' || error.code === 'UNAVAILABLE';
+/** A member knows the next primary itself, so a node that has just become a replica is only a reason to wait. */
+function isForNextPrimary(error: QuorateError): boolean {
+  const isNoLongerPrimary = errorCodes[error.code].retry === 'on the primary' && error.details?.['hub'] === undefined;
+  return isNoLongerPrimary || endsWithFailover(error);
 }
