@@ -151,7 +151,13 @@ export interface TransactResult {
   readonly position: Position;
 }
 
-export type BeginOptions = TransactionPragmas & Pick<TransactOptions, 'user' | 'lockTimeoutMs'>;
+export interface BeginOptions extends TransactionPragmas, Pick<TransactOptions, 'user' | 'lockTimeoutMs'> {
+  /**
+   * Whether it stays open when its commit fails on a deferred foreign key. A primary of an earlier version ignores this, so only the error
+   * tells whether it has: see `leavesTransactionOpen`. Default false.
+   */
+  readonly staysOpen?: boolean | undefined;
+}
 
 /** An open BEGIN … COMMIT. */
 export interface ClientTransaction {

@@ -3,7 +3,13 @@ import type { BeginOptions, InteractiveTransaction, Position, TransactOptions } 
 import { QuorateError, type SerializedError } from '../errors/interface.ts';
 import type { TransactionRequest, TransactionResponse } from '../proto/interface.ts';
 import { errorFromGrpc } from '../replication/interface.ts';
-import { type Statement, type StatementDescription, type StatementResult, splitKey } from '../sqlite/interface.ts';
+import {
+  leavesTransactionOpen,
+  type Statement,
+  type StatementDescription,
+  type StatementResult,
+  splitKey,
+} from '../sqlite/interface.ts';
 import type { NodeClient } from './node-client.ts';
 import { fromWireStatementResult, toWirePragmas, toWireStatement } from './value-codec.ts';
 import { commitInDoubt } from './write-errors.ts';
@@ -54,10 +60,10 @@ export class RemoteTransaction implements InteractiveTransaction, Disposable {
   static async begin(
     connection: TransactionConnection,
     database: string,
-    { deferred = false, user, lockTimeoutMs, ...pragmas }: RemoteBeginOptions = {},
+    { deferred = false, user, lockTimeoutMs, staysOpen, ...pragmas }: RemoteBeginOptions = {},
   ): Promise<RemoteTransaction> {
     const transaction = new RemoteTransaction(connection, user);
-    const begin = { database, deferred, lockTimeoutMs, ...toWirePragmas(pragmas) };
+    const begin = { database, deferred, lockTimeoutMs, staysOpen, ...toWirePragmas(pragmas) };
     try {
       transaction.position = positionOf(await transaction.#ask({ request: { $case: 'begin', value: begin } }));
       await (begin.legacyAlterTable ? transaction.#requireLegacyAlterTable() : undefined);
@@ -107,12 +113,18 @@ export class RemoteTransaction implements InteractiveTransaction, Disposable {
     return answer.$case === 'result' ? fromWireStatementResult(answer.value) : unexpected(answer);
   }
 
-  /** Sends the last request of the transaction. */
+  /** Sends a request that ends the transaction, unless its error says otherwise. */
   async #askLast(request: NonNullable<TransactionRequest['request']>, toLost?: ToLost): Promise<Answer> {
+    let isOpen = false;
     try {
       return await this.#ask({ request }, toLost);
+    } catch (error) {
+      isOpen = leavesTransactionOpen(error);
+      throw error;
     } finally {
-      this.#call.end();
+      if (!isOpen) {
+        this.#call.end();
+      }
     }
   }
 

@@ -189,7 +189,7 @@ export {
   type TransactionCommand,
 } from './sql/statement-text.ts';
 export { firstKeyword, quoteIdentifier } from './sql/tokenizer.ts';
-export { newerSqliteHint } from './sqlite-errors.ts';
+export { leavesTransactionOpen, newerSqliteHint, withOpenTransaction } from './sqlite-errors.ts';
 export {
   counterFunctions,
   countersAfter,

@@ -387,6 +387,15 @@ export class PrimaryConnection extends WritingConnection {
     }
   }
 
+  /**
+   * Checks this before `endClient`, and leaves the client transaction as it is, so that its client can repair the rows.
+   * @throws QuorateError CONSTRAINT_VIOLATION
+   */
+  checkDeferredForeignKeys(): void {
+    const client = this.#openClient();
+    translated(() => this.#guarded(() => this.#checkDeferredForeignKeys(client)));
+  }
+
   /** Checks deferred foreign keys if the transaction may have violated any. */
   #checkDeferredForeignKeys({ schema, changesSchema, usesTemp }: ClientTransaction): void {
     const isDeferred = this.#preparer.authorizer.appliedPragmas.has('defer_foreign_keys');

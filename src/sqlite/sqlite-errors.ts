@@ -67,6 +67,16 @@ export function violatedForeignKey(hint?: string): QuorateError {
   });
 }
 
+/** The error of a COMMIT after which its transaction is still open, as in SQLite when a deferred foreign key is violated. */
+export function withOpenTransaction({ code, message, hint, details }: QuorateError): QuorateError {
+  return new QuorateError(code, message, { hint, details: { ...details, transactionOpen: true } });
+}
+
+/** Whether a failed COMMIT has left its transaction open. Its client must then commit again or roll back. */
+export function leavesTransactionOpen(error: unknown): boolean {
+  return isQuorateError(error) && error.details?.['transactionOpen'] === true;
+}
+
 function isSqliteError(error: unknown): error is SqliteError {
   return error instanceof Error && typeof (error as Partial<SqliteError>).errcode === 'number';
 }

@@ -4,6 +4,7 @@ import type { Clock, Runtime, Timer } from '../../runtime/interface.ts';
 import {
   ConnectionSettings,
   classify,
+  leavesTransactionOpen,
   type PragmaCall,
   parseSavepoint,
   quoteIdentifier,
@@ -90,7 +91,12 @@ export class DeferredTransaction implements ClientTransaction {
     return this.#inTurn(async () => {
       this.#requireOpen();
       this.#end();
-      return await this.#writer?.commit(key);
+      try {
+        return await this.#writer?.commit(key);
+      } catch (error) {
+        this.#ended = leavesTransactionOpen(error) ? undefined : this.#ended;
+        throw error;
+      }
     });
   }
 

@@ -1,14 +1,16 @@
 import type { DatabaseLimits } from '../../config/interface.ts';
 import { asQuorateError, QuorateError } from '../../errors/interface.ts';
 import type { Clock, Timer, Timers } from '../../runtime/interface.ts';
-import type {
-  KeyedTransaction,
-  PrimaryConnection,
-  Statement,
-  StatementDescription,
-  StatementResult,
-  TransactionPragmas,
+import {
+  type KeyedTransaction,
+  leavesTransactionOpen,
+  type PrimaryConnection,
+  type Statement,
+  type StatementDescription,
+  type StatementResult,
+  withOpenTransaction,
 } from '../../sqlite/interface.ts';
+import type { BeginOptions } from '../types.ts';
 import type { PendingTransaction } from './pending-transaction.ts';
 import type { PrimaryPipeline } from './primary-pipeline.ts';
 import { transactionTimeout } from './write-errors.ts';
@@ -16,7 +18,7 @@ import { transactionTimeout } from './write-errors.ts';
 interface InteractiveSessionOptions {
   readonly id: number;
   readonly connection: PrimaryConnection;
-  readonly pragmas: TransactionPragmas | undefined;
+  readonly begin: BeginOptions | undefined;
   readonly pipeline: PrimaryPipeline;
   readonly timers: Timers;
   readonly clock: Clock;
@@ -38,8 +40,8 @@ export class InteractiveSession {
   constructor(options: InteractiveSessionOptions) {
     this.id = options.id;
     this.#options = options;
-    options.connection.begin(options.pragmas);
-    options.connection.beginClient(options.pragmas, true);
+    options.connection.begin(options.begin);
+    options.connection.beginClient(options.begin, true);
     const { transactionTotalTimeoutMs: totalMs, transactionIdleTimeoutMs: idleMs } = options.limits;
     this.#totalTimer = options.timers.after(totalMs, () => this.abort(transactionTimeout('total', totalMs)));
     this.#usedAtMs = options.clock.monotonicMs();
@@ -89,14 +91,32 @@ export class InteractiveSession {
   commit(reply: Pick<PendingTransaction, 'succeed' | 'fail' | 'acks' | 'key' | 'trace'>): void {
     const { connection, pipeline } = this.#options;
     try {
-      const captured = connection.endClient(this.#keyed(reply.key));
+      const keyed = this.#keyed(reply.key);
+      this.#checkForRepair();
+      const captured = connection.endClient(keyed);
       pipeline.checkReplicas(captured, reply.acks);
       pipeline.commitAlone(captured, reply);
       this.#finish(undefined);
     } catch (error) {
       const failure = asQuorateError(error);
-      this.abort(failure);
+      if (!leavesTransactionOpen(failure)) {
+        this.abort(failure);
+      }
       reply.fail(failure);
+    }
+  }
+
+  /** @throws QuorateError CONSTRAINT_VIOLATION for a deferred foreign key, if the client may repair that and commit again */
+  #checkForRepair(): void {
+    const { begin, connection, clock } = this.#options;
+    try {
+      if (begin?.staysOpen === true) {
+        connection.checkDeferredForeignKeys();
+      }
+    } catch (thrown) {
+      const error = asQuorateError(thrown);
+      this.#usedAtMs = clock.monotonicMs();
+      throw error.code === 'CONSTRAINT_VIOLATION' && connection.inTransaction ? withOpenTransaction(error) : error;
     }
   }
 

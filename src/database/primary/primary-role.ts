@@ -172,7 +172,7 @@ export class PrimaryRole implements WriterRole {
         return this.#withLockTimeout(call, request[2]?.lockTimeoutMs, (timed, lockDeadlineMs) => {
           const sinceMs = this.#services.runtime.clock.monotonicMs();
           const user = request[3] ?? '';
-          this.#enqueue({ kind: 'begin', call: timed, pragmas: request[2], user, sinceMs, lockDeadlineMs });
+          this.#enqueue({ kind: 'begin', call: timed, options: request[2], user, sinceMs, lockDeadlineMs });
         });
       case 'run':
         return call.succeed(compactResult(this.run(request[2], request[3], request[4], call.functions)));
@@ -323,14 +323,14 @@ export class PrimaryRole implements WriterRole {
     this.#pipeline.runGroup(() => group.shift());
   }
 
-  #begin(connection: PrimaryConnection, { call, pragmas }: Extract<Queued, { kind: 'begin' }>): void {
+  #begin(connection: PrimaryConnection, { call, options }: Extract<Queued, { kind: 'begin' }>): void {
     // Clients may still use the numbers of ended transactions, also after a change of the role or the thread.
     this.#lastTransaction = Math.max(this.#lastTransaction + 1, this.#services.positions.get('turns'));
     const id = this.#lastTransaction;
     this.#session = new InteractiveSession({
       id,
       connection,
-      pragmas,
+      begin: options,
       pipeline: this.#pipeline,
       timers: this.#services.runtime.timers,
       clock: this.#services.runtime.clock,

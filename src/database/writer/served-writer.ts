@@ -1,5 +1,6 @@
 import { asQuorateError, QuorateError } from '../../errors/interface.ts';
-import type { InteractiveTransaction, Writer } from '../types.ts';
+import { leavesTransactionOpen } from '../../sqlite/interface.ts';
+import type { InteractiveTransaction, Position, Writer } from '../types.ts';
 import {
   type BegunValue,
   type ClientRequest,
@@ -59,8 +60,7 @@ export class ServedWriter {
       case 'describe':
         return await this.#find(request[2]).describe(request[3]);
       case 'commit': {
-        const transaction = this.#take(request[2]);
-        const { term, txId } = await transaction.commit(request[3]?.key);
+        const { term, txId } = await this.#commit(request[2], request[3]?.key);
         return [term, txId, [], 0] satisfies TransactValue;
       }
       case 'rollback':
@@ -78,6 +78,22 @@ export class ServedWriter {
     this.#lastTransaction += 1;
     this.#transactions.set(this.#lastTransaction, transaction);
     return [this.#lastTransaction, transaction.position];
+  }
+
+  /** A transaction that stays open is rolled back if its client has left meanwhile. */
+  async #commit(number: number, key: string | undefined): Promise<Position> {
+    const transaction = this.#take(number);
+    try {
+      return await transaction.commit(key);
+    } catch (error) {
+      if (leavesTransactionOpen(error)) {
+        this.#transactions.set(number, transaction);
+      }
+      if (this.#isClosed) {
+        this.#rollBackAll();
+      }
+      throw error;
+    }
   }
 
   #find(number: number): InteractiveTransaction {

@@ -1,8 +1,8 @@
 import type { QuorateError } from '../../errors/interface.ts';
-import type { TransactionPragmas } from '../../sqlite/interface.ts';
 import type { AckMonitor } from '../primary/ack-monitor.ts';
 import { type AckRule, lowerOf } from '../primary/acks.ts';
 import type { PendingTransaction } from '../primary/pending-transaction.ts';
+import type { BeginOptions } from '../types.ts';
 import type { ImportSpec } from './writer-messages.ts';
 import type { Call } from './writer-role.ts';
 
@@ -17,7 +17,7 @@ export type Queued = {
   | {
       readonly kind: 'begin';
       readonly call: Call;
-      readonly pragmas: TransactionPragmas | undefined;
+      readonly options: BeginOptions | undefined;
       readonly user: string;
       /** See `PendingTransaction`. */
       readonly lockDeadlineMs: number | undefined;

@@ -139,7 +139,7 @@ function begin(
   pragmas: TransactionPragmas | undefined,
   lockTimeoutMs: number,
 ): WriteTransaction {
-  const { transaction: number, position } = writer.begin({ ...pragmas, lockTimeoutMs });
+  const { transaction: number, position } = writer.begin({ ...pragmas, lockTimeoutMs, staysOpen: true });
   return { writer, number, position };
 }
 

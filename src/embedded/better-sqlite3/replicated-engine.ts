@@ -2,6 +2,7 @@ import type { Position } from '../../database/interface.ts';
 import { assertInvariant, QuorateError } from '../../errors/interface.ts';
 import { nodeFileSystem, ScratchFolder } from '../../runtime/interface.ts';
 import {
+  leavesTransactionOpen,
   type ProgramFunction,
   placeDatabaseFile,
   pragmaOf,
@@ -204,10 +205,16 @@ export class ReplicatedEngine implements Engine, StatementOwner {
     }
     this.#transaction = undefined;
     this.#release(transaction);
-    if (transaction.writing !== undefined) {
-      transaction.writing.writer.commit(transaction.writing.number);
-      this.#options.afterWrite();
+    if (transaction.writing === undefined) {
+      return;
     }
+    try {
+      transaction.writing.writer.commit(transaction.writing.number);
+    } catch (error) {
+      this.#transaction = leavesTransactionOpen(error) ? transaction : undefined;
+      throw error;
+    }
+    this.#options.afterWrite();
   }
 
   #rollBack(): void {

@@ -2,7 +2,12 @@ import type { DatabaseLimits } from '../../config/interface.ts';
 import type { ReadSnapshot, StopRead } from '../../database/interface.ts';
 import { asQuorateError, errorCodes, QuorateError } from '../../errors/interface.ts';
 import type { Clock } from '../../runtime/interface.ts';
-import { type Statement, type StatementResult, sqlWithoutValues } from '../../sqlite/interface.ts';
+import {
+  leavesTransactionOpen,
+  type Statement,
+  type StatementResult,
+  sqlWithoutValues,
+} from '../../sqlite/interface.ts';
 import { addressText } from '../connections.ts';
 import { type Ending, type RunningSql, type SqlSource, stoppedOnRequest } from './running-sql.ts';
 
@@ -137,9 +142,16 @@ export class TrackedTransaction {
     }
   }
 
-  /** Call this before a commit, which nothing can end. */
-  beginCommit(): void {
+  /** Runs a commit, which nothing can end. */
+  async commit<Result>(action: () => Promise<Result>): Promise<Result> {
     this.#isCommitting = true;
+    try {
+      return await action();
+    } catch (error) {
+      this.#isCommitting = !leavesTransactionOpen(error);
+      this.#answeredMs = this.#options.clock.monotonicMs();
+      throw error;
+    }
   }
 
   /** Rolls it back; its client is told so at its next request. */

@@ -14,6 +14,7 @@ import { QuorateError } from '../../errors/interface.ts';
 import { hasContact } from '../../replication/interface.ts';
 import {
   ForeignKeysWatch,
+  leavesTransactionOpen,
   ownedKey,
   type Statement,
   type StatementDescription,
@@ -327,8 +328,7 @@ export class DatabaseAccess {
       },
       async commit(key) {
         tracked.requireOpen();
-        tracked.beginCommit();
-        const outcome = await watched.commit(key);
+        const outcome = await tracked.commit(() => watched.commit(key));
         counts.writes += tracked.hasWrittenHere ? 1 : 0;
         return outcome;
       },
@@ -344,7 +344,8 @@ export class DatabaseAccess {
   ): Watched<Outcome> {
     const check = () => this.identity.require(this.name, action);
     const end = () => void transaction.rollback().catch(() => {});
-    const unwatch = this.#endpoint.node.security.streams.add({ check, end });
+    const watch = () => this.#endpoint.node.security.streams.add({ check, end });
+    let unwatch = watch();
     return {
       async run(statement, options) {
         check();
@@ -357,7 +358,18 @@ export class DatabaseAccess {
       async commit(key) {
         check();
         unwatch();
-        return await transaction.commit(key).finally(release);
+        try {
+          const outcome = await transaction.commit(key);
+          release();
+          return outcome;
+        } catch (error) {
+          if (leavesTransactionOpen(error)) {
+            unwatch = watch();
+          } else {
+            release();
+          }
+          throw error;
+        }
       },
       async rollback() {
         unwatch();

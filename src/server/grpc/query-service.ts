@@ -127,12 +127,18 @@ class TransactionStream {
   }
 
   /** @returns the position before the transaction, if known */
-  async #begin({ database, deferred, lockTimeoutMs, ...wire }: TransactionBegin): Promise<Position | undefined> {
+  async #begin({
+    database,
+    deferred,
+    lockTimeoutMs,
+    staysOpen,
+    ...wire
+  }: TransactionBegin): Promise<Position | undefined> {
     if (this.#transaction !== undefined) {
       throw new QuorateError('PROTOCOL_ERROR', 'a stream can have only one transaction');
     }
     const access = new DatabaseAccess(this.#context.sql, database, this.#channel.identity, this.#channel.client);
-    const options = { ...fromWirePragmas(wire), lockTimeoutMs };
+    const options = { ...fromWirePragmas(wire), lockTimeoutMs, staysOpen };
     if (deferred) {
       this.#transaction = access.defer(options);
       return undefined;

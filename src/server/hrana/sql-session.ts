@@ -6,6 +6,7 @@ import {
   countersAfter,
   countersAfterFailure,
   initialCounters,
+  leavesTransactionOpen,
   type PragmaCall,
   type Statement,
   type StatementDescription,
@@ -63,6 +64,8 @@ export class SqlSession {
   #state: State = autocommit;
   readonly #settings: ConnectionSettings;
   #counters = initialCounters;
+  /** Whether its client has sent the field `quorate`. Such a client gives up a transaction whose commit has failed. */
+  #isPooled = false;
 
   constructor(access: DatabaseAccess) {
     this.#access = access;
@@ -101,6 +104,7 @@ export class SqlSession {
   async execute(ready: ReadyStatement, extension?: WireExtension): Promise<Execution> {
     const { command, setting } = ready.text;
     this.#checkExtension(extension, command);
+    this.#isPooled ||= extension !== undefined;
     if (command !== undefined) {
       return await this.#runCommand(command, ready, extension?.key);
     }
@@ -271,7 +275,7 @@ export class SqlSession {
 
   /** Starts a transaction that takes the write lock at its first write. */
   #defer(readonly: boolean, savepoints?: readonly string[]): void {
-    const transaction = this.#access.defer({ ...this.#takePragmas(), readonly }, this.signal);
+    const transaction = this.#access.defer({ ...this.#takePragmas(), readonly, staysOpen: true }, this.signal);
     this.#state = { kind: 'open', transaction, savepoints };
   }
 
@@ -284,7 +288,7 @@ export class SqlSession {
 
   /** Starts a transaction with the write lock; rolls it back if the session was closed meanwhile. */
   async #open(): Promise<void> {
-    const transaction = await this.#access.begin(this.#takePragmas(), this.signal);
+    const transaction = await this.#access.begin({ ...this.#takePragmas(), staysOpen: true }, this.signal);
     if (this.signal.aborted) {
       await rollBackQuietly(transaction);
       throw new QuorateError('CANCELLED', 'the stream was closed');
@@ -303,7 +307,8 @@ export class SqlSession {
       return { result: emptyResult, ...committed(position, key) };
     } catch (thrown) {
       const error = asQuorateError(thrown);
-      throw await this.#lose(state.transaction, error, afterCommit(error));
+      const staysOpen = leavesTransactionOpen(error) && !this.#isPooled;
+      throw staysOpen ? error : await this.#lose(state.transaction, error, afterCommit(error));
     }
   }
 

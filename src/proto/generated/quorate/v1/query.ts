@@ -150,7 +150,14 @@ export interface TransactionBegin {
   legacyAlterTable: boolean;
   deferForeignKeys: boolean;
   /** As in ExecuteRequest. */
-  lockTimeoutMs?: number | undefined;
+  lockTimeoutMs?:
+    | number
+    | undefined;
+  /**
+   * Keep the transaction open if its commit fails on a deferred foreign key. The error then has the detail `transactionOpen`. Earlier
+   * versions ignore this, and roll back.
+   */
+  staysOpen?: boolean | undefined;
 }
 
 export interface TransactionResponse {
@@ -1286,6 +1293,7 @@ function createBaseTransactionBegin(): TransactionBegin {
     legacyAlterTable: false,
     deferForeignKeys: false,
     lockTimeoutMs: undefined,
+    staysOpen: undefined,
   };
 }
 
@@ -1308,6 +1316,9 @@ export const TransactionBegin: MessageFns<TransactionBegin> = {
     }
     if (message.lockTimeoutMs !== undefined) {
       writer.uint32(48).uint32(message.lockTimeoutMs);
+    }
+    if (message.staysOpen !== undefined) {
+      writer.uint32(56).bool(message.staysOpen);
     }
     return writer;
   },
@@ -1373,6 +1384,14 @@ export const TransactionBegin: MessageFns<TransactionBegin> = {
             message.lockTimeoutMs = reader.uint32();
             continue;
           }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.staysOpen = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1408,6 +1427,11 @@ export const TransactionBegin: MessageFns<TransactionBegin> = {
         ? globalThis.Number(object.lockTimeoutMs)
         : isSet(object.lock_timeout_ms)
         ? globalThis.Number(object.lock_timeout_ms)
+        : undefined,
+      staysOpen: isSet(object.staysOpen)
+        ? globalThis.Boolean(object.staysOpen)
+        : isSet(object.stays_open)
+        ? globalThis.Boolean(object.stays_open)
         : undefined,
     };
   },
