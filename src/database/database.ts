@@ -68,7 +68,11 @@ export class Database implements AsyncDisposable {
   readonly gauges: DatabaseGauges;
   /** Inbound streams that run on the writer's thread. */
   readonly feeds = new Feeds(() => this.#client);
-  readonly merging = new DatabaseMerging(this, () => this.#client);
+  readonly merging = new DatabaseMerging(
+    this,
+    () => this.#client,
+    () => this.#context.runtime.clock.monotonicMs(),
+  );
   readonly #files: DatabaseFiles;
   /** Undefined before it has opened the database, and after it has closed it. */
   #writer: StartedWriter | undefined;

@@ -106,7 +106,7 @@ export const grpcCorpus: Readonly<Record<string, readonly object[]>> = {
         value: {
           ...{ database, databaseId: Buffer.alloc(16, 3), mergedTxId: 0n, mergedTerm: 0n, scope: '{}' },
           ...{ seen: [{ fromTxId: 1n, txId: 1n, term: 1n }], sentAtMs: 1n },
-          ...{ mergedFingerprint: 0n, minClockOffsetMs: -1n },
+          ...{ mergedFingerprint: 0n, minClockOffsetMs: -1n, isDiverged: true },
         },
       },
     },

@@ -64,7 +64,7 @@ async function startBoth(t: TestContext, join: readonly string[]) {
 async function assertRefused(member: ServerProcess, pending: number): Promise<void> {
   const { multi } = await member.until(
     'shop',
-    (status) => status.multi?.state === 'refused' && status.multi.pendingTransactions >= pending,
+    (status) => status.multi?.state === 'refused' && status.multi.pendingTransactions === pending,
   );
   assert.equal(multi?.lastError?.code, 'DIVERGED');
   assert.match(multi?.lastError?.message ?? '', /another copy of this member/);
@@ -85,6 +85,8 @@ test('a member that was put back from a copy keeps its new writes, and the remed
   link.heal();
   await assertRefused(restored, 3);
   assert.deepEqual([await names(hub), await names(restored)], ['A,first', 'B1,B2,B3,first']);
+  await hub.until('shop', ({ multi }) => multi?.lastError?.code === 'DIVERGED');
+  assert.match((await run(hub, 'status', 'shop')).stdout, /a copy of the member berlin/);
   const { exitCode, stdout } = await run(restored, 'status', 'shop');
   assert.equal(exitCode, 14);
   assert.match(stdout, /put back from an older copy.*quorate database export/s);
@@ -146,6 +148,7 @@ for (const [kind, join] of [
     );
     const [winner, loser, kept] = merged === 'A,first' ? [one, other, 'B,first'] : [other, one, 'A,first'];
     await assertRefused(loser, 1);
+    await hub.until('shop', ({ multi }) => multi?.lastError?.code === 'DIVERGED');
     assert.equal(await names(loser), kept);
     await command(loser, 'multi', 'leave', 'shop', '--force');
     await add(winner, 'later');

@@ -45,6 +45,19 @@ function ruleFailure(database: string, { table, column, rule }: BrokenRule): Dat
   };
 }
 
+/** Time after its last report for which a diverged copy of a member is shown, in milliseconds. It reports every two seconds. */
+const divergedShownMs = 30_000;
+
+function divergenceFailure(members: readonly string[]): DatabaseFailure {
+  const who = members.length === 1 ? 'member' : 'members';
+  return {
+    code: 'DIVERGED',
+    message: `the hub does not get the writes of a copy of the ${who} ${members.join(', ')}: it was put back from an older copy, or runs twice`,
+    hint: 'That copy keeps its writes. To bring them to the hub, see "Replace a copy of a member" in docs/multi-primary.md.',
+    atMs: 0,
+  };
+}
+
 /** The node's side of merging; the writer thread does the work (`MergeWork`). */
 export class DatabaseMerging implements Merging {
   readonly #database: MergedDatabase;
@@ -53,8 +66,12 @@ export class DatabaseMerging implements Merging {
   /** Numbers of the opened hubs. */
   readonly #openings = new WeakMap<FollowedHub, number>();
   #lastOpening = 0;
+  readonly #monotonicMs: () => number;
+  /** When each member has last reported a diverged copy. */
+  readonly #diverged = new Map<string, number>();
 
-  constructor(database: MergedDatabase, client: () => WriterClient) {
+  constructor(database: MergedDatabase, client: () => WriterClient, monotonicMs: () => number) {
+    this.#monotonicMs = monotonicMs;
     this.#database = database;
     this.#client = client;
   }
@@ -67,7 +84,17 @@ export class DatabaseMerging implements Merging {
   }
 
   get failure(): DatabaseFailure | undefined {
-    return this.#failure ?? this.#ruleFailure();
+    for (const [member, atMs] of this.#diverged) {
+      if (this.#monotonicMs() - atMs > divergedShownMs) {
+        this.#diverged.delete(member);
+      }
+    }
+    const diverged = [...this.#diverged.keys()].sort();
+    return diverged.length > 0 ? divergenceFailure(diverged) : (this.#failure ?? this.#ruleFailure());
+  }
+
+  noteDiverged(member: string): void {
+    this.#diverged.set(member, this.#monotonicMs());
   }
 
   /** Most changes are none of rules or the schema, but reading both takes less time than a status. */

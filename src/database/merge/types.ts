@@ -16,8 +16,13 @@ import type { DatabaseFailure } from '../types.ts';
 export interface Merging {
   /** Part of this database in multi-primary replication, as its content says; undefined if it has none. */
   part(): MultiPart | undefined;
-  /** On the hub: the last failure of a function that decides conflicts, or a rule that has no effect since a change of the schema. */
+  /**
+   * On the hub: a member with a diverged copy, the last failure of a function that decides conflicts, or a rule that has no effect since a
+   * change of the schema.
+   */
   readonly failure: DatabaseFailure | undefined;
+  /** On the hub: a copy of this member has reported that it has diverged. It is a failure for as long as the copy repeats that. */
+  noteDiverged(member: string): void;
   /**
    * On the hub: merges complete records of a member's log. Resolves with the last one when all are committed. Duplicates are skipped.
    * @param databaseId id of the member's own database, 16 bytes

@@ -76,7 +76,7 @@ export class HubConnection implements Disposable {
   }
 
   async #call({ client, database }: Connection, pushed: Pushed, signal: AbortSignal): Promise<MergedTransaction> {
-    const { databaseId, merged, records, seen = [] } = pushed;
+    const { databaseId, merged, records, seen = [], isDiverged } = pushed;
     const sentAtMs = Math.floor(this.#clock.nowMs());
     const start = {
       database,
@@ -88,6 +88,7 @@ export class HubConnection implements Disposable {
       seen: [...seen],
       sentAtMs,
       minClockOffsetMs: this.#minOffsetMs(sentAtMs),
+      isDiverged,
     };
     const response = await client.multi.push(start, records, signal);
     this.#answer = { sentAtMs: response.sentAtMs, receivedAtMs: this.#clock.monotonicMs() };

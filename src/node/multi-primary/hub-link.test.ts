@@ -25,6 +25,7 @@ class Member {
   readonly log: ('local' | 'taken')[] = [];
   readonly #listeners = new Set<() => void>();
   taken = { hub: none, merged: none, rows: 0, pendingRows: 0 };
+  takeError: QuorateError | undefined;
   /** The first record of the hub's log that is kept for this. */
   neededFrom: number | undefined;
   /** Whether the hub is that of a publication. */
@@ -51,7 +52,7 @@ class Member {
       },
     },
     merging: {
-      take: () => Promise.resolve(this.taken),
+      take: () => (this.takeError === undefined ? Promise.resolve(this.taken) : Promise.reject(this.takeError)),
       taken: () => Promise.resolve({ merged: this.taken.hub, own: this.taken.merged }),
       requireOwn: async (merged: MergedTransaction) => {
         const own = this.log[merged.txId - 1] && recordAt(merged.txId);
@@ -203,6 +204,18 @@ for (const count of [1, 2, 3]) {
     assert.deepEqual(hub.merged, [1, 2]);
   });
 }
+
+test('transactions that the hub had merged before those of another copy are not pending', async (t) => {
+  const { member, hub, link, until } = linked(t);
+  hub.isDown = true;
+  member.write('local', 'local', 'local');
+  await until(() => link.status().pendingTransactions === 3);
+  const details = { otherCopy: true, sharedTxId: 2, sharedTerm: 1 };
+  member.takeError = new QuorateError('DIVERGED', 'another copy', { details });
+  member.hubChanged();
+  await until(() => link.status().state === 'refused' && link.status().pendingTransactions === 1);
+  assert.equal(link.status().pendingSinceMs, 1_003);
+});
 
 test('a hub that has lost merged transactions in a failover gets them again', async (t) => {
   const { member, hub, until } = linked(t);

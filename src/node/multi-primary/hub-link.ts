@@ -76,6 +76,8 @@ export class HubLink implements AsyncDisposable {
   #mustAsk = true;
   /** Set once the hub has shown a transaction of another copy of this member. From then on, nothing is exchanged. */
   #otherCopy: QuorateError | undefined;
+  /** After that: whether `#read` is the last transaction that both copies have, and whether the pending ones were counted from there. */
+  #fork: 'unknown' | 'found' | 'counted' = 'unknown';
   /** The number of rejoins of the hub's replica when its rows were last taken. */
   #rejoins: number;
   readonly #pending: PendingCount;
@@ -90,7 +92,12 @@ export class HubLink implements AsyncDisposable {
     this.#pushing = new WokenTask({ runtime, pauseMs, ...limits, run: (signal) => this.#push(signal) });
     this.#taking = new WokenTask({ runtime, pauseMs, ...limits, run: () => this.#takeUnlessCopy() });
     this.#unsubscribe = database.source.subscribe(() => this.#pushing.wake(), false);
-    this.#checking = new WokenTask({ runtime, pauseMs: checkIntervalMs, ...limits, run: () => this.#check() });
+    this.#checking = new WokenTask({
+      runtime,
+      pauseMs: checkIntervalMs,
+      ...limits,
+      run: (signal) => this.#check(signal),
+    });
     this.#checking.wake();
     this.#taking.wake();
     this.#pushing.wake();
@@ -132,16 +139,24 @@ export class HubLink implements AsyncDisposable {
     return found.opened;
   }
 
-  async #check(): Promise<void> {
+  async #check(signal: AbortSignal): Promise<void> {
     for (const task of [this.#checking, this.#taking, this.#pushing]) {
       task.wake();
     }
     await this.#options.nodes.check();
     await this.#options.sharing.check();
+    if (this.#otherCopy !== undefined) {
+      // The hub cannot notice a copy that sends nothing, and forgets it without these reports.
+      await this.#send(this.#requireHub(), { records: new Uint8Array(), isDiverged: true }, signal);
+    }
   }
 
   async #push(signal: AbortSignal): Promise<void> {
     if (this.#otherCopy !== undefined) {
+      if (this.#fork === 'found') {
+        this.#fork = 'counted';
+        this.#pending.clear();
+      }
       return await this.#pending.update(this.#read);
     }
     const { error } = this.#taking;
@@ -192,7 +207,11 @@ export class HubLink implements AsyncDisposable {
     this.#mustAsk = false;
   }
 
-  #send(hub: Database, pushed: Pick<Pushed, 'records' | 'seen'>, signal: AbortSignal): Promise<MergedTransaction> {
+  #send(
+    hub: Database,
+    pushed: Pick<Pushed, 'records' | 'seen' | 'isDiverged'>,
+    signal: AbortSignal,
+  ): Promise<MergedTransaction> {
     const { database, connection } = this.#options;
     const { databaseId = new Uint8Array() } = database;
     return connection.push(hub, { ...pushed, databaseId, merged: this.#merged }, signal);
@@ -217,21 +236,31 @@ export class HubLink implements AsyncDisposable {
   }
 
   async #takeUnlessCopy(): Promise<void> {
-    if (this.#otherCopy !== undefined) {
+    if (this.#fork !== 'unknown') {
       return;
     }
     const hub = this.#requireHub();
     try {
-      await this.#take(hub);
+      // If the hub has answered with a transaction of another copy, its replica shows later where both have parted.
+      if (this.#otherCopy === undefined || (await this.#showsOtherCopy(hub))) {
+        await this.#take(hub);
+      }
     } catch (error) {
       if (!isOtherCopy(error)) {
         throw error;
       }
       const { own } = await this.#options.database.merging.taken(hub.databaseId ?? new Uint8Array());
-      this.#read = laterPosition(this.#read, own);
+      const { sharedTxId = own.txId, sharedTerm = own.term } = error.details ?? {};
+      this.#read = laterPosition(this.#read, { txId: Number(sharedTxId), term: Number(sharedTerm) });
       this.#otherCopy = error;
-      this.#pushing.wake();
+      this.#fork = 'found';
+      this.#pushing.retry();
     }
+  }
+
+  async #showsOtherCopy(hub: Database): Promise<boolean> {
+    const { merging, databaseId = new Uint8Array() } = this.#options.database;
+    return await merging.requireOwn(await hub.merging.merged(databaseId)).then(() => false, isOtherCopy);
   }
 
   async #take(hub: Database): Promise<void> {

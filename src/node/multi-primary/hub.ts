@@ -46,10 +46,10 @@ export async function mergePushed(
 }
 
 async function mergeHere(hub: Database, start: PushStart, records: Uint8Array, clock: Clock): Promise<PushResponse> {
-  const { databaseId, scope, seen, sentAtMs, minClockOffsetMs: minMs } = start;
+  const { databaseId, scope, seen, sentAtMs, isDiverged, minClockOffsetMs: minMs } = start;
   const merged = { txId: start.mergedTxId, term: start.mergedTerm, fingerprint: start.mergedFingerprint };
   const clockOffsetMs = sentAtMs === 0 ? 0 : certainOffsetMs({ minMs, maxMs: clock.nowMs() - sentAtMs });
-  const pushed = { databaseId, merged, records, scope: scope || undefined, seen, clockOffsetMs };
+  const pushed = { databaseId, merged, records, scope: scope || undefined, seen, clockOffsetMs, isDiverged };
   const { txId, term, fingerprint } = await mergeInto(hub, pushed);
   return { mergedTxId: txId, mergedTerm: term, mergedFingerprint: fingerprint, sentAtMs: Math.floor(clock.nowMs()) };
 }

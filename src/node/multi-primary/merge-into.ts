@@ -10,6 +10,8 @@ export interface Pushed extends Omit<MergeContext, 'after'> {
   readonly merged: Position & { readonly fingerprint?: number | undefined };
   /** Complete records; none to ask only for the position. */
   readonly records: Uint8Array;
+  /** The sender is a copy of the member that has diverged, and tells the hub so. */
+  readonly isDiverged?: boolean | undefined;
 }
 
 /**
@@ -18,10 +20,14 @@ export interface Pushed extends Omit<MergeContext, 'after'> {
  * @throws QuorateError PERMISSION_DENIED if the member was removed; WRONG_ROLE if the database is no hub …
  */
 export async function mergeInto(
-  { merging }: Pick<Database, 'merging'>,
-  { databaseId, merged: expected, records, ...context }: Pushed,
+  { merging, writer }: Pick<Database, 'merging' | 'writer'>,
+  { databaseId, merged: expected, records, isDiverged, ...context }: Pushed,
 ): Promise<MergedTransaction> {
   const merged = await merging.merged(databaseId);
+  const diverged = isDiverged ? await memberName({ databaseId, writer }) : undefined;
+  if (diverged !== undefined) {
+    merging.noteDiverged(diverged);
+  }
   if (records.length === 0) {
     return merged;
   }
@@ -38,4 +44,15 @@ export async function mergeInto(
   }
   requireSameRecords(merged, decodeRecords(records));
   return laterPosition(merged, await merging.merge(databaseId, records, context));
+}
+
+/** The name of a member in the content of a hub or of a member; undefined if the hub has removed it. */
+export async function memberName({
+  databaseId = new Uint8Array(),
+  writer,
+}: Pick<Database, 'databaseId' | 'writer'>): Promise<string | undefined> {
+  const sql = 'SELECT name FROM quorate_members WHERE database_id = ?';
+  const { results } = await writer.transact([{ sql, parameters: [databaseId] }]);
+  const name = results[0]?.rows[0]?.[0];
+  return name === undefined ? undefined : String(name);
 }

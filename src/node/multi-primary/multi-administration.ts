@@ -23,6 +23,7 @@ import { HubConnection } from './hub-connection.ts';
 import { hubNodesFile } from './hub-nodes.ts';
 import { endSharing } from './hub-sharing.ts';
 import { checkNewMember, type NewMember, registerMember, unregisterMember } from './membership-table.ts';
+import { memberName } from './merge-into.ts';
 import { PendingCount } from './pending-count.ts';
 
 /** How long a new member may wait for its own registration to arrive in the replica of the hub, in milliseconds. */
@@ -324,14 +325,6 @@ async function requireMerged(node: Node, database: Database, hubName: string): P
     }
     await runtime.timers.sleep(askIntervalMs);
   }
-}
-
-/** Undefined if the hub has removed this member. */
-async function memberName({ databaseId = new Uint8Array(), writer }: Database): Promise<string | undefined> {
-  const sql = 'SELECT name FROM quorate_members WHERE database_id = ?';
-  const { results } = await writer.transact([{ sql, parameters: [databaseId] }]);
-  const name = results[0]?.rows[0]?.[0];
-  return name === undefined ? undefined : String(name);
 }
 
 /** Asks the hub what it has merged, and counts the transactions after that. */

@@ -39,6 +39,22 @@ for (const count of [0, 1, 2, 5]) {
   });
 }
 
+test('a member that was put back learns which of its transactions the hub has, although it had not taken them back', () => {
+  using trio = new Trio(schema);
+  const { hub, berlin } = trio;
+  add(trio, 'shared');
+  const copy = berlin.copy();
+  add(trio, 'A1');
+  add(trio, 'A2');
+  trio.exchange();
+  putBack(berlin, copy);
+  add(trio, 'B');
+  assert.throws(
+    () => berlin.take(hub),
+    (error) => isOtherCopy(error) && error.details?.['sharedTxId'] === copy.lastTxId,
+  );
+});
+
 test('a member continues after it was put back from a copy that has all merged transactions', () => {
   using trio = new Trio(schema);
   add(trio, 'A');

@@ -4,8 +4,8 @@
  */
 import { QuorateError } from '../../errors/interface.ts';
 import { laterPosition, type Position } from '../../position/interface.ts';
-import { type RecordHistory, recordAt } from '../operations/row-changes.ts';
-import type { MergedTransaction } from './merge-positions.ts';
+import { type RecordHistory, recordAt, type SourceRecord } from '../operations/row-changes.ts';
+import { type MergedTransaction, mergeOf } from './merge-positions.ts';
 
 type HashedPosition = Position & { readonly hash?: Uint8Array | undefined };
 
@@ -44,6 +44,34 @@ export function requireInLog(merged: MergedTransaction, history: RecordHistory):
   // Reading the last record is only needed if the merged one is missing.
   const tip = own?.term === merged.term ? own : recordAt(history, history.lastTxId);
   requireOwnTransaction(merged, tip ?? merged, own);
+}
+
+/**
+ * Adds to the error of `requireInLog` the last transaction that both copies have, as `sharedTxId` and `sharedTerm`: the later ones of this
+ * copy are pending. The error stays as it is if the hub's log does not show that.
+ * @param hubRecords reads those whose rows this copy has not taken
+ */
+export function withLastShared(
+  error: QuorateError,
+  { databaseId, history }: { readonly databaseId: Uint8Array; readonly history: RecordHistory },
+  hubRecords: () => Iterable<SourceRecord>,
+): QuorateError {
+  let last: Position | undefined;
+  try {
+    for (const { operations } of hubRecords()) {
+      const { before, after } = mergeOf(operations, databaseId) ?? {};
+      if (before !== undefined && after !== undefined) {
+        last = before.merged;
+        requireInLog({ ...after.merged, fingerprint: after.own.term }, history);
+      }
+    }
+  } catch (thrown) {
+    if (isOtherCopy(thrown) && last !== undefined) {
+      const details = { ...error.details, sharedTxId: last.txId, sharedTerm: last.term };
+      return new QuorateError(error.code, error.message, { hint: error.hint, details });
+    }
+  }
+  return error;
 }
 
 /**

@@ -14,7 +14,7 @@ import { quoteIdentifier } from '../sql/tokenizer.ts';
 import { CapturedRows, type MergeConnection } from './captured-rows.ts';
 import { HubChanges, PendingRows } from './hub-changes.ts';
 import { HubFile, type HubReplica, type HubSnapshot } from './hub-file.ts';
-import { isSameTransaction, requireInLog } from './member-history.ts';
+import { isOtherCopy, isSameTransaction, requireInLog, withLastShared } from './member-history.ts';
 import {
   isSamePosition,
   lastMerged,
@@ -131,6 +131,7 @@ export class RowTaker implements Disposable {
   #take(hub: HubReplica, snapshot: HubSnapshot, rest: TakeRest | undefined): TakenRows {
     const before = this.#positions.find(positionId(hub));
     const termStarts = this.#state.termStarts();
+    this.#requireOwnHistory(hub, snapshot, before);
     const mergedTxId = this.#mergedTxId(before, snapshot, termStarts);
     const mergedAtEnd = { txId: mergedTxId, term: termAt(mergedTxId, termStarts) };
     const { isShort, lacksLog } = this.#checkLog(before, snapshot);
@@ -220,21 +221,30 @@ export class RowTaker implements Disposable {
     }
   }
 
+  /** @throws QuorateError DIVERGED if the hub has merged transactions of another copy of this member */
+  #requireOwnHistory(hub: HubReplica, snapshot: HubSnapshot, before: MergePosition | undefined): void {
+    const merged = snapshot.published === undefined ? snapshot.merged(this.#databaseId) : this.#checked;
+    try {
+      if (!isSameTransaction(merged, this.#checked)) {
+        requireInLog(merged, this.#history);
+        this.#checked = merged;
+      }
+    } catch (error) {
+      const member = { databaseId: this.#databaseId, history: this.#history };
+      const untaken = () => hub.records((before?.merged.txId ?? 0) + 1, snapshot.position);
+      throw isOtherCopy(error) ? withLastShared(error, member, untaken) : error;
+    }
+  }
+
   /**
    * Up to here, the hub has all changes of clients. If it has a new term, it may have lost some, and an older copy does not show that. A
    * publication has none.
-   * @throws QuorateError DIVERGED if the hub has merged transactions of another copy of this member
    */
   #mergedTxId(before: MergePosition | undefined, snapshot: HubSnapshot, termStarts: readonly TermStart[]): number {
     if (snapshot.published !== undefined) {
       return this.#history.lastTxId;
     }
-    const merged = snapshot.merged(this.#databaseId);
-    if (!isSameTransaction(merged, this.#checked)) {
-      requireInLog(merged, this.#history);
-      this.#checked = merged;
-    }
-    const mergedTxId = lastMerged(merged, this.#history, termStarts);
+    const mergedTxId = lastMerged(this.#checked, this.#history, termStarts);
     const { txId, term } = snapshot.position;
     const isLater = before !== undefined && before.merged.term === term && before.merged.txId <= txId;
     return isLater ? Math.max(mergedTxId, before.own.txId) : mergedTxId;

@@ -72,7 +72,11 @@ export interface PushStart {
     | number
     | undefined;
   /** The clock of the hub is at least this much ahead of the member's, in milliseconds, as an earlier response has shown. */
-  minClockOffsetMs?: number | undefined;
+  minClockOffsetMs?:
+    | number
+    | undefined;
+  /** The sender is a copy of the member that has diverged. It repeats this without records, and the hub shows it in its status. */
+  isDiverged?: boolean | undefined;
 }
 
 /** The last transaction of the hub whose rows a member had taken before some of its own. */
@@ -404,6 +408,7 @@ function createBasePushStart(): PushStart {
     sentAtMs: 0,
     mergedFingerprint: undefined,
     minClockOffsetMs: undefined,
+    isDiverged: undefined,
   };
 }
 
@@ -435,6 +440,9 @@ export const PushStart: MessageFns<PushStart> = {
     }
     if (message.minClockOffsetMs !== undefined) {
       writer.uint32(72).sint64(message.minClockOffsetMs);
+    }
+    if (message.isDiverged !== undefined) {
+      writer.uint32(80).bool(message.isDiverged);
     }
     return writer;
   },
@@ -524,6 +532,14 @@ export const PushStart: MessageFns<PushStart> = {
             message.minClockOffsetMs = longToNumber(reader.sint64());
             continue;
           }
+          case 10: {
+            if (tag !== 80) {
+              break;
+            }
+
+            message.isDiverged = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -570,6 +586,11 @@ export const PushStart: MessageFns<PushStart> = {
         ? globalThis.Number(object.minClockOffsetMs)
         : isSet(object.min_clock_offset_ms)
         ? globalThis.Number(object.min_clock_offset_ms)
+        : undefined,
+      isDiverged: isSet(object.isDiverged)
+        ? globalThis.Boolean(object.isDiverged)
+        : isSet(object.is_diverged)
+        ? globalThis.Boolean(object.is_diverged)
         : undefined,
     };
   },
