@@ -8,7 +8,9 @@ import {
   keysOf,
   listOperations,
   mergePayload,
+  type RowChange,
   RowChangeReader,
+  recordAt,
   rowChanges,
   rowId,
   type SourceRecord,
@@ -17,7 +19,7 @@ import {
 import { tableSuccessors } from '../schema/table-successors.ts';
 import { foldCase } from '../sql/tokenizer.ts';
 import type { HubReplica, HubSnapshot } from './hub-file.ts';
-import { decodeMerge, type MergeOperation } from './merge-positions.ts';
+import { decodeMerge, type MergeOperation, mergeOf } from './merge-positions.ts';
 import { identityOf, keyedShape } from './row-identity.ts';
 import { alterationsIn, remadeIn } from './schema-taker.ts';
 import type { SourceSchemas, TranslatedTable } from './source-schemas.ts';
@@ -110,7 +112,7 @@ export class HubChanges {
   #add({ operations, schemaHash }: SourceRecord): void {
     const { snapshot, isSameSchema } = this.#source;
     this.#size += operations.length;
-    const own = this.#ownTransactions(operations);
+    const own = mergeOf(operations, this.#source.databaseId);
     if (own !== undefined && this.#isSame(own)) {
       return;
     }
@@ -159,19 +161,6 @@ export class HubChanges {
       this.altered.add(txId);
     }
     return isShown && alteredFrom === 0;
-  }
-
-  /** What a record of the hub has merged of this database. */
-  #ownTransactions(operations: Uint8Array): MergeOperation | undefined {
-    const { databaseId } = this.#source;
-    // A record of a publication can have several.
-    for (const { kind, payload } of mergePayload(operations) === undefined ? [] : listOperations(operations)) {
-      const isMerge = kind === operationKinds.merge;
-      if (isMerge && Buffer.compare(payload.subarray(0, databaseId.length), databaseId) === 0) {
-        return decodeMerge(new ByteReader(payload));
-      }
-    }
-    return undefined;
   }
 }
 
@@ -297,8 +286,7 @@ export class PendingRows {
     this.#last = { txId, timeMs, timeCounter };
     if (mergePayload(operations) !== undefined) {
       // The hub's rows were taken.
-      this.#restoredTxId = this.#isRestoring ? txId : this.#restoredTxId;
-      return;
+      return this.#isRestoring ? this.#restoreTaken(record) : undefined;
     }
     for (const { table, change } of rowChanges(operations, this.#reader)) {
       for (const key of keysOf(change)) {
@@ -311,16 +299,26 @@ export class PendingRows {
         this.#displaced.delete(id);
       }
       if (change.kind !== rowItems.insert) {
-        this.#addRemovedKey(this.#schemas.find(table, record), txId);
+        this.#addRemovedKey(this.#schemas.find(table, record), change, txId);
       }
     }
   }
 
+  /** Taking rows changes a pending one only by displacing it. It must go on following the hub, because its own content is gone. */
+  #restoreTaken({ txId, operations }: SourceRecord): void {
+    this.#restoredTxId = txId;
+    for (const { table, change } of this.#rows.size === 0 ? [] : rowChanges(operations, this.#reader)) {
+      this.displace(rowId(table.name, change.key));
+    }
+  }
+
   /** Notes the old key of the current change of the reader, if the change removes it. */
-  #addRemovedKey(found: TranslatedTable, txId: number): void {
-    const isKeyed = found.table !== undefined && keyedShape(found.table) !== undefined && !found.hasOtherKey;
-    const { table, change } = isKeyed ? this.#schemas.identify(found, this.#reader.withValues(), () => undefined) : {};
-    if (table?.stored !== undefined && change !== undefined && (change.kind === rowItems.delete || isRekeyed(change))) {
+  #addRemovedKey(found: TranslatedTable, logged: RowChange, txId: number): void {
+    if (!mayRemoveKey(found, logged)) {
+      return;
+    }
+    const { table, change } = this.#schemas.identify(found, this.#reader.withValues(), () => undefined);
+    if (table.stored !== undefined && (change.kind === rowItems.delete || isRekeyed(change))) {
       const identity = identityOf(table, change.key);
       this.#removedKeys.delete(identity);
       this.#removedKeys.set(identity, txId);
@@ -336,10 +334,8 @@ export class PendingRows {
     if (txId === this.#after || txId < this.#history.firstTxId) {
       return true;
     }
-    for (const record of this.#history.records(txId)) {
-      return record.timeMs === timeMs && record.timeCounter === timeCounter;
-    }
-    return false;
+    const record = recordAt(this.#history, txId);
+    return record?.timeMs === timeMs && record.timeCounter === timeCounter;
   }
 
   /** Removes and returns the removed keys whose last change the hub has merged. */
@@ -374,4 +370,11 @@ export class PendingRows {
     this.#after = Math.max(this.#after, mergedTxId);
     return released;
   }
+}
+
+/** Whether a change deletes a row of a table with a hidden rowid, or changes a column of its primary key. It need not have its values. */
+function mayRemoveKey({ table, positions, hasOtherKey }: TranslatedTable, { kind, changed }: RowChange): boolean {
+  const layout = table === undefined || hasOtherKey ? undefined : keyedShape(table)?.stored;
+  const isChanged = (position: number) => changed.includes(positions?.[position] ?? position);
+  return layout !== undefined && (kind === rowItems.delete || layout.keyPositions.some(isChanged));
 }

@@ -1,79 +1,18 @@
 import { isDeepStrictEqual } from 'node:util';
-import { ByteReader, type StoredValue } from '../operations/byte-reader.ts';
-import { rowItems } from '../operations/operation-format.ts';
-import {
-  changesSchema,
-  mergePayload,
-  type RecordHistory,
-  type RowChange,
-  RowChangeReader,
-  recordAt,
-  rowChanges,
-  type SourceRecord,
-  schemaStatements,
-  type TableReference,
-  tableOf,
-  valueChanges,
-} from '../operations/row-changes.ts';
-import { createdTable } from '../schema/schema-statements.ts';
+import type { TableReference } from '../operations/row-changes.ts';
+import { type RecordHistory, recordAt, type SourceRecord, tableOf } from '../operations/row-changes.ts';
 import type { SchemaSnapshot } from '../schema/table-catalogue.ts';
 import type { TableShape } from '../schema/table-shape.ts';
-import { foldCase } from '../sql/tokenizer.ts';
 import type { MergeConnection } from './captured-rows.ts';
-import { type ChangeTime, decodeMerge, isLater } from './merge-positions.ts';
-import { identityOf, keyedShape, newIdentityOf } from './row-identity.ts';
+import { type MemberView, type MergeNote, type NoteContent, notesIn } from './merge-notes.ts';
+import { type ChangeTime, isLater } from './merge-positions.ts';
+import { addChanges, type Change, changeOf, type RowChanges, RowHistoryReader, rekeyed } from './row-history.ts';
 import type { SourceSchemas, TranslatedTable } from './source-schemas.ts';
 
-/** Who has changed something, and when. */
-export interface Change extends ChangeTime {
-  /** The transaction of this database that contains it. */
-  readonly txId: number;
-  /** Id of the member that made it; undefined for a client of this database. */
-  readonly source: Uint8Array | undefined;
-  /** When this database has logged it. For a merged change, that is later than its own time. */
-  readonly logged: ChangeTime;
-}
-
-/** The last changes of one row. */
-interface RowChanges {
-  readonly last: Change;
-  /** Of the row as a whole: it was inserted or deleted. */
-  readonly whole?: Change | undefined;
-  readonly isGone?: boolean;
-  /** Whether it has got or lost this key by an update. */
-  readonly isRekeyed?: boolean;
-  /** The last insert of a member that was merged into it. The log does not show one that has changed no value. */
-  readonly joined?: Change | undefined;
-  /** Its last deletion, if it was inserted again. */
-  readonly deleted?: Change | undefined;
-  /** Of single value columns since then, by their positions. */
-  readonly columns?: ReadonlyMap<number, Change>;
-}
-
 /** The last change of a row that a member has made. */
-interface OwnChange {
+interface OwnChange extends MemberView {
   /** The transaction of this database that has merged it. */
   readonly txId: number;
-  readonly seenTxId: number;
-  /** The transaction that has merged a row of the member with another one that has the same key; 0 if there is none. */
-  readonly joinedTxId: number;
-  /** Whether the hub has refused to give this key to a row of the member. */
-  readonly isRefused?: boolean | undefined;
-}
-
-/** A row that the record which is being read has deleted. */
-interface Deletion {
-  readonly rowid: StoredValue | undefined;
-  readonly values: readonly StoredValue[];
-  /** Its last changes before that. */
-  readonly changes: RowChanges | undefined;
-}
-
-interface KeyedRow {
-  readonly id: string;
-  readonly found: TranslatedTable;
-  readonly row: RowChange;
-  readonly change: Change;
 }
 
 /** What others have changed in a row. */
@@ -114,7 +53,7 @@ interface LastChangesOptions {
  */
 export class LastChanges {
   readonly #options: Required<LastChangesOptions>;
-  readonly #reader = new RowChangeReader({ keysOnly: true });
+  readonly #reader: RowHistoryReader;
   /** The row that changed last is the last one. */
   #rows = new Map<string, RowChanges>();
   /** By the row, followed by the id of the member. */
@@ -129,16 +68,17 @@ export class LastChanges {
   #start: ChangeTime = unknownTime;
   /** The last change that was noted instead of read. */
   #lastNote: Change | undefined;
+  /** Those of the transaction that is being merged, for its record. */
+  readonly #notes: MergeNote[] = [];
   #olderBytes = 0;
   /** Whether older records cannot be read, because there is too much in them. */
   #isFull = false;
   #schema: SchemaSnapshot | undefined;
   #rollbacks = 0;
-  /** For each table of a record, the current positions of its columns. */
-  readonly #positions = new WeakMap<TranslatedTable, readonly number[]>();
 
   constructor(options: LastChangesOptions) {
     this.#options = { maxRows: defaultMaxRows, maxBytes: defaultMaxBytes, ...options };
+    this.#reader = new RowHistoryReader(options.connection.catalogue, options.schemas);
   }
 
   /**
@@ -146,7 +86,7 @@ export class LastChanges {
    * @param takenTxId the transaction of this database up to which the member had taken rows
    */
   unseen(row: string, takenTxId: number, member: Uint8Array): UnseenChanges | undefined {
-    const { seenTxId, joinedTxId, isRefused = false } = this.#noteOwn(row, takenTxId, member);
+    const { seenTxId, joinedTxId, isRefused } = this.#noteOwn(row, takenTxId, member);
     this.#reachBack(() => this.#from <= seenTxId + 1);
     const changes = this.#rows.get(row);
     if (changes?.isGone) {
@@ -177,18 +117,38 @@ export class LastChanges {
    * more until then.
    */
   #noteOwn(row: string, takenTxId: number, member: Uint8Array, news: Partial<OwnChange> = {}): OwnChange {
-    const { history, maxRows } = this.#options;
     this.#follow();
-    const txId = history.lastTxId + 1;
+    this.#reachBack(() => this.#from <= takenTxId + 1);
+    const found = this.#own.get(ownId(row, member));
+    const isHeld = found !== undefined && found.txId > takenTxId;
+    const before = isHeld ? found : { seenTxId: takenTxId, joinedTxId: 0, isRefused: false };
+    const own = { ...before, txId: this.#options.history.lastTxId + 1, ...news };
+    this.#setOwn(row, member, own);
+    return own;
+  }
+
+  /** Logs only views of joined and refused rows, and their end: nearly every change has one of the others. */
+  #setOwn(row: string, member: Uint8Array, own: OwnChange): void {
     const id = ownId(row, member);
-    const found = this.#own.get(id);
-    const before = found !== undefined && found.txId > takenTxId ? found : { seenTxId: takenTxId, joinedTxId: 0 };
-    const own = { ...before, txId, ...news };
+    if (isOfOtherRow(own) || isOfOtherRow(this.#own.get(id))) {
+      this.#note(row, { kind: 'view', ...own });
+    }
     this.#own.delete(id);
     this.#own.set(id, own);
-    const [oldest] = this.#own.size > maxRows ? this.#own.keys() : [];
+    const [oldest] = this.#own.size > this.#options.maxRows ? this.#own.keys() : [];
     this.#own.delete(oldest ?? '');
-    return own;
+  }
+
+  #note(row: string, content: NoteContent): void {
+    const table = this.#options.connection.catalogue.current.tables.get(tableOf(row));
+    if (table !== undefined) {
+      this.#notes.push({ table: referenceOf(table), row, content });
+    }
+  }
+
+  /** Removes and returns what was noted since the last call, and must be logged with the merged transaction. */
+  takeNotes(): readonly MergeNote[] {
+    return this.#notes.splice(0);
   }
 
   /** Notes that a row of a member is merged with another one that has the same key. */
@@ -207,6 +167,7 @@ export class LastChanges {
     const joined = this.#openChange(time, member);
     const last = this.#find(row, undefined, () => this.#from <= takenTxId + 1) ?? joined;
     addChanges(this.#rows, row, { last, joined });
+    this.#note(row, { kind: 'inserted' });
   }
 
   /**
@@ -216,6 +177,12 @@ export class LastChanges {
   lastChange(row: string, column: number | undefined, since: ChangeTime): ChangeTime | undefined {
     const isKnown = () => this.#from <= 1 || !isLater(this.#start, since);
     return this.#find(row, column, isKnown) ?? (isKnown() ? undefined : unknownTime);
+  }
+
+  /** Whether it is known why the hub lacks a row of a member: somebody has deleted it or changed its key, or the hub has refused it. */
+  explainsMissing(row: string, member: Uint8Array): boolean {
+    this.#find(row, undefined, () => false);
+    return this.#rows.get(row)?.isGone === true || this.#own.get(ownId(row, member))?.isRefused === true;
   }
 
   /** The last change of a column, however old it is; undefined if the log no longer shows it. */
@@ -232,10 +199,10 @@ export class LastChanges {
       .at(-1);
   }
 
-  /** Notes that the open transaction of a member has written values that the hub has already: the log does not show that. */
+  /** Notes that the open transaction of a member has written values that the hub has already: its row changes do not show that. */
   noteSame(row: string, columns: readonly number[], time: ChangeTime, source: Uint8Array): void {
-    const change = this.#openChange(time, source);
-    addChanges(this.#rows, row, { last: change, columns: new Map(columns.map((column) => [column, change])) });
+    addChanges(this.#rows, row, written(this.#openChange(time, source), columns));
+    this.#note(row, { kind: 'same', columns });
   }
 
   /** Notes that the open transaction of a member has given a row a new key. Its later changes name that key. */
@@ -244,7 +211,7 @@ export class LastChanges {
     addChanges(this.#rows, newRow, rekeyed(change, this.#rows.get(row)?.columns));
     const own = this.#own.get(ownId(row, member));
     if (own !== undefined) {
-      this.#own.set(ownId(newRow, member), { ...own, joinedTxId: 0, isRefused: false });
+      this.#setOwn(newRow, member, { ...own, joinedTxId: 0, isRefused: false });
     }
   }
 
@@ -267,7 +234,7 @@ export class LastChanges {
     return find();
   }
 
-  /** Reads new records. It starts again if a rollback has removed some that it has read, and then loses what only the notes knew. */
+  /** Reads new records. It starts again if a rollback has removed some that it has read. */
   #follow(): void {
     const { connection, history, maxRows } = this.#options;
     const { rollbacks, catalogue } = connection;
@@ -289,7 +256,7 @@ export class LastChanges {
     }
     if (this.#through < lastTxId) {
       for (const record of history.records(this.#through + 1)) {
-        this.#add(this.#rows, record);
+        this.#reader.add(this.#rows, record);
         this.#throughTime = { timeMs: record.timeMs, timeCounter: record.timeCounter };
       }
       this.#forget(maxRows);
@@ -330,7 +297,7 @@ export class LastChanges {
     this.#own = rename(this.#own, (own) => own);
     this.#rows = rename(this.#rows, (changes, found) => {
       const columns = [...(changes.columns ?? [])].map(
-        ([column, change]) => [this.#positionOf(found, column), change] as const,
+        ([column, change]) => [this.#reader.positionOf(found, column), change] as const,
       );
       return changes.columns === undefined ? changes : { ...changes, columns: new Map(columns) };
     });
@@ -364,6 +331,7 @@ export class LastChanges {
   #readOlder(fromTxId: number): boolean {
     const { history, maxRows, maxBytes } = this.#options;
     const rows = new Map<string, RowChanges>();
+    const own = new Map<string, OwnChange>();
     let start: ChangeTime | undefined;
     for (const record of history.records(fromTxId)) {
       if (record.txId >= this.#from) {
@@ -371,7 +339,8 @@ export class LastChanges {
       }
       start ??= { timeMs: record.timeMs, timeCounter: record.timeCounter };
       this.#olderBytes += record.operations.length;
-      this.#add(rows, record);
+      this.#addNotes(rows, own, record);
+      this.#reader.add(rows, record);
       if (this.#olderBytes > maxBytes || rows.size + this.#rows.size > maxRows) {
         return false;
       }
@@ -380,83 +349,41 @@ export class LastChanges {
       addChanges(rows, row, changes);
     }
     this.#rows = rows;
+    this.#own = own.size === 0 ? this.#own : new Map([...own, ...this.#own]);
     this.#from = fromTxId;
     this.#start = start ?? this.#start;
     return true;
   }
 
-  #add(rows: Map<string, RowChanges>, record: SourceRecord): void {
-    const change = changeOf(record);
-    // A migration copies rows into a new table, and so changes none of them.
-    const statements = changesSchema(record.operations) ? schemaStatements(record.operations) : [];
-    const created = new Set(statements.map((sql) => foldCase(createdTable(sql) ?? '')));
-    const deleted = new Map<string, Deletion>();
-    for (const { table: reference, change: logged } of rowChanges(record.operations, this.#reader)) {
-      const found = this.#options.schemas.find(reference, record);
-      if (found.table === undefined || (logged.kind === rowItems.insert && created.has(foldCase(reference.name)))) {
+  /** Repeats what was noted when an older record was merged. Newer records were merged through this object. */
+  #addNotes(rows: Map<string, RowChanges>, own: Map<string, OwnChange>, record: SourceRecord): void {
+    let known: Change | undefined;
+    for (const { table, row: logged, content } of notesIn(record.operations)) {
+      const found = this.#options.schemas.find(table, record);
+      known ??= changeOf(record);
+      if (found.table === undefined || known.source === undefined) {
         continue;
       }
-      const withValues = keyedShape(found.table) && this.#reader.withValues();
-      const { table, change: row } =
-        withValues === undefined
-          ? { table: found.table, change: logged }
-          : this.#options.schemas.identify(found, withValues);
-      const id = identityOf(table, row.key);
-      if (row.kind === rowItems.update) {
-        const columns = this.#columnsOf(found, logged.changed, change);
-        addUpdate(rows, { id, newId: newIdentityOf(table, row), change, columns });
-      } else if (withValues === undefined) {
-        addChanges(rows, id, wholeChange(change, row));
+      const row = found.table.name + logged.slice(table.name.length);
+      if (content.kind === 'same') {
+        const columns = content.columns.map((column) => this.#reader.positionOf(found, column));
+        addChanges(rows, row, written(known, columns));
+      } else if (content.kind === 'inserted') {
+        addChanges(rows, row, { last: rows.get(row)?.last ?? known, joined: known });
       } else {
-        this.#addKeyed(rows, deleted, { id, found, row: withValues, change });
+        own.set(ownId(row, known.source), { ...content, txId: record.txId });
       }
     }
   }
+}
 
-  /**
-   * Adds an insert or a deletion in a table with a hidden rowid. The log can have both for an update: if unique values move between rows, or
-   * if the hub moves a row to the rowid of a member. That is no write of the unchanged values.
-   */
-  #addKeyed(rows: Map<string, RowChanges>, deleted: Map<string, Deletion>, { id, found, row, change }: KeyedRow): void {
-    const deletion = deleted.get(id);
-    deleted.delete(id);
-    if (row.kind === rowItems.delete) {
-      deleted.set(id, { rowid: row.key[0], values: [...row.before], changes: rows.get(id) });
-    }
-    const isAgain = deletion !== undefined && row.kind === rowItems.insert;
-    const changed = isAgain ? valueChanges(deletion.values, row.after).map(({ column }) => column) : [];
-    if (!isAgain || (change.source === undefined && (deletion.rowid !== row.key[0] || changed.length === 0))) {
-      addChanges(rows, id, wholeChange(change, row));
-    } else {
-      const update = { last: change, columns: this.#columnsOf(found, changed, change) };
-      rows.delete(id);
-      rows.set(id, deletion.changes === undefined ? update : joined(deletion.changes, update));
-    }
-  }
+/** Whether the row of a member is not the one that the hub had under its key. */
+function isOfOtherRow(view: MemberView | undefined): boolean {
+  return view !== undefined && (view.joinedTxId > 0 || view.isRefused);
+}
 
-  #columnsOf(found: TranslatedTable, changed: readonly number[], change: Change): ReadonlyMap<number, Change> {
-    return new Map(changed.map((column) => [this.#positionOf(found, column), change]));
-  }
-
-  /** The current position of a column; -1 for a dropped one. */
-  #positionOf(found: TranslatedTable, column: number): number {
-    return found.positions === undefined ? column : (this.#positionsOf(found)[column] ?? -1);
-  }
-
-  #positionsOf(found: TranslatedTable): readonly number[] {
-    const known = this.#positions.get(found);
-    if (known !== undefined) {
-      return known;
-    }
-    const { table, positions = [] } = found;
-    const current = this.#schema?.tables.get(table?.name ?? '')?.valueColumns ?? [];
-    const places: number[] = [];
-    for (const [i, position] of positions.entries()) {
-      places[position] = current.findIndex(({ name }) => name === table?.valueColumns[i]?.name);
-    }
-    this.#positions.set(found, places);
-    return places;
-  }
+function written(change: Change, columns: readonly number[]): RowChanges {
+  return { last: change, columns: new Map(columns.map((column) => [column, change])) };
 }
 
 function ownId(row: string, member: Uint8Array): string {
@@ -472,73 +399,6 @@ function isBy(member: Uint8Array, change: Change | undefined): boolean {
   return change?.source !== undefined && Buffer.compare(change.source, member) === 0;
 }
 
-/** Who has made the changes of a record: for merged ones, that is a member. */
-function changeOf({ txId, timeMs, timeCounter, operations }: SourceRecord): Change {
-  const logged = { timeMs, timeCounter };
-  const payload = mergePayload(operations);
-  const { source = undefined, time = logged } = payload === undefined ? {} : decodeMerge(new ByteReader(payload));
-  return { txId, ...time, source, logged };
-}
-
 function referenceOf({ name, keyedByPrimaryKey, keyColumns, valueColumns }: TableShape): TableReference {
   return { name, keyedByPrimaryKey, shadow: false, keyCount: keyColumns.length, valueCount: valueColumns.length };
-}
-
-interface Update {
-  readonly id: string;
-  /** Only if the row gets another identity. */
-  readonly newId: string | undefined;
-  readonly change: Change;
-  readonly columns: ReadonlyMap<number, Change>;
-}
-
-function addUpdate(rows: Map<string, RowChanges>, { id, newId, change, columns }: Update): void {
-  if (newId === undefined) {
-    return addChanges(rows, id, { last: change, columns });
-  }
-  const kept = new Map([...(rows.get(id)?.columns ?? []), ...columns]);
-  addChanges(rows, id, { last: change, whole: change, isGone: true, isRekeyed: true });
-  addChanges(rows, newId, rekeyed(change, kept));
-}
-
-/** A row under its new key. Its values keep their last changes. */
-function rekeyed(change: Change, columns: ReadonlyMap<number, Change> = new Map()): RowChanges {
-  return { last: change, whole: change, isRekeyed: true, columns };
-}
-
-/** A row after its insert or deletion. */
-function wholeChange(change: Change, { kind }: RowChange): RowChanges {
-  return { last: change, whole: change, isGone: kind === rowItems.delete };
-}
-
-/** Adds later changes of a row. */
-function addChanges(rows: Map<string, RowChanges>, row: string, after: RowChanges): void {
-  const before = rows.get(row);
-  if (before !== undefined) {
-    // It is the last row now.
-    rows.delete(row);
-  }
-  rows.set(row, before === undefined ? after : joined(before, after));
-}
-
-function joined(before: RowChanges, after: RowChanges): RowChanges {
-  if (after.whole === undefined) {
-    const columns = new Map([...(before.columns ?? []), ...(after.columns ?? [])]);
-    return { ...before, last: after.last, joined: after.joined ?? before.joined, columns };
-  }
-  if (
-    before.isRekeyed &&
-    !before.isGone &&
-    !after.isGone &&
-    !after.isRekeyed &&
-    before.whole?.txId === after.last.txId
-  ) {
-    // The log can show the new key of `noteRekeyed` as an insert.
-    return before;
-  }
-  // Deleted and inserted by one transaction, it is the same row. A key that moves goes to another one.
-  const isOther = before.last.txId !== after.last.txId || before.isRekeyed === true || after.isRekeyed === true;
-  const isAgain = before.isGone === true && after.isGone !== true && isOther;
-  const deleted = after.deleted ?? (isAgain ? before.whole : before.deleted);
-  return deleted === undefined ? after : { ...after, deleted };
 }

@@ -14,6 +14,7 @@ import { ChangeMerger, type MergeParts } from './change-merger.ts';
 import { type Conflict, ConflictLog } from './conflict-log.ts';
 import { LastChanges } from './last-changes.ts';
 import { transactionOf } from './member-history.ts';
+import { encodeNotes } from './merge-notes.ts';
 import {
   type ChangeTime,
   isLater,
@@ -43,6 +44,9 @@ const notTried = new QuorateError('INTERNAL', 'nothing was tried');
  * subscriber with bad intentions could keep the hub busy for hours.
  */
 const maxAttempts = 10;
+
+/** Size of the notes of a transaction, in bytes. Those beyond it are only in memory. */
+const maxNoteBytes = 1024 * 1024;
 
 /** Its message is the reason in the conflict log. */
 const overstepped = new QuorateError('CONSTRAINT_VIOLATION', 'publication');
@@ -173,6 +177,7 @@ export class RecordMerger {
   readonly #connection: MergeConnection;
   readonly #parts: MergeParts;
   readonly #schemas: SourceSchemas;
+  readonly #changes: LastChanges;
   readonly #resolver: RowResolver;
   readonly #log: ConflictLog;
   readonly #positions: MergePositions;
@@ -201,8 +206,8 @@ export class RecordMerger {
     this.#history = history;
     this.#schemas = new SourceSchemas(connection, history);
     // Each remembers the last table.
-    const changes = new LastChanges({ connection, history, schemas: new SourceSchemas(connection, history) });
-    this.#resolver = new RowResolver(connection, changes, rowFunction);
+    this.#changes = new LastChanges({ connection, history, schemas: new SourceSchemas(connection, history) });
+    this.#resolver = new RowResolver(connection, this.#changes, rowFunction);
     this.#state = new StateTable(connection.db);
     this.#log = new ConflictLog(connection);
     this.#positions = new MergePositions(connection.db);
@@ -251,6 +256,7 @@ export class RecordMerger {
    */
   merge(databaseId: Uint8Array, records: readonly MemberRecord[], now: ChangeTime): void {
     const { buffer } = this.#connection.capture;
+    this.#dropNotes();
     let alteredFrom = 0;
     for (const record of records) {
       const start = buffer.length;
@@ -268,6 +274,7 @@ export class RecordMerger {
 
   /** Refuses a transaction as a whole, for example because it violates a deferred foreign key. */
   refuse(databaseId: Uint8Array, record: MemberRecord, now: ChangeTime, cause: QuorateError): void {
+    this.#dropNotes();
     this.#begin(databaseId, record, now);
     const merger = this.#mergerOf(record);
     merger.refuseAll(cause);
@@ -277,6 +284,7 @@ export class RecordMerger {
 
   /** Moves the position of the member past a transaction whose content cannot be logged, or whose client has repeated it. */
   skip(databaseId: Uint8Array, record: MemberRecord, now: ChangeTime, conflicts: readonly Conflict[]): void {
+    this.#dropNotes();
     this.#begin(databaseId, record, now);
     this.#logConflicts(conflicts);
     this.#move(databaseId, record);
@@ -318,7 +326,19 @@ export class RecordMerger {
   #move(databaseId: Uint8Array, record: SourceRecord, alteredFrom = record.txId): void {
     const position = memberPosition(transactionOf(record));
     const payload = this.#positions.move(databaseId, this.#before, position, { ...this.#time, alteredFrom });
-    this.#connection.capture.buffer.append(operationKinds.merge, payload);
+    const { buffer } = this.#connection.capture;
+    const notes = this.#changes.takeNotes();
+    // Notes must not make a transaction too large.
+    const maxBytes = Math.min(maxNoteBytes, (buffer.writer.limitBytes - buffer.length - payload.length) / 2);
+    buffer.append(
+      operationKinds.merge,
+      notes.length === 0 ? payload : Buffer.concat([payload, encodeNotes(notes, maxBytes)]),
+    );
+  }
+
+  /** An attempt that was undone may have left some. */
+  #dropNotes(): void {
+    this.#changes.takeNotes();
   }
 }
 

@@ -11,8 +11,9 @@ import type { SqlValue } from '../types.ts';
 import type { MergeConnection } from './captured-rows.ts';
 import { type Conflict, readableColumns } from './conflict-log.ts';
 import type { Writer, Writers } from './conflicts.ts';
-import type { Change, LastChanges, UnseenChanges } from './last-changes.ts';
+import type { LastChanges, UnseenChanges } from './last-changes.ts';
 import { type ChangeTime, isLater } from './merge-positions.ts';
+import type { Change } from './row-history.ts';
 import { identityOf, type MergedChange, newIdentityOf, type TableChange } from './row-identity.ts';
 
 /** A row of the hub that a member and another writer have changed. */
@@ -130,13 +131,18 @@ export class RowResolver {
     }
   }
 
-  /** Call this when a constraint has refused a change of the member. */
+  /** Call this when a change of the member is lost that would have given a row its key: an update, or an insert that has met no row. */
   noteRefused({ table, change }: TableChange): void {
     const { databaseId, seenTxId } = this.#current;
-    const newRow = change.kind === rowItems.update ? newIdentityOf(table, change) : undefined;
+    const newRow = change.kind === rowItems.insert ? identityOf(table, change.key) : newIdentityOf(table, change);
     if (newRow !== undefined && seenTxId !== undefined) {
       this.#changes.noteRefused(newRow, seenTxId, databaseId);
     }
+  }
+
+  /** See `LastChanges.explainsMissing`. */
+  explainsMissing({ table, key }: ContestedRow): boolean {
+    return this.#changes.explainsMissing(identityOf(table, key), this.#current.databaseId);
   }
 
   /** Whether an update wins over a concurrent deletion. */

@@ -1,0 +1,116 @@
+/**
+ * What a merge has decided without changing a row, for example that a member has written a value which the hub had already. Later conflicts
+ * depend on it, so it is logged at the end of the operation `merge`, where earlier versions ignore it.
+ */
+import { ByteReader } from '../operations/byte-reader.ts';
+import { ByteWriter } from '../operations/byte-writer.ts';
+import { tableFlags } from '../operations/operation-format.ts';
+import { keyBytesOf, mergePayload, type TableReference } from '../operations/row-changes.ts';
+import { decodeMerge } from './merge-positions.ts';
+
+/** How a row of a member relates to the hub's row with the same key, until the member has taken that. */
+export interface MemberView {
+  /** The transaction of the hub at which the member has last seen the row. */
+  readonly seenTxId: number;
+  /** The transaction that has merged a row of the member with another one that has the same key; 0 if there is none. */
+  readonly joinedTxId: number;
+  /** Whether the hub has refused to give this key to a row of the member. */
+  readonly isRefused: boolean;
+}
+
+export type NoteContent =
+  /** The member is the last writer of these columns. */
+  | { readonly kind: 'same'; readonly columns: readonly number[] }
+  /** An insert of the member has become an update. */
+  | { readonly kind: 'inserted' }
+  | ({ readonly kind: 'view' } & MemberView);
+
+export interface MergeNote {
+  readonly table: TableReference;
+  /** The result of `identityOf`. */
+  readonly row: string;
+  readonly content: NoteContent;
+}
+
+/** The position of each kind is its number in the log. */
+const kinds = ['same', 'inserted', 'view'] as const;
+
+/** Encodes the notes that fit into a size. Each has its length, so that a reader can skip kinds and fields of later versions. */
+export function encodeNotes(notes: readonly MergeNote[], maxBytes: number): Uint8Array {
+  const all = new ByteWriter(Number.POSITIVE_INFINITY);
+  const one = new ByteWriter(Number.POSITIVE_INFINITY);
+  for (const note of notes) {
+    const { length } = all;
+    one.truncate(0);
+    writeNote(one, note);
+    all.sizedBytes(one.bytes.subarray(0, one.length));
+    if (all.length > maxBytes) {
+      all.truncate(length);
+      break;
+    }
+  }
+  return all.take();
+}
+
+function writeNote(writer: ByteWriter, { table, row, content }: MergeNote): void {
+  writer.byte(kinds.indexOf(content.kind));
+  writer.name(table.name);
+  writer.byte(table.keyedByPrimaryKey ? tableFlags.keyedByPrimaryKey : 0);
+  writer.varint(table.keyCount);
+  writer.varint(table.valueCount);
+  writer.sizedBytes(keyBytesOf(row));
+  for (const number of numbersOf(content)) {
+    writer.varint(number);
+  }
+}
+
+function numbersOf(content: NoteContent): readonly number[] {
+  switch (content.kind) {
+    case 'same':
+      return [content.columns.length, ...content.columns];
+    case 'inserted':
+      return [];
+    case 'view':
+      return [content.seenTxId, content.joinedTxId, Number(content.isRefused)];
+  }
+}
+
+/** The notes in the operations of a record of a hub. */
+export function* notesIn(operations: Uint8Array): Generator<MergeNote> {
+  const payload = mergePayload(operations);
+  if (payload === undefined) {
+    return;
+  }
+  const reader = new ByteReader(payload);
+  decodeMerge(reader);
+  while (!reader.done) {
+    const note = new ByteReader(reader.sizedView());
+    const kind = kinds[note.byte()];
+    if (kind !== undefined) {
+      yield readNote(note, kind);
+    }
+  }
+}
+
+function readNote(reader: ByteReader, kind: NoteContent['kind']): MergeNote {
+  const table = {
+    name: reader.name(),
+    keyedByPrimaryKey: (reader.byte() & tableFlags.keyedByPrimaryKey) !== 0,
+    shadow: false,
+    keyCount: reader.varint(),
+    valueCount: reader.varint(),
+  };
+  const row = `${table.name}\0${reader.sizedView().toString('latin1')}`;
+  return { table, row, content: readContent(reader, kind) };
+}
+
+function readContent(reader: ByteReader, kind: NoteContent['kind']): NoteContent {
+  switch (kind) {
+    case 'same':
+      return { kind, columns: Array.from({ length: reader.varint() }, () => reader.varint()) };
+    case 'inserted':
+      return { kind };
+    case 'view':
+      return { kind, seenTxId: reader.varint(), joinedTxId: reader.varint(), isRefused: reader.varint() !== 0 };
+  }
+}

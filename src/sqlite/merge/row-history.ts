@@ -1,0 +1,213 @@
+/** Finds in the records of a hub who has last changed each row and each of its values. */
+import { ByteReader, type StoredValue } from '../operations/byte-reader.ts';
+import { rowItems } from '../operations/operation-format.ts';
+import {
+  changesSchema,
+  mergePayload,
+  type RowChange,
+  RowChangeReader,
+  rowChanges,
+  type SourceRecord,
+  schemaStatements,
+  valueChanges,
+} from '../operations/row-changes.ts';
+import { createdTable } from '../schema/schema-statements.ts';
+import type { TableCatalogue } from '../schema/table-catalogue.ts';
+import { foldCase } from '../sql/tokenizer.ts';
+import { type ChangeTime, decodeMerge } from './merge-positions.ts';
+import { identityOf, keyedShape, newIdentityOf } from './row-identity.ts';
+import type { SourceSchemas, TranslatedTable } from './source-schemas.ts';
+
+/** Who has changed something, and when. */
+export interface Change extends ChangeTime {
+  /** The transaction of this database that contains it. */
+  readonly txId: number;
+  /** Id of the member that made it; undefined for a client of this database. */
+  readonly source: Uint8Array | undefined;
+  /** When this database has logged it. For a merged change, that is later than its own time. */
+  readonly logged: ChangeTime;
+}
+
+/** The last changes of one row. */
+export interface RowChanges {
+  readonly last: Change;
+  /** Of the row as a whole: it was inserted or deleted. */
+  readonly whole?: Change | undefined;
+  readonly isGone?: boolean;
+  /** Whether it has got or lost this key by an update. */
+  readonly isRekeyed?: boolean;
+  /** The last insert of a member that was merged into it. The log does not show one that has changed no value. */
+  readonly joined?: Change | undefined;
+  /** Its last deletion, if it was inserted again. */
+  readonly deleted?: Change | undefined;
+  /** Of single value columns since then, by their positions. */
+  readonly columns?: ReadonlyMap<number, Change>;
+}
+
+/** A row that the record which is being read has deleted. */
+interface Deletion {
+  readonly rowid: StoredValue | undefined;
+  readonly values: readonly StoredValue[];
+  /** Its last changes before that. */
+  readonly changes: RowChanges | undefined;
+}
+
+interface KeyedRow {
+  readonly id: string;
+  readonly found: TranslatedTable;
+  readonly row: RowChange;
+  readonly change: Change;
+}
+
+/** Reads records into the last changes of their rows. Tables and columns are those of the current schema. */
+export class RowHistoryReader {
+  readonly #catalogue: TableCatalogue;
+  readonly #schemas: Pick<SourceSchemas, 'find' | 'identify'>;
+  readonly #reader = new RowChangeReader({ keysOnly: true });
+  /** For each table of a record, the current positions of its columns. */
+  readonly #positions = new WeakMap<TranslatedTable, readonly number[]>();
+
+  constructor(catalogue: TableCatalogue, schemas: Pick<SourceSchemas, 'find' | 'identify'>) {
+    this.#catalogue = catalogue;
+    this.#schemas = schemas;
+  }
+
+  /** Adds the row changes of a record, which must be later than all in `rows`. */
+  add(rows: Map<string, RowChanges>, record: SourceRecord): void {
+    const change = changeOf(record);
+    // A migration copies rows into a new table, and so changes none of them.
+    const statements = changesSchema(record.operations) ? schemaStatements(record.operations) : [];
+    const created = new Set(statements.map((sql) => foldCase(createdTable(sql) ?? '')));
+    const deleted = new Map<string, Deletion>();
+    for (const { table: reference, change: logged } of rowChanges(record.operations, this.#reader)) {
+      const found = this.#schemas.find(reference, record);
+      if (found.table === undefined || (logged.kind === rowItems.insert && created.has(foldCase(reference.name)))) {
+        continue;
+      }
+      const withValues = keyedShape(found.table) && this.#reader.withValues();
+      const { table, change: row } =
+        withValues === undefined ? { table: found.table, change: logged } : this.#schemas.identify(found, withValues);
+      const id = identityOf(table, row.key);
+      if (row.kind === rowItems.update) {
+        const columns = this.#columnsOf(found, logged.changed, change);
+        addUpdate(rows, { id, newId: newIdentityOf(table, row), change, columns });
+      } else if (withValues === undefined) {
+        addChanges(rows, id, wholeChange(change, row));
+      } else {
+        this.#addKeyed(rows, deleted, { id, found, row: withValues, change });
+      }
+    }
+  }
+
+  /**
+   * Adds an insert or a deletion in a table with a hidden rowid. The log can have both for an update: if unique values move between rows, or
+   * if the hub moves a row to the rowid of a member. That is no write of the unchanged values.
+   */
+  #addKeyed(rows: Map<string, RowChanges>, deleted: Map<string, Deletion>, { id, found, row, change }: KeyedRow): void {
+    const deletion = deleted.get(id);
+    deleted.delete(id);
+    if (row.kind === rowItems.delete) {
+      deleted.set(id, { rowid: row.key[0], values: [...row.before], changes: rows.get(id) });
+    }
+    const isAgain = deletion !== undefined && row.kind === rowItems.insert;
+    const changed = isAgain ? valueChanges(deletion.values, row.after).map(({ column }) => column) : [];
+    if (!isAgain || (change.source === undefined && (deletion.rowid !== row.key[0] || changed.length === 0))) {
+      addChanges(rows, id, wholeChange(change, row));
+    } else {
+      const update = { last: change, columns: this.#columnsOf(found, changed, change) };
+      rows.delete(id);
+      rows.set(id, deletion.changes === undefined ? update : joined(deletion.changes, update));
+    }
+  }
+
+  #columnsOf(found: TranslatedTable, changed: readonly number[], change: Change): ReadonlyMap<number, Change> {
+    return new Map(changed.map((column) => [this.positionOf(found, column), change]));
+  }
+
+  /** The current position of a column; -1 for a dropped one. */
+  positionOf(found: TranslatedTable, column: number): number {
+    return found.positions === undefined ? column : (this.#positionsOf(found)[column] ?? -1);
+  }
+
+  #positionsOf(found: TranslatedTable): readonly number[] {
+    const known = this.#positions.get(found);
+    if (known !== undefined) {
+      return known;
+    }
+    const { table, positions = [] } = found;
+    const current = this.#catalogue.current.tables.get(table?.name ?? '')?.valueColumns ?? [];
+    const places: number[] = [];
+    for (const [i, position] of positions.entries()) {
+      places[position] = current.findIndex(({ name }) => name === table?.valueColumns[i]?.name);
+    }
+    this.#positions.set(found, places);
+    return places;
+  }
+}
+
+/** Who has made the changes of a record: for merged ones, that is a member. */
+export function changeOf({ txId, timeMs, timeCounter, operations }: SourceRecord): Change {
+  const logged = { timeMs, timeCounter };
+  const payload = mergePayload(operations);
+  const { source = undefined, time = logged } = payload === undefined ? {} : decodeMerge(new ByteReader(payload));
+  return { txId, ...time, source, logged };
+}
+
+interface Update {
+  readonly id: string;
+  /** Only if the row gets another identity. */
+  readonly newId: string | undefined;
+  readonly change: Change;
+  readonly columns: ReadonlyMap<number, Change>;
+}
+
+function addUpdate(rows: Map<string, RowChanges>, { id, newId, change, columns }: Update): void {
+  if (newId === undefined) {
+    return addChanges(rows, id, { last: change, columns });
+  }
+  const kept = new Map([...(rows.get(id)?.columns ?? []), ...columns]);
+  addChanges(rows, id, { last: change, whole: change, isGone: true, isRekeyed: true });
+  addChanges(rows, newId, rekeyed(change, kept));
+}
+
+/** A row under its new key. Its values keep their last changes. */
+export function rekeyed(change: Change, columns: ReadonlyMap<number, Change> = new Map()): RowChanges {
+  return { last: change, whole: change, isRekeyed: true, columns };
+}
+
+/** A row after its insert or deletion. */
+function wholeChange(change: Change, { kind }: RowChange): RowChanges {
+  return { last: change, whole: change, isGone: kind === rowItems.delete };
+}
+
+/** Adds later changes of a row. */
+export function addChanges(rows: Map<string, RowChanges>, row: string, after: RowChanges): void {
+  const before = rows.get(row);
+  if (before !== undefined) {
+    // It is the last row now.
+    rows.delete(row);
+  }
+  rows.set(row, before === undefined ? after : joined(before, after));
+}
+
+function joined(before: RowChanges, after: RowChanges): RowChanges {
+  if (after.whole === undefined) {
+    const columns = new Map([...(before.columns ?? []), ...(after.columns ?? [])]);
+    return { ...before, last: after.last, joined: after.joined ?? before.joined, columns };
+  }
+  if (
+    before.isRekeyed &&
+    !before.isGone &&
+    !after.isGone &&
+    !after.isRekeyed &&
+    before.whole?.txId === after.last.txId
+  ) {
+    // The log can show the new key of `noteRekeyed` as an insert.
+    return before;
+  }
+  // Deleted and inserted by one transaction, it is the same row. A key that moves goes to another one.
+  const isOther = before.last.txId !== after.last.txId || before.isRekeyed === true || after.isRekeyed === true;
+  const isAgain = before.isGone === true && after.isGone !== true && isOther;
+  const deleted = after.deleted ?? (isAgain ? before.whole : before.deleted);
+  return deleted === undefined ? after : { ...after, deleted };
+}
