@@ -79,7 +79,9 @@ function lostText(lost: ReadableRow | null): string {
 
 function keptText(rule: string, kept: ReadableRow | null): string {
   if (kept === null) {
-    return rule === 'rebuilt' ? 'what the hub had; its rows have other rowids now' : 'nothing: the hub has no such row';
+    return rule === 'rebuilt'
+      ? 'what the hub had; its rows have other rowids or keys now'
+      : 'nothing: the hub has no such row';
   }
   // The hub has refused the change, and does not show what it has instead.
   return Object.keys(kept).length === 0 ? 'what the hub had, which is not published' : valuesText(kept);

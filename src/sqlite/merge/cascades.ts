@@ -7,21 +7,27 @@ import { identityOf, type TableChange } from './row-identity.ts';
 /** Compares what foreign-key actions do on the hub with what they have done in the transaction of a member. */
 export class Cascades {
   readonly #memberChanges: () => Iterable<TableChange>;
+  readonly #hasUnseen: (change: TableChange) => boolean;
   /** The effects of all changes of the member; read when needed. */
   #expected: ReadonlySet<string> | undefined;
   /** How often actions on the hub have made each update among them. */
   readonly #made = new Map<string, number>();
 
-  constructor(memberChanges: () => Iterable<TableChange>) {
+  /** @param hasUnseen whether others have written what a change affects, and the member had not seen that */
+  constructor(memberChanges: () => Iterable<TableChange>, hasUnseen: (change: TableChange) => boolean) {
+    this.#hasUnseen = hasUnseen;
     this.#memberChanges = memberChanges;
   }
 
-  /** Call this for a row that an action has changed. Returns a conflict, unless the member has changed it in the same way. */
+  /**
+   * Call this for a row that an action has changed. Returns a conflict, unless the member has changed it in the same way. Equal values do not
+   * prove that: others may have written them again, or have given the key to another row.
+   */
   conflictOf(cascaded: TableChange): Conflict | undefined {
     const { table, change } = cascaded;
     const effect = effectOf(cascaded);
     this.#expected ??= new Set(Array.from(this.#memberChanges(), effectOf));
-    if (this.#expected.has(effect)) {
+    if (this.#expected.has(effect) && !this.#hasUnseen(cascaded)) {
       if (change.kind === rowItems.update) {
         this.#made.set(effect, (this.#made.get(effect) ?? 0) + 1);
       }

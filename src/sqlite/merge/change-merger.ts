@@ -66,7 +66,10 @@ export class ChangeMerger {
     this.#resolver = resolver;
     this.#changes = changes;
     this.#limits = limits;
-    this.#cascades = new Cascades(() => [...logged(), ...changes]);
+    this.#cascades = new Cascades(
+      () => [...logged(), ...changes],
+      ({ table, change }) => resolver.unseenIn(table, change) !== undefined,
+    );
   }
 
   merge(): void {
@@ -216,6 +219,7 @@ export class ChangeMerger {
     const conflict = { table: table.name, key, writers };
     if (!isRestored) {
       this.conflicts.push({ ...conflict, rule: 'deleted', kept: null, lost: valuesAfter(table, change) });
+      this.#resolver.noteRefused({ table, change });
       return undefined;
     }
     const row = { key: isRekeyed(change) ? change.newKey : change.key, values: change.after };
@@ -227,9 +231,12 @@ export class ChangeMerger {
 
   #mergeDelete(known: TableShape, change: MergedChange, unseen: UnseenChanges | undefined): QuorateError | undefined {
     const table = this.#withAllColumns(known);
-    const current = unseen?.isReplaced || findsOtherRow(change, unseen) ? undefined : this.#current(table, change);
-    if (current === undefined) {
+    if (unseen?.isReplaced || findsOtherRow(change, unseen)) {
       return undefined;
+    }
+    const current = this.#current(table, change);
+    if (current === undefined) {
+      return this.#deleteMissing(known, change);
     }
     const row = { table, key: current.key };
     const isChanged = this.#current(known, change)?.values.some((value, i) => !isSame(value, change.before[i]));
@@ -248,6 +255,16 @@ export class ChangeMerger {
       return undefined;
     }
     return this.#settle(table, wholeRow(rowItems.delete, current), isTouched ? [this.#deletionOf(table, current)] : []);
+  }
+
+  /** A row that nobody has deleted still exists if a rebuild has given it another key. The log does not say which. */
+  #deleteMissing(table: TableShape, change: MergedChange): undefined {
+    if (change.hasStaleKey && !this.#resolver.explainsMissing({ table, key: change.key })) {
+      const conflict = renumberedRow(table.name, { table, change });
+      // Subscribers do not see the rule `schema`. It would tell them which keys belong to no hidden row.
+      this.conflicts.push(this.#limits === undefined ? conflict : { ...conflict, rule: 'schema' });
+    }
+    return undefined;
   }
 
   /** The conflict of a row that others have written, and the member removes. */
@@ -325,8 +342,10 @@ export class ChangeMerger {
   #refuseParked(): void {
     for (const changes of this.#parked.rows) {
       this.#refuse(changes);
-      for (const change of changes) {
-        this.#resolver.noteRefused(change);
+      for (const { table, change } of changes) {
+        if (change.kind !== rowItems.insert || this.#current(table, change) === undefined) {
+          this.#resolver.noteRefused({ table, change });
+        }
       }
     }
   }

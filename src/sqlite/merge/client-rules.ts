@@ -20,8 +20,11 @@ import { findTables, PublishedRows } from '../publications/published-schema.ts';
 import { isReserved } from '../publications/subscribers.ts';
 import type { SchemaSnapshot, TableCatalogue } from '../schema/table-catalogue.ts';
 import type { ColumnShape, TableShape } from '../schema/table-shape.ts';
+import { tableSuccessors } from '../schema/table-successors.ts';
 import { foldCase, quoteIdentifier, quoteString } from '../sql/tokenizer.ts';
 import type { MergeConnection } from './captured-rows.ts';
+import { retireRowids } from './conflict-log.ts';
+import { hasHiddenRowid } from './row-identity.ts';
 import { followTables } from './table-rules.ts';
 
 /** What clients may change in a database with several primaries. */
@@ -31,6 +34,8 @@ export class ClientRules {
   readonly #part: MultiPart;
   readonly #owners: OwnerCheck | undefined;
   readonly #subscription: SubscriptionCheck;
+  /** On a hub: tables with hidden rowids that statements have dropped or renamed, by their folded names. Some may have been undone. */
+  readonly #departed = new Map<string, TableShape>();
 
   constructor(db: DatabaseSync, catalogue: TableCatalogue, part: MultiPart) {
     this.#db = db;
@@ -46,13 +51,31 @@ export class ClientRules {
       this.#refusePublication();
       checkMergedSchema(this.#part, before, after);
     }
+    for (const table of this.#part.kind === 'hub' ? before.tables.values() : []) {
+      if (!after.tables.has(table.name) && hasHiddenRowid(table)) {
+        this.#departed.set(table.foldedName, table);
+      }
+    }
   }
 
-  /** Gives rules and owners the new names of tables and columns. Call this at the end of a transaction that has changed the schema. */
+  /**
+   * Gives rules and owners the new names of tables and columns, and marks conflicts whose rowids have lost their meaning. Call this at the
+   * end of a transaction that has changed the schema.
+   */
   followTables({ writer, length }: CaptureBuffer, run: MergeConnection['run']): void {
-    if (this.#part.kind === 'hub') {
-      followTables({ db: this.#db, catalogue: this.#catalogue, run }, writer.bytes.subarray(0, length));
+    if (this.#part.kind !== 'hub') {
+      return;
     }
+    const connection = { db: this.#db, catalogue: this.#catalogue, run };
+    const successors = tableSuccessors(writer.bytes.subarray(0, length));
+    followTables(connection, successors);
+    for (const [before, table] of this.#departed) {
+      const successor = successors.get(before);
+      if (successor !== undefined && (successor.isRebuilt || foldCase(successor.name ?? '') !== before)) {
+        retireRowids(connection, table);
+      }
+    }
+    this.#departed.clear();
   }
 
   /** Call this at the end of a transaction. @throws QuorateError UNSUPPORTED_STATEMENT */

@@ -4,9 +4,9 @@ import { rowItems } from '../operations/operation-format.ts';
 import { changedValues, type RowChange, updateOf } from '../operations/row-changes.ts';
 import { type ReadableRow, readableValues } from '../operations/row-image.ts';
 import type { TableShape } from '../schema/table-shape.ts';
-import { quoteIdentifier } from '../sql/tokenizer.ts';
+import { quoteIdentifier, quoteString } from '../sql/tokenizer.ts';
 import type { MergeConnection } from './captured-rows.ts';
-import type { Writer, Writers } from './conflicts.ts';
+import { formerRowid, type Writer, type Writers } from './conflicts.ts';
 import { byPrimaryKey, type MergedChange, type MergedShape, type TableChange } from './row-identity.ts';
 
 /**
@@ -54,8 +54,8 @@ export interface Conflict {
   /**
    * Why the write was lost. `later`: another write of the same values was later. `deleted`: the row was deleted. `foreign key`: it
    * belonged to a deleted row. `schema`: the table no longer exists, or has another key. `dropped column`: only these columns no
-   * longer exist. `rebuilt`: the row had no key, and a migration has
-   * renumbered the rows. `publication`: a subscriber may not write this row. Otherwise the violated constraint.
+   * longer exist. `rebuilt`: a migration has changed the rowid or the key by which the change names its row.
+   * `publication`: a subscriber may not write this row. Otherwise the violated constraint.
    */
   readonly rule: string;
   readonly kept: ReadableRow | null;
@@ -96,6 +96,21 @@ export class ConflictLog {
           (SELECT id FROM quorate_conflicts ORDER BY id DESC LIMIT 1 OFFSET ${maxConflicts})`,
       });
     }
+  }
+}
+
+/**
+ * Marks the conflicts that name rows of a table by their hidden rowids. Call this when these no longer identify the same rows.
+ * @param table as it was
+ */
+export function retireRowids({ catalogue, run }: Pick<MergeConnection, 'catalogue' | 'run'>, table: TableShape): void {
+  const path = quoteString(`$.${table.keyColumns[0]?.name}`);
+  if (catalogue.current.tables.has('quorate_conflicts')) {
+    run({
+      sql: `UPDATE quorate_conflicts SET key = json_object('${formerRowid}', key -> ${path})
+        WHERE "table" = ? COLLATE NOCASE AND rule <> 'rebuilt' AND iif(json_valid(key), key -> ${path}, NULL) IS NOT NULL`,
+      parameters: [table.name],
+    });
   }
 }
 
@@ -145,11 +160,14 @@ export function unknownTable(name: string, logged: RowChange, before?: TableShap
   return { table: name, key: readableValues(table.keyColumns, change.key), rule: 'schema', kept: null, lost };
 }
 
-/** The conflict of a change whose rowid may belong to another row since a rebuild. Its key has the old values, which tell more about the row. */
-export function renumberedRow(name: string, { table, change }: TableChange): Conflict {
+/**
+ * The conflict of a change whose rowid or key no longer leads to its row since a rebuild. Its key has the old values, which tell more about it.
+ * @param known further values that the row had
+ */
+export function renumberedRow(name: string, { table, change }: TableChange, known: ReadableRow = {}): Conflict {
   const columns = change.kind === rowItems.update ? change.changed : [...table.valueColumns.keys()];
   const oldValues = change.kind === rowItems.insert ? {} : readableColumns(table, columns, change.before);
-  const key = { ...readableValues(table.keyColumns, change.key), ...oldValues };
+  const key = { ...readableValues(table.keyColumns, change.key), ...known, ...oldValues };
   const lost = change.kind === rowItems.delete ? null : valuesAfter(table, change);
   return { table: name, key, rule: 'rebuilt', kept: null, lost };
 }

@@ -5,6 +5,9 @@ import { quoteIdentifier, quoteString } from '../sql/tokenizer.ts';
 /** For `conflictOf`. Names no columns, because the last ones are missing in tables of earlier versions and of subscribers. */
 export const conflictsSql = 'SELECT * FROM quorate_conflicts';
 
+/** Replaces the name of a hidden rowid in the key of a conflict when a migration has renumbered the rows. No column of the key remains. */
+export const formerRowid = 'former rowid';
+
 /** Who has written a version of a row. */
 export interface Writer {
   /** A member, or `hub`. */
@@ -93,29 +96,60 @@ export async function restorationOf(
   conflicts: readonly Conflict[],
   isForced: boolean,
 ): Promise<{ readonly statements: readonly string[]; readonly obstacles: readonly Obstacle[] }> {
-  const now = "strftime('%Y-%m-%dT%H:%M:%fZ', 'now')";
   // What triggers did for the lost change was merged, or is a conflict of its own. A child can come before its parent.
   const statements = ['PRAGMA quorate_triggers = OFF', 'PRAGMA defer_foreign_keys = ON'];
   const obstacles: Obstacle[] = [];
   for (const conflict of conflicts) {
-    const obstacle = isForced ? undefined : await obstacleOf(read, database, conflict);
-    const change = await changeFor(read, database, conflict, isForced || obstacle !== undefined);
+    const lostRow = await lostRowOf(read, database, conflict);
+    const obstacle = isForced || lostRow !== undefined ? undefined : await obstacleOf(read, database, conflict);
+    const change = lostRow ?? (await changeFor(read, database, conflict, isForced || obstacle !== undefined));
     if (typeof change === 'object') {
       obstacles.push(change);
     } else if (obstacle !== undefined) {
       obstacles.push(obstacle);
     } else {
-      // The missing time undoes the transaction.
-      const at = change === undefined ? 'at' : 'iif(changes() > 0, at, NULL)';
-      const applied = `UPDATE quorate_conflicts SET applied_at = ${now}, at = ${at} WHERE id = ${conflict.id}`;
-      statements.push(...(change === undefined ? [] : [change]), applied);
+      statements.push(...withConfirmation(conflict, change));
     }
   }
   return { statements, obstacles };
 }
 
+/** Adds the statement that marks a conflict as applied. Its missing time undoes the transaction if the row or its rowid has changed meanwhile. */
+function withConfirmation({ id }: Conflict, change: string | undefined): string[] {
+  const now = "strftime('%Y-%m-%dT%H:%M:%fZ', 'now')";
+  const conditions = [...(change === undefined ? [] : ['changes() > 0']), `key -> '$."${formerRowid}"' IS NULL`];
+  const applied = `UPDATE quorate_conflicts SET applied_at = ${now}, at = iif(${conditions.join(' AND ')}, at, NULL) WHERE id = ${id}`;
+  return change === undefined ? [applied] : [change, applied];
+}
+
 export function isOvertaken({ message }: { readonly message: string }): boolean {
   return message.includes('quorate_conflicts.at');
+}
+
+/** Whether the key of a conflict no longer leads to its row, and may lead to another one. */
+async function lostRowOf(read: Read, database: string, conflict: Conflict): Promise<Obstacle | undefined> {
+  const { id, table, key, rule } = conflict;
+  const isLost =
+    rule === 'rebuilt' || formerRowid in key || (rule === 'schema' && (await findsByRowid(read, conflict)));
+  return isLost
+    ? {
+        message: `a migration has changed the rowids or keys of ${table}, so conflict ${id} no longer identifies its row`,
+        hint: `Find the row and repeat the change yourself; the values are in: quorate conflicts show ${database} ${id}`,
+        yieldsToForce: false,
+      }
+    : undefined;
+}
+
+/** Whether a row of the current table has the hidden rowid that a conflict names. */
+async function findsByRowid(read: Read, conflict: Conflict): Promise<boolean> {
+  const [name = ''] = Object.keys(conflict.key);
+  const isHidden = /^(rowid|_rowid_|oid)$/.test(name) && !(await columnsOf(read, conflict.table)).includes(name);
+  return isHidden && (await read(comparison(conflict, {}))).length > 0;
+}
+
+async function columnsOf(read: Read, table: string): Promise<string[]> {
+  const columns = await read(`SELECT name FROM pragma_table_info(${readableLiteral(table)})`);
+  return columns.map(([name]) => String(name));
 }
 
 /** Whether the conflict was applied, or the row is not as the conflict has left it. */
@@ -153,14 +187,7 @@ async function changeFor(
   conflict: Conflict,
   isForced: boolean,
 ): Promise<string | Obstacle | undefined> {
-  const { id, table, key, rule, lost } = conflict;
-  if (rule === 'rebuilt') {
-    return {
-      message: `a migration has renumbered the rows of ${table}, and the lost change has no primary key to find its row`,
-      hint: `Repeat the change yourself; its old and new values are in: quorate conflicts show ${database} ${id}`,
-      yieldsToForce: false,
-    };
-  }
+  const { id, table, key, lost } = conflict;
   const expected = isForced ? {} : overwritten(conflict);
   const exists = (await read(comparison(conflict, {}))).length > 0;
   if (exists) {
@@ -169,8 +196,7 @@ async function changeFor(
   if (lost === null) {
     return undefined;
   }
-  const columns = await read(`SELECT name FROM pragma_table_info(${readableLiteral(table)})`);
-  const missing = columns.map(([name]) => String(name)).filter((name) => !(name in lost) && !(name in key));
+  const missing = (await columnsOf(read, table)).filter((name) => !(name in lost) && !(name in key));
   return missing.length === 0
     ? insertion(conflict, lost)
     : {

@@ -1,7 +1,7 @@
 /** A row is its primary key, whatever its hidden rowid is. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { conflictOf, conflictsSql, restorationOf } from './conflicts.ts';
+import { conflictOf, conflictsSql, isOvertaken, restorationOf } from './conflicts.ts';
 import { Trio } from './testing/merge-trio.ts';
 
 const conflicts = 'SELECT key, rule, kept, lost FROM quorate_conflicts';
@@ -87,7 +87,9 @@ for (const [way, transactions] of Object.entries(rebuilds(withKey))) {
     }
     group.exchange();
     assertEverywhere(group, states, [['ada open'], ['bob open'], ['di open'], ['ed new']]);
-    assert.deepEqual(group.read(conflicts), [['{"rowid":2,"state":"open"}', 'rebuilt', null, '{"state":"paid"}']]);
+    assert.deepEqual(group.read(conflicts), [
+      ['{"rowid":2,"id":"ada","state":"open"}', 'rebuilt', null, '{"state":"paid"}'],
+    ]);
   });
 }
 
@@ -101,7 +103,7 @@ for (const [way, transactions] of Object.entries(rebuilds(withoutKey))) {
     group.exchange();
     assertEverywhere(group, states, [...allOpen, ['ed new']]);
     assert.deepEqual(group.read(conflicts), [
-      ['{"rowid":2,"state":"open"}', 'rebuilt', null, '{"state":"paid"}'],
+      ['{"rowid":2,"id":"ada","state":"open"}', 'rebuilt', null, '{"state":"paid"}'],
       ['{"rowid":4,"id":"cy","state":"open"}', 'rebuilt', null, null],
     ]);
 
@@ -133,6 +135,128 @@ test('a conflict of a renumbered row is not applied, not even by force', async (
     obstacles.map(({ yieldsToForce }) => yieldsToForce),
     [false, false],
   );
+});
+
+test('the conflict of a renumbered row has the values that its member saw, as far as the log of the hub has them', () => {
+  using group = new Trio(invoices('(id TEXT, state TEXT, note TEXT)'));
+  const { hub, berlin } = group;
+  group.write(hub, "UPDATE invoice SET note = 'seen' WHERE id = 'ada'");
+  group.exchange();
+  hub.log.splice(0, 1);
+  hub.firstTxId += 1;
+  group.write(hub, "UPDATE invoice SET note = 'unseen'");
+  group.write(berlin, "UPDATE invoice SET state = 'paid' WHERE id IN ('ada', 'bob')");
+  group.write(hub, ...rebuild(withoutKey));
+  group.exchange();
+  assert.deepEqual(group.read('SELECT key FROM quorate_conflicts'), [
+    ['{"rowid":2,"note":"seen","state":"open"}'],
+    ['{"rowid":3,"state":"open"}'],
+  ]);
+});
+
+test('the conflict of a renumbered row has no values of the row that had its rowid before an earlier rebuild', () => {
+  using group = new Trio(invoices(withoutKey));
+  group.write(group.hub, ...rebuild(withoutKey));
+  group.exchange();
+  group.write(group.berlin, "UPDATE invoice SET state = 'paid' WHERE id = 'bob'");
+  group.write(group.hub, ...rebuild(withoutKey));
+  group.exchange();
+  assert.deepEqual(group.read('SELECT key FROM quorate_conflicts'), [['{"rowid":2,"state":"open"}']]);
+});
+
+test('with a rule for its table, the conflict of a renumbered row has all values without the log of the hub', () => {
+  using group = new Trio([...invoices(withoutKey), "INSERT INTO quorate_resolvers VALUES ('invoice', '*', 'later')"]);
+  const { hub, berlin } = group;
+  hub.log.splice(0, 1);
+  hub.firstTxId += 1;
+  group.write(berlin, "UPDATE invoice SET state = 'paid' WHERE id = 'ada'");
+  group.write(hub, ...rebuild(withoutKey));
+  group.exchange();
+  assert.deepEqual(group.read('SELECT key FROM quorate_conflicts'), [['{"rowid":2,"id":"ada","state":"open"}']]);
+});
+
+/** The hub wins against Berlin in the row of Ada. */
+function loseOnAda(group: Trio): void {
+  group.write(group.berlin, "UPDATE invoice SET state = 'paid' WHERE id = 'ada'");
+  group.write(group.hub, "UPDATE invoice SET state = 'late'");
+  group.exchange();
+}
+
+async function forcedRestoration(group: Trio) {
+  const read = async (sql: string) => group.read(sql) as unknown[][];
+  return await restorationOf(read, 'shop', (await read(conflictsSql)).map(conflictOf), true);
+}
+
+const replacements = {
+  ...rebuilds(withoutKey),
+  'without its rows': [['DROP TABLE invoice'], invoices(withoutKey)],
+  'beside the renamed one': [['ALTER TABLE invoice RENAME TO bill'], invoices(withoutKey)],
+};
+
+for (const [way, transactions] of Object.entries(replacements)) {
+  test(`an older conflict that names a rowid is not applied to a table that was rebuilt ${way}`, async () => {
+    using group = new Trio(invoices(withoutKey));
+    loseOnAda(group);
+    const prepared = await forcedRestoration(group);
+    assert.deepEqual(prepared.obstacles, []);
+    for (const statements of transactions) {
+      group.write(group.hub, ...statements);
+    }
+    group.exchange();
+    assertEverywhere(group, 'SELECT key, rule FROM quorate_conflicts', [['{"former rowid":2}', 'later']]);
+    const { obstacles } = await forcedRestoration(group);
+    assert.match(obstacles[0]?.message ?? '', /conflict 1 no longer identifies its row/);
+    assert.equal(obstacles[0]?.yieldsToForce, false);
+    assert.throws(() => group.write(group.hub, ...prepared.statements), isOvertaken);
+  });
+}
+
+for (const [columns, migration] of [
+  [withKey, rebuild(withKey)],
+  [withoutKey, ['ALTER TABLE invoice RENAME COLUMN id TO name']],
+  [withoutKey, ['SAVEPOINT s', 'DROP TABLE invoice', 'ROLLBACK TO s', 'CREATE TABLE other (a)']],
+] as const) {
+  test(`an older conflict in ${columns} is applied after ${migration.join('; ')}`, async () => {
+    using group = new Trio(invoices(columns));
+    loseOnAda(group);
+    group.write(group.hub, ...migration);
+    group.exchange();
+    group.write(group.hub, ...(await forcedRestoration(group)).statements);
+    assert.deepEqual(group.read("SELECT * FROM invoice WHERE state = 'paid'", group.hub), [['ada', 'paid']]);
+  });
+}
+
+test('a change of a dropped table is not applied to the row with its rowid in a new one', async () => {
+  using group = new Trio(invoices(withoutKey));
+  group.write(group.berlin, "DELETE FROM invoice WHERE id = 'ada'");
+  group.write(group.hub, 'DROP TABLE invoice');
+  group.write(group.hub, ...invoices(withoutKey));
+  group.exchange();
+  assert.match((await forcedRestoration(group)).obstacles[0]?.message ?? '', /no longer identifies its row/);
+});
+
+for (const columns of [withKey, `${withKey} WITHOUT ROWID`]) {
+  test(`a deletion is a conflict if a rebuild of ${columns} has rewritten the key of its row`, () => {
+    using group = new Trio(invoices(columns));
+    const { hub, berlin } = group;
+    group.write(berlin, "DELETE FROM invoice WHERE id IN ('ada', 'bob')");
+    group.write(hub, "DELETE FROM invoice WHERE id = 'bob'");
+    group.write(hub, ...rebuild(columns).map((sql) => sql.replace('SELECT id', 'SELECT upper(id)')));
+    group.exchange();
+    assertEverywhere(group, states, [['ADA open'], ['CY open'], ['DI open']]);
+    assert.deepEqual(group.read(conflicts), [['{"id":"ada","state":"open"}', 'rebuilt', null, null]]);
+  });
+}
+
+test('the deletion of a row that the hub has refused is no further conflict after a rebuild', () => {
+  const columns = '(id TEXT PRIMARY KEY, state TEXT, number UNIQUE)';
+  using group = new Trio(invoices(columns));
+  const { hub, berlin } = group;
+  group.write(hub, ...rebuild(columns), "UPDATE invoice SET number = 1 WHERE id = 'ada'");
+  group.write(berlin, "INSERT INTO invoice VALUES ('ed', 'new', 1)");
+  group.write(berlin, "DELETE FROM invoice WHERE id = 'ed'");
+  group.exchange();
+  assert.deepEqual(group.read('SELECT rule FROM quorate_conflicts'), [['UNIQUE constraint failed: invoice.number']]);
 });
 
 test('a row with NULL in its key merges by its rowid, which is not taken for the key of another row', () => {
@@ -265,3 +389,15 @@ for (const isRestarted of [false, true]) {
     assertEverywhere(group, states, [['ada hub'], ['bob hub'], ['cy open'], ['di open'], ['ed hub']]);
   });
 }
+
+test('a pending row that a row of the hub has displaced follows the hub, also after a restart', () => {
+  using group = new Trio(['CREATE TABLE t (k TEXT COLLATE NOCASE PRIMARY KEY, v) WITHOUT ROWID']);
+  const { hub, berlin } = group;
+  group.write(hub, "INSERT INTO t VALUES ('bob', 'hub')");
+  group.write(berlin, "INSERT INTO t VALUES ('Bob', 'berlin')");
+  berlin.take(hub);
+  berlin.restart();
+  group.write(hub, "UPDATE t SET k = 'Bob'");
+  berlin.take(hub);
+  assert.deepEqual(group.read('SELECT * FROM t', berlin), [['Bob', 'hub']]);
+});

@@ -41,6 +41,8 @@ export interface MergedChange extends RowChange {
   readonly rowidAsKey?: StoredValue | undefined;
   /** A rebuild may have given its rowid to another row. */
   readonly hasStaleRowid?: boolean;
+  /** Only for deletions: a rebuild may have given its row another key. */
+  readonly hasStaleKey?: boolean;
 }
 
 /** A change of a row of a current table. */

@@ -1,6 +1,7 @@
 /** Conflicts are found by what a member had seen, not by comparing values: people use the same values again and again. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import type { SourceRecord } from '../operations/row-changes.ts';
 import { Trio } from './testing/merge-trio.ts';
 
 const orders = [
@@ -58,6 +59,52 @@ test('a row that was deleted and added again is another row', () => {
     [2, 'open', 'a'],
   ]);
   assert.deepEqual(group.read(conflicts), [[1, 'deleted', null, '{"state":"closed"}']]);
+});
+
+for (const write of ['DELETE FROM customer', 'UPDATE customer SET id = 2']) {
+  test(`${write} logs its effect on a child that only has the values of the one that the member saw`, () => {
+    using group = new Trio([
+      'CREATE TABLE customer (id INTEGER PRIMARY KEY)',
+      'CREATE TABLE invoice (id INTEGER PRIMARY KEY, customer REFERENCES customer ON DELETE CASCADE ON UPDATE CASCADE)',
+      'INSERT INTO customer VALUES (1)',
+      'INSERT INTO invoice VALUES (7, 1), (8, 1)',
+    ]);
+    group.write(group.berlin, write);
+    group.write(group.hub, 'DELETE FROM invoice WHERE id = 7');
+    group.write(group.hub, 'INSERT INTO invoice VALUES (7, 1)');
+    group.exchange();
+    const cascaded = "SELECT key, lost FROM quorate_conflicts WHERE rule = 'foreign key'";
+    assert.deepEqual(group.read(cascaded), [['{"id":7}', '{"customer":1}']]);
+  });
+}
+
+for (const migration of ['SELECT 1', 'ALTER TABLE orders DROP COLUMN state', 'ALTER TABLE orders RENAME TO sales']) {
+  test(`a write that has changed no value still wins after a restart of the hub and ${migration}`, () => {
+    using group = new Trio(orders);
+    const { hub, berlin, paris } = group;
+    const note = (text: string) => `UPDATE orders SET note = '${text}' WHERE id = 1`;
+    group.write(hub, note('same'));
+    group.write(paris, note('earlier'));
+    group.write(berlin, note('same'));
+    group.exchange([berlin]);
+    group.write(hub, migration);
+    hub.restart();
+    group.exchange();
+    assert.deepEqual(group.read(conflicts), [[1, 'later', '{"note":"same"}', '{"note":"earlier"}']]);
+  });
+}
+
+test('after a restart, the hub still knows that a member has never seen the row with the key of its own', () => {
+  using group = new Trio(orders);
+  const { hub, berlin } = group;
+  group.write(berlin, "INSERT INTO orders VALUES (3, 'open', 'berlin')");
+  const [inserted] = berlin.records(berlin.lastTxId);
+  group.write(berlin, 'DELETE FROM orders WHERE id = 3');
+  group.write(hub, "INSERT INTO orders VALUES (3, 'open', 'hub')");
+  hub.merge(berlin, inserted as SourceRecord);
+  hub.restart();
+  group.exchange();
+  assert.deepEqual(group.read('SELECT note FROM orders WHERE id = 3'), [['hub']]);
 });
 
 test('counters can start as NULL', () => {

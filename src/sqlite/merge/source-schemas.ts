@@ -11,6 +11,7 @@ import {
   type TableReference,
   updateOf,
 } from '../operations/row-changes.ts';
+import type { ReadableRow } from '../operations/row-image.ts';
 import { PastSchema, replacesTables, SchemaHistory } from '../schema/schema-history.ts';
 import { type ColumnRename, renamed } from '../schema/schema-statements.ts';
 import type { SchemaSnapshot } from '../schema/table-catalogue.ts';
@@ -18,6 +19,7 @@ import { type Affinity, type ColumnShape, type TableShape, uniqueColumns } from 
 import { foldCase } from '../sql/tokenizer.ts';
 import { CapturedRows, type MergeConnection } from './captured-rows.ts';
 import { type Conflict, droppedColumns, renumberedRow, unknownTable } from './conflict-log.ts';
+import { FormerRows } from './former-rows.ts';
 import { withJoinedUpdates } from './net-changes.ts';
 import {
   byPrimaryKey,
@@ -72,6 +74,8 @@ export class SourceSchemas {
   readonly #published: PublishedTables | undefined;
   readonly #history: SchemaHistory;
   readonly #rows: CapturedRows;
+  /** Not for subscribers, whose tables have other columns, and who must not learn of hidden values. */
+  readonly #formerRows: FormerRows | undefined;
   readonly #reader = new RowChangeReader();
   /** The last table that was found. */
   #last: (DatedSchema & { readonly reference: TableReference; readonly found: TranslatedTable }) | undefined;
@@ -92,6 +96,7 @@ export class SourceSchemas {
     this.#log = log;
     this.#published = published;
     this.#rows = new CapturedRows(connection);
+    this.#formerRows = log && published === undefined ? new FormerRows(log) : undefined;
     this.#history = new SchemaHistory(connection.db);
   }
 
@@ -173,6 +178,10 @@ export class SourceSchemas {
   loggedChangesOf(record: DatedOperations, lose: LoseChanges): TableChange[] {
     const changes: TableChange[] = [];
     const keys = new RowKeys(this.#storedKey);
+    const { seenTxId } = record;
+    const formerValues: FormerValues = (table, update) =>
+      seenTxId === undefined ? undefined : this.#formerRows?.valuesOf(table, update, seenTxId);
+    this.#formerRows?.release();
     for (const { table: reference, change: logged } of rowChanges(record.operations, this.#reader)) {
       const translated = this.find(reference, record);
       if (translated.table === undefined || (logged.kind !== rowItems.insert && translated.hasOtherKey)) {
@@ -181,7 +190,7 @@ export class SourceSchemas {
       }
       const found = this.identify(translated, logged, keys.lookUp);
       keys.add(found, logged);
-      const change = mergeable({ translated, logged, found }, lose);
+      const change = mergeable({ translated, logged, found }, lose, formerValues);
       if (change !== undefined) {
         changes.push(change);
       }
@@ -246,6 +255,9 @@ interface CurrentTable extends PastTable {
   readonly isRebuilt?: boolean | undefined;
 }
 
+/** See `FormerRows.valuesOf`. */
+type FormerValues = (table: TableShape, update: RowChange) => ReadableRow | undefined;
+
 interface IdentifiedChange {
   readonly translated: TranslatedTable;
   readonly logged: RowChange;
@@ -253,18 +265,27 @@ interface IdentifiedChange {
 }
 
 /** What can be merged of a change after migrations; undefined if its row can no longer be found. `lose` gets the rest. */
-function mergeable({ translated, logged, found }: IdentifiedChange, lose: LoseChanges): TableChange | undefined {
+function mergeable(
+  { translated, logged, found }: IdentifiedChange,
+  lose: LoseChanges,
+  formerValues: FormerValues,
+): TableChange | undefined {
   const { before, dropped, rebuilt } = translated;
   const { table, change } = found;
   const hasStaleRowid = rebuilt !== undefined && hasHiddenRowid(table);
   if (hasStaleRowid && rebuilt === 'yes' && logged.kind !== rowItems.insert) {
-    lose(renumberedRow(table.name, before === undefined ? found : byPrimaryKey(before, logged)));
+    const known = logged.kind === rowItems.update ? formerValues(before ?? table, logged) : undefined;
+    lose(renumberedRow(table.name, before === undefined ? found : byPrimaryKey(before, logged), known));
     return undefined;
   }
   if (dropped !== undefined) {
     lose(...droppedColumns(dropped.table, translateChange(dropped, logged), found));
   }
-  return hasStaleRowid ? { table, change: { ...change, hasStaleRowid } } : found;
+  if (hasStaleRowid) {
+    return { table, change: { ...change, hasStaleRowid } };
+  }
+  const hasStaleKey = rebuilt !== undefined && logged.kind === rowItems.delete;
+  return hasStaleKey ? { table, change: { ...change, hasStaleKey } } : found;
 }
 
 function translatedTable(

@@ -4,7 +4,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { openDatabaseFile } from '../files/database-file.ts';
 import { hasTable } from '../schema/internal-schema.ts';
 import { renamed } from '../schema/schema-statements.ts';
-import { type TableSuccessor, tableSuccessors } from '../schema/table-successors.ts';
+import type { TableSuccessor } from '../schema/table-successors.ts';
 import { foldCase } from '../sql/tokenizer.ts';
 import type { SqlValue } from '../types.ts';
 import { translated } from '../writing-connection.ts';
@@ -20,13 +20,12 @@ type RuleRow = readonly SqlValue[];
 
 /**
  * Gives rules the new names of tables and columns.
- * @param operations what it has logged so far
+ * @param successors of the tables that the open transaction has changed
  */
 export function followTables(
   { db, catalogue, run }: Pick<MergeConnection, 'db' | 'catalogue' | 'run'>,
-  operations: Uint8Array,
+  successors: ReadonlyMap<string, TableSuccessor>,
 ): void {
-  const successors = tableSuccessors(operations);
   for (const { name, columns } of successors.size === 0 ? [] : ruleTables) {
     const exists = catalogue.current.tables.has(name);
     const rows = exists ? db.prepare(`SELECT * FROM main.${name}`, { returnArrays: true }).all() : [];

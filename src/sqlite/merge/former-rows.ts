@@ -1,0 +1,134 @@
+/**
+ * Finds in the log of the hub what rows contained before a rebuild renumbered them. An update has only the rowid and the changed values, which
+ * do not let a person recognize the row of its conflict.
+ */
+import type { StoredValue } from '../operations/byte-reader.ts';
+import { rowItems } from '../operations/operation-format.ts';
+import {
+  changesSchema,
+  isRekeyed,
+  type RecordHistory,
+  type RowChange,
+  rowChanges,
+  type SourceRecord,
+} from '../operations/row-changes.ts';
+import { isSame, type ReadableRow } from '../operations/row-image.ts';
+import type { TableShape } from '../schema/table-shape.ts';
+import { tableSuccessors } from '../schema/table-successors.ts';
+import { foldCase } from '../sql/tokenizer.ts';
+import { readableColumns } from './conflict-log.ts';
+
+/** Size of the records that are read for a table, in bytes: clients of the hub wait meanwhile. */
+const maxBytes = 16 * 1024 * 1024;
+
+/** Number of tables whose rows are kept. A member that was away sends many transactions that have seen the same rows. */
+const maxTables = 4;
+
+/** Number of transactions of the hub after which unused rows are released. */
+const maxIdleTransactions = 1000;
+
+/** The known values of each row by their positions, by its rowid. */
+type Rows = Map<StoredValue | undefined, Map<number, StoredValue>>;
+
+/** See the top of this file. */
+export class FormerRows {
+  readonly #history: RecordHistory;
+  /** The one that was used last is the last one. */
+  readonly #tables = new Map<string, { readonly rows: Rows; readonly usedTxId: number }>();
+
+  constructor(history: RecordHistory) {
+    this.#history = history;
+  }
+
+  /**
+   * The values of the row of an update, as far as the log has them. Empty if they contradict its old values: the member may have had
+   * another row there.
+   * @param table as the member had it
+   * @param seenTxId the transaction of the hub up to which the member had taken rows
+   */
+  valuesOf(table: TableShape, { key, changed, before }: RowChange, seenTxId: number): ReadableRow {
+    const id = `${seenTxId} ${table.name}`;
+    const rows = this.#tables.get(id)?.rows ?? rowsAfter(this.#recordsOf(table, seenTxId), table.name);
+    this.#tables.delete(id);
+    this.#tables.set(id, { rows, usedTxId: this.#history.lastTxId });
+    this.release();
+    const values = rows.get(key[0]) ?? new Map<number, StoredValue>();
+    const fits = changed.every((column, i) => !values.has(column) || isSame(values.get(column), before[i]));
+    return fits ? readableColumns(table, [...values.keys()], [...values.values()]) : {};
+  }
+
+  /** Frees the memory of tables that are no longer asked for. */
+  release(): void {
+    for (const [id, { usedTxId }] of this.#tables) {
+      if (this.#tables.size > maxTables || this.#history.lastTxId - usedTxId > maxIdleTransactions) {
+        this.#tables.delete(id);
+      }
+    }
+  }
+
+  /** The last records up to a transaction in which the table had the same rowids, and its columns the same positions. */
+  #recordsOf(table: TableShape, lastTxId: number): SourceRecord[] {
+    const found: SourceRecord[] = [];
+    let bytes = 0;
+    for (const record of newestFirst(this.#history, lastTxId)) {
+      bytes += record.operations.length;
+      if (bytes > maxBytes || replaces(record, table)) {
+        break;
+      }
+      found.push(record);
+    }
+    return found.reverse();
+  }
+}
+
+/** Number of records that are read together, because a log can only be read forwards. */
+const readTogether = 256;
+
+function* newestFirst(history: RecordHistory, lastTxId: number): Generator<SourceRecord> {
+  const firstTxId = Math.max(1, history.firstTxId);
+  for (let end = Math.min(lastTxId, history.lastTxId); end >= firstTxId; end -= readTogether) {
+    const records: SourceRecord[] = [];
+    let bytes = 0;
+    for (const record of history.records(Math.max(firstTxId, end - readTogether + 1))) {
+      records.push(record);
+      bytes += record.operations.length;
+      if (record.txId >= end) {
+        break;
+      }
+      // Keeps only the newest records, and one more, at which the caller stops.
+      while (bytes - (records[0]?.operations.length ?? 0) > maxBytes) {
+        bytes -= records.shift()?.operations.length ?? 0;
+      }
+    }
+    yield* records.reverse();
+  }
+}
+
+function replaces({ operations }: SourceRecord, { foldedName }: TableShape): boolean {
+  const successors = changesSchema(operations) ? [...tableSuccessors(operations)] : [];
+  return successors.some(([before, { name = before }]) => before === foldedName || foldCase(name) === foldedName);
+}
+
+function rowsAfter(records: readonly SourceRecord[], name: string): Rows {
+  const rows: Rows = new Map();
+  for (const { operations } of records) {
+    for (const { table, change } of rowChanges(operations)) {
+      if (table.name === name) {
+        apply(rows, change);
+      }
+    }
+  }
+  return rows;
+}
+
+function apply(rows: Rows, change: RowChange): void {
+  const { kind, key, newKey, changed, after } = change;
+  const values = (kind === rowItems.update && rows.get(key[0])) || new Map<number, StoredValue>();
+  rows.delete(key[0]);
+  if (kind !== rowItems.delete) {
+    for (const [i, value] of after.entries()) {
+      values.set(kind === rowItems.insert ? i : (changed[i] as number), value);
+    }
+    rows.set(isRekeyed(change) ? newKey[0] : key[0], values);
+  }
+}
