@@ -19,7 +19,7 @@ import {
 import { tableSuccessors } from '../schema/table-successors.ts';
 import { foldCase } from '../sql/tokenizer.ts';
 import type { HubReplica, HubSnapshot } from './hub-file.ts';
-import { decodeMerge, type MergeOperation, mergeOf } from './merge-positions.ts';
+import { decodeMerge, type MergeOperation } from './merge-positions.ts';
 import { identityOf, keyedShape } from './row-identity.ts';
 import { alterationsIn, remadeIn } from './schema-taker.ts';
 import type { SourceSchemas, TranslatedTable } from './source-schemas.ts';
@@ -162,6 +162,16 @@ export class HubChanges {
     }
     return isShown && alteredFrom === 0;
   }
+}
+
+/** What a record has merged of one database. A record of a publication can name several. */
+export function mergeOf(operations: Uint8Array, databaseId: Uint8Array): MergeOperation | undefined {
+  for (const { kind, payload } of mergePayload(operations) === undefined ? [] : listOperations(operations)) {
+    if (kind === operationKinds.merge && Buffer.compare(payload.subarray(0, databaseId.length), databaseId) === 0) {
+      return decodeMerge(new ByteReader(payload));
+    }
+  }
+  return undefined;
 }
 
 /** Up to which transaction of its hub a member has taken rows. */

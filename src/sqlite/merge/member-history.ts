@@ -5,7 +5,8 @@
 import { QuorateError } from '../../errors/interface.ts';
 import { laterPosition, type Position } from '../../position/interface.ts';
 import { type RecordHistory, recordAt, type SourceRecord } from '../operations/row-changes.ts';
-import { type MergedTransaction, mergeOf } from './merge-positions.ts';
+import { mergeOf } from './hub-changes.ts';
+import type { MergedTransaction } from './merge-positions.ts';
 
 type HashedPosition = Position & { readonly hash?: Uint8Array | undefined };
 

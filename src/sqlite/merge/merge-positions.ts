@@ -1,10 +1,8 @@
 import { createHash } from 'node:crypto';
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { locate, type Position, type ShownHistory, type TermStart } from '../../position/interface.ts';
-import { ByteReader } from '../operations/byte-reader.ts';
+import type { ByteReader } from '../operations/byte-reader.ts';
 import { ByteWriter } from '../operations/byte-writer.ts';
-import { operationKinds } from '../operations/operation-format.ts';
-import { listOperations, mergePayload } from '../operations/row-changes.ts';
 import { mergeTable } from '../schema/internal-schema.ts';
 
 /** How far a database has merged another one. */
@@ -179,16 +177,6 @@ export function decodeMerge(reader: ByteReader): MergeOperation {
   const before = { merged: position(), own: position() };
   const time = { timeMs: reader.varint(), timeCounter: reader.varint() };
   return { source, before, after, time, alteredFrom: reader.varint() };
-}
-
-/** What a record has merged of one database. A record of a publication can name several. */
-export function mergeOf(operations: Uint8Array, databaseId: Uint8Array): MergeOperation | undefined {
-  for (const { kind, payload } of mergePayload(operations) === undefined ? [] : listOperations(operations)) {
-    if (kind === operationKinds.merge && Buffer.compare(payload.subarray(0, databaseId.length), databaseId) === 0) {
-      return decodeMerge(new ByteReader(payload));
-    }
-  }
-  return undefined;
 }
 
 /** Whether nothing has moved. */
