@@ -249,9 +249,9 @@ export class ClientStatement {
   }
 }
 
-/** Whether each row that clashes with a new one is replaced. */
+/** Whether each row that clashes with a new one is replaced. An upsert (`DO UPDATE`, `DO NOTHING`) keeps some of them. */
 function isInsertOrReplace(sql: string, words: ReadonlySet<string>): boolean {
   const [first, second, third] = tokenize(sql).map(({ text }) => text);
   const isReplace = first === 'REPLACE' || (first === 'INSERT' && second === 'OR' && third === 'REPLACE');
-  return isReplace && !words.has('CONFLICT');
+  return isReplace && !words.has('DO');
 }
