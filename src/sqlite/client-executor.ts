@@ -2,6 +2,7 @@ import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { assertInvariant, QuorateError } from '../errors/interface.ts';
 import type { CaptureStrategy, RowByRow, ScanOrder, WriteSet } from './capture/capture-strategy.ts';
 import { AmbiguousRowid, type ChangeCapture, type WriteResult } from './capture/change-capture.ts';
+import { checkedEarly } from './capture/conflict-triggers.ts';
 import { setsLastRowid, unkeyedParent } from './capture/foreign-keys.ts';
 import { contentHash, reorderedByTrigger } from './capture/update-order.ts';
 import type { ClientTransaction } from './client-transaction.ts';
@@ -201,26 +202,22 @@ export class ClientExecutor {
     if (spillable.length > 0) {
       return this.#savepoints.atomically(() => capture.throughDisk(spillable, again));
     }
-    const reordered = this.#reorderedTable(error, execution);
-    if (reordered !== undefined) {
-      return this.#savepoints.atomically(() => capture.comparingAllRows(reordered, 'trigger order', again));
+    const schema = this.#catalogue.current;
+    const reordered = reorderedByTrigger(error, execution.statement.effects, schema);
+    const table = reordered ?? checkedEarly(error, schema);
+    if (table === undefined || capture.compares(table)) {
+      throw error;
     }
-    throw error;
+    this.#tryWithoutTriggers(table, execution);
+    const reason = reordered === undefined ? 'unused value' : 'trigger order';
+    return this.#savepoints.atomically(() => capture.comparingAllRows(table, reason, again));
   }
 
-  /**
-   * The table whose capture triggers have caused an error by changing the order of an UPDATE inside a trigger.
-   * @throws the error that the statement has in SQLite's own order
-   */
-  #reorderedTable(error: unknown, { statement, execute }: Execution): TableShape | undefined {
-    const table = reorderedByTrigger(error, statement.effects, this.#catalogue.current);
-    if (table === undefined || this.#capture.compares(table)) {
-      return undefined;
-    }
+  /** Runs a statement without the capture triggers of a table, and undoes it. @throws the error that it has in SQLite alone */
+  #tryWithoutTriggers(table: TableShape, { execute }: Execution): void {
     const savepoint = this.#savepoints.push();
     try {
       this.#capture.tryWithout(table, execute);
-      return table;
     } finally {
       this.#savepoints.undo(savepoint);
     }

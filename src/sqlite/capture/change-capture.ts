@@ -53,6 +53,10 @@ const comparisonReasons = {
     problem: 'a trigger moves unique values between rows',
     hint: 'Update these rows with a statement of its own instead of a trigger.',
   },
+  'unused value': {
+    problem: 'a value that is not stored has the wrong type for a column',
+    hint: 'Pass values with the types of their columns, also for rows that conflict with existing ones.',
+  },
   'unkeyed parent': {
     problem: 'a foreign key refers to no unique key',
     hint: 'Create a unique index on the columns that the foreign key refers to, or correct the foreign key.',

@@ -8,6 +8,7 @@
 import type { DatabaseSync } from 'node:sqlite';
 import { rowItems } from '../operations/operation-format.ts';
 import { parseDefinition } from '../schema/schema-statements.ts';
+import type { SchemaSnapshot } from '../schema/table-catalogue.ts';
 import { type Affinity, columnNames, type TableShape } from '../schema/table-shape.ts';
 import { foldCase, identifierOf, quoteIdentifier, tokenize } from '../sql/tokenizer.ts';
 import { type CapturedRows, type CaptureTrigger, captureSql, replacingFunction } from './capture-triggers.ts';
@@ -94,6 +95,18 @@ export function replacedRowsTrigger(
     return capture({ source, condition: [condition, ...others].join(' AND ') });
   });
   return { name: 'before_insert', event: 'BEFORE INSERT', when: `${replacingFunction}(${table.number}.0)`, statements };
+}
+
+const wrongType = /^cannot store \w+ value in \w+ column (.*)$/s;
+
+/**
+ * The table whose BEFORE triggers may have caused an error. With such a trigger, SQLite checks the types of a STRICT table before its
+ * constraints, and so also for a row that it would skip, or turn into an update.
+ */
+export function checkedEarly(error: unknown, schema: SchemaSnapshot): TableShape | undefined {
+  const [, column] = wrongType.exec(error instanceof Error ? error.message : '') ?? [];
+  const names = column === undefined ? [] : [...schema.netTables.keys(), ...schema.replacedTables.keys()];
+  return names.flatMap((name) => schema.tables.get(name) ?? []).find(({ name }) => column?.startsWith(`${name}.`));
 }
 
 function rowidOf({ keyColumns }: TableShape): string {

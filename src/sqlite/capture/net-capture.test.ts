@@ -326,3 +326,23 @@ test('an update inside a trigger fails with the error that it has in the order o
   comparison.runAndCompare("UPDATE t SET next = iif(code = 'a', 'b', NULL)");
   assert.deepEqual(comparison.run(['INSERT INTO run VALUES (1)']), ['NOT NULL constraint failed: t.code', 0]);
 });
+
+for (const action of ['UPDATE SET n = n + 1', 'NOTHING']) {
+  test(`INSERT OR REPLACE with ON CONFLICT (id) DO ${action} does not log the row that it keeps as replaced`, () => {
+    using pair = new ReplicatedPair();
+    pair.run('CREATE TABLE t (id INTEGER PRIMARY KEY, n)', 'INSERT INTO t VALUES (1, 1)');
+    pair.run(`INSERT OR REPLACE INTO t VALUES (1, 5) ON CONFLICT (id) DO ${action}`);
+    pair.assertEqual();
+  });
+}
+
+test('a value that a STRICT table does not store can have any type, also after a REPLACE has added BEFORE triggers', () => {
+  using pair = new ReplicatedPair();
+  pair.run('CREATE TABLE t (id INTEGER PRIMARY KEY, n INTEGER) STRICT', 'REPLACE INTO t VALUES (1, 1)');
+  const upsert = pair.run("INSERT INTO t VALUES (2, 2), (1, 'x') ON CONFLICT DO UPDATE SET n = n + 10");
+  assert.deepEqual([upsert.changes, upsert.lastInsertRowid], [2, 2n]);
+  assert.equal(pair.run("INSERT OR IGNORE INTO t VALUES (1, 'x')").changes, 0);
+  assert.throws(() => pair.run("INSERT INTO t VALUES (1, 'x')"), /UNIQUE constraint failed/);
+  assert.throws(() => pair.run("REPLACE INTO t VALUES (1, 'x')"), /cannot store TEXT/);
+  assert.deepEqual(pair.queryReplica('SELECT n FROM t'), [{ n: 11 }, { n: 2 }]);
+});

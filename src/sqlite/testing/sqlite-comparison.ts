@@ -294,11 +294,6 @@ export class SqliteComparison implements Disposable {
       // SQLite has miscounted the rows without a parent (see `PlainSqlite.run`), so it is no model any more.
       return this.dropPlain();
     }
-    if (typeof onPrimary === 'string' && onPrimary.startsWith('cannot store') && onPrimary !== alone) {
-      // A BEFORE trigger of capture makes SQLite check the types of a STRICT table before the other constraints (DESIGN.md).
-      const hasFailedAlike = typeof alone === 'string' && plain.inTransaction;
-      return hasFailedAlike ? undefined : this.dropPlain();
-    }
     if (typeof onPrimary === 'string' || typeof alone === 'string') {
       return expectEqual('outcome', onPrimary, alone);
     }
