@@ -79,7 +79,8 @@ export class PrimaryConnection extends WritingConnection {
     const keys = multi && new KeyBlocks(db, this.#catalogue, 'slot' in multi ? multi.slot : 0);
     this.#capture = new ChangeCapture(db, this.#catalogue, keys, options);
     this.#preparer = new StatementPreparer(db, this.#catalogue, this.#capture, options);
-    this.#functions = new WriterFunctions(db, this.#preparer.authorizer.refusedFunctions);
+    this.#functions = new WriterFunctions(db, this.#catalogue);
+    this.#preparer.authorizer.checkFunctions = (sql, effects) => this.#functions.check(sql, effects);
     this.#savepoints = new SavepointStack(db, {
       catalogue: this.#catalogue,
       capture: this.#capture,

@@ -10,6 +10,7 @@ import {
   isCompaction,
   noFunctions,
   type PrimaryConnection,
+  type ProgramFunction,
   ReplicaConnection,
   type Statement,
   type StatementResult,
@@ -275,8 +276,7 @@ export class PrimaryRole implements WriterRole {
   #run(first: Queued): void {
     try {
       this.#lease.check();
-      const { functions = noFunctions } = 'pending' in first ? first.pending : first.call;
-      const connection = this.#pipeline.ensureOpenWith(functions);
+      const connection = this.#pipeline.ensureOpenWith(functionsOf(first));
       switch (first.kind) {
         case 'transact': {
           const { foreignKeys } = first.pending;
@@ -471,6 +471,12 @@ export class PrimaryRole implements WriterRole {
       fail,
     };
   }
+}
+
+/** VACUUM builds indexes again, which must not depend on the functions of its client. */
+function functionsOf(entry: Queued): readonly ProgramFunction[] {
+  const client = 'pending' in entry ? entry.pending : entry.call;
+  return entry.kind === 'compact' ? noFunctions : (client.functions ?? noFunctions);
 }
 
 /** Pauses new writes on a primary, so that another node can take over. */

@@ -8,8 +8,7 @@ export interface ProgramFunction {
   /** Absent if it takes any number of arguments. */
   readonly length: number | undefined;
   readonly isAggregate: boolean;
-  /** Registers it on a connection. The options replace its own. */
-  register(db: DatabaseSync, options?: Pick<FunctionOptions, 'directOnly'>): void;
+  register(db: DatabaseSync): void;
 }
 
 type Values = readonly SQLOutputValue[];
@@ -38,7 +37,7 @@ export function scalarFunction({ name, length, call, ...options }: ScalarFunctio
     name: foldCase(name),
     length,
     isAggregate: false,
-    register: (db, replaced) => db.function(name, { ...all, ...replaced }, sized),
+    register: (db) => db.function(name, all, sized),
   };
 }
 
@@ -53,7 +52,7 @@ export function aggregateFunction<State>(given: AggregateFunction<State>): Progr
     name: foldCase(name),
     length,
     isAggregate: true,
-    register: (db, replaced) => db.aggregate(name, { ...options, ...replaced } as unknown as AggregateOptions),
+    register: (db) => db.aggregate(name, options as unknown as AggregateOptions),
   };
 }
 
@@ -73,9 +72,16 @@ export function hasSameSignature(one: ProgramFunction, other: ProgramFunction): 
 /** Operators that call the function with their name: https://www.sqlite.org/lang_expr.html#like */
 const callingOperators = new Set(['LIKE', 'GLOB', 'REGEXP', 'MATCH']);
 
+/** Keywords before the name of a table that is followed by its columns. */
+const beforeTables = new Set(['TABLE', 'EXISTS', 'INTO', 'ON', 'REFERENCES']);
+
 /** The names in a text that may be calls of functions, in lower case. */
 export function calledFunctions(sql: string): ReadonlySet<string> {
   const tokens = tokenize(sql);
-  const calls = tokens.filter(({ text }, i) => callingOperators.has(text) || tokens[i + 1]?.text === '(');
+  const isDefinition = tokens[0]?.text === 'CREATE';
+  const namesTable = (before = '') => beforeTables.has(before) && (before !== 'ON' || isDefinition);
+  const calls = tokens.filter(
+    ({ text }, i) => callingOperators.has(text) || (tokens[i + 1]?.text === '(' && !namesTable(tokens[i - 1]?.text)),
+  );
   return new Set(calls.map((token) => foldCase(identifierOf(sql, token))));
 }

@@ -119,8 +119,8 @@ export class StatementAuthorizer {
    * Names of the pragmas that have changed the connection since the last reset. SQLite applies them while it prepares them.
    */
   readonly appliedPragmas = new Set<string>();
-  /** The errors of functions that statements must not call now, by their names in lower case. */
-  readonly refusedFunctions = new Map<string, QuorateError>();
+  /** Further rules for each prepared statement; see `WriterFunctions.check`. @throws QuorateError to refuse it */
+  checkFunctions: (sql: string, effects: StatementEffects) => void = () => {};
   #recording: Recording | undefined;
 
   constructor(db: DatabaseSync, schema: () => SchemaSnapshot) {
@@ -150,6 +150,9 @@ export class StatementAuthorizer {
       if (recording.refusal !== undefined) {
         throw recording.refusal;
       }
+      // The check can run statements of its own, which are no effects of this one.
+      this.#recording = undefined;
+      this.checkFunctions(sql, recording);
       return { statement, effects: recording };
     } catch (error) {
       throw recording.refusal ?? error;
@@ -278,7 +281,6 @@ export class StatementAuthorizer {
       case sqlite.SQLITE_CREATE_VTABLE:
         return moduleRefusal(second as string) ?? internalRefusal(first as string) ?? tempRefusal(schema);
       case sqlite.SQLITE_FUNCTION:
-        return this.refusedFunctions.get((second as string).toLowerCase()) ?? readRefusal(code, first, second);
       case sqlite.SQLITE_READ:
         return readRefusal(code, first, second);
       case sqlite.SQLITE_SELECT:

@@ -1,30 +1,46 @@
 /**
- * Gives each client of a shared connection only its own functions.
+ * Gives each client of a primary's shared connection only its own functions, and keeps them out of what replicas compute.
  *
- * node:sqlite can replace a function, but not remove it. So the function of an earlier client is replaced by one that fails, and the
- * authorizer refuses its name. That does not work if the name has another meaning for the next client: a function of SQLite, or one of its
- * own with another number of arguments. Then only a new connection helps.
+ * node:sqlite can replace a function, but not remove it. So the function of an earlier client is replaced by one that fails, and statements with
+ * its name are refused. That does not work if the name has another meaning for the next client: a function of SQLite, or one of its own with
+ * another number of arguments. Then only a new connection helps.
+ *
+ * Statements, views and triggers may call the functions, because the log has their results. But each replica computes indexes, constraints and
+ * generated columns itself, with SQLite's functions. A primary that used the program's `lower` for an index would get other entries (I7).
  */
 import type { DatabaseSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
+import type { SchemaSnapshot, TableCatalogue } from '../schema/table-catalogue.ts';
+import { firstKeyword, foldCase } from '../sql/tokenizer.ts';
 import { isBuiltIn } from './built-in-functions.ts';
-import { hasSameSignature, noFunctions, type ProgramFunction, scalarFunction } from './program-functions.ts';
+import {
+  calledFunctions,
+  hasSameSignature,
+  noFunctions,
+  type ProgramFunction,
+  scalarFunction,
+} from './program-functions.ts';
+import type { StatementEffects } from './statement-authorizer.ts';
 
 /** Capture triggers and the audit call these functions of SQLite. Other functions in their place would put wrong values into the log. */
 const usedByCapture = new Set(['typeof', 'octet_length', 'iif', 'changes', 'total_changes', 'last_insert_rowid']);
 
-/** The functions of programs on the connection of a primary. */
+/** Schema statements whose expressions are never evaluated on a replica. */
+const runsOnlyOnPrimary = /^CREATE\s+(TEMP\s+|TEMPORARY\s+)?(VIEW|TRIGGER)\b/i;
+
+/** See the top of this file. */
 export class WriterFunctions {
   readonly #db: DatabaseSync;
-  readonly #refused: Map<string, QuorateError>;
+  readonly #catalogue: TableCatalogue;
   #current = noFunctions;
   /** Each signature that was ever registered on the connection. */
   #registered = noFunctions;
+  /** For each table whose definition or index calls one of the current functions, its name. */
+  #dependent: { readonly schema: SchemaSnapshot; readonly tables: ReadonlyMap<string, string> } | undefined;
 
-  /** @param refused filled with the errors for the names that statements must not use */
-  constructor(db: DatabaseSync, refused: Map<string, QuorateError>) {
+  constructor(db: DatabaseSync, catalogue: TableCatalogue) {
     this.#db = db;
-    this.#refused = refused;
+    this.#catalogue = catalogue;
   }
 
   get current(): readonly ProgramFunction[] {
@@ -38,21 +54,75 @@ export class WriterFunctions {
   }
 
   switchTo(functions: readonly ProgramFunction[]): void {
-    const leftOver = this.#leftOverBy(functions).map(failing);
-    const allowed = functions.filter((own) => !isReserved(own));
-    for (const registered of [...leftOver, ...allowed]) {
-      // Replicas lack the function, so indexes, constraints and the rest of the schema must not need it.
-      registered.register(this.#db, { directOnly: true });
-    }
-    this.#registered = [...leftOver, ...allowed];
+    this.#registered = [...this.#leftOverBy(functions).map(failing), ...functions.filter((own) => !isReserved(own))];
     this.#current = functions;
-    this.#refused.clear();
-    for (const { name } of leftOver.filter((left) => !allowed.some((own) => own.name === left.name))) {
-      this.#refused.set(name, noSuchFunction(name));
+    this.#dependent = undefined;
+    for (const registered of this.#registered) {
+      registered.register(this.#db);
     }
-    for (const { name } of functions.filter(isReserved)) {
-      this.#refused.set(name, onlyInQueries(name, 'replication needs the function of SQLite with this name'));
+  }
+
+  /** Call this for each statement that was prepared. @throws QuorateError SQL_ERROR, UNSUPPORTED_STATEMENT */
+  check(sql: string, effects: StatementEffects): void {
+    if (this.#registered.length === 0 && this.#current.length === 0) {
+      return;
     }
+    for (const called of effects.functions) {
+      this.#requireCallable(foldCase(called));
+    }
+    const stored = effects.changesSchema && effects.tableFromSelect === undefined && !runsOnlyOnPrimary.test(sql);
+    const inDefinition = stored ? this.#calledIn(sql) : undefined;
+    if (inDefinition !== undefined) {
+      throw neededByReplicas(`the definition of a table or index cannot call ${inDefinition}() of this program`);
+    }
+    const rebuildsIndexes = firstKeyword(sql) === 'REINDEX';
+    for (const [table, name] of this.#dependentTables) {
+      if (rebuildsIndexes || effects.writtenTables.has(table) || effects.alteredTables.has(table)) {
+        throw neededByReplicas(
+          `table ${table} cannot be changed while this connection replaces ${name}(), which it uses`,
+        );
+      }
+    }
+  }
+
+  #requireCallable(name: string): void {
+    const own = this.#current.filter((defined) => defined.name === name);
+    if (own.some(isReserved)) {
+      throw onlyInQueries(name, 'replication needs the function of SQLite with this name');
+    }
+    if (own.length === 0 && this.#registered.some((registered) => registered.name === name)) {
+      throw noSuchFunction(name);
+    }
+  }
+
+  get #dependentTables(): ReadonlyMap<string, string> {
+    const schema = this.#catalogue.current;
+    if (this.#dependent?.schema !== schema) {
+      this.#dependent = { schema, tables: this.#findDependentTables() };
+    }
+    return this.#dependent.tables;
+  }
+
+  /** Only a function of SQLite can be in the schema. */
+  #findDependentTables(): ReadonlyMap<string, string> {
+    const tables = new Map<string, string>();
+    if (this.#current.some(({ name }) => isBuiltIn(name))) {
+      const definitions =
+        "SELECT tbl_name, sql FROM main.sqlite_schema WHERE type IN ('table', 'index') AND sql NOT NULL";
+      for (const { tbl_name: table, sql } of this.#db.prepare(definitions).all()) {
+        const name = this.#calledIn(String(sql));
+        if (name !== undefined) {
+          tables.set(String(table), name);
+        }
+      }
+    }
+    return tables;
+  }
+
+  /** The name of a registered function of the present client that a definition calls. */
+  #calledIn(sql: string): string | undefined {
+    const called = calledFunctions(sql);
+    return this.#current.find((own) => called.has(own.name) && !isReserved(own))?.name;
   }
 
   #leftOverBy(functions: readonly ProgramFunction[]): readonly ProgramFunction[] {
@@ -78,6 +148,12 @@ function failing({ name, length }: ProgramFunction): ProgramFunction {
 /** The same error as from SQLite itself. */
 function noSuchFunction(name: string): QuorateError {
   return new QuorateError('SQL_ERROR', `no such function: ${name}`, { details: { sqliteErrorNumber: 1 } });
+}
+
+function neededByReplicas(what: string): QuorateError {
+  return new QuorateError('UNSUPPORTED_STATEMENT', `${what}: replicas do not have the function`, {
+    hint: 'Store its result in an ordinary column, and give it a name that no function of SQLite has.',
+  });
 }
 
 /** The error for a function of the program that the writer cannot call. */

@@ -1,7 +1,7 @@
-import type { ProgramFunction } from '../statements/program-functions.ts';
+import { type ProgramFunction, scalarFunction } from '../statements/program-functions.ts';
 import type { SqlValue } from '../types.ts';
 
-/** A function without arguments that triggers may call, too. A primary does not allow that for functions of programs. */
+/** A function of a program that takes no arguments. */
 export function testFunction(name: string, call: () => SqlValue): ProgramFunction {
-  return { name, length: 0, isAggregate: false, register: (db) => db.function(name, call) };
+  return scalarFunction({ name, length: 0, call });
 }
