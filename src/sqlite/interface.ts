@@ -19,7 +19,7 @@ export { isCompaction } from './files/compaction.ts';
 export type { CheckpointMode, CheckpointResult } from './files/database-file.ts';
 export { checkpointFile, contentSizeSql, keepWal, requireNodeFeatures } from './files/database-file.ts';
 export { placeDatabaseFile, removeDatabaseFile, requireFreePath } from './files/file-placement.ts';
-export { MemoryConnection } from './files/memory-connection.ts';
+export { MemoryConnection, type MemoryOptions } from './files/memory-connection.ts';
 export {
   type KeyRange,
   type LogicalDigest,
@@ -160,12 +160,12 @@ export {
 } from './recovery/row-comparison.ts';
 export { rowWrites, triggerPause } from './recovery/row-writes.ts';
 export { ReplicaConnection } from './replica-connection.ts';
-export { emptinessSql } from './schema/internal-schema.ts';
+export { emptinessSql, suspendedTable } from './schema/internal-schema.ts';
 export { sqliteVersion } from './schema/sqlite-differences.ts';
 export { affinityOf } from './schema/table-shape.ts';
 export { tableSizesSql } from './schema/table-sizes.ts';
 export type { PragmaCall } from './sql/pragmas.ts';
-export { ConnectionSettings, enforcesForeignKeys, pragmaOf } from './sql/pragmas.ts';
+export { ConnectionSettings, enforcesForeignKeys, isLasting, isOn, pragmaOf } from './sql/pragmas.ts';
 export { sqlWithValues } from './sql/sql-with-values.ts';
 export { sqlWithoutValues } from './sql/sql-without-values.ts';
 export {

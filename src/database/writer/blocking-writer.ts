@@ -26,8 +26,8 @@ export interface BlockingWriterOptions {
   readonly port: BlockingChannel;
   readonly positions: SharedPositions;
   readonly clock: Clock;
-  /** The longest lock timeout of its requests, in milliseconds. */
-  readonly timeoutMs: number;
+  /** The present lock timeout of its client, in milliseconds. */
+  readonly timeoutMs: () => number;
 }
 
 /**
@@ -38,14 +38,12 @@ export interface BlockingWriterOptions {
  */
 export class BlockingWriter {
   readonly #options: BlockingWriterOptions;
-  readonly #patienceMs: number;
   #lastId = 0;
   /** Requests for a transaction that were given up. Whatever they begin is rolled back. */
   readonly #abandoned = new Set<number>();
 
   constructor(options: BlockingWriterOptions) {
     this.#options = options;
-    this.#patienceMs = Math.max(options.timeoutMs, minPatienceMs) + answerMs;
   }
 
   /** Runs a statement in its own transaction. @throws QuorateError DATABASE_LOCKED; COMMIT_IN_DOUBT without an answer */
@@ -87,6 +85,10 @@ export class BlockingWriter {
 
   close(): void {
     this.#options.port.close();
+  }
+
+  get #patienceMs(): number {
+    return Math.max(this.#options.timeoutMs(), minPatienceMs) + answerMs;
   }
 
   #request<T>(make: (id: number) => WriterRequest, expired: (timeoutMs: number) => QuorateError): T {

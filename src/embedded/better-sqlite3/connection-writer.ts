@@ -23,8 +23,8 @@ export interface ConnectionWriterOptions {
   readonly ownWriter: OwnWriter;
   readonly positions: SharedPositions;
   readonly clock: Clock;
-  /** How long a write waits for the lock, in milliseconds. */
-  readonly timeoutMs: number;
+  /** How long a write waits for the lock now, in milliseconds. */
+  readonly timeoutMs: () => number;
   /** The functions that a statement calls, in lower case. */
   readonly functionsOf: (sql: string) => ReadonlySet<string>;
 }
@@ -56,13 +56,18 @@ export class ConnectionWriter {
     this.#served = this.#writerOn(options.channel);
   }
 
+  get hasFunctions(): boolean {
+    return this.#functions.length > 0;
+  }
+
   define(defined: ProgramFunction): void {
     this.#functions = [...this.#functions.filter((earlier) => !hasSameSignature(earlier, defined)), defined];
   }
 
   /** Runs a statement in a transaction of its own. */
   transact(statement: Statement, pragmas: TransactionPragmas | undefined): StatementResult {
-    const { ownWriter, timeoutMs } = this.#options;
+    const { ownWriter } = this.#options;
+    const timeoutMs = this.#options.timeoutMs();
     const options = { pragmas, lockTimeoutMs: timeoutMs };
     const called = ownWriter.isHere ? undefined : this.#calledIn(statement.sql);
     if (called === undefined) {
@@ -77,8 +82,9 @@ export class ConnectionWriter {
 
   /** Takes the write lock. */
   begin(pragmas: TransactionPragmas | undefined): WriteTransaction {
-    const { ownWriter, timeoutMs } = this.#options;
-    if (this.#functions.length === 0) {
+    const { ownWriter } = this.#options;
+    const timeoutMs = this.#options.timeoutMs();
+    if (!this.hasFunctions) {
       return begin(this.#fastest(), pragmas, timeoutMs);
     }
     const place = ownWriter.fetch(timeoutMs);
@@ -111,7 +117,7 @@ export class ConnectionWriter {
 
   /** The name of a function of the program that a statement calls, if there is one. */
   #calledIn(sql: string): string | undefined {
-    if (this.#functions.length === 0) {
+    if (!this.hasFunctions) {
       return undefined;
     }
     const called = this.#options.functionsOf(sql);

@@ -24,6 +24,10 @@ export class Connection {
     return this.isOpen && this.engine.inTransaction;
   }
 
+  get isBusy(): boolean {
+    return this.#isBusy;
+  }
+
   requireOpen(): void {
     if (!this.isOpen) {
       throw new TypeError('The database connection is not open');

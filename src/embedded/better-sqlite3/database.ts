@@ -3,6 +3,7 @@ import { inspect } from 'node:util';
 import { nodeFileSystem } from '../../runtime/interface.ts';
 import { readStatements, requireNodeFeatures } from '../../sqlite/interface.ts';
 import { Connection } from './connection.ts';
+import { PendingCopy, requireReplaceable } from './database-copies.ts';
 import type { Engine } from './engine.ts';
 import { openFile } from './file-node.ts';
 import {
@@ -13,7 +14,7 @@ import {
   programFunction,
 } from './functions.ts';
 import { MemoryEngine } from './memory-engine.ts';
-import { converted, SqliteError } from './sqlite-error.ts';
+import { converted, SqliteError, sqliteError } from './sqlite-error.ts';
 import { type BindParameters, isOn, Statement } from './statement.ts';
 import { makeTransaction, type TransactionFunction } from './transaction.ts';
 
@@ -158,16 +159,27 @@ export class Database {
     if (!nodeFileSystem.existsSync(path.dirname(file))) {
       throw new TypeError('Cannot save backup because the directory does not exist');
     }
-    this.#connection.requireOpen();
-    const totalPages = Number(this.pragma('page_count', { simple: true }));
-    progress?.({ totalPages, remainingPages: totalPages });
     try {
-      await this.#connection.engine.backup(file);
+      return await this.#copyTo(file, progress ?? undefined);
     } catch (error) {
-      throw converted(() => {
-        throw error;
-      });
+      throw sqliteError(error);
     }
+  }
+
+  async #copyTo(file: string, progress: NonNullable<BackupOptions['progress']> | undefined): Promise<BackupProgress> {
+    const connection = this.#connection;
+    if (connection.isBusy) {
+      // The caller is a function of a running statement.
+      await Promise.resolve();
+    }
+    connection.requireOpen();
+    requireReplaceable(file);
+    const totalPages = Number(connection.engine.prepare('PRAGMA page_count').get([], false)?.[0]);
+    progress?.({ totalPages, remainingPages: totalPages });
+    connection.requireOpen();
+    using copy = new PendingCopy(file);
+    await connection.engine.exportTo(copy.path);
+    copy.place();
     return { totalPages, remainingPages: 0 };
   }
 
@@ -246,7 +258,9 @@ function openEngine(given: string | Uint8Array, options: DatabaseOptions): Opene
   }
   const engine = converted(() => {
     requireNodeFeatures();
-    return memory ? new MemoryEngine(content) : openFile(file, { readonly, fileMustExist, timeoutMs });
+    return memory
+      ? new MemoryEngine({ content, readonly, timeoutMs })
+      : openFile(file, { readonly, fileMustExist, timeoutMs });
   });
   return { engine, log: verbose ?? undefined, name, readonly, memory };
 }

@@ -42,8 +42,8 @@ export interface Engine {
   define(defined: ProgramFunction): void;
   /** The content as a SQLite file. */
   serialize(): Uint8Array;
-  /** Copies the content to a SQLite file. */
-  backup(file: string): Promise<void>;
+  /** Writes the content to a new SQLite file. */
+  exportTo(file: string): Promise<void>;
   /** Whether statements may change internal tables of SQLite. */
   allowUnsafe(isAllowed: boolean): void;
   close(): void;

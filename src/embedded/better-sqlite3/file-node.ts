@@ -6,6 +6,7 @@ import { type Clock, createNodeRuntime, nodeFileSystem } from '../../runtime/int
 import { ConnectionSettings, checkpointFile, FileLock } from '../../sqlite/interface.ts';
 import { BlockingHost } from '../blocking-host.ts';
 import { AdoptedFile } from './adopted-file.ts';
+import { ConnectionPragmas } from './connection-pragmas.ts';
 import type { Engine } from './engine.ts';
 import { readNodeSettings } from './node-settings.ts';
 import { OwnWriter } from './own-writer.ts';
@@ -83,18 +84,12 @@ function connect({ host, database, adopted, ownWriter }: FileNode, options: File
     directory,
     positions,
     hasCurrentPositions: !isJoined,
-    settings: new ConnectionSettings((message) => process.emitWarning(message)),
-    writing: { channel: new BlockingPort(port, signals), ownWriter, positions, clock, timeoutMs: options.timeoutMs },
-    beforeWrite: () => {
-      if (options.readonly) {
-        const message = 'attempt to write a readonly database';
-        throw new QuorateError('READ_ONLY_QUERY', message, { details: { sqliteErrorNumber: 8 } });
-      }
-      adopted.beforeWrite();
-    },
+    pragmas: new ConnectionPragmas(new ConnectionSettings((message) => process.emitWarning(message)), options),
+    writing: { channel: new BlockingPort(port, signals), ownWriter, positions, clock },
+    beforeWrite: () => adopted.beforeWrite(),
     afterWrite: () => adopted.afterWrite(),
     exportTo: async (target) => {
-      await host.client.request('export', { name: database, path: path.resolve(target) });
+      await host.client.request('export', { name: database, path: target });
     },
     exportNow: (target) => void host.request('export', { name: database, path: target }),
     onClose: () => {

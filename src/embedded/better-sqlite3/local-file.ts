@@ -1,6 +1,6 @@
 import { contentPath, type Position, type SharedPositions, sqlitePath } from '../../database/interface.ts';
 import { createNodeRuntime, isFastPathOn } from '../../runtime/interface.ts';
-import { type ConnectionSettings, type ProgramFunction, ReadConnection } from '../../sqlite/interface.ts';
+import { type ProgramFunction, ReadConnection } from '../../sqlite/interface.ts';
 
 const { timers } = createNodeRuntime();
 
@@ -13,7 +13,6 @@ export interface LocalFileOptions {
   readonly positions: SharedPositions;
   /** Whether the writer itself stores the positions. Another process gets them some milliseconds later. */
   readonly hasCurrentPositions: boolean;
-  readonly settings: ConnectionSettings;
   /** Functions of each connection. */
   readonly functions: readonly ProgramFunction[];
 }
@@ -54,13 +53,13 @@ export class LocalFile {
   }
 
   get #opened(): ReadConnection {
-    const { positions, directory, settings, functions } = this.#options;
+    const { positions, directory, functions } = this.#options;
     const content = positions.get('content');
     const isOutdated = content !== this.#content || this.#connection?.isSingleUse === true;
     if (this.#connection === undefined || (isOutdated && !this.#isPinned && this.#holds === 0)) {
       this.close();
       this.#content = content;
-      this.#connection = ReadConnection.open(sqlitePath(contentPath(directory, content)), { settings });
+      this.#connection = ReadConnection.open(sqlitePath(contentPath(directory, content)));
       this.#connection.define(functions);
     }
     return this.#connection;

@@ -7,11 +7,14 @@ type Values = readonly SqlValue[];
 /** Runs a statement on a connection of this thread. */
 export class LocalStatement {
   readonly #prepared: PreparedStatement;
+  readonly #isRepeatable: () => boolean;
   /** Whether a result had an integer that does not fit into a number. */
   #hasLarge = false;
 
-  constructor(prepared: PreparedStatement) {
+  /** @param isRepeatable whether nobody notices if it runs twice: it writes nothing, and calls no function of the program */
+  constructor(prepared: PreparedStatement, isRepeatable: () => boolean) {
     this.#prepared = prepared;
+    this.#isRepeatable = isRepeatable;
   }
 
   get parameters(): ParameterList {
@@ -62,14 +65,15 @@ export class LocalStatement {
     return boundValues(this.#prepared.parameters, values) as SqlValue[];
   }
 
-  /** node:sqlite refuses to round integers. Reading them as `bigint` is slower, so that is only done when it has failed. */
+  /** node:sqlite refuses to round integers. Reading them as `bigint` is slower, so a repeatable statement does so only after it has failed. */
   #read<Result>(bigints: boolean, read: () => Result, round: (exact: Result) => Result): Result {
-    this.#prepared.readsBigInts = bigints || this.#hasLarge;
+    const isExact = bigints || this.#hasLarge || !this.#isRepeatable();
+    this.#prepared.readsBigInts = isExact;
     try {
       const result = read();
-      return bigints || !this.#hasLarge ? result : round(result);
+      return isExact && !bigints ? round(result) : result;
     } catch (error) {
-      if (bigints || this.#hasLarge || (error as NodeJS.ErrnoException).code !== 'ERR_OUT_OF_RANGE') {
+      if (isExact || (error as NodeJS.ErrnoException).code !== 'ERR_OUT_OF_RANGE') {
         throw error;
       }
       this.#hasLarge = true;

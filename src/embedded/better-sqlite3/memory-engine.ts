@@ -1,7 +1,7 @@
-import path from 'node:path';
 import { nodeFileSystem } from '../../runtime/interface.ts';
 import {
   MemoryConnection,
+  type MemoryOptions,
   type PreparedStatement,
   type ProgramFunction,
   readStatement,
@@ -14,11 +14,11 @@ import { LocalStatement } from './local-statement.ts';
 export class MemoryEngine implements Engine {
   readonly #connection: MemoryConnection;
   readonly #totalChanges: LocalStatement;
+  #hasFunctions = false;
 
-  /** @param content of a SQLite file; default: none */
-  constructor(content?: Uint8Array) {
-    this.#connection = MemoryConnection.open(content);
-    this.#totalChanges = new LocalStatement(this.#connection.prepare('SELECT total_changes()'));
+  constructor(options: MemoryOptions) {
+    this.#connection = MemoryConnection.open(options);
+    this.#totalChanges = new LocalStatement(this.#connection.prepare('SELECT total_changes()'), () => true);
   }
 
   get inTransaction(): boolean {
@@ -26,19 +26,23 @@ export class MemoryEngine implements Engine {
   }
 
   prepare(sql: string): EngineStatement {
-    return new MemoryStatement(this.#connection.prepare(sql), sql, this.#totalChanges);
+    return new MemoryStatement(this.#connection.prepare(sql), sql, {
+      totalChanges: this.#totalChanges,
+      hasFunctions: () => this.#hasFunctions,
+    });
   }
 
   define(defined: ProgramFunction): void {
     this.#connection.define([defined]);
+    this.#hasFunctions = true;
   }
 
   serialize(): Uint8Array {
     return this.#connection.serialize();
   }
 
-  async backup(file: string): Promise<void> {
-    nodeFileSystem.writeFileAtomicSync(path.resolve(file), this.serialize());
+  async exportTo(file: string): Promise<void> {
+    nodeFileSystem.writeFileAtomicSync(file, this.serialize());
   }
 
   allowUnsafe(isAllowed: boolean): void {
@@ -50,15 +54,20 @@ export class MemoryEngine implements Engine {
   }
 }
 
+interface MemoryParts {
+  readonly totalChanges: LocalStatement;
+  readonly hasFunctions: () => boolean;
+}
+
 class MemoryStatement extends LocalStatement implements EngineStatement {
   readonly isReader: boolean;
   readonly isReadOnly: boolean;
   readonly #totalChanges: LocalStatement;
 
-  constructor(prepared: PreparedStatement, sql: string, totalChanges: LocalStatement) {
-    super(prepared);
-    this.isReader = this.describe().length > 0;
+  constructor(prepared: PreparedStatement, sql: string, { totalChanges, hasFunctions }: MemoryParts) {
     const { isReadOnly, setting } = readStatement(sql);
+    super(prepared, () => isReadOnly && !hasFunctions());
+    this.isReader = this.describe().length > 0;
     this.isReadOnly = isReadOnly || setting !== undefined;
     this.#totalChanges = totalChanges;
   }

@@ -61,10 +61,10 @@ export class OwnWriter {
   }
 
   /** @param timeoutMs how long a request waits for the writer if the node has taken it back meanwhile */
-  connect(functions: () => readonly ProgramFunction[], timeoutMs: number): BlockingChannel {
+  connect(functions: () => readonly ProgramFunction[], timeoutMs: () => number): BlockingChannel {
     const claim = () => {
-      if (this.fetch(timeoutMs) !== 'here') {
-        throw lockTimedOut(timeoutMs);
+      if (this.fetch(timeoutMs()) !== 'here') {
+        throw lockTimedOut(timeoutMs());
       }
     };
     return this.#started.connect({ claim, functions });

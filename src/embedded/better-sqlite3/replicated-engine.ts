@@ -2,22 +2,29 @@ import type { Position } from '../../database/interface.ts';
 import { assertInvariant, QuorateError } from '../../errors/interface.ts';
 import { nodeFileSystem, ScratchFolder } from '../../runtime/interface.ts';
 import {
+  isLasting,
   leavesTransactionOpen,
+  type PragmaCall,
   type ProgramFunction,
-  placeDatabaseFile,
   pragmaOf,
   quoteIdentifier,
   type ReadConnection,
+  readStatement,
   type Statement,
+  type StatementKind,
   type StatementResult,
   savepointsAfter,
   type TransactionCommand,
 } from '../../sqlite/interface.ts';
 import { CountedConnection } from './connection-counters.ts';
+import { ConnectionPragmas } from './connection-pragmas.ts';
 import { ConnectionWriter, type ConnectionWriterOptions, type WriteTransaction } from './connection-writer.ts';
-import type { Changes, Engine, EngineStatement } from './engine.ts';
+import { type CopyOwner, targetQueryOf, VacuumIntoStatement } from './database-copies.ts';
+import type { Changes, Engine, EngineStatement, ResultColumn } from './engine.ts';
 import { LocalFile, type LocalFileOptions } from './local-file.ts';
 import { ReplicatedStatement, type StatementOwner } from './replicated-statement.ts';
+import { type SettingOwner, SettingStatement } from './setting-statement.ts';
+import { UncommittedSchema } from './uncommitted-schema.ts';
 
 /** A transaction of the program. */
 interface OpenTransaction {
@@ -29,10 +36,12 @@ interface OpenTransaction {
   snapshot: Position | undefined;
   /** Present from its first write. */
   writing: WriteTransaction | undefined;
+  hasChangedSchema: boolean;
 }
 
 export interface ReplicatedEngineOptions extends Omit<LocalFileOptions, 'functions'> {
-  readonly writing: Omit<ConnectionWriterOptions, 'functionsOf'>;
+  readonly pragmas: ConnectionPragmas;
+  readonly writing: Omit<ConnectionWriterOptions, 'functionsOf' | 'timeoutMs'>;
   /** Called before each transaction that writes. @throws when it must not */
   readonly beforeWrite: () => void;
   /** Called when one has committed. */
@@ -48,19 +57,27 @@ export interface ReplicatedEngineOptions extends Omit<LocalFileOptions, 'functio
  * A connection to a database of this node. Reads run in this thread, on the file. Writes run on the writer's thread, and so do the reads
  * of a transaction after its first write.
  */
-export class ReplicatedEngine implements Engine, StatementOwner {
+export class ReplicatedEngine implements Engine, StatementOwner, SettingOwner, CopyOwner {
+  readonly pragmas: ConnectionPragmas;
   readonly #options: ReplicatedEngineOptions;
   readonly #functions: ProgramFunction[];
   readonly #writer: ConnectionWriter;
   readonly #file: LocalFile;
   #transaction: OpenTransaction | undefined;
   readonly #counted = new CountedConnection();
+  /** Made when it is needed, until the schema may have changed again. */
+  #uncommitted: UncommittedSchema | undefined;
 
   constructor(options: ReplicatedEngineOptions) {
     this.#options = options;
+    this.pragmas = options.pragmas;
     this.#functions = [...this.#counted.functions];
     this.#file = new LocalFile({ ...options, functions: this.#functions });
-    this.#writer = new ConnectionWriter({ ...options.writing, functionsOf: (sql) => this.preparer.functionsOf(sql) });
+    this.#writer = new ConnectionWriter({
+      ...options.writing,
+      timeoutMs: () => this.pragmas.timeoutMs,
+      functionsOf: (sql) => this.preparer.functionsOf(sql),
+    });
   }
 
   get inTransaction(): boolean {
@@ -69,6 +86,14 @@ export class ReplicatedEngine implements Engine, StatementOwner {
 
   get isWriting(): boolean {
     return this.#transaction?.writing !== undefined;
+  }
+
+  get hasChangedSchema(): boolean {
+    return this.#transaction?.hasChangedSchema === true;
+  }
+
+  get hasFunctions(): boolean {
+    return this.#writer.hasFunctions;
   }
 
   get reader(): ReadConnection {
@@ -91,26 +116,42 @@ export class ReplicatedEngine implements Engine, StatementOwner {
   }
 
   prepare(sql: string): EngineStatement {
-    return new ReplicatedStatement(this, sql);
+    const target = targetQueryOf(sql);
+    if (target !== undefined) {
+      return new VacuumIntoStatement(this, this.prepare(target));
+    }
+    const text = readStatement(sql);
+    const pragma = pragmaOf(sql);
+    return pragma !== undefined && ConnectionPragmas.includes(pragma)
+      ? new SettingStatement(this, pragma, text)
+      : new ReplicatedStatement(this, text);
   }
 
-  write(statement: Statement): StatementResult {
-    return this.#counted.write(statement, (counted) => this.#write(counted));
+  setPragma(pragma: PragmaCall, sql: string): void {
+    this.pragmas.set(pragma, this);
+    if (this.isWriting && isLasting(pragma)) {
+      this.#write({ sql });
+    }
+  }
+
+  write(statement: Statement, kind: StatementKind): StatementResult {
+    const result = this.#counted.write(statement, (counted) => this.#write(counted));
+    if (kind === 'schema' && this.#transaction !== undefined) {
+      this.#transaction.hasChangedSchema = true;
+      this.#forgetSchema();
+    }
+    return result;
   }
 
   #write(statement: Statement): StatementResult {
-    const { settings, beforeWrite, afterWrite } = this.#options;
+    const { beforeWrite, afterWrite } = this.#options;
     const transaction = this.#transaction;
-    const pragma = pragmaOf(statement.sql);
     if (transaction !== undefined) {
-      if (pragma !== undefined) {
-        settings.set(pragma, { inTransaction: true });
-      }
       return this.#inside(transaction, (writing) => this.#writer.run(writing, statement));
     }
     beforeWrite();
-    const { pragmas } = settings;
-    settings.transactionEnded();
+    const { pragmas } = this.pragmas.ofTransactions;
+    this.pragmas.ofTransactions.transactionEnded();
     this.#file.endSharing();
     const result = this.#writer.transact(statement, pragmas);
     afterWrite();
@@ -121,6 +162,16 @@ export class ReplicatedEngine implements Engine, StatementOwner {
     const transaction = this.#transaction;
     assertInvariant(transaction !== undefined, 'only a transaction can see another schema');
     return this.#inside(transaction, (writing) => this.#writer.describe(writing, sql));
+  }
+
+  describeUncommitted(sql: string): readonly ResultColumn[] {
+    this.#uncommitted ??= new UncommittedSchema((query) => this.#write({ sql: query }));
+    return this.#uncommitted.describe(sql, this.#functions);
+  }
+
+  #forgetSchema(): void {
+    this.#uncommitted?.[Symbol.dispose]();
+    this.#uncommitted = undefined;
   }
 
   get lastChange(): Changes {
@@ -142,29 +193,38 @@ export class ReplicatedEngine implements Engine, StatementOwner {
     try {
       writer.describe(number, 'SELECT 1');
     } catch {
-      this.#transaction = undefined;
+      this.#end();
     }
   }
 
   /** Takes the writer. @throws QuorateError DATABASE_LOCKED if others have written since this transaction has read */
   #startWriting(transaction: OpenTransaction): WriteTransaction {
-    const { settings, beforeWrite } = this.#options;
-    beforeWrite();
+    this.pragmas.requireWritable();
+    this.#options.beforeWrite();
     this.#file.endSharing();
-    const writing = this.#writer.begin(settings.pragmas);
+    const writing = this.#writer.begin(this.pragmas.ofTransactions.pragmas);
     const { writer, number, position } = writing;
     const { snapshot } = transaction;
     if (snapshot !== undefined && (snapshot.txId !== position.txId || snapshot.term !== position.term)) {
       writer.rollback(number);
       throw sqlError('database is locked', 517);
     }
-    settings.transactionEnded();
     this.#release(transaction);
     for (const name of transaction.savepoints) {
       writer.run(number, { sql: `SAVEPOINT ${quoteIdentifier(name)}` });
     }
     transaction.writing = writing;
     return writing;
+  }
+
+  /** Forgets the open transaction. */
+  #end(): void {
+    if (this.#transaction !== undefined) {
+      this.#release(this.#transaction);
+    }
+    this.#transaction = undefined;
+    this.pragmas.ofTransactions.transactionEnded();
+    this.#forgetSchema();
   }
 
   #release(transaction: OpenTransaction): void {
@@ -203,17 +263,18 @@ export class ReplicatedEngine implements Engine, StatementOwner {
     if (transaction === undefined) {
       throw sqlError('cannot commit - no transaction is active');
     }
-    this.#transaction = undefined;
-    this.#release(transaction);
     if (transaction.writing === undefined) {
-      return;
+      return this.#end();
     }
     try {
       transaction.writing.writer.commit(transaction.writing.number);
     } catch (error) {
-      this.#transaction = leavesTransactionOpen(error) ? transaction : undefined;
+      if (!leavesTransactionOpen(error)) {
+        this.#end();
+      }
       throw error;
     }
+    this.#end();
     this.#options.afterWrite();
   }
 
@@ -222,10 +283,11 @@ export class ReplicatedEngine implements Engine, StatementOwner {
     if (transaction === undefined) {
       throw sqlError('cannot rollback - no transaction is active');
     }
-    this.#transaction = undefined;
-    this.#release(transaction);
-    if (transaction.writing !== undefined) {
-      transaction.writing.writer.rollback(transaction.writing.number);
+    this.#end();
+    try {
+      transaction.writing?.writer.rollback(transaction.writing.number);
+    } catch {
+      // A time limit or a change of the primary has ended the transaction already, which is all that the program wants.
     }
   }
 
@@ -246,6 +308,9 @@ export class ReplicatedEngine implements Engine, StatementOwner {
     if (transaction.writing !== undefined) {
       this.#inside(transaction, ({ writer, number }) => writer.run(number, { sql }));
     }
+    if (action === 'rollback-to') {
+      this.#forgetSchema();
+    }
     transaction.savepoints = savepointsAfter(command, transaction.savepoints);
   }
 
@@ -262,12 +327,12 @@ export class ReplicatedEngine implements Engine, StatementOwner {
     return nodeFileSystem.readFileSync(file);
   }
 
-  /** An existing file is replaced when the copy is complete. */
-  async backup(file: string): Promise<void> {
-    const copy = `${file}.part`;
-    nodeFileSystem.removeSync(copy);
-    await this.#options.exportTo(copy);
-    placeDatabaseFile(copy, file);
+  exportTo(file: string): Promise<void> {
+    return this.#options.exportTo(file);
+  }
+
+  exportNow(file: string): void {
+    this.#options.exportNow(file);
   }
 
   allowUnsafe(): void {}
@@ -283,7 +348,7 @@ export class ReplicatedEngine implements Engine, StatementOwner {
 }
 
 function newTransaction(isSavepoint: boolean): OpenTransaction {
-  return { savepoints: [], isSavepoint, snapshot: undefined, writing: undefined };
+  return { savepoints: [], isSavepoint, snapshot: undefined, writing: undefined, hasChangedSchema: false };
 }
 
 /** The same error as from SQLite itself. */

@@ -3,13 +3,15 @@ import {
   type ParameterList,
   pragmaColumns,
   type ReadConnection,
-  readStatement,
   type Statement as SqlStatement,
   type SqlValue,
+  type StatementKind,
   type StatementResult,
   type StatementText,
+  suspendedTable,
   type TransactionCommand,
 } from '../../sqlite/interface.ts';
+import type { ConnectionPragmas } from './connection-pragmas.ts';
 import type { Changes, EngineStatement, ResultColumn } from './engine.ts';
 import { LocalStatement } from './local-statement.ts';
 import { rounded } from './rows.ts';
@@ -20,6 +22,10 @@ type Values = readonly SqlValue[];
 export interface StatementOwner {
   /** Whether reads must see what the open transaction has written. */
   readonly isWriting: boolean;
+  /** Whether the open transaction has changed the schema, which the connection for reads cannot see. */
+  readonly hasChangedSchema: boolean;
+  readonly hasFunctions: boolean;
+  readonly pragmas: Pick<ConnectionPragmas, 'requireWritable'>;
   readonly lastChange: Changes;
   /** The connection of this thread for reads. In a transaction, they all see the same state. */
   readonly reader: ReadConnection;
@@ -28,9 +34,11 @@ export interface StatementOwner {
   /** Keeps this connection open during an iteration, also if the file is replaced. Returns a function that ends it. */
   holdReader(): () => void;
   /** Runs a statement that writes, or that must see what this transaction has written. */
-  write(statement: SqlStatement): StatementResult;
+  write(statement: SqlStatement, kind: StatementKind): StatementResult;
   /** The names of the columns that a statement returns inside the present transaction. */
   describe(sql: string): readonly string[];
+  /** The same with their tables, after the transaction has changed the schema. */
+  describeUncommitted(sql: string): readonly ResultColumn[];
   /** Runs BEGIN, COMMIT, ROLLBACK, or a statement about a savepoint. */
   control(command: TransactionCommand, sql: string): void;
 }
@@ -52,9 +60,9 @@ export class ReplicatedStatement implements EngineStatement {
   /** Columns of the last result from the writer. */
   #remoteColumns: readonly string[] | undefined;
 
-  constructor(owner: StatementOwner, sql: string) {
+  constructor(owner: StatementOwner, text: StatementText) {
     this.#owner = owner;
-    this.#text = readStatement(sql);
+    this.#text = text;
     this.#reads = this.#text.kind === 'read' || this.#text.kind === 'pragma';
     this.isReader = this.#countColumns() > 0;
   }
@@ -69,19 +77,22 @@ export class ReplicatedStatement implements EngineStatement {
       // Some pragmas take effect when they are prepared.
       return pragmaColumns(sql).length;
     }
+    if (this.#owner.hasChangedSchema) {
+      return this.#owner.describe(sql).length;
+    }
     try {
       return this.#prepared(this.#owner.preparer).columns.length;
     } catch (error) {
       if (!this.#owner.isWriting) {
         throw error;
       }
-      // The statement may need what this transaction has created.
+      // The primary may have tables that have not reached this replica yet.
       return this.#owner.describe(sql).length;
     }
   }
 
   get isReadOnly(): boolean {
-    return this.#text.isReadOnly || this.#text.setting !== undefined;
+    return this.#text.isReadOnly;
   }
 
   get parameters(): ParameterList {
@@ -94,7 +105,13 @@ export class ReplicatedStatement implements EngineStatement {
 
   describe(): readonly ResultColumn[] {
     const { kind, sql } = this.#text;
-    return kind === 'pragma' ? pragmaColumns(sql) : this.#prepared(this.#owner.preparer).describe();
+    if (kind === 'pragma') {
+      return pragmaColumns(sql);
+    }
+    const owner = this.#owner;
+    return owner.hasChangedSchema
+      ? owner.describeUncommitted(sql)
+      : this.#prepared(owner.preparer).describe().map(withVisibleTable);
   }
 
   run(values: Values): Changes {
@@ -102,7 +119,8 @@ export class ReplicatedStatement implements EngineStatement {
     if (command !== undefined) {
       this.#owner.control(command, sql);
     } else if (this.#reads) {
-      this.all(values, true);
+      // Like better-sqlite3, this stops at the first row.
+      this.get(values, true);
     } else {
       const { changes } = this.#write(values);
       return { changes, lastInsertRowid: this.#owner.lastChange.lastInsertRowid };
@@ -165,18 +183,27 @@ export class ReplicatedStatement implements EngineStatement {
   }
 
   #write(values: Values): StatementResult {
-    const result = this.#owner.write({ sql: this.#text.sql, parameters: withCopies(values), exactNumbers: true });
+    const { sql, kind, isReadOnly } = this.#text;
+    if (!(isReadOnly && this.#owner.isWriting)) {
+      this.#owner.pragmas.requireWritable();
+    }
+    const result = this.#owner.write({ sql, parameters: withCopies(values), exactNumbers: true }, kind);
     this.#remoteColumns = result.columns;
     return result;
   }
 
   #prepared(connection: ReadConnection): LocalStatement {
     if (this.#local?.connection !== connection || this.#text.kind === 'pragma') {
-      const statement = new LocalStatement(connection.prepare(this.#text.sql));
+      const statement = new LocalStatement(connection.prepare(this.#text.sql), () => !this.#owner.hasFunctions);
       this.#local = { connection, statement };
     }
     return this.#local.statement;
   }
+}
+
+/** A query of the schema also reads the table in which a replica keeps its triggers, and SQLite names that one. */
+function withVisibleTable(column: ResultColumn): ResultColumn {
+  return column.table === suspendedTable ? { ...column, table: 'sqlite_master' } : column;
 }
 
 /** A view would be sent to another thread with everything else in its buffer. */

@@ -138,7 +138,7 @@ export class Statement<Bound extends BindParameters = unknown[], Row = unknown> 
     this.#requireReader('The columns() method is only for statements that return data');
     this.#connection.requireOpen();
     this.#connection.requireFree();
-    return converted(() => this.#statement.describe().map((column) => ({ ...column })));
+    return converted(() => this.#statement.describe().map(columnDefinition));
   }
 
   /** The SQL with the values of `bind`. */
@@ -196,6 +196,11 @@ export class Statement<Bound extends BindParameters = unknown[], Row = unknown> 
       throw new TypeError('This statement is busy executing a query');
     }
   }
+}
+
+/** Programs also see the order of the properties, for example in JSON. */
+function columnDefinition({ name, column, table, database, type }: ResultColumn): ResultColumn {
+  return { name, column, table, database, type };
 }
 
 /** The value of an optional switch, which is on by default. */

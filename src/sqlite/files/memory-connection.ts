@@ -1,8 +1,17 @@
-import { DatabaseSync } from 'node:sqlite';
+import { DatabaseSync, constants as sqlite } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
 import { withLimitAsSubquery } from '../statements/limited-write.ts';
 import { PreparedStatement } from '../statements/prepared-statement.ts';
 import type { ProgramFunction } from '../statements/program-functions.ts';
+
+export interface MemoryOptions {
+  /** Of a SQLite file. Default: none. */
+  readonly content?: Uint8Array | undefined;
+  /** Whether statements that write are refused. Default false. */
+  readonly readonly?: boolean | undefined;
+  /** The value of `PRAGMA busy_timeout`, in milliseconds. Default 0. */
+  readonly timeoutMs?: number | undefined;
+}
 
 /** A database in memory, or in a temporary file. SQLite itself runs everything, and nothing is replicated. */
 export class MemoryConnection implements Disposable {
@@ -12,12 +21,14 @@ export class MemoryConnection implements Disposable {
     this.#db = db;
   }
 
-  /** @param content of a SQLite file; default: none */
-  static open(content?: Uint8Array): MemoryConnection {
-    const db = new DatabaseSync(':memory:', { defensive: true, allowBareNamedParameters: false });
-    if (content !== undefined) {
+  static open({ content, readonly = false, timeoutMs: timeout = 0 }: MemoryOptions = {}): MemoryConnection {
+    const db = new DatabaseSync(':memory:', { defensive: true, allowBareNamedParameters: false, timeout });
+    if (content !== undefined && content.length > 0) {
       requireSerialization(db);
       db.deserialize(content);
+    }
+    if (readonly) {
+      refuseWrites(db);
     }
     return new MemoryConnection(db);
   }
@@ -53,6 +64,16 @@ export class MemoryConnection implements Disposable {
   [Symbol.dispose](): void {
     this.close();
   }
+}
+
+/** node:sqlite cannot deserialize a database as read-only. So it gets the pragma `query_only`, which no statement can change. */
+function refuseWrites(db: DatabaseSync): void {
+  db.exec('PRAGMA query_only = ON');
+  db.setAuthorizer((code, name, argument) =>
+    code === sqlite.SQLITE_PRAGMA && name?.toLowerCase() === 'query_only' && argument !== null
+      ? sqlite.SQLITE_IGNORE
+      : sqlite.SQLITE_OK,
+  );
 }
 
 function requireSerialization(db: Partial<Pick<DatabaseSync, 'serialize'>>): void {

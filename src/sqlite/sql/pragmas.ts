@@ -200,8 +200,8 @@ export function readPragmaRefusal(call: PragmaCall): QuorateError | undefined {
 /** Whether the value of a setting can be read; `optimize` writes. */
 function isKnown(name: string): boolean {
   const settings = [ofTransactions, ignored, answered];
-  const isWritten = written.has(name) && name !== 'optimize';
-  return isWritten || Object.hasOwn(fixed, name) || settings.some((names) => names.has(name));
+  const isStored = name === 'schema_version' || (written.has(name) && name !== 'optimize');
+  return isStored || Object.hasOwn(fixed, name) || settings.some((names) => names.has(name));
 }
 
 /** Whether `ConnectionSettings` stores this pragma. */

@@ -13,7 +13,9 @@ export function sqlWithValues(sql: string, { names }: ParameterList, values: rea
       const known = token.text === '?' ? -1 : names.indexOf(token.text);
       const index = known < 0 ? last + 1 : known;
       last = Math.max(last, index);
-      parts.push(sql.slice(end, token.start), sqlLiteral(values[index] ?? null));
+      // SQLite binds NaN as NULL.
+      const value = Number.isNaN(values[index]) ? null : values[index];
+      parts.push(sql.slice(end, token.start), sqlLiteral(value ?? null));
       end = token.end;
     }
   }
