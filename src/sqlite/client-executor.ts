@@ -29,7 +29,7 @@ interface ExecutorParts {
   readonly capture: ChangeCapture;
   readonly savepoints: SavepointStack;
   readonly preparer: StatementPreparer;
-  readonly privateSchema: PrivateSchema | undefined;
+  readonly privateSchema: PrivateSchema;
   /** Refuses schema changes. */
   readonly checkSchema: (before: SchemaSnapshot, after: SchemaSnapshot) => void;
   readonly options: PrimaryOptions;
@@ -55,7 +55,7 @@ export class ClientExecutor {
   readonly #capture: ChangeCapture;
   readonly #savepoints: SavepointStack;
   readonly #preparer: StatementPreparer;
-  readonly #privateSchema: PrivateSchema | undefined;
+  readonly #privateSchema: PrivateSchema;
   readonly #counters: WriterCounters;
   /** Whether SQLite has begun to run the current statement. One that cannot be prepared leaves the counters as they are. */
   #hasStarted = false;
@@ -130,8 +130,8 @@ export class ClientExecutor {
     const statement = this.#preparer.prepare(request.sql);
     const bound = statement.bind(request);
     const { effects, finalState } = statement;
-    if (effects.firesTriggers) {
-      this.#privateSchema?.install();
+    if (statement.counterUse.readsTotal || (effects.firesTriggers && this.#capture.keys !== undefined)) {
+      this.#privateSchema.install();
     }
     if (finalState !== undefined) {
       client.mayChange(this.#db, finalState);
@@ -329,7 +329,7 @@ export class ClientExecutor {
     const { effects } = execution.statement;
     this.#capture.flush();
     if (effects.changesSchema) {
-      this.#privateSchema?.remove();
+      this.#privateSchema.remove();
     }
     const changes = this.#savepoints.atomically(() => this.#changeSchema(writes, client, execution));
     this.#preparer.clear();

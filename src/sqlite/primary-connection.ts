@@ -52,7 +52,7 @@ export class PrimaryConnection extends WritingConnection {
   readonly #deferred: DeferredForeignKeys;
   readonly #keys: IdempotencyKeys;
   readonly #history: SchemaHistory;
-  readonly #privateSchema: PrivateSchema | undefined;
+  readonly #privateSchema: PrivateSchema;
   readonly #rules: ClientRules | undefined;
   readonly #size: SizeLimit | undefined;
   readonly multi: PrimaryOptions['multi'];
@@ -87,8 +87,13 @@ export class PrimaryConnection extends WritingConnection {
       statements: this.#preparer,
     });
     const { appliedPragmas } = this.#preparer.authorizer;
-    this.#privateSchema =
-      keys && new PrivateSchema({ db, catalogue: this.#catalogue, savepoints: this.#savepoints, keys, appliedPragmas });
+    this.#privateSchema = new PrivateSchema({
+      db,
+      catalogue: this.#catalogue,
+      savepoints: this.#savepoints,
+      keys,
+      appliedPragmas,
+    });
     this.#rules = multi && new ClientRules(db, this.#catalogue, multi);
     this.#size = options.maxDatabaseBytes ? new SizeLimit(db, options.maxDatabaseBytes) : undefined;
     this.#executor = new ClientExecutor({
@@ -261,9 +266,8 @@ export class PrimaryConnection extends WritingConnection {
    * captured. Call it again after a rollback to a savepoint and after a schema change. Only with the option `multi`.
    */
   asReplication<Result>(action: () => Result): Result {
-    const schema = this.#privateSchema;
-    assertInvariant(schema !== undefined, 'the database has several primaries');
-    return translated(() => schema.asReplication(action));
+    assertInvariant(this.multi !== undefined, 'the database has several primaries');
+    return translated(() => this.#privateSchema.asReplication(action));
   }
 
   /** Describes the result of a statement without running it. @throws QuorateError as `run` does */
@@ -353,7 +357,7 @@ export class PrimaryConnection extends WritingConnection {
    */
   compact(): void {
     translated(() => {
-      this.#privateSchema?.remove();
+      this.#privateSchema.remove();
       try {
         compactFile(this.#db);
       } finally {

@@ -55,6 +55,16 @@ export class CaptureAudit {
     }
   }
 
+  /** Call this before each statement, because some run without `begin`. */
+  forgetStatement(): void {
+    this.#counter = 'none';
+  }
+
+  /** By how much the statement has raised `total_changes()`; undefined if another counter is checked. */
+  get total(): number | undefined {
+    return this.#counter === 'total' ? this.#changedRows : undefined;
+  }
+
   rowCaptured({ name }: TableShape): void {
     if (this.#counter !== 'own' || name === this.#tables[0]) {
       this.#capturedRows++;

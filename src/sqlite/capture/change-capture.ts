@@ -182,12 +182,18 @@ export class ChangeCapture {
   #beginStatement(): void {
     this.#heldBytes = 0;
     this.#spilledRows = 0;
+    this.#audit.forgetStatement();
     this.keys?.begin();
   }
 
   /** Call this after internal writes that precede a statement inside `run`, so that they do not count as its changes. */
   restartAudit(): void {
     this.#audit.restart();
+  }
+
+  /** All rows that the last statement has changed, also indirectly. Undefined, already while it runs, if the audit does not count them. */
+  get auditedTotal(): number | undefined {
+    return this.#audit.total;
   }
 
   /** The rows that the last statement has written to the table of `CaptureSpill`. SQLite counts them as changes. */

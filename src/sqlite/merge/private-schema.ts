@@ -5,6 +5,7 @@ import type { SchemaSnapshot, TableCatalogue } from '../schema/table-catalogue.t
 import { triggerParts } from '../schema/trigger-traits.ts';
 import { triggersPragma } from '../sql/pragmas.ts';
 import { outerTokens, type TextEdit, tokenize, withEdits } from '../sql/tokenizer.ts';
+import { definitionWithClientTotal } from '../statements/writer-counters.ts';
 import type { KeyBlocks } from './key-blocks.ts';
 
 /** Only the private schema has this column, so a query shows which one SQLite uses. A primary does not write to the table. */
@@ -17,25 +18,26 @@ interface PrivateSchemaParts {
   readonly db: DatabaseSync;
   readonly catalogue: TableCatalogue;
   readonly savepoints: SavepointStack;
-  readonly keys: KeyBlocks;
+  /** Only if the database has several primaries. */
+  readonly keys: KeyBlocks | undefined;
   /** The pragmas of the client transaction. */
   readonly appliedPragmas: ReadonlySet<string>;
 }
 
 /**
- * The triggers as only this connection sees them: see `privateTrigger`. The file, other connections and queries of the schema have
- * the original ones.
+ * The schema as only this connection sees it: triggers for several primaries (`privateTrigger`), and calls of `total_changes()` that count
+ * for one client (`definitionWithClientTotal`). The file, other connections and queries of the schema have the original one.
  *
- * SQLite parses the schema once and keeps the result until the schema changes. So the triggers are changed in a savepoint, parsed,
+ * SQLite parses the schema once and keeps the result until the schema changes. So the definitions are changed in a savepoint, parsed,
  * and restored by rolling back. Whenever SQLite reads the schema again, the next `install` repeats this.
  */
 export class PrivateSchema {
   readonly #db: DatabaseSync;
   readonly #catalogue: TableCatalogue;
-  readonly #keys: KeyBlocks;
+  readonly #keys: KeyBlocks | undefined;
   readonly #savepoints: SavepointStack;
-  /** The last schema that was found to have no triggers. */
-  #withoutTriggers: SchemaSnapshot | undefined;
+  /** The last schema that was found to need no changes. */
+  #unchanged: SchemaSnapshot | undefined;
   /** Fails if SQLite has read the schema of the file again; undefined if that is known. */
   #probe: StatementSync | undefined;
   #byClient = true;
@@ -48,24 +50,23 @@ export class PrivateSchema {
     db.function(clientFunction, () => Number(this.#byClient && !appliedPragmas.has(triggersPragma)));
   }
 
-  /** Call this inside a transaction, before each statement that may fire triggers. */
+  /** Call this inside a transaction, before each statement that may use one of the changed definitions. */
   install(): void {
     const schema = this.#catalogue.current;
-    if (schema === this.#withoutTriggers || this.#isInstalled()) {
+    if (schema === this.#unchanged || this.#isInstalled()) {
       return;
     }
-    const select = "SELECT rowid AS id, sql FROM main.sqlite_schema WHERE type = 'trigger'";
-    const triggers = this.#db.prepare(select).all();
-    if (triggers.length === 0) {
-      this.#withoutTriggers = schema;
+    const definitions = this.#privateDefinitions();
+    if (definitions.length === 0) {
+      this.#unchanged = schema;
       return;
     }
     const savepoint = this.#savepoints.push();
     try {
       this.#db.exec('PRAGMA writable_schema = ON');
       const update = this.#db.prepare('UPDATE main.sqlite_schema SET sql = ? WHERE rowid = ?');
-      for (const { id, sql } of triggers) {
-        update.run(privateTrigger(sql as string, this.#keys), id as bigint);
+      for (const { id, sql } of definitions) {
+        update.run(sql, id);
       }
       this.#db.prepare('UPDATE main.sqlite_schema SET sql = ? WHERE name = ?').run(markedTable, suspendedTable);
       this.#db.exec('PRAGMA writable_schema = RESET');
@@ -77,6 +78,17 @@ export class PrivateSchema {
     }
     this.#savepoints.undo(savepoint);
     this.#db.exec(schemaChange);
+  }
+
+  /** The rows of `sqlite_schema` that differ in the private schema. */
+  #privateDefinitions(): { readonly id: bigint; readonly sql: string }[] {
+    const select = `SELECT rowid AS id, type, name, sql FROM main.sqlite_schema WHERE type = 'trigger' OR sql LIKE '%total_changes%'`;
+    const rows = this.#db.prepare(select).all() as unknown as { id: bigint; type: string; name: string; sql: string }[];
+    return rows.flatMap(({ id, ...original }) => {
+      const counted = definitionWithClientTotal(this.#db, original);
+      const sql = original.type === 'trigger' && this.#keys ? privateTrigger(counted, this.#keys) : counted;
+      return sql === original.sql ? [] : [{ id, sql }];
+    });
   }
 
   /** Call this before schema statements, so that SQLite never derives a change from the private version. */

@@ -75,6 +75,20 @@ test('a client sees its own counters in statements, views, defaults and triggers
   ]);
 });
 
+test('total_changes() in the schema counts only the changes of the client, and stays as it was written', () => {
+  assertLikeSqlite([
+    'CREATE TABLE total (v, n DEFAULT (total_changes()))',
+    'CREATE VIEW totals AS SELECT total_changes()',
+    'CREATE TRIGGER counted AFTER INSERT ON item BEGIN INSERT INTO log VALUES (total_changes(), new.id); END',
+    three,
+    'INSERT INTO total (v) VALUES (1) RETURNING n',
+    'ALTER TABLE total RENAME v TO w',
+    'INSERT INTO total (w) SELECT "total_changes()" FROM totals RETURNING *',
+    'INSERT INTO item (v) VALUES (4)',
+    "SELECT sql FROM sqlite_schema WHERE sql LIKE '%total%' ORDER BY name",
+  ]);
+});
+
 test('a transaction without counters starts at 0, and keeps the names of its columns', () => {
   using pair = new ReplicatedPair();
   pair.run(...schema, three);

@@ -10,7 +10,15 @@ import type { ChangeCapture } from '../capture/change-capture.ts';
 import type { SchemaSnapshot } from '../schema/table-catalogue.ts';
 import type { TableShape } from '../schema/table-shape.ts';
 import { dropsTable } from '../schema/table-successors.ts';
-import { foldCase, identifierOf, keywordsOf, type TextEdit, tokenize, withEdits } from '../sql/tokenizer.ts';
+import {
+  foldCase,
+  identifierOf,
+  keywordsOf,
+  quoteIdentifier,
+  type TextEdit,
+  tokenize,
+  withEdits,
+} from '../sql/tokenizer.ts';
 import type { ConnectionCounters, StatementResult } from '../types.ts';
 import { setsChanges } from './connection-counters.ts';
 
@@ -54,6 +62,27 @@ export function withClientTotal(sql: string): string {
   );
 }
 
+/** The same for a table, view or trigger. A view gets a list of its columns, whose names would otherwise follow the changed text. */
+export function definitionWithClientTotal(
+  db: DatabaseSync,
+  { type, name, sql }: Record<'type' | 'name' | 'sql', string>,
+): string {
+  const counted = withClientTotal(sql);
+  const tokens = type === 'view' && counted !== sql ? tokenize(counted) : [];
+  const next = tokens.find(({ text }) => text === 'AS' || text === '(');
+  if (next?.text !== 'AS') {
+    return counted;
+  }
+  try {
+    const columns = db.prepare(`SELECT * FROM main.${quoteIdentifier(name)}`).columns();
+    const list = columns.map((column) => quoteIdentifier(column.name)).join(', ');
+    return withEdits(counted, [{ start: next.start, end: next.start, text: `(${list}) ` }]);
+  } catch {
+    // The view refers to something that does not exist, so no statement can use it.
+    return sql;
+  }
+}
+
 export function counterUseOf(db: DatabaseSync, { tables }: SchemaSnapshot, facts: PreparedFacts): CounterUse {
   const { sql, kind, effects } = facts;
   const written = [...effects.writtenTables].flatMap((name) => tables.get(name) ?? []);
@@ -70,7 +99,7 @@ export function counterUseOf(db: DatabaseSync, { tables }: SchemaSnapshot, facts
   return {
     readsChanges: calls('changes'),
     readsRowid: calls('last_insert_rowid'),
-    readsTotal: effects.functions.has(totalFunction),
+    readsTotal: calls('total_changes'),
     setsChanges: isRowChange || (kind === 'schema' && dropsTable(sql) && 'maybe'),
     setsRowid: hasRowid && /update/i.test(sql) && keywordsOf(sql).has('UPDATE') ? 'maybe' : hasRowid,
     insertedTable: table?.kind === 'ordinary' && !effects.writtenByTriggers.has(table.name) ? table : undefined,
@@ -78,8 +107,12 @@ export function counterUseOf(db: DatabaseSync, { tables }: SchemaSnapshot, facts
       effects.firesTriggers ||
       effects.writesTemp ||
       written.length > 1 ||
-      written.some((own) => own.kind !== 'ordinary' || own.foreignKeys.some((key) => key.acts)),
+      written.some((own) => own.kind !== 'ordinary' || actsOnItself(own)),
   };
+}
+
+function actsOnItself({ foreignKeys, foldedName }: TableShape): boolean {
+  return foreignKeys.some((key) => key.acts && foldCase(key.parent) === foldedName);
 }
 
 /** The catalogue has only the tables of `main`. `wr`: WITHOUT ROWID. */
@@ -111,7 +144,7 @@ export class WriterCounters {
   /** What the last attempt has done. */
   #hasSetChanges = false;
   #hasSetRowid = false;
-  /** With the changes of triggers and foreign keys; undefined if there can be none. */
+  /** With the changes of triggers and foreign keys; undefined if there can be none, or if the audit has counted them. */
   #totalChanges: number | undefined;
 
   constructor(db: DatabaseSync, capture: ChangeCapture) {
@@ -165,7 +198,8 @@ export class WriterCounters {
     if (!this.#hasSetChanges) {
       return client;
     }
-    const total = this.#totalChanges === undefined ? changes : this.#totalChanges - this.#capture.spilledRows;
+    const { auditedTotal, spilledRows } = this.#capture;
+    const total = this.#totalChanges === undefined ? (auditedTotal ?? changes) : this.#totalChanges - spilledRows;
     return {
       changes,
       totalChanges: client.totalChanges + total,
@@ -181,7 +215,8 @@ export class WriterCounters {
     const markedChanges = use.setsChanges === 'maybe' ? 1 : undefined;
     const changes = use.readsChanges ? client.changes : markedChanges;
     const rowid = use.readsRowid ? client.lastInsertRowid : marksRowid ? unusedRowid : undefined;
-    if (changes === undefined && rowid === undefined && !use.readsTotal && !use.changesOthers) {
+    const needsTotal = use.changesOthers && this.#capture.auditedTotal === undefined;
+    if (changes === undefined && rowid === undefined && !use.readsTotal && !needsTotal) {
       return undefined;
     }
     let native = this.native;
