@@ -26,6 +26,15 @@ const textKeySuffix = '_text_key';
 /** Part of the maximum write rate at which the lag is measured. */
 const load = 0.5;
 
+/** Number of parts in which compared databases take turns. The speed of a machine changes from second to second. */
+const turns = 20;
+
+/** Consecutive operations: so many, after those that have run before. */
+interface OperationRange {
+  readonly before: number;
+  readonly count: number;
+}
+
 /** What was measured, one value for each round. */
 class Measurements {
   readonly #values = new Map<string, number[]>();
@@ -50,6 +59,26 @@ class Measurements {
     await action();
     this.note(name, (performance.now() - start) / 1000);
     this.#noteProcessorTime(name, before, operations);
+  }
+
+  /** The same for several actions by name, which take turns at parts of their operations. */
+  async timeInTurns(
+    operations: number,
+    actions: Record<string, (range: OperationRange) => Promise<unknown>>,
+  ): Promise<void> {
+    const parts = new Measurements();
+    const count = Math.ceil(operations / turns);
+    for (let before = 0; before < operations; before += count) {
+      const range = { before, count: Math.min(count, operations - before) };
+      for (const [name, action] of Object.entries(actions)) {
+        await parts.time(name, operations, () => action(range));
+      }
+    }
+    const sum = (values: readonly number[]) => values.reduce((total, value) => total + value, 0);
+    for (const [name, times] of parts.processorTimes) {
+      this.note(name, sum(parts.of(name)));
+      this.#processorTimes.set(name, [...(this.#processorTimes.get(name) ?? []), sum(times)]);
+    }
   }
 
   /** Notes the transactions per second that an action reaches, and its processor time for each. */
@@ -156,22 +185,25 @@ async function measureMerging(
   }
   await pair.converge();
   await pair.disconnect();
-  await measured.time(`plain${suffix}`, writes, () => write(plain, writes, 1));
-  await measured.time(`member${suffix}`, writes, () => write(pair.member, writes, 1));
-  await measured.time(`hub${suffix}`, writes, () => write(pair.hub, writes, -1));
+  await measured.timeInTurns(writes, {
+    [`plain${suffix}`]: (range) => write(plain, range, 1),
+    [`member${suffix}`]: (range) => write(pair.member, range, 1),
+    [`hub${suffix}`]: (range) => write(pair.hub, range, -1),
+  });
   await pair.connect();
   await measured.time(`converge${suffix}`, 2 * writes, () => pair.converge());
   pair.checkEqual();
 }
 
 /** @param sign of the numbers, so that both sides change a row differently */
-async function write(primary: Primary, writes: number, sign: 1 | -1): Promise<void> {
+async function write(primary: Primary, { before, count }: OperationRange, sign: 1 | -1): Promise<void> {
   let started = 0;
   await closedLoop(
     writers,
-    () => started >= writes,
-    (index) => {
-      started = index;
+    () => started >= count,
+    (number) => {
+      started = number;
+      const index = before + number;
       const row = `shared ${index / conflictInterval}`;
       return index % conflictInterval === 0
         ? primary.database.run('UPDATE item SET n = ? WHERE k = ?', [sign * index, row])
