@@ -177,3 +177,19 @@ test('a replica that forwards writes resolves them when it shows them', async ()
     [2, 2],
   );
 });
+
+test('a forwarded write returns integers as on the primary, and has no effect if one does not fit', async () => {
+  const forwarding = await edge.node.replica('forwarding', { ...upstream('shop'), forwardWrites: true });
+  await primary.run('CREATE TABLE amount (n INTEGER)');
+  const insert = 'INSERT INTO amount VALUES (?) RETURNING n';
+  for (const db of [primary, forwarding]) {
+    assert.deepEqual((await db.run(insert, [1])).rows, [{ n: 1 }]);
+    assert.deepEqual((await db.run(insert, [1], { readBigInts: true })).rows, [{ n: 1n }]);
+    await assert.rejects(db.run(insert, [2n ** 60n]), { code: 'INTEGER_OUT_OF_RANGE' });
+    await db.transaction(async (tx) => {
+      assert.deepEqual(await tx.get('SELECT max(n) AS n FROM amount'), { n: 1 });
+      await assert.rejects(tx.run(insert, [2n ** 60n]), { code: 'INTEGER_OUT_OF_RANGE' });
+    });
+  }
+  assert.deepEqual(await primary.get('SELECT count(*) AS count FROM amount'), { count: 4 });
+});

@@ -296,3 +296,29 @@ test('reads that take long pause, and many reads let the event loop continue', a
   nowMs += 10_000;
   assert.ok(await ask());
 });
+
+test('a lookup does not wait for a lock on this thread', async (t) => {
+  const { ask, file, pool, primary } = setUp(t);
+  const answer = await ask(byId);
+  await pool[Symbol.asyncDispose]();
+  primary.close();
+  // The other thread keeps its lock until it is told to release it, or for less than a connection would wait.
+  const holder = `
+    const { file, state } = require('node:worker_threads').workerData;
+    const db = new (require('node:sqlite').DatabaseSync)(file, { timeout: 60_000 });
+    db.exec('PRAGMA locking_mode = EXCLUSIVE; BEGIN EXCLUSIVE');
+    Atomics.store(state, 0, 1);
+    Atomics.wait(state, 0, 1, 4_000);
+    Atomics.store(state, 0, 2);
+    db.close();`;
+  const state = new Int32Array(new SharedArrayBuffer(4));
+  const worker = new Worker(holder, { eval: true, workerData: { file, state } });
+  t.after(() => worker.terminate());
+  using short = new ShortReads(runtime, new Set());
+  short.note([{ filePath: file, statements: [byId], options } as unknown as ReadRequest], [{ kind: 'answer', answer }]);
+  await until('the file is locked', () => Atomics.load(state, 0) === 1);
+
+  assert.equal(await short.answer(file, [byId], options), undefined);
+  assert.equal(Atomics.exchange(state, 0, 2), 1, 'the lookup has returned while the file was locked');
+  Atomics.notify(state, 0);
+});

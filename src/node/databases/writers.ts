@@ -230,9 +230,9 @@ export class GroupWriter implements Writer {
         const start = () => action(this.#writer(), deadline.limit(options));
         return await (this.#options.pacer?.run(start) ?? start());
       } catch (thrown) {
-        const error = asQuorateError(thrown);
+        const error = this.#asFailover(asQuorateError(thrown));
         const hasTime = clock.monotonicMs() <= untilMs;
-        const failed = { idempotency, error, isTransient: isForNextPrimary(error), hasTime, doubt };
+        const failed = { idempotency, error, isTransient: endsWithFailover(error), hasTime, doubt };
         const decision = decideRetry(failed);
         doubt = decision.doubt;
         if (decision.action !== 'repeat') {
@@ -284,16 +284,20 @@ export class GroupWriter implements Writer {
     return new ForwardingWriter(database, upstreams, shownMs, leader.gone);
   }
 
-  #leaderless(): QuorateError {
+  /**
+   * The coordinator can name a node as primary a moment before it leads, and after it has stepped down. Its refusal says that the group has no
+   * primary now. The caller has not chosen that node, and cannot send the write elsewhere.
+   */
+  #asFailover(error: QuorateError): QuorateError {
+    const isNoPrimary = errorCodes[error.code].retry === 'on the primary' && error.details?.['hub'] === undefined;
+    return isNoPrimary ? this.#leaderless(error) : error;
+  }
+
+  #leaderless(cause?: QuorateError): QuorateError {
     const { database, waitMs } = this.#options;
     return new QuorateError('UNAVAILABLE', `the group ${database.name} has had no primary for ${waitMs} ms`, {
+      cause,
       hint: `See why with: quorate explain failover ${database.name}`,
     });
   }
-}
-
-/** A member knows the next primary itself, so a node that has just become a replica is only a reason to wait. */
-function isForNextPrimary(error: QuorateError): boolean {
-  const isNoLongerPrimary = errorCodes[error.code].retry === 'on the primary' && error.details?.['hub'] === undefined;
-  return isNoLongerPrimary || endsWithFailover(error);
 }

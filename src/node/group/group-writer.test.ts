@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Membership } from '../../cluster/interface.ts';
-import type { Database, TransactResult, Writer } from '../../database/interface.ts';
+import type { Database, TransactOptions, TransactResult, Writer } from '../../database/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import { createNodeRuntime } from '../../runtime/interface.ts';
 import { GroupWriter } from '../databases/writers.ts';
@@ -109,4 +109,33 @@ test('a transaction that a stalled primary has not started begins on the next on
     upstreams: { writer: writer as unknown as () => Writer },
   });
   assert.deepEqual((await group.begin()).position, begun.position);
+});
+
+/** A writer of a member that is elected, but whose database is still a replica. */
+function electedButNotLeading(waitMs: number, onAttempt: (options: TransactOptions) => void = () => {}): GroupWriter {
+  const transact = async (_statements: unknown, options: TransactOptions) => {
+    onAttempt(options);
+    throw new QuorateError('READ_ONLY_REPLICA', 'database shop is a read-only replica');
+  };
+  return new GroupWriter({
+    database: { name: 'shop', writer: { transact } } as unknown as Database,
+    membership: () => ({ ...waiting, leader: { isSelf: true, term: 2 } }) as unknown as Membership,
+    upstreams: { writer: () => assert.fail('nothing is forwarded') },
+    runtime: createNodeRuntime(),
+    waitMs,
+    shownMs: 1_000,
+  });
+}
+
+test('a member whose role changes for too long says that there is no primary, not that it is read-only', async () => {
+  await assert.rejects(electedButNotLeading(20).transact([{ sql: 'DELETE FROM orders' }]), { code: 'UNAVAILABLE' });
+});
+
+test('a write waits for a primary only for its lock timeout, which its attempts share', async () => {
+  const limits: (number | undefined)[] = [];
+  const group = electedButNotLeading(600_000, ({ lockTimeoutMs }) => limits.push(lockTimeoutMs));
+  const write = group.transact([{ sql: 'DELETE FROM orders' }], { lockTimeoutMs: 30 });
+  await assert.rejects(write, { code: 'DATABASE_LOCKED' });
+  assert.ok(limits.every((limitMs, i) => limitMs !== undefined && limitMs <= (limits[i - 1] ?? 30)));
+  assert.ok(limits.length === 1 || Number(limits.at(-1)) < 30);
 });
