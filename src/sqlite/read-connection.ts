@@ -26,7 +26,7 @@ import { mapSqliteError } from './sqlite-errors.ts';
 import { counterFunctions, initialCounters } from './statements/connection-counters.ts';
 import { withLimitAsSubquery } from './statements/limited-write.ts';
 import { PreparedStatement } from './statements/prepared-statement.ts';
-import { calledFunctions, type ProgramFunction } from './statements/program-functions.ts';
+import { calledFunctions, type ProgramFunction, runsOnlyOnPrimary } from './statements/program-functions.ts';
 import { isSchemaTable, withVisibleSchema } from './statements/rewritten-statement.ts';
 import {
   closeStatement,
@@ -162,6 +162,10 @@ export class ReadConnection implements Disposable {
    * open transaction, these are the calls in its text.
    */
   functionsOf(sql: string): ReadonlySet<string> {
+    if (classify(sql) === 'schema') {
+      // SQLite changes its schema table with statements of its own, which always call its own functions.
+      return runsOnlyOnPrimary(sql) ? new Set() : calledFunctions(sql);
+    }
     const called = new Set<string>();
     this.#called = called;
     try {

@@ -85,3 +85,8 @@ export function calledFunctions(sql: string): ReadonlySet<string> {
   );
   return new Set(calls.map((token) => foldCase(identifierOf(sql, token))));
 }
+
+/** Whether a statement creates a view or a trigger. It calls nothing itself, and no replica evaluates it while it applies the log. */
+export function runsOnlyOnPrimary(sql: string): boolean {
+  return /^CREATE\s+(TEMP\s+|TEMPORARY\s+)?(VIEW|TRIGGER)\b/i.test(sql);
+}

@@ -18,15 +18,13 @@ import {
   hasSameSignature,
   noFunctions,
   type ProgramFunction,
+  runsOnlyOnPrimary,
   scalarFunction,
 } from './program-functions.ts';
 import type { StatementEffects } from './statement-authorizer.ts';
 
 /** Capture triggers and the audit call these functions of SQLite. Other functions in their place would put wrong values into the log. */
 const usedByCapture = new Set(['typeof', 'octet_length', 'iif', 'changes', 'total_changes', 'last_insert_rowid']);
-
-/** Schema statements whose expressions are never evaluated on a replica. */
-const runsOnlyOnPrimary = /^CREATE\s+(TEMP\s+|TEMPORARY\s+)?(VIEW|TRIGGER)\b/i;
 
 /** See the top of this file. */
 export class WriterFunctions {
@@ -70,7 +68,7 @@ export class WriterFunctions {
     for (const called of effects.functions) {
       this.#requireCallable(foldCase(called));
     }
-    const stored = effects.changesSchema && effects.tableFromSelect === undefined && !runsOnlyOnPrimary.test(sql);
+    const stored = effects.changesSchema && effects.tableFromSelect === undefined && !runsOnlyOnPrimary(sql);
     const inDefinition = stored ? this.#calledIn(sql) : undefined;
     if (inDefinition !== undefined) {
       throw neededByReplicas(`the definition of a table or index cannot call ${inDefinition}() of this program`);
