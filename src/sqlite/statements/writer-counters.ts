@@ -55,7 +55,10 @@ const totalFunction = '_quorate_total';
 
 /** Makes the calls of `total_changes()` in a statement count only the changes of its client. */
 export function withClientTotal(sql: string): string {
-  const calls = /total_changes/i.test(sql) ? callsIn(sql).filter(({ text }) => text === 'total_changes') : [];
+  if (!/total_changes/i.test(sql)) {
+    return sql;
+  }
+  const calls = callsIn(sql).filter(({ text }) => text === 'total_changes');
   return withEdits(
     sql,
     calls.map((call) => ({ ...call, text: `${totalFunction}(total_changes())` })),
@@ -85,11 +88,11 @@ export function definitionWithClientTotal(
 
 export function counterUseOf(db: DatabaseSync, { tables }: SchemaSnapshot, facts: PreparedFacts): CounterUse {
   const { sql, kind, effects } = facts;
-  const written = [...effects.writtenTables].flatMap((name) => tables.get(name) ?? []);
+  const written = [...effects.writtenTables].map((name) => tables.get(name)).filter((table) => table !== undefined);
   const temp = effects.writesTemp && kind === 'write' ? tempTables(db) : [];
   // The authorizer does not report the functions of defaults and CHECK constraints.
-  const inTables = [...written, ...temp].flatMap((table) => callsIn(table.sql).map(({ text }) => text));
-  const calls = (name: string) => effects.functions.has(name) || inTables.includes(name);
+  const inTables = callsIn([...written, ...temp].map((table) => table.sql).join('\n'));
+  const calls = (name: string) => effects.functions.has(name) || inTables.some(({ text }) => text === name);
   const isRowChange = setsChanges(sql);
   const target = isRowChange ? effects.insertTarget : undefined;
   const table = target?.isTemp === false ? tables.get(target.name) : undefined;
