@@ -1,4 +1,4 @@
-/** The state of a connection is as in better-sqlite3 wherever its writer is: its counters, and its transaction after a failed COMMIT. */
+/** The state of a connection is as in better-sqlite3 wherever its writer is: its counters, its transaction after a failed COMMIT, and unusual numbers. */
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
@@ -46,7 +46,12 @@ function observe(db: Database, list: readonly string[]): string[] {
       return (error as { code: string }).code;
     }
   };
-  return list.map((sql) => [sql, run(sql), db.inTransaction, counters.get()].join(' | '));
+  const seen = list.map((sql) => [sql, run(sql), db.inTransaction, counters.get()].join(' | '));
+  db.exec('CREATE TABLE number (n)');
+  const insert = db.prepare('INSERT INTO number VALUES (?) RETURNING n, typeof(n)').raw();
+  const numbers = [-0, 2, 2n, Infinity, -Infinity, NaN].map((number) => insert.get(number) as unknown[]);
+  db.exec('DROP TABLE number');
+  return [...seen, ...numbers.map(([n, type]) => [n, typeof n, type, Object.is(n, -0)].join())];
 }
 
 const folder = mkdtempSync(path.join(os.tmpdir(), 'quorate-state-'));

@@ -71,6 +71,13 @@ for (const [place, server] of Object.entries({ primary, replica })) {
     assert.deepEqual(seen, ['4', '0', 'ok', '0,0,0']);
   });
 
+  test(`on the ${place}, numbers that JSON lacks reach the writer as they are`, async () => {
+    const args = ['-0', 'Infinity', '-Infinity', 'NaN'].map((text) => ({ type: 'float', value: null, text }));
+    const { rows } = await http.execute('INSERT INTO parent (v) VALUES (?), (?), (?), (?), (2.0) RETURNING v', args);
+    const values = rows.map(([{ type, value, text }]: Json) => (type === 'float' ? Number(text ?? value) : type));
+    assert.deepEqual(values, [-0, Infinity, -Infinity, 'null', 2]);
+  });
+
   for (const begin of ['BEGIN', 'BEGIN IMMEDIATE']) {
     test(`on the ${place}, a transaction after ${begin} can be repaired when a deferred key has failed its COMMIT`, async () => {
       await reset();

@@ -26,7 +26,7 @@ export function decodeValue(json: unknown): SqlValue {
     case 'integer':
       return decodeInteger(value.value);
     case 'float':
-      return typeof value.value === 'number' ? value.value : malformed('the value of a float must be a number');
+      return decodeFloat(value);
     case 'text':
       return textOf(value.value, 'the value of a text');
     case 'blob':
@@ -34,6 +34,16 @@ export function decodeValue(json: unknown): SqlValue {
     default:
       return malformed(`unknown value type: ${JSON.stringify(value.type)}`);
   }
+}
+
+/** Numbers that `JSON.stringify` loses. They are sent in the field `text`, as in results. */
+const specialFloats: ReadonlySet<unknown> = new Set(['Infinity', '-Infinity', 'NaN', '-0']);
+
+function decodeFloat({ value, text }: JsonObject): number {
+  if (specialFloats.has(text)) {
+    return Number(text);
+  }
+  return typeof value === 'number' ? value : malformed('the value of a float must be a number');
 }
 
 function decodeInteger(value: unknown): bigint {
