@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import type { Cluster } from './cluster.ts';
 import { conflictsQuery, describeConflict, readConflict } from './conflicts.ts';
-import { type Content, contentOf, contentQueries } from './content.ts';
+import { type Content, contentOf, contentQueries, type RowName } from './content.ts';
 import { type Contact, type History, type MemberName, members, type NodeName, type Step } from './history.ts';
 import { HubModel } from './hub-model.ts';
 import {
@@ -52,6 +52,8 @@ class HistoryRun {
   readonly #merged = new Set<Transaction>();
   /** Members that were put back to a state before their last contact with the hub, which may therefore refuse them. */
   readonly #restored = new Set<MemberName>();
+  /** See `Merge.relabelled`, with the version of the hub that shows the other label. */
+  readonly #relabelled: { readonly version: number; readonly names: readonly RowName[] }[] = [];
   #conflicts = 0;
   #time = 0;
 
@@ -213,9 +215,16 @@ class HistoryRun {
     const writes = sent.flatMap((transaction) => transaction.writes);
     const rows = [...before.values(), ...writes.flatMap((write) => [write.before ?? [], write.after ?? []].flat())];
     const conflicts = entries.map((entry) => readConflict(entry, schemas, rows));
-    const merge = new Merge({ member, writes, before, after, conflicts });
+    const unseen = this.#relabelled.filter(({ version, names: [name] }) =>
+      writes.some((write) => write.before?.name === name && write.seen < version),
+    );
+    const merge = new Merge(
+      { member, writes, before, after, conflicts },
+      unseen.map(({ names }) => names),
+    );
     checkMerge(this.#hub, merge);
     this.#hub.noteMerge(merge);
+    this.#relabelled.push(...merge.relabelled().map((names) => ({ version: this.#hub.version, names })));
     for (const transaction of sent) {
       this.#merged.add(transaction);
     }

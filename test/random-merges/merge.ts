@@ -30,8 +30,12 @@ export class Merge {
   readonly outcomes: Map<RowName, Outcome> = new Map();
   readonly #aliases = new Map<RowName, readonly RowName[]>();
 
-  constructor(observed: ObservedMerge) {
+  /** @param relabelled the results of `relabelled` of earlier merges that the member had not seen */
+  constructor(observed: ObservedMerge, relabelled: readonly (readonly RowName[])[] = []) {
     this.observed = observed;
+    for (const names of relabelled) {
+      this.#join(names);
+    }
     for (const write of observed.writes) {
       this.#follow(write);
     }
@@ -70,12 +74,26 @@ export class Merge {
     // The hub may have another label for the row that loses its key.
     const unkeyed =
       move.after?.rowid === undefined ? [] : [...this.#rowsAt(names), ...this.#writesAt(names).map(rowOf)];
-    const all = [
-      ...new Set([...names, ...unkeyed.flatMap(({ table, values }) => this.aliases(labelledName(table, values)))]),
-    ];
+    this.#join([...names, ...unkeyed.map(({ table, values }) => labelledName(table, values))]);
+  }
+
+  #join(names: readonly RowName[]): void {
+    const all = [...new Set(names.flatMap((name) => this.aliases(name)))];
     for (const name of all) {
       this.#aliases.set(name, all);
     }
+  }
+
+  /** For each row that the member has left without a key, and that has another label on the hub: its name on both. */
+  relabelled(): RowName[][] {
+    const { before, after } = this.observed;
+    return [...this.outcomes].flatMap(([name, { last, isGone }]) => {
+      const isRelabelled = !isGone && last.after?.rowid !== undefined && !after.has(name);
+      const rows = isRelabelled
+        ? this.rowsAfter(name).filter((row) => row.rowid !== undefined && !before.has(row.name))
+        : [];
+      return rows.map((row) => [name, row.name]);
+    });
   }
 
   #rowsAt(names: readonly RowName[]): Row[] {
