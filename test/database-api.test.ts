@@ -101,7 +101,19 @@ function testDatabase(open: () => Promise<QuorateDatabase>): void {
   });
 
   test('values are returned as they were written', async () => {
-    const values = [null, 2n ** 62n, 7n, -1.5, 'a\0ü😀', '', new Uint8Array([0, 255]), new Uint8Array(0)];
+    const values = [
+      null,
+      2n ** 62n,
+      7n,
+      -1.5,
+      -0,
+      Infinity,
+      -Infinity,
+      'a\0ü😀',
+      '',
+      new Uint8Array([0, 255]),
+      new Uint8Array(0),
+    ];
     const sql = `SELECT ${values.map((_, i) => `? AS v${i}`).join(', ')}`;
     const options = { readBigInts: true, returnArrays: true };
     assert.deepEqual(await db.get(sql, values, options), values);

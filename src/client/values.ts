@@ -17,7 +17,7 @@ const maxBinaryValues = 0xffff;
 export type WireValue =
   | { readonly type: 'null' }
   | { readonly type: 'integer'; readonly value: string }
-  /** `text`: an infinite number. */
+  /** `text`: a number that JSON cannot hold. */
   | { readonly type: 'float'; readonly value: number | null; readonly text?: string }
   | { readonly type: 'text'; readonly value: string }
   | { readonly type: 'blob'; readonly base64: string };
@@ -64,7 +64,7 @@ function isBinary(value: SqlValue): boolean {
     case 'string':
       return true;
     case 'number':
-      // JSON loses the sign of -0, and a repeated read must give the same.
+      // An earlier server treats these numbers differently in JSON, and a repeated read must give the same.
       return Number.isFinite(value) && !Object.is(value, -0);
     case 'bigint':
       return BigInt.asIntN(64, value) === value;
@@ -99,11 +99,14 @@ export function encodeValue(value: SqlValue): WireValue {
 }
 
 function encodeNumber(value: number): WireValue {
+  // JSON has no such numbers. An earlier server refuses the first kind, and reads 0 for the second.
   if (!Number.isFinite(value)) {
-    throw new QuorateError('INVALID_ARGUMENT', `${value} cannot be sent in JSON`);
+    return { type: 'float', value: null, text: String(value) };
   }
-  const isInteger = Number.isSafeInteger(value) && !Object.is(value, -0);
-  return isInteger ? { type: 'integer', value: String(value) } : { type: 'float', value };
+  if (Object.is(value, -0)) {
+    return { type: 'float', value: 0, text: '-0' };
+  }
+  return Number.isSafeInteger(value) ? { type: 'integer', value: String(value) } : { type: 'float', value };
 }
 
 /** @throws QuorateError INTEGER_OUT_OF_RANGE */

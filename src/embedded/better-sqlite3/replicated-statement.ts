@@ -109,6 +109,10 @@ export class ReplicatedStatement implements EngineStatement {
       return pragmaColumns(sql);
     }
     const owner = this.#owner;
+    if (this.#remoteColumns !== undefined) {
+      // SQLite notices a new schema only when a statement runs, and this one has run on the writer.
+      this.#local = undefined;
+    }
     return owner.hasChangedSchema
       ? owner.describeUncommitted(sql)
       : this.#prepared(owner.preparer).describe().map(withVisibleTable);
