@@ -8,7 +8,6 @@ import {
   safeInteger,
   unsupportedValue,
 } from '../api/interface.ts';
-import { QuorateError } from '../errors/interface.ts';
 
 /** A binary read has their number in two bytes. */
 const maxBinaryValues = 0xffff;
