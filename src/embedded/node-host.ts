@@ -181,7 +181,8 @@ export class NodeHost {
     const database = await this.#require(name);
     // Some databases write more than their own rows.
     const isPlain = database.settings.role === 'primary' && writerOf(this.#node, database, false) === database.writer;
-    if (!isPlain) {
+    // A degraded writer stays where it is until its replicas are back, so waiting for it would not help.
+    if (!isPlain || database.ackReport().status === 'degraded') {
       return 'elsewhere';
     }
     return (await database.lendWriter(this.#program, limitMs)) ? 'here' : 'busy';

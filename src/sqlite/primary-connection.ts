@@ -203,9 +203,12 @@ export class PrimaryConnection extends WritingConnection {
   /** Rolls back the whole group, unless SQLite has already done so. @param cause the error that makes this necessary */
   rollback(cause?: unknown): void {
     this.#noteError(cause);
-    translated(() => this.#savepoints.rollback());
-    this.#rollbacks += 1;
-    this.#closeClient();
+    try {
+      translated(() => this.#savepoints.rollback());
+    } finally {
+      this.#rollbacks += 1;
+      this.#closeClient();
+    }
     this.#freeRoom();
   }
 

@@ -36,6 +36,7 @@ import {
   stepped,
 } from './statements/sqlite-statement.ts';
 import { internalRefusal, readRefusal, revealsPath } from './statements/statement-authorizer.ts';
+import { calledBySuspendedTriggers, namesIn } from './statements/trigger-functions.ts';
 import { bindParameters } from './statements/value-binding.ts';
 import type {
   AppliedPosition,
@@ -67,6 +68,12 @@ export interface ReadOptions {
   readonly settings?: ConnectionSettings | undefined;
 }
 
+/** The functions that a statement calls and the tables that it changes. */
+interface Uses {
+  readonly called: Set<string>;
+  readonly written: Set<string>;
+}
+
 /** Reads a database on its own read-only connection; each query sees one consistent snapshot. */
 export class ReadConnection implements Disposable {
   readonly #db: DatabaseSync;
@@ -81,8 +88,8 @@ export class ReadConnection implements Disposable {
   #preparing = false;
   /** Those of the client of the running query. */
   readonly #counters = { current: initialCounters };
-  /** Collects the functions of the statement that is being prepared. */
-  #called: Set<string> | undefined;
+  /** Those of the statement that is being prepared. */
+  #uses: Uses | undefined;
 
   private constructor(db: DatabaseSync, options: ReadOptions, makeshift: MakeshiftAccess | undefined) {
     this.#db = db;
@@ -158,23 +165,28 @@ export class ReadConnection implements Disposable {
   }
 
   /**
-   * The functions that a statement calls, also through views, in lower case. If it cannot be prepared here, because it needs a table of an
-   * open transaction, these are the calls in its text.
+   * The functions that a statement calls, also through views and triggers, in lower case. If it cannot be prepared here, because it needs a
+   * table of an open transaction, these are the calls in its text.
    */
   functionsOf(sql: string): ReadonlySet<string> {
     if (classify(sql) === 'schema') {
       // SQLite changes its schema table with statements of its own, which always call its own functions.
       return runsOnlyOnPrimary(sql) ? new Set() : calledFunctions(sql);
     }
-    const called = new Set<string>();
-    this.#called = called;
+    const { called, written } = this.#usesOf(sql);
+    return new Set([...called, ...translated(() => calledBySuspendedTriggers(this.#db, written))]);
+  }
+
+  #usesOf(sql: string): Uses {
+    const uses = { called: new Set<string>(), written: new Set<string>() };
+    this.#uses = uses;
     try {
       closeStatement(this.prepare(sql).statement);
-      return called;
+      return uses;
     } catch {
-      return calledFunctions(sql);
+      return { called: new Set(calledFunctions(sql)), written: new Set(classify(sql) === 'read' ? [] : namesIn(sql)) };
     } finally {
-      this.#called = undefined;
+      this.#uses = undefined;
     }
   }
 
@@ -354,7 +366,9 @@ export class ReadConnection implements Disposable {
       return sqlite.SQLITE_OK;
     }
     if (code === sqlite.SQLITE_FUNCTION) {
-      this.#called?.add(foldCase(second as string));
+      this.#uses?.called.add(foldCase(second as string));
+    } else if (code === sqlite.SQLITE_INSERT || code === sqlite.SQLITE_UPDATE || code === sqlite.SQLITE_DELETE) {
+      this.#uses?.written.add(first as string);
     }
     if (code !== sqlite.SQLITE_PRAGMA) {
       this.#refusal ??= readRefusal(code, first, second);

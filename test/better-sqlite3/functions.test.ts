@@ -140,3 +140,28 @@ test('nothing that replicas compute themselves depends on a function of the prog
     assert.equal(firstValue(db, 'SELECT a FROM other'), 'é');
     assert.equal(connect().pragma('integrity_check', { simple: true }), 'ok');
   }));
+
+test('a replaced function does not reach an index through a generated column', () =>
+  both.replicated(({ db }) => {
+    db.exec("CREATE TABLE person (name, folded AS (lower(name))); INSERT INTO person VALUES ('Ä')");
+    db.function('lower', { deterministic: true }, (text: string) => text.toLowerCase());
+    assert.throws(() => db.exec('CREATE INDEX by_folded ON person (folded)'), /replicas do not have the function/);
+  }));
+
+test('a replacement that an index would not accept leaves the writer usable', () =>
+  both.replicated(({ db, connect }) => {
+    db.exec('CREATE UNIQUE INDEX by_name ON item (lower(name)); CREATE TABLE other (a)');
+    const replacing = connect().function('lower', (text: string) => text.toLowerCase());
+    replacing.exec('INSERT INTO other VALUES (1); BEGIN; CREATE TABLE dropped (a); ROLLBACK');
+    assert.throws(() => replacing.exec("INSERT INTO other VALUES (lower('É'))"), /no such function: lower in writes/);
+    assert.equal(db.prepare('INSERT INTO other VALUES (2)').run().changes, 1);
+  }));
+
+test('the name of a type is no call, and a check uses the function of the connection that writes', () =>
+  both.compare(({ db }) => {
+    db.exec("CREATE TABLE person (name CHECK (name LIKE 'ä%'))");
+    db.function('decimal', (value: unknown) => value);
+    db.function('like', { deterministic: true }, (_pattern: string, _text: string) => 1);
+    db.exec('CREATE TABLE offer (price decimal(10, 2)); ALTER TABLE offer ADD tax decimal(10, 2)');
+    return db.prepare("INSERT INTO person VALUES ('Ä')").run();
+  }));

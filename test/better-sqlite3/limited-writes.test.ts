@@ -31,6 +31,8 @@ const schema = `${tables.map((name) => `CREATE TABLE ${name} ${definitions[name]
 const rows = Array.from({ length: 12 }, (_, i) => `(${12 - i}, ${i % 4}, ${i % 3 || 'NULL'})`).join();
 const refill = (table: string) => `DELETE FROM ${table}; INSERT INTO ${table} (id, a, b) VALUES ${rows}`;
 
+const joins = ['', 'AS o JOIN (SELECT 1 AS x) USING (x)', 'AS o NATURAL JOIN (SELECT 1 AS x)'];
+
 interface Write {
   readonly table: string;
   readonly sql: string;
@@ -67,7 +69,9 @@ function randomWrite(random: RandomSource): Write {
     isUpdate
       ? `UPDATE ${maybe(() => 'OR IGNORE', 0.2)} ${target} ${index} SET b = ${isJoin ? 'y' : 'id'} + ${value()}`
       : `DELETE FROM ${target} ${index}`,
-    isJoin ? `FROM (SELECT * FROM other WHERE x <= ${value()}) WHERE x = a` : maybe(() => 'WHERE true', 0.8),
+    isJoin
+      ? `FROM (SELECT * FROM other WHERE x <= ${value()}) ${random.pick(joins)} WHERE x = a`
+      : maybe(() => 'WHERE true', 0.8),
   ];
   const hasWhere = parts.at(-1) !== '';
   const columns = [() => '*', () => `a + ${value()}`, () => `${value()} + a`, () => `abs(${value()}) n`];
@@ -106,3 +110,13 @@ for (const file of [path.join(folder, 'app.db'), ':memory:']) {
     }
   });
 }
+
+test('a join on the name of a column of the changed table does not include that table', (t) => {
+  const databases = [new Original(':memory:'), new Replicated(':memory:')];
+  t.after(() => databases.map((db) => db.close()));
+  const sql = `UPDATE job SET b = y FROM (SELECT 99 AS id, 1 AS x) JOIN (SELECT 99 AS id, 7 AS y) USING (id)
+    WHERE x = a ORDER BY job.id LIMIT 2`;
+  const [expected, actual] = databases.map((db) => outcomeOf(db.exec(schema), { table: 'job', sql, values: [] }));
+  assert.deepEqual(actual, expected);
+  assert.equal((actual as { result: number }).result, 2);
+});

@@ -145,8 +145,11 @@ export class InteractiveSession {
     if (this.#ended) {
       return;
     }
-    connection.rollback();
-    this.#finish(reason);
+    try {
+      connection.rollback();
+    } finally {
+      this.#finish(reason);
+    }
   }
 
   #finish(reason: QuorateError | undefined): void {

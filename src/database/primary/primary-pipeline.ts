@@ -611,6 +611,7 @@ export class PrimaryPipeline {
   /** The same for a client with these functions. Call it between two batches: removing those of another client can need a new connection. */
   ensureOpenWith(functions: readonly ProgramFunction[]): PrimaryConnection {
     if (!this.ensureOpen().canUseFunctions(functions)) {
+      this.#services.beforeClose();
       this.#reopen();
     }
     const connection = this.#opened;

@@ -225,6 +225,7 @@ export class WriterCore {
       floor: this.#floor,
       earlierReplicas: () => this.#retention.earlierReplicas,
       wake: () => this.#wake(),
+      beforeClose: () => this.#checkpoints.end(),
       onDurable: () => this.#endTurn(),
       onFailure: (failure) => this.#failed(failure),
       onResolverFailure: (failure) => this.#emit(['resolver-failure', this.#describe(failure)]),

@@ -23,6 +23,8 @@ export interface WriterServices {
   readonly earlierReplicas: () => readonly RecordReader[];
   /** Makes the core call the role's `work` soon. */
   readonly wake: () => void;
+  /** Call this before an idle connection is closed; see `WalCheckpoints.end`. */
+  readonly beforeClose: () => void;
   readonly outbox: WriterOutbox;
   readonly direct: Pick<DirectReplicas, 'durableTxId'>;
   readonly floor: DiskFloor;

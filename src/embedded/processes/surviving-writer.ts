@@ -118,8 +118,8 @@ export class SurvivingWriter implements Writer {
   }
 
   /** A write that waits for a primary has not begun, so it is withdrawn like one that waits for the lock. */
-  #beforeDeadline(found: Promise<PresentWriter>, { leftMs }: LockDeadline): Promise<PresentWriter> {
-    const late = () => lockTimedOut(leftMs, new QuorateError('UNAVAILABLE', 'its primary is changing'));
+  #beforeDeadline(found: Promise<PresentWriter>, { leftMs, timeoutMs }: LockDeadline): Promise<PresentWriter> {
+    const late = () => lockTimedOut(timeoutMs ?? leftMs, new QuorateError('UNAVAILABLE', 'its primary is changing'));
     return Number.isFinite(leftMs) ? inTime(this.#runtime.timers, leftMs, found, late) : found;
   }
 
@@ -267,8 +267,10 @@ class SurvivingTransaction {
     const next = await this.#begin(true);
     const { transaction } = next;
     const isUnchanged = transaction.position.txId === position.txId && transaction.position.term === position.term;
-    if (!isUnchanged || this.#stepsBytes > maxRepeatedBytes || !(await this.#hasSameResults(transaction))) {
-      await transaction.rollback();
+    const isRepeatable = isUnchanged && this.#stepsBytes <= maxRepeatedBytes;
+    // A statement that fails now had another result before.
+    if (!isRepeatable || !(await this.#hasSameResults(transaction).catch(() => false))) {
+      await transaction.rollback().catch(() => undefined);
       throw new QuorateError('DATABASE_LOCKED', 'the transaction was rolled back, because its primary has ended', {
         cause,
         hint: 'Run the transaction again.',

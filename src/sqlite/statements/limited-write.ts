@@ -108,7 +108,8 @@ function withSubquery(sql: string, write: LimitedWrite, { source, key, index }: 
   const text = (tokens: readonly Token[] | undefined) => textOf(sql, tokens);
   const { target, SET, FROM, WHERE, RETURNING, ORDER, LIMIT } = write;
   const indexed = text(index && target.slice(target.indexOf(index)));
-  const others = FROM === undefined ? '' : `, ${text(FROM.slice(1))}`;
+  // Without brackets, USING and NATURAL would also join the changed table.
+  const others = FROM === undefined ? '' : `, (${text(FROM.slice(1))})`;
   // A join can find a row several times, but it counts once.
   const group = FROM === undefined ? '' : `GROUP BY ${key}`;
   const rows = `SELECT ${key} FROM ${source} ${indexed}${others} ${text(WHERE)} ${group} ${text(ORDER)} ${text(LIMIT)}`;

@@ -1,5 +1,5 @@
 import type { AggregateOptions, DatabaseSync, FunctionOptions, SQLInputValue, SQLOutputValue } from 'node:sqlite';
-import { foldCase, identifierOf, tokenize } from '../sql/tokenizer.ts';
+import { foldCase, identifierOf, outerTokens, type Token, tokenize } from '../sql/tokenizer.ts';
 
 /** A scalar function or an aggregate of the program. SQLite identifies it by its name and the number of its arguments. */
 export interface ProgramFunction {
@@ -8,6 +8,8 @@ export interface ProgramFunction {
   /** Absent if it takes any number of arguments. */
   readonly length: number | undefined;
   readonly isAggregate: boolean;
+  /** Whether SQLite accepts it in an index or a generated column. */
+  readonly isIndexable: boolean;
   register(db: DatabaseSync): void;
 }
 
@@ -37,6 +39,7 @@ export function scalarFunction({ name, length, call, ...options }: ScalarFunctio
     name: foldCase(name),
     length,
     isAggregate: false,
+    isIndexable: options.deterministic === true && options.directOnly !== true,
     register: (db) => db.function(name, all, sized),
   };
 }
@@ -52,6 +55,7 @@ export function aggregateFunction<State>(given: AggregateFunction<State>): Progr
     name: foldCase(name),
     length,
     isAggregate: true,
+    isIndexable: false,
     register: (db) => db.aggregate(name, options as unknown as AggregateOptions),
   };
 }
@@ -75,15 +79,42 @@ const callingOperators = new Set(['LIKE', 'GLOB', 'REGEXP', 'MATCH']);
 /** Keywords before the name of a table that is followed by its columns. */
 const beforeTables = new Set(['TABLE', 'EXISTS', 'INTO', 'ON', 'REFERENCES']);
 
+/** Keywords before the expressions in the definition of a table. Other brackets in it belong to types or list columns. */
+const beforeExpressions = ['AS', 'CHECK', 'DEFAULT'];
+
 /** The names in a text that may be calls of functions, in lower case. */
 export function calledFunctions(sql: string): ReadonlySet<string> {
-  const tokens = tokenize(sql);
-  const isDefinition = tokens[0]?.text === 'CREATE';
+  return callsIn(sql, beforeExpressions);
+}
+
+/** The same for the definition of a table or index, but only calls that replicas evaluate. They skip checks, and get defaults as values. */
+export function calledByReplicas(sql: string): ReadonlySet<string> {
+  return callsIn(sql, ['AS']);
+}
+
+/** @param keywords those before the expressions that count, if the text defines columns */
+function callsIn(sql: string, keywords: readonly string[]): ReadonlySet<string> {
+  const all = tokenize(sql);
+  const tokens = definesColumns(all) ? bracketsAfter(all, keywords) : all;
+  const isDefinition = all[0]?.text === 'CREATE';
   const namesTable = (before = '') => beforeTables.has(before) && (before !== 'ON' || isDefinition);
   const calls = tokens.filter(
     ({ text }, i) => callingOperators.has(text) || (tokens[i + 1]?.text === '(' && !namesTable(tokens[i - 1]?.text)),
   );
   return new Set(calls.map((token) => foldCase(identifierOf(sql, token))));
+}
+
+/** Whether a statement creates or alters a table other than from a query. */
+function definesColumns(tokens: readonly Token[]): boolean {
+  const isFromQuery = tokens[0]?.text === 'CREATE' && outerTokens(tokens).some((i) => tokens[i]?.text === 'AS');
+  return tokens.slice(1, 3).some(({ text }) => text === 'TABLE') && !isFromQuery;
+}
+
+/** The tokens inside the brackets that follow one of the keywords. */
+function bracketsAfter(tokens: readonly Token[], keywords: readonly string[]): Token[] {
+  return tokens.flatMap(({ text }, i) =>
+    keywords.includes(text) && tokens[i + 1]?.text === '(' ? tokens.slice(i + 1, outerTokens(tokens, i + 1)[1]) : [],
+  );
 }
 
 /** Whether a statement creates a view or a trigger. It calls nothing itself, and no replica evaluates it while it applies the log. */

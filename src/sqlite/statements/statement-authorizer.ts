@@ -44,6 +44,8 @@ class Recording {
   readonly alteredTables = new Set<string>();
   /** The table that `CREATE TABLE` creates. */
   createdTable: string | undefined;
+  /** The table on which `CREATE INDEX` creates an index. */
+  indexedTable: string | undefined;
   changesSchema = false;
   /** It creates something in the temp schema. */
   createsTemp = false;
@@ -257,6 +259,8 @@ export class StatementAuthorizer {
   #noteSchemaChange(recording: Recording, code: number, first: string | null, second: string | null): void {
     if (code === sqlite.SQLITE_CREATE_TABLE) {
       recording.createdTable = first as string;
+    } else if (code === sqlite.SQLITE_CREATE_INDEX) {
+      recording.indexedTable = second as string;
     } else if (code === sqlite.SQLITE_CREATE_TRIGGER) {
       recording.createsTrigger = true;
     } else if (code === sqlite.SQLITE_DROP_TABLE) {

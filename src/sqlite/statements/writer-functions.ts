@@ -5,7 +5,7 @@
  * its name are refused. That does not work if the name has another meaning for the next client: a function of SQLite, or one of its own with
  * another number of arguments. Then only a new connection helps.
  *
- * Statements, views and triggers may call the functions, because the log has their results. But each replica computes indexes, constraints and
+ * Statements, views and triggers may call the functions, because the log has their results. But each replica computes indexes and
  * generated columns itself, with SQLite's functions. A primary that used the program's `lower` for an index would get other entries (I7).
  */
 import type { DatabaseSync } from 'node:sqlite';
@@ -14,6 +14,7 @@ import type { SchemaSnapshot, TableCatalogue } from '../schema/table-catalogue.t
 import { firstKeyword, foldCase } from '../sql/tokenizer.ts';
 import { isBuiltIn } from './built-in-functions.ts';
 import {
+  calledByReplicas,
   calledFunctions,
   hasSameSignature,
   noFunctions,
@@ -31,6 +32,8 @@ export class WriterFunctions {
   readonly #db: DatabaseSync;
   readonly #catalogue: TableCatalogue;
   #current = noFunctions;
+  /** Those of them that the writer can call. */
+  #usable = noFunctions;
   /** Each signature that was ever registered on the connection. */
   #registered = noFunctions;
   /** For each table whose definition or index calls one of the current functions, its name. */
@@ -48,11 +51,12 @@ export class WriterFunctions {
   /** Whether every name would mean the same as on a new connection with these functions. */
   canSwitchTo(functions: readonly ProgramFunction[]): boolean {
     const isNeeded = ({ name }: ProgramFunction) => isBuiltIn(name) || functions.some((own) => own.name === name);
-    return functions === this.#current || !this.#leftOverBy(functions).some(isNeeded);
+    return functions === this.#current || !this.#leftOverBy(this.#usableOf(functions)).some(isNeeded);
   }
 
   switchTo(functions: readonly ProgramFunction[]): void {
-    this.#registered = [...this.#leftOverBy(functions).map(failing), ...functions.filter((own) => !isReserved(own))];
+    this.#usable = this.#usableOf(functions);
+    this.#registered = [...this.#leftOverBy(this.#usable).map(failing), ...this.#usable];
     this.#current = functions;
     this.#dependent = undefined;
     for (const registered of this.#registered) {
@@ -69,13 +73,14 @@ export class WriterFunctions {
       this.#requireCallable(foldCase(called));
     }
     const stored = effects.changesSchema && effects.tableFromSelect === undefined && !runsOnlyOnPrimary(sql);
-    const inDefinition = stored ? this.#calledIn(sql) : undefined;
+    const inDefinition = stored ? this.#firstOf(calledFunctions(sql)) : undefined;
     if (inDefinition !== undefined) {
       throw neededByReplicas(`the definition of a table or index cannot call ${inDefinition}() of this program`);
     }
     const rebuildsIndexes = firstKeyword(sql) === 'REINDEX';
     for (const [table, name] of this.#dependentTables) {
-      if (rebuildsIndexes || effects.writtenTables.has(table) || effects.alteredTables.has(table)) {
+      const isChanged = effects.writtenTables.has(table) || effects.alteredTables.has(table);
+      if (rebuildsIndexes || isChanged || effects.indexedTable === table) {
         throw neededByReplicas(
           `table ${table} cannot be changed while this connection replaces ${name}(), which it uses`,
         );
@@ -85,7 +90,7 @@ export class WriterFunctions {
 
   #requireCallable(name: string): void {
     const own = this.#current.filter((defined) => defined.name === name);
-    if (own.some(isReserved)) {
+    if (own.some((defined) => !this.#usable.includes(defined))) {
       throw onlyInQueries(name, 'replication needs the function of SQLite with this name');
     }
     if (own.length === 0 && this.#registered.some((registered) => registered.name === name)) {
@@ -101,26 +106,34 @@ export class WriterFunctions {
     return this.#dependent.tables;
   }
 
-  /** Only a function of SQLite can be in the schema. */
   #findDependentTables(): ReadonlyMap<string, string> {
     const tables = new Map<string, string>();
-    if (this.#current.some(({ name }) => isBuiltIn(name))) {
-      const definitions =
-        "SELECT tbl_name, sql FROM main.sqlite_schema WHERE type IN ('table', 'index') AND sql NOT NULL";
-      for (const { tbl_name: table, sql } of this.#db.prepare(definitions).all()) {
-        const name = this.#calledIn(String(sql));
-        if (name !== undefined) {
-          tables.set(String(table), name);
-        }
+    for (const { table, called } of this.#callsOfSchema(this.#usable)) {
+      const name = this.#firstOf(called);
+      if (name !== undefined) {
+        tables.set(table, name);
       }
     }
     return tables;
   }
 
-  /** The name of a registered function of the present client that a definition calls. */
-  #calledIn(sql: string): string | undefined {
-    const called = calledFunctions(sql);
-    return this.#current.find((own) => called.has(own.name) && !isReserved(own))?.name;
+  /** SQLite could not read the schema again if an index called a function that it does not accept there. */
+  #usableOf(functions: readonly ProgramFunction[]): readonly ProgramFunction[] {
+    const unreserved = functions.filter((own) => !isReserved(own));
+    const calls = this.#callsOfSchema(unreserved.filter((own) => !own.isIndexable));
+    return unreserved.filter((own) => own.isIndexable || !calls.some(({ called }) => called.has(own.name)));
+  }
+
+  /** What indexes and generated columns call. Empty if that cannot be one of these functions, because only those of SQLite can be there. */
+  #callsOfSchema(functions: readonly ProgramFunction[]): { table: string; called: ReadonlySet<string> }[] {
+    const query = "SELECT tbl_name, sql FROM main.sqlite_schema WHERE type IN ('table', 'index') AND sql NOT NULL";
+    const rows = functions.some(({ name }) => isBuiltIn(name)) ? this.#db.prepare(query).all() : [];
+    return rows.map(({ tbl_name: table, sql }) => ({ table: String(table), called: calledByReplicas(String(sql)) }));
+  }
+
+  /** The first of these names that is a usable function of the present client. */
+  #firstOf(called: ReadonlySet<string>): string | undefined {
+    return this.#usable.find(({ name }) => called.has(name))?.name;
   }
 
   #leftOverBy(functions: readonly ProgramFunction[]): readonly ProgramFunction[] {
