@@ -188,7 +188,7 @@ export {
   savepointsAfter,
   type TransactionCommand,
 } from './sql/statement-text.ts';
-export { firstKeyword, quoteIdentifier } from './sql/tokenizer.ts';
+export { firstKeyword, quoteIdentifier, tokenize } from './sql/tokenizer.ts';
 export { leavesTransactionOpen, newerSqliteHint, withOpenTransaction } from './sqlite-errors.ts';
 export {
   counterFunctions,

@@ -24,6 +24,7 @@ import { classify, singleStatement } from './sql/statement-splitter.ts';
 import { foldCase } from './sql/tokenizer.ts';
 import { mapSqliteError } from './sqlite-errors.ts';
 import { counterFunctions, initialCounters } from './statements/connection-counters.ts';
+import { calledBySuspendedTriggers, namesIn, needsSuspendedTrigger } from './statements/forwarded-triggers.ts';
 import { withLimitAsSubquery } from './statements/limited-write.ts';
 import { PreparedStatement } from './statements/prepared-statement.ts';
 import { calledFunctions, type ProgramFunction, runsOnlyOnPrimary } from './statements/program-functions.ts';
@@ -36,7 +37,6 @@ import {
   stepped,
 } from './statements/sqlite-statement.ts';
 import { internalRefusal, readRefusal, revealsPath } from './statements/statement-authorizer.ts';
-import { calledBySuspendedTriggers, namesIn } from './statements/trigger-functions.ts';
 import { bindParameters } from './statements/value-binding.ts';
 import type {
   AppliedPosition,
@@ -155,6 +155,11 @@ export class ReadConnection implements Disposable {
       const sql = singleStatement(text);
       return this.#preparedAlone(sql, classify(sql));
     });
+  }
+
+  /** Whether an error of `prepare` only means that this is a replica, whose triggers are suspended. */
+  lacksTrigger(error: unknown): boolean {
+    return error instanceof Error && translated(() => needsSuspendedTrigger(this.#db, error));
   }
 
   /** Makes functions of the program available to queries. */

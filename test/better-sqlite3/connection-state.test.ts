@@ -30,6 +30,10 @@ const statements = [
   ...['BEGIN', 'CREATE TEMP TABLE t (a)', 'INSERT INTO child (parent) VALUES (4)', 'COMMIT'],
   ...['INSERT INTO parent SELECT 4, count(*) FROM t', 'COMMIT'],
   'SELECT * FROM parent LEFT JOIN child ON parent = id',
+  'CREATE VIEW ids AS SELECT id FROM parent',
+  'CREATE TRIGGER "Add" INSTEAD OF INSERT ON ids BEGIN INSERT INTO parent VALUES (new.id, lower(1)); END',
+  ...['INSERT INTO IDS VALUES (20)', 'INSERT INTO ids VALUES (21) RETURNING id', 'DELETE FROM ids'],
+  ...['DROP TRIGGER main."add"', 'DROP TRIGGER "add"', 'INSERT INTO ids VALUES (22)', 'DROP VIEW ids'],
   'DELETE FROM parent WHERE id = 1',
   'DROP TABLE parent',
   'DROP TABLE child',
@@ -83,6 +87,16 @@ test('on a replica that forwards its writes', () => {
   const settings = Object.entries(upstream).map(([name, value]) => [`replication-primary-${name}`, value]);
   writeFileSync(`${replicaFile}-quorate.json`, JSON.stringify(Object.fromEntries(settings)));
   assert.deepEqual(observeAndClose(new Database(replicaFile)), expected);
+});
+
+test('a replica refuses a write whose trigger would call another function on the primary', (t) => {
+  const db = new Database(replicaFile).function('lower', (text: string) => text.toLowerCase());
+  t.after(() => db.close());
+  db.exec(`CREATE TABLE first (a); CREATE TABLE second (a);
+    CREATE TRIGGER copy AFTER INSERT ON first BEGIN INSERT INTO second VALUES (new.a); END;
+    CREATE TRIGGER fold AFTER INSERT ON second BEGIN UPDATE second SET a = lower(a); END`);
+  assert.throws(() => db.exec("INSERT INTO first VALUES ('Ä')"), /no such function: lower in writes/);
+  assert.equal(db.prepare('INSERT INTO other VALUES (4)').run().changes, 1);
 });
 
 test('in a second process', () => {

@@ -10,6 +10,7 @@ import {
   type StatementText,
   suspendedTable,
   type TransactionCommand,
+  tokenize,
 } from '../../sqlite/interface.ts';
 import type { ConnectionPragmas } from './connection-pragmas.ts';
 import type { Changes, EngineStatement, ResultColumn } from './engine.ts';
@@ -64,30 +65,34 @@ export class ReplicatedStatement implements EngineStatement {
     this.#owner = owner;
     this.#text = text;
     this.#reads = this.#text.kind === 'read' || this.#text.kind === 'pragma';
-    this.isReader = this.#countColumns() > 0;
+    this.isReader = this.#hasColumns();
   }
 
   /** Also reports errors in the statement. */
-  #countColumns(): number {
+  #hasColumns(): boolean {
     const { kind, sql, command } = this.#text;
+    const owner = this.#owner;
     if (command !== undefined) {
-      return 0;
+      return false;
     }
     if (kind === 'pragma') {
       // Some pragmas take effect when they are prepared.
-      return pragmaColumns(sql).length;
+      return pragmaColumns(sql).length > 0;
     }
-    if (this.#owner.hasChangedSchema) {
-      return this.#owner.describe(sql).length;
+    if (owner.hasChangedSchema) {
+      return owner.describe(sql).length > 0;
     }
     try {
-      return this.#prepared(this.#owner.preparer).columns.length;
+      return this.#prepared(owner.preparer).columns.length > 0;
     } catch (error) {
-      if (!this.#owner.isWriting) {
+      if (owner.isWriting) {
+        // The primary may have tables that have not reached this replica yet.
+        return owner.describe(sql).length > 0;
+      }
+      if (!owner.preparer.lacksTrigger(error)) {
         throw error;
       }
-      // The primary may have tables that have not reached this replica yet.
-      return this.#owner.describe(sql).length;
+      return tokenize(sql).some(({ text }) => text === 'RETURNING');
     }
   }
 

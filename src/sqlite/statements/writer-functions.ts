@@ -170,6 +170,6 @@ function neededByReplicas(what: string): QuorateError {
 /** The error for a function of the program that the writer cannot call. */
 export function onlyInQueries(name: string, reason: string): QuorateError {
   return new QuorateError('UNSUPPORTED_STATEMENT', `no such function: ${name} in writes, because ${reason}`, {
-    hint: 'Use it only in queries before the first write of a transaction, or pass its result as a parameter.',
+    hint: 'Use it only in queries before BEGIN IMMEDIATE or the first write of a transaction, or pass its result as a parameter.',
   });
 }

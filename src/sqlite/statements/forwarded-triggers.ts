@@ -1,13 +1,10 @@
+/** A replica has suspended its triggers, so preparing a write that it forwards does not show what they mean for it on the primary. */
 import type { DatabaseSync } from 'node:sqlite';
 import { suspendedTable } from '../schema/internal-schema.ts';
 import { foldCase, identifierOf, tokenize } from '../sql/tokenizer.ts';
-import { isBuiltIn } from './built-in-functions.ts';
 import { calledFunctions } from './program-functions.ts';
 
-/**
- * The functions of SQLite that triggers may call when a replica forwards a write to these tables. The replica has suspended its triggers, so
- * preparing the statement does not show them. Each name in the text of a trigger counts as a table that it writes to.
- */
+/** The functions that triggers may call in a write to these tables. Each name in the text of a trigger counts as a table that it changes. */
 export function calledBySuspendedTriggers(db: DatabaseSync, tables: Iterable<string>): string[] {
   const triggersOf = db.prepare(`SELECT sql FROM main.${suspendedTable} WHERE tbl_name = ? COLLATE NOCASE`);
   const reached = new Set([...tables].map(foldCase));
@@ -21,11 +18,19 @@ export function calledBySuspendedTriggers(db: DatabaseSync, tables: Iterable<str
       }
     }
   }
-  return called.filter(isBuiltIn);
+  return called;
 }
 
 /** All words of a text without their quotes, in lower case. */
 export function namesIn(sql: string): string[] {
   const names = tokenize(sql).filter(({ kind }) => kind === 'word' || kind === 'quoted');
   return names.map((token) => foldCase(identifierOf(sql, token)));
+}
+
+/** Whether SQLite has refused to prepare a statement for want of a suspended trigger: one that it drops, or one of the view that it changes. */
+export function needsSuspendedTrigger(db: DatabaseSync, { message }: Error): boolean {
+  const trigger = /^no such trigger: (?:main\.)?(.*)$/is.exec(message)?.[1] ?? null;
+  const view = /^cannot modify (.*) because it is a view$/s.exec(message)?.[1] ?? null;
+  const query = `SELECT 1 FROM main.${suspendedTable} WHERE name = ? COLLATE NOCASE OR tbl_name = ? COLLATE NOCASE`;
+  return (trigger ?? view) !== null && db.prepare(query).get(trigger, view) !== undefined;
 }
