@@ -15,3 +15,7 @@ export const library = built === undefined ? 'quorate' : new URL('../dist/embedd
 /** The same for `quorate/client`. */
 export const publicClient =
   built === undefined ? 'quorate/client' : new URL('../dist/client.js', pathToFileURL(built)).href;
+
+/** The same for `quorate/better-sqlite3`. */
+export const adapter =
+  built === undefined ? 'quorate/better-sqlite3' : new URL('../dist/better-sqlite3.js', pathToFileURL(built)).href;
