@@ -121,7 +121,8 @@ export async function formGroup(
   await untilGroup(first, isWhole, name);
 }
 
-const unmarked: GroupMember = {
+/** A member without marks, which its node completes when it joins. */
+export const unmarked: GroupMember = {
   ...{ nodeId: '', name: '', host: '', port: 0, httpUrl: '', zone: '' },
   ...{ priority: 0, nofailover: false, nosync: false, witness: false, learner: false },
 };

@@ -1,0 +1,77 @@
+/** Random programs reach the fast paths, and avoid them when they are switched off. Otherwise both settings would test the same. */
+import assert from 'node:assert/strict';
+import { DatabaseSync, StatementSync } from 'node:sqlite';
+import { type TestContext, test } from 'node:test';
+import { HranaConnection } from '../../src/client/hrana-connection.ts';
+import type { FastPath } from '../../src/runtime/fast-paths.ts';
+import { compare } from './comparison.ts';
+import type { PathName } from './paths.ts';
+import { isSql } from './program.ts';
+import { randomProgram } from './random-program.ts';
+import { Sites } from './sites.ts';
+
+/** Collects the statements without results that `node:sqlite` runs on this thread. */
+function watchStatements(t: TestContext): readonly string[] {
+  const statements: string[] = [];
+  const [{ run }, { exec }] = [StatementSync.prototype, DatabaseSync.prototype];
+  t.mock.method(StatementSync.prototype, 'run', function (this: StatementSync, ...args: Parameters<typeof run>) {
+    statements.push(this.sourceSQL);
+    return run.apply(this, args);
+  });
+  t.mock.method(DatabaseSync.prototype, 'exec', function (this: DatabaseSync, sql: string) {
+    statements.push(sql);
+    exec.call(this, sql);
+  });
+  return statements;
+}
+
+/** Functions need the writer on their thread, and transactions take snapshots, with either setting. */
+const program = randomProgram(1).filter((step) => isSql(step) && !step.sql.startsWith('SAVEPOINT'));
+
+async function run(sites: Sites, path: PathName): Promise<void> {
+  assert.equal(await compare(await sites.site(path), program), undefined);
+}
+
+async function countStatements(t: TestContext, sites: Sites, pattern: RegExp): Promise<number> {
+  const statements = watchStatements(t);
+  await run(sites, 'adapter');
+  return statements.filter((sql) => pattern.test(sql)).length;
+}
+
+/** Each runs the program, and counts the uses of its fast path. */
+const measures: Readonly<Record<FastPath, (t: TestContext, sites: Sites) => Promise<number>>> = {
+  'program-writer': (t, sites) => countStatements(t, sites, /^INSERT INTO item/),
+  'shared-snapshots': async (t, sites) => {
+    // A writer on this thread would begin transactions, too.
+    await using withoutWriter = new Sites(`${sites.fastPathsOff},program-writer`);
+    return await countStatements(t, withoutWriter, /^BEGIN$/);
+  },
+  'no-first-savepoint': async (t, sites) => {
+    const statements = watchStatements(t);
+    await run(sites, 'adapter');
+    const isFirst = (at: number) => statements[at - 1] === 'BEGIN IMMEDIATE';
+    return statements.filter((sql, at) => /^INSERT INTO (item|owner|log)/.test(sql) && isFirst(at)).length;
+  },
+  'binary-reads': async (t, sites) => {
+    const read = t.mock.method(HranaConnection.prototype, 'read');
+    await run(sites, 'client');
+    return read.mock.calls.filter(({ result }) => result !== undefined).length;
+  },
+  'node-lookups': async (_t, sites) => {
+    await run(sites, 'hrana-ws');
+    const [one] = await sites.servers();
+    return Number(/^quorate_short_reads_total (\d+)/m.exec(await one.metrics())?.[1]);
+  },
+};
+
+for (const [name, measure] of Object.entries(measures)) {
+  test(`a random program uses the fast path ${name}`, async (t) => {
+    await using sites = new Sites('');
+    assert.ok((await measure(t, sites)) > 0);
+  });
+
+  test(`it does not when ${name} is switched off`, async (t) => {
+    await using sites = new Sites(name);
+    assert.equal(await measure(t, sites), 0);
+  });
+}

@@ -1,0 +1,3 @@
+import { testPaths } from './suite.ts';
+
+testPaths(['adapter-replica', 'library-replica'], 3);
