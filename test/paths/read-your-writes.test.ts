@@ -12,8 +12,8 @@ import { adminPassword, ServerProcess } from '../server-process.ts';
 import type { ContenderOptions } from './contender.ts';
 import { createMemoryFolder } from './memory-folder.ts';
 
-/** Four tests for threads and four for processes, so each kind has 100,000 writes. */
-const writes = 25_000;
+/** By who runs the node. With two interfaces, threads and processes have 100,000 each. Writes that pass through the reader are slow. */
+const writesByOwner = { writer: 46_000, reader: 4_000 };
 
 const script = new URL('contender.ts', import.meta.url);
 const execArgv = process.execArgv.filter((flag) => flag.startsWith('--conditions'));
@@ -51,6 +51,7 @@ for (const kind of ['threads', 'processes'] as const) {
       ['writer', 'reader'],
     ] as const) {
       test(`${api}: no read is stale between ${kind}, when the ${roles[0]} runs the node`, async () => {
+        const writes = writesByOwner[roles[0]];
         using folder = createMemoryFolder();
         writeFileSync(path.join(folder.path, 'turns'), new Uint8Array(2));
         await using first = await start(kind, { role: roles[0], api, folder: folder.path, writes });
