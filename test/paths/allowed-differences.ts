@@ -54,6 +54,8 @@ const define = (name: FunctionName): ConnectionStep => ({ kind: 'define', on: 0,
 const table = 'CREATE TABLE t (a UNIQUE)';
 const insert = 'INSERT INTO t VALUES (1)';
 
+const dataVersion = (db: Database) => db.pragma('data_version', { simple: true });
+
 /** Runs an action with a new connection. */
 function connected(action: (db: Database, file: string) => unknown) {
   return async (Connection: typeof Database, file: string) => {
@@ -105,8 +107,8 @@ const ofConnections: readonly AllowedDifference[] = [
   {
     id: 'lock-without-changes',
     paths: replicated,
-    subject: 'a statement that has nothing to write, such as `DROP TABLE IF EXISTS` without that table',
-    here: 'needs the write lock, too',
+    subject: 'a statement that has nothing to write, such as `CREATE TABLE IF NOT EXISTS` for an existing table',
+    here: 'counts as a write: it needs the write lock, and fails on a read-only connection',
     treat: treatments.skipWritesWithoutLock,
     exists: takesLockWithoutChanges,
   },
@@ -300,7 +302,7 @@ const ofStatements: readonly AllowedDifference[] = [
     id: 'temp-tables',
     paths: replicated,
     subject: '`TEMP` tables',
-    here: 'last for one transaction',
+    here: 'can be created only in a transaction, and last until it ends',
     examples: [program('CREATE TEMP TABLE t (a)', insert)],
   },
   {
@@ -413,7 +415,7 @@ const ofBetterSqlite3: readonly AllowedDifference[] = [
     id: 'functions-in-schema',
     paths: adapterFilePaths,
     subject: '`function()` in the definition of a table or index',
-    here: 'is refused, because replicas do not have it. So are writes to a table whose definition or index calls a built-in function that the connection has replaced',
+    here: 'is refused, because replicas do not have it. So are writes to a table whose index or generated column calls a built-in function that the connection has replaced',
     examples: [
       program(define('upper'), table, 'CREATE INDEX by_upper ON t (upper(a))'),
       program(table, 'CREATE INDEX by_upper ON t (upper(a))', define('upper'), insert),
@@ -422,7 +424,8 @@ const ofBetterSqlite3: readonly AllowedDifference[] = [
   {
     id: 'functions-on-another-writer',
     paths: remoteAdapterPaths,
-    subject: '`function()` and `aggregate()` in a statement that writes, or after the first write of a transaction',
+    subject:
+      '`function()` and `aggregate()` in a statement that writes, or after `BEGIN IMMEDIATE` or the first write of a transaction',
     here: 'are refused if the writer is in another process or on another machine',
     treat: treatments.refuseProgramFunctions,
     examples: [
@@ -438,6 +441,31 @@ const ofBetterSqlite3: readonly AllowedDifference[] = [
     here: 'are refused in a statement that writes, and after the first write of a transaction: replication needs those of SQLite',
     treat: treatments.refuseBuiltInAggregate,
     examples: [program(define('max'), table, 'INSERT INTO t SELECT max(a) FROM t')],
+  },
+  {
+    id: 'data-version',
+    paths: adapterFilePaths,
+    subject: '`PRAGMA data_version`',
+    here: 'also changes with the writes of its own connection',
+    calls: [connected((db) => dataVersion(db) === dataVersion(db.exec('CREATE TABLE own (a)')))],
+  },
+  {
+    id: 'settings-as-tables',
+    paths: adapterFilePaths,
+    subject: 'the tables `pragma_query_only` and `pragma_busy_timeout`',
+    here: 'do not show what the pragmas have set',
+    calls: [connected((db) => db.exec('PRAGMA query_only = ON').prepare('SELECT * FROM pragma_query_only').get())],
+  },
+  {
+    id: 'copy-under-query-only',
+    paths: adapterFilePaths,
+    subject: '`VACUUM INTO` after `PRAGMA query_only = ON`',
+    here: 'makes the copy',
+    calls: [
+      connected((db, file) =>
+        Promise.try(() => db.exec(`PRAGMA query_only = ON; VACUUM INTO '${file}.copy'`).open).catch(String),
+      ),
+    ],
   },
   {
     id: 'undefined-timeout',

@@ -73,12 +73,15 @@ class Turns {
   }
 }
 
+const parentId = parentPort === null ? process.ppid : process.pid;
 const never = new Int32Array(new SharedArrayBuffer(4));
 
 /** A loop that has spun for so many rounds yields its core, which the other side may need. */
 function yieldAfter(rounds: number, round: number): void {
   if (round % rounds === 0) {
     Atomics.wait(never, 0, 0, 0.02);
+    // These loops never see the event that their test has ended, so they ask. This throws then.
+    process.kill(parentId, 0);
   }
 }
 
