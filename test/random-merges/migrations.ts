@@ -67,8 +67,10 @@ function changeTable(schema: Schema, table: Table, plan: MigrationPlan, source: 
   const { columns } = table;
   const withColumns = (next: readonly Column[]): Table => ({ ...table, columns: next });
   switch (plan.kind) {
-    case 'rebuild':
-      return { table };
+    case 'rebuild': {
+      const isSwitched = ['text', 'nocase', 'pair'].includes(table.key) && source.chance(0.5);
+      return { table: isSwitched ? { ...table, isWithoutRowid: !table.isWithoutRowid } : table };
+    }
     case 'reorder columns':
       return { table: withColumns(columns.toReversed()) };
     case 'add column': {

@@ -78,6 +78,9 @@ function lostText(lost: ReadableRow | null): string {
 }
 
 function keptText(rule: string, kept: ReadableRow | null): string {
+  if (kept === null && rule === 'schema') {
+    return 'what the hub had; a migration has dropped the table or changed its key';
+  }
   if (kept === null) {
     return rule === 'rebuilt'
       ? 'what the hub had; its rows have other rowids or keys now'

@@ -154,7 +154,7 @@ async function columnsOf(read: Read, table: string): Promise<string[]> {
 
 /** Whether the conflict was applied, or the row is not as the conflict has left it. */
 async function obstacleOf(read: Read, database: string, conflict: Conflict): Promise<Obstacle | undefined> {
-  const { id, table, key, kept, lost, appliedAt } = conflict;
+  const { id, table, key, rule, kept, lost, appliedAt } = conflict;
   const force = `quorate conflicts apply ${database} ${id} --force`;
   if (appliedAt !== null) {
     const message = `conflict ${id} was already applied at ${appliedAt}`;
@@ -162,6 +162,11 @@ async function obstacleOf(read: Read, database: string, conflict: Conflict): Pro
   }
   const expected = overwritten(conflict);
   const [row] = await read(comparison(conflict, expected));
+  if (rule === 'schema' && row !== undefined) {
+    // The hub has not looked for the row, so the conflict does not say what it had.
+    const message = `${table} ${valuesText(key)} exists, but a migration has replaced the table or its key, so it may be another row`;
+    return { message, hint: `Check the row. To overwrite it: ${force}`, yieldsToForce: true };
+  }
   const changes = Object.entries(expected).flatMap(([column, value], i) => {
     const [isSame, current] = row?.slice(2 * i + 1) ?? [1];
     return Number(isSame) === 1 ? [] : [`${column} ${readableLiteral(value)} → ${String(current)}`];

@@ -383,8 +383,9 @@ export class PendingRows {
 }
 
 /** Whether a change deletes a row of a table with a hidden rowid, or changes a column of its primary key. It need not have its values. */
-function mayRemoveKey({ table, positions, hasOtherKey }: TranslatedTable, { kind, changed }: RowChange): boolean {
-  const layout = table === undefined || hasOtherKey ? undefined : keyedShape(table)?.stored;
+function mayRemoveKey(found: TranslatedTable, { kind, changed }: RowChange): boolean {
+  const { table, positions, hasOtherKey, formerLayout } = found;
+  const layout = table === undefined || hasOtherKey || formerLayout ? undefined : keyedShape(table)?.stored;
   const isChanged = (position: number) => changed.includes(positions?.[position] ?? position);
   return layout !== undefined && (kind === rowItems.delete || layout.keyPositions.some(isChanged));
 }

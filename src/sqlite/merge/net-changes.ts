@@ -54,11 +54,13 @@ function withChangedKeys(changes: readonly TableChange[]): readonly TableChange[
   return result;
 }
 
-/** The consecutive changes of one kind and one keyed shape from a position on. */
+/** The consecutive changes of one kind and one table from a position on, if the record has hidden rowids beside their keys. */
 function runOf(changes: readonly TableChange[], from: number, kind: number): readonly TableChange[] {
   const { table } = changes[from] ?? {};
   let end = from;
-  while (table?.stored !== undefined && changes[end]?.table === table && changes[end]?.change.kind === kind) {
+  const belongs = (each?: TableChange) =>
+    each?.change.rowid !== undefined && each.table === table && each.change.kind === kind;
+  while (belongs(changes[end])) {
     end += 1;
   }
   return changes.slice(from, end);

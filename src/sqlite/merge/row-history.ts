@@ -15,7 +15,7 @@ import { createdTable } from '../schema/schema-statements.ts';
 import type { TableCatalogue } from '../schema/table-catalogue.ts';
 import { foldCase } from '../sql/tokenizer.ts';
 import { type ChangeTime, decodeMerge } from './merge-positions.ts';
-import { identityOf, keyedShape, newIdentityOf } from './row-identity.ts';
+import { identityOf, keyedShape, mergedShape, newIdentityOf } from './row-identity.ts';
 import type { SourceSchemas, TranslatedTable } from './source-schemas.ts';
 
 /** Who has changed something, and when. */
@@ -84,9 +84,11 @@ export class RowHistoryReader {
       if (found.table === undefined || (logged.kind === rowItems.insert && created.has(foldCase(reference.name)))) {
         continue;
       }
-      const withValues = keyedShape(found.table) && this.#reader.withValues();
+      const withValues = keyedShape(found.formerLayout ?? found.table) && this.#reader.withValues();
       const { table, change: row } =
-        withValues === undefined ? { table: found.table, change: logged } : this.#schemas.identify(found, withValues);
+        withValues === undefined
+          ? { table: mergedShape(found.table), change: logged }
+          : this.#schemas.identify(found, withValues);
       const id = identityOf(table, row.key);
       if (row.kind === rowItems.update) {
         const columns = this.#columnsOf(found, logged.changed, change);

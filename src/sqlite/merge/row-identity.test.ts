@@ -248,6 +248,153 @@ for (const columns of [withKey, `${withKey} WITHOUT ROWID`]) {
   });
 }
 
+const layouts = {
+  'a hidden rowid': '(state TEXT, id INT PRIMARY KEY, note TEXT)',
+  'no rowid': '(id INTEGER PRIMARY KEY, note TEXT, state TEXT) WITHOUT ROWID',
+  'the rowid as its key': '(id INTEGER PRIMARY KEY, state TEXT, note TEXT)',
+};
+
+/** No row has its key as its hidden rowid. */
+const numbered = (columns: string) => [
+  `CREATE TABLE invoice ${columns}`,
+  "INSERT INTO invoice (id, state) VALUES (4, 'open'), (3, 'open'), (2, 'open'), (1, 'open')",
+];
+
+const layoutChanges = Object.entries(layouts).flatMap(([from, before]) =>
+  Object.entries(layouts).flatMap(([to, after]) =>
+    from === to ? [] : [{ way: `from ${from} to ${to}`, before, after }],
+  ),
+);
+
+for (const { way, before, after } of layoutChanges) {
+  test(`changes find their rows in a table that was rebuilt ${way}`, () => {
+    using group = new Trio(numbered(before));
+    const { hub, berlin, paris } = group;
+    group.write(berlin, "UPDATE invoice SET state = 'paid' WHERE id = 1", 'UPDATE invoice SET id = 7 WHERE id = 2');
+    group.write(
+      berlin,
+      'DELETE FROM invoice WHERE id = 3',
+      "INSERT INTO invoice (id, state, note) VALUES (5, 'new', 'x')",
+    );
+    group.write(paris, "UPDATE invoice SET note = 'paris' WHERE id = 1");
+    group.write(hub, ...rebuild(after));
+    paris.take(hub);
+    group.exchange();
+    assertEverywhere(group, 'SELECT id, state, note FROM invoice ORDER BY id', [
+      [1, 'paid', 'paris'],
+      [4, 'open', null],
+      [5, 'new', 'x'],
+      [7, 'open', null],
+    ]);
+    assert.deepEqual(group.read(conflicts), []);
+  });
+
+  for (const isRestarted of [false, true]) {
+    test(`the later write wins in a table that was rebuilt ${way}${isRestarted ? ', also after a restart' : ''}`, () => {
+      using group = new Trio(numbered(before));
+      const { hub, berlin, paris } = group;
+      group.write(hub, "UPDATE invoice SET state = 'early' WHERE id < 3");
+      group.write(paris, "UPDATE invoice SET state = 'paris' WHERE id = 2");
+      group.write(berlin, "UPDATE invoice SET state = 'berlin' WHERE id <> 3");
+      group.write(hub, "UPDATE invoice SET state = 'late' WHERE id = 4");
+      group.write(hub, "UPDATE invoice SET state = 'open' WHERE id = 4");
+      group.exchange([paris]);
+      group.write(hub, ...rebuild(after));
+      if (isRestarted) {
+        hub.restart();
+      }
+      group.exchange();
+      assertEverywhere(group, states, [['1 berlin'], ['2 berlin'], ['3 open'], ['4 open']]);
+      assert.deepEqual(group.read('SELECT key, lost FROM quorate_conflicts ORDER BY key, id'), [
+        ['{"id":1}', '{"state":"early"}'],
+        ['{"id":2}', '{"state":"early"}'],
+        ['{"id":2}', '{"state":"paris"}'],
+        ['{"id":4}', '{"state":"berlin"}'],
+      ]);
+    });
+  }
+
+  test(`only the values of a dropped column are lost in a table that was rebuilt ${way}`, () => {
+    using group = new Trio(numbered(before));
+    group.write(group.berlin, "UPDATE invoice SET state = 'paid', note = 'x' WHERE id = 1");
+    group.write(group.berlin, "INSERT INTO invoice (id, state) VALUES (5, 'new')");
+    group.write(group.hub, ...rebuild(after.replace(', note TEXT', '')));
+    group.write(group.hub, 'ALTER TABLE invoice RENAME COLUMN id TO number');
+    group.exchange();
+    assertEverywhere(group, "SELECT number FROM invoice WHERE state <> 'open' ORDER BY 1", [[1], [5]]);
+    assert.deepEqual(group.read(conflicts), [['{"number":1}', 'dropped column', '{}', '{"note":"x"}']]);
+  });
+}
+
+for (const [way, transactions] of Object.entries(rebuilds(`${withKey} WITHOUT ROWID`))) {
+  test(`changes find their rows in a table that was rebuilt WITHOUT ROWID ${way}`, () => {
+    using group = new Trio(invoices(withKey));
+    payAndDelete(group);
+    for (const statements of transactions) {
+      group.write(group.hub, ...statements);
+    }
+    group.exchange();
+    assertEverywhere(group, states, [['ada paid'], ['bob open'], ['di open'], ['ed new']]);
+    assert.deepEqual(group.read(conflicts), []);
+  });
+}
+
+for (const after of [layouts['no rowid'], layouts['the rowid as its key']]) {
+  test(`a hidden rowid is not taken for a key of ${after}`, () => {
+    using group = new Trio(numbered(layouts['a hidden rowid']));
+    logsNoKeys(group.berlin);
+    group.write(group.berlin, "UPDATE invoice SET state = 'paid' WHERE id = 1");
+    group.write(group.paris, "INSERT INTO invoice (id, state) VALUES (NULL, 'none'), (5, 'new')");
+    group.write(group.paris, 'UPDATE invoice SET id = NULL WHERE id = 2');
+    group.write(group.hub, ...rebuild(after));
+    group.exchange();
+    assertEverywhere(group, states, [['1 open'], ['2 open'], ['3 open'], ['4 open'], ['5 new']]);
+    assert.deepEqual(group.read('SELECT lost FROM quorate_conflicts'), [
+      ['{"state":"paid"}'],
+      ['{"state":"none","id":null,"note":null}'],
+      ['{"id":null}'],
+    ]);
+  });
+}
+
+for (const [from, to] of [
+  ['', 'WITHOUT ROWID'],
+  ['WITHOUT ROWID', ''],
+]) {
+  test(`members take a table with a key of two columns that was rebuilt from ${from || 'rowids'} to ${to || 'rowids'}`, () => {
+    const columns = '(id INTEGER, state TEXT, PRIMARY KEY (id, state))';
+    using group = new Trio([`CREATE TABLE invoice ${columns} ${from}`]);
+    group.write(group.berlin, "INSERT INTO invoice VALUES (1, 'berlin')");
+    group.write(group.hub, "INSERT INTO invoice VALUES (2, 'before')");
+    group.write(group.hub, ...rebuild(`${columns} ${to}`));
+    group.write(group.hub, "INSERT INTO invoice VALUES (3, 'after')");
+    group.exchange();
+    assertEverywhere(group, states, [['1 berlin'], ['2 before'], ['3 after']]);
+    assert.deepEqual(group.read(conflicts), []);
+  });
+}
+
+test('deletions and inserts are not taken for new keys in a table that has got a hidden rowid', () => {
+  using group = new Trio(invoices(`${withKey} WITHOUT ROWID`));
+  group.write(group.berlin, "DELETE FROM invoice WHERE id < 'c'", "INSERT INTO invoice VALUES ('ed', 'open')");
+  group.write(group.hub, "UPDATE invoice SET state = 'paid' WHERE id < 'c'");
+  group.write(group.hub, ...rebuild(withKey));
+  group.exchange();
+  assertEverywhere(group, states, [['cy open'], ['di open'], ['ed open']]);
+});
+
+test('a conflict does not claim that its row has changed if a rebuild has changed the key', async () => {
+  using group = new Trio(invoices('(id TEXT, state TEXT, note TEXT, PRIMARY KEY (id, state))'));
+  group.write(group.berlin, "UPDATE invoice SET note = 'x' WHERE id = 'ada'");
+  group.write(group.hub, ...rebuild('(id TEXT, state TEXT, note TEXT, PRIMARY KEY (state, id)) WITHOUT ROWID'));
+  group.exchange();
+  const read = async (sql: string) => group.read(sql) as unknown[][];
+  const { obstacles } = await restorationOf(read, 'shop', (await read(conflictsSql)).map(conflictOf), false);
+  assert.match(obstacles[0]?.message ?? '', /exists, but a migration has replaced the table or its key/);
+  group.write(group.hub, ...(await forcedRestoration(group)).statements);
+  assert.deepEqual(group.read("SELECT id FROM invoice WHERE note = 'x'", group.hub), [['ada']]);
+});
+
 test('the deletion of a row that the hub has refused is no further conflict after a rebuild', () => {
   const columns = '(id TEXT PRIMARY KEY, state TEXT, number UNIQUE)';
   using group = new Trio(invoices(columns));

@@ -61,6 +61,11 @@ export function keyedShape(table: TableShape): MergedShape | undefined {
   return keyedShapes.get(table);
 }
 
+/** A table as the hub merges its rows that have a key. */
+export function mergedShape(table: TableShape): MergedShape {
+  return keyedShape(table) ?? table;
+}
+
 function deriveKeyedShape(table: TableShape): MergedShape | undefined {
   const { primaryKey, valueColumns: columns } = table;
   const keyPositions = primaryKey.map((name) => columns.findIndex((column) => column.name === name));

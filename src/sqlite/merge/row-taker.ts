@@ -2,7 +2,6 @@ import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { isDeepStrictEqual } from 'node:util';
 import { assertInvariant, QuorateError } from '../../errors/interface.ts';
 import { locate, type Position, type ShownHistory, type TermStart, termAt } from '../../position/interface.ts';
-import { ByteReader, type StoredValue } from '../operations/byte-reader.ts';
 import { operationKinds } from '../operations/operation-format.ts';
 import { type RecordHistory, tableOf } from '../operations/row-changes.ts';
 import { encodeValues } from '../operations/row-image.ts';
@@ -41,6 +40,7 @@ import {
   rowShare,
   type TakeRest,
   TakeRound,
+  valuesIn,
   wholeComparison,
 } from './take-round.ts';
 
@@ -553,15 +553,6 @@ function storedCopy({ db }: Pick<MergeConnection, 'db'>, source: string): TakeRe
   }
   const { reached, compared, tables, after } = JSON.parse(String(row['progress']));
   return { reached, compared, comparison: { tables, after: after && valuesIn(Buffer.from(after, 'hex')) } };
-}
-
-function valuesIn(bytes: Uint8Array): StoredValue[] {
-  const reader = new ByteReader(bytes);
-  const values: StoredValue[] = [];
-  while (!reader.done) {
-    values.push(reader.value());
-  }
-  return values;
 }
 
 /** Estimates this by the rowids of the source, because counting rows would take long. */

@@ -4,6 +4,7 @@ import { rowItems } from '../operations/operation-format.ts';
 import type { RecordHistory } from '../operations/row-changes.ts';
 import {
   copyOf,
+  keysOf,
   type RowChange,
   RowChangeReader,
   rowChanges,
@@ -26,6 +27,7 @@ import {
   declaredKeyOf,
   hasHiddenRowid,
   type KeyLookup,
+  mergedShape,
   RowKeys,
   type TableChange,
 } from './row-identity.ts';
@@ -36,7 +38,12 @@ export interface TranslatedTable {
   readonly table?: TableShape;
   /** The table as it was, if it has changed and that is known. */
   readonly before?: TableShape | undefined;
-  /** For each of its value columns the position in the record; undefined if all are the same. */
+  /**
+   * Only if a rebuild has moved the same primary key to another place: beside a hidden rowid, into the rowid, or WITHOUT ROWID. Then this
+   * is `before`.
+   */
+  readonly formerLayout?: TableShape;
+  /** For each of its value columns the position among those of the record, or -1 for its key; undefined if all are the same. */
   readonly positions?: readonly number[];
   /** The columns of the record that no longer exist, if there are any. */
   readonly dropped?: DroppedColumns;
@@ -204,6 +211,9 @@ export class SourceSchemas {
    * @param translated must have a table
    */
   identify(translated: TranslatedTable, logged: RowChange, lookUp: KeyLookup = this.#storedKey): TableChange {
+    if (translated.formerLayout !== undefined) {
+      return inCurrentLayout(translated, translated.formerLayout, logged);
+    }
     const change = translateChange(translated, logged);
     const mayInfer = translated.rebuilt === undefined && this.#published === undefined;
     return byPrimaryKey(translated.table as TableShape, change, mayInfer ? lookUp : undefined);
@@ -270,11 +280,12 @@ function mergeable(
   lose: LoseChanges,
   formerValues: FormerValues,
 ): TableChange | undefined {
-  const { before, dropped, rebuilt } = translated;
+  const { before, dropped, rebuilt, formerLayout } = translated;
   const { table, change } = found;
   const hasStaleRowid = rebuilt !== undefined && hasHiddenRowid(table);
-  if (hasStaleRowid && rebuilt === 'yes' && logged.kind !== rowItems.insert) {
-    const known = logged.kind === rowItems.update ? formerValues(before ?? table, logged) : undefined;
+  const isRenumbered = hasStaleRowid && rebuilt === 'yes' && logged.kind !== rowItems.insert;
+  if (isRenumbered || (formerLayout !== undefined && !hasUsableKey(found))) {
+    const known = logged.kind === rowItems.update && hasStaleRowid ? formerValues(before ?? table, logged) : undefined;
     lose(renumberedRow(table.name, before === undefined ? found : byPrimaryKey(before, logged), known));
     return undefined;
   }
@@ -286,6 +297,13 @@ function mergeable(
   }
   const hasStaleKey = rebuilt !== undefined && logged.kind === rowItems.delete;
   return hasStaleKey ? { table, change: { ...change, hasStaleKey } } : found;
+}
+
+/** Whether a change names its row by a primary key that its table can have. An INTEGER PRIMARY KEY has only integers. */
+function hasUsableKey({ table, change }: TableChange): boolean {
+  return (
+    table.keyedByPrimaryKey || (!hasHiddenRowid(table) && keysOf(change).every(([key]) => typeof key === 'bigint'))
+  );
 }
 
 function translatedTable(
@@ -317,7 +335,7 @@ function commonColumns(before: TableShape, table: TableShape, renames: readonly 
   const all = renamed(namesOf([...before.keyColumns, ...before.valueColumns]), renames);
   const [keys, names] = [all.slice(0, keyCount), all.slice(keyCount)];
   if (before.keyedByPrimaryKey !== table.keyedByPrimaryKey || !isDeepStrictEqual(keys, namesOf(table.keyColumns))) {
-    return {};
+    return withMovedKey(before, table, renames);
   }
   const valueColumns = table.valueColumns.filter(({ name }) => names.includes(name));
   const hasSameKey = isDeepStrictEqual(renamed(before.primaryKey, renames).toSorted(), table.primaryKey.toSorted());
@@ -330,14 +348,54 @@ function commonColumns(before: TableShape, table: TableShape, renames: readonly 
     positions: valueColumns.map(({ name }) => names.indexOf(name)),
     hasOtherKey: !hasSameKey || [...table.keyColumns, ...valueColumns].some(isConverted),
   };
-  const positions = [...names.keys()].filter((position) => !common.positions.includes(position));
-  const dropped = { ...table, valueColumns: positions.flatMap((position) => before.valueColumns[position] ?? []) };
-  return positions.length === 0 ? common : { ...common, dropped: { table: dropped, positions } };
+  return { ...common, ...droppedFrom(before, table, common.positions) };
+}
+
+/** The same for a table whose rows the log identifies in another way now. Empty unless the primary key has the same columns, order and types. */
+function withMovedKey(before: TableShape, table: TableShape, renames: readonly ColumnRename[]): TranslatedTable {
+  const names = renamed(
+    before.valueColumns.map(({ name }) => name),
+    renames,
+  );
+  const valueColumns = table.valueColumns.filter(({ name }) => names.includes(name) || table.primaryKey.includes(name));
+  const [was, is] = [mergedShape(before), mergedShape(table)];
+  const typesOf = ({ keyColumns }: TableShape) => keyColumns.map(({ affinity }) => storedAs(affinity));
+  const hasSameKey =
+    isDeepStrictEqual(renamed(before.primaryKey, renames), table.primaryKey) &&
+    isDeepStrictEqual(typesOf(was), typesOf(is));
+  if (!hasSameKey || hasHiddenRowid(was) || hasHiddenRowid(is)) {
+    return {};
+  }
+  const positions = valueColumns.map(({ name }) => names.indexOf(name));
+  const kept = [...positions, ...(was.stored?.keyPositions ?? [])];
+  return { table: { ...table, valueColumns }, formerLayout: before, positions, ...droppedFrom(before, table, kept) };
+}
+
+/** @param kept positions of the value columns that still exist */
+function droppedFrom(before: TableShape, table: TableShape, kept: readonly number[]): TranslatedTable {
+  const positions = [...before.valueColumns.keys()].filter((position) => !kept.includes(position));
+  const valueColumns = positions.flatMap((position) => before.valueColumns[position] ?? []);
+  return positions.length === 0 ? {} : { dropped: { table: { ...table, valueColumns }, positions } };
 }
 
 /** NUMERIC stores the same values as INTEGER. */
 function storedAs(affinity: Affinity): Affinity {
   return affinity === 'NUMERIC' ? 'INTEGER' : affinity;
+}
+
+/** A copy of a change for a table whose key has moved. It keeps its former layout if it has only a hidden rowid. */
+function inCurrentLayout(translated: TranslatedTable, former: TableShape, logged: RowChange): TableChange {
+  const { table: current = former, positions: all = [] } = translated;
+  const found = byPrimaryKey(former, copyOf(logged));
+  if (hasHiddenRowid(found.table)) {
+    return { ...found, table: { ...former, name: current.name } };
+  }
+  const table = mergedShape(current);
+  const positions = table.stored?.valuePositions.map((position) => all[position] ?? -1) ?? all;
+  const { flags, key, newKey } = found.change;
+  // The table has no place for the rowid, but it shows which deletions and inserts were one update.
+  const rowid = logged.kind === rowItems.update ? undefined : found.change.rowid;
+  return { table, change: { ...translateChange({ positions }, logged), flags, key, newKey, rowid } };
 }
 
 /** A copy of a change for the translated table. Conflicts are resolved by merging, so it replaces no other rows. */
