@@ -89,7 +89,7 @@ function Transaction({ database, mayWrite, conflicts, isCut, onWrite }: Transact
               <Version
                 row={Object.keys(conflict.kept ?? {}).length === 0 ? null : conflict.kept}
                 other={conflict.lost}
-                absent={conflict.kept === null ? 'deleted' : 'not published'}
+                absent={absenceOf(conflict)}
               >
                 <By writer={conflict.writers.kept} />
               </Version>
@@ -212,4 +212,12 @@ function Application({ database, conflicts, onWrite, onEnd }: ApplicationProps) 
       </section>
     </Notice>
   );
+}
+
+/** Why a conflict has no kept row. After a migration, the hub may not have been able to look for it. */
+function absenceOf({ kept, rule }: { readonly kept: unknown; readonly rule: string }): string {
+  if (kept !== null) {
+    return 'not published';
+  }
+  return rule === 'schema' || rule === 'rebuilt' ? 'unknown' : 'deleted';
 }

@@ -3,7 +3,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { assertInvariant, QuorateError } from '../../errors/interface.ts';
 import { locate, type Position, type ShownHistory, type TermStart, termAt } from '../../position/interface.ts';
 import { operationKinds } from '../operations/operation-format.ts';
-import { type RecordHistory, tableOf } from '../operations/row-changes.ts';
+import { type RecordHistory, tableOf, valuesIn } from '../operations/row-changes.ts';
 import { encodeValues } from '../operations/row-image.ts';
 import { CollectedContent } from '../publications/collection.ts';
 import { publicationSource, publicationTable, readPublication } from '../publications/publication.ts';
@@ -40,7 +40,6 @@ import {
   rowShare,
   type TakeRest,
   TakeRound,
-  valuesIn,
   wholeComparison,
 } from './take-round.ts';
 

@@ -16,7 +16,15 @@ import {
 } from '../digest/stored-rows.ts';
 import { ByteReader, RawText, type StoredValue } from '../operations/byte-reader.ts';
 import { rowItems } from '../operations/operation-format.ts';
-import { keyBytesOf, type RowChange, rowId, tableOf, updateOf, valueChanges } from '../operations/row-changes.ts';
+import {
+  keyBytesOf,
+  keyIn,
+  type RowChange,
+  rowId,
+  tableOf,
+  updateOf,
+  valueChanges,
+} from '../operations/row-changes.ts';
 import { type ForeignKeyShape, type TableShape, uniqueColumns } from '../schema/table-shape.ts';
 import { foldCase } from '../sql/tokenizer.ts';
 import { type CapturedRows, type MergeConnection, retireKey } from './captured-rows.ts';
@@ -262,12 +270,10 @@ export class TakeRound {
     }
   }
 
-  /** Undefined if the table cannot have this row: its name may be older than a rebuild that has changed the key. */
   #placeOf(row: string): Place | undefined {
     const table = this.#parts.connection.catalogue.current.tables.get(tableOf(row));
-    const key = valuesIn(keyBytesOf(row));
-    const fits = key.length === table?.keyColumns.length && (table.keyedByPrimaryKey || typeof key[0] === 'bigint');
-    return fits && table.kind === 'ordinary' ? { table, key } : undefined;
+    const key = table?.kind === 'ordinary' ? keyIn(table, row) : undefined;
+    return table && key && { table, key };
   }
 
   #onHubAt(id: string): StoredRow | undefined {
@@ -454,16 +460,6 @@ export class TakeRound {
     const found = readRowWith(this.#parts.snapshot.db, parent, where, values);
     return found && rowId(parent.name, found.key);
   }
-}
-
-/** All values in the encoding of a key. */
-export function valuesIn(bytes: Uint8Array): StoredValue[] {
-  const reader = new ByteReader(bytes);
-  const values: StoredValue[] = [];
-  while (!reader.done) {
-    values.push(reader.value());
-  }
-  return values;
 }
 
 function columnNamed({ keyColumns, valueColumns }: TableShape, name: string) {

@@ -2,7 +2,7 @@ import { hash } from 'node:crypto';
 import { compactionSql } from '../files/compaction.ts';
 import type { ChangeTime } from '../merge/merge-positions.ts';
 import { isSequencesSql, isStatisticsSql } from '../schema/sqlite-tables.ts';
-import type { ColumnShape } from '../schema/table-shape.ts';
+import type { ColumnShape, TableShape } from '../schema/table-shape.ts';
 import { ByteReader, malformed, type StoredValue } from './byte-reader.ts';
 import { changeFlags, operationKinds, rowItemKindMask, rowItems, tableFlags } from './operation-format.ts';
 import { encodedText, isSame } from './row-image.ts';
@@ -287,6 +287,24 @@ export function tableOf(id: string): string {
 /** The key of a row id, encoded. */
 export function keyBytesOf(id: string): Uint8Array {
   return Buffer.from(id.slice(id.indexOf('\0') + 1), 'latin1');
+}
+
+/** The key of a row id. Undefined if the table cannot have this row: the id may be older than a rebuild that has changed the key. */
+export function keyIn(table: TableShape, id: string): StoredValue[] | undefined {
+  const key = valuesIn(keyBytesOf(id));
+  return key.length === table.keyColumns.length && (table.keyedByPrimaryKey || typeof key[0] === 'bigint')
+    ? key
+    : undefined;
+}
+
+/** All values in the encoding of a key. */
+export function valuesIn(bytes: Uint8Array): StoredValue[] {
+  const reader = new ByteReader(bytes);
+  const values: StoredValue[] = [];
+  while (!reader.done) {
+    values.push(reader.value());
+  }
+  return values;
 }
 
 /** A change and the table that it names. The next one overwrites the change. */

@@ -2,8 +2,7 @@ import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { bound, isSameRow, prepareKeys, RowReader, readKeys } from '../digest/stored-rows.ts';
 import type { HubSnapshot, PublishedRelations } from '../merge/hub-file.ts';
 import type { StoredValue } from '../operations/byte-reader.ts';
-import { keyBytesOf, rowId, tableOf } from '../operations/row-changes.ts';
-import { decodeValues } from '../operations/row-image.ts';
+import { keyIn, rowId, tableOf } from '../operations/row-changes.ts';
 import { type SchemaSnapshot, TableCatalogue } from '../schema/table-catalogue.ts';
 import type { TableShape } from '../schema/table-shape.ts';
 import { foldCase, quoteIdentifier } from '../sql/tokenizer.ts';
@@ -136,10 +135,10 @@ export class PublishedContent implements PublishedRelations, Disposable {
   #childrenOf(row: string, except: ReadonlySet<string>): string[] {
     const parent = this.#shown?.parents.get(tableOf(row));
     const relations = parent?.relations.filter(({ child }) => !except.has(child.name)) ?? [];
-    if (parent === undefined || relations.length === 0) {
+    const key = parent && relations.length > 0 ? keyIn(parent.table, row) : undefined;
+    if (parent === undefined || key === undefined) {
       return [];
     }
-    const key = decodeValues(keyBytesOf(row), parent.table.keyColumns.length);
     const [before, after] = [parent.own.read(key), parent.source.read(key)];
     return isSameRow(before, after)
       ? []
