@@ -383,7 +383,7 @@ export class Node implements AsyncDisposable {
   async #openGroups(): Promise<Groups | undefined> {
     const { options, identity, databases, runtime } = this;
     const mayServe = () => databases.isInGroup(systemDatabaseName);
-    this.#etcd = await openClusterEtcd({ options, identity, runtime, mayServe });
+    this.#etcd = await openClusterEtcd({ options, identity, runtime, mayServe, signal: this.#signal });
     await moveFormerGroups(options, this.#etcd, runtime);
     return await openGroups(options.cluster, {
       ...{ identity, databases, runtime, transport: this.#transport },

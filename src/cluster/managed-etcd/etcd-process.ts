@@ -1,5 +1,5 @@
 import { type ChildProcess, execFile, spawn } from 'node:child_process';
-import { once } from 'node:events';
+import { addAbortListener, once } from 'node:events';
 import process from 'node:process';
 import { createInterface } from 'node:readline';
 import type { Readable, Writable } from 'node:stream';
@@ -67,6 +67,16 @@ export class EtcdProcess implements AsyncDisposable {
     return this.#begun.promise;
   }
 
+  /** Like `begun`, but resolves with CANCELLED as soon as the signal aborts. */
+  async begunUnless(signal: AbortSignal | undefined): Promise<QuorateError | undefined> {
+    const cancel = () => this.#begun.resolve(new QuorateError('CANCELLED', 'the start of etcd was cancelled'));
+    if (signal?.aborted) {
+      cancel();
+    }
+    using _listener = signal && addAbortListener(signal, cancel);
+    return await this.begun;
+  }
+
   /** Why it does not run or answer; undefined while it does. */
   get problem(): QuorateError | undefined {
     return this.#problem;
@@ -98,7 +108,11 @@ export class EtcdProcess implements AsyncDisposable {
 
   /** Resolves with the reason when the process has ended. */
   async #runOnce(): Promise<QuorateError> {
-    const child = spawn('sh', ['-c', script, 'etcd', ...this.#options.flags], {
+    const flags = [...this.#options.flags, await anySourceAddressFlag()];
+    if (this.#schedule.hasEnded) {
+      return new QuorateError('CANCELLED', 'etcd was stopped');
+    }
+    const child = spawn('sh', ['-c', script, 'etcd', ...flags], {
       env: environment(),
       // A session of its own: Ctrl-C in a terminal is for this process, which ends etcd last.
       detached: true,
@@ -174,6 +188,16 @@ export class EtcdProcess implements AsyncDisposable {
   }
 }
 
+/**
+ * Keeps etcd from comparing the source address of a peer with its certificate: with several networks or NAT, that is not the advertised
+ * address. Peers still need a certificate of the authority, like clients. The flag is experimental before version 3.6.
+ */
+async function anySourceAddressFlag(): Promise<string> {
+  const name = 'peer-skip-client-san-verification';
+  const help = await promisify(execFile)('etcd', ['--help'], { env: environment() }).catch(() => undefined);
+  return `${help?.stdout}${help?.stderr}`.includes(`--${name}`) ? `--${name}` : `--experimental-${name}`;
+}
+
 /** Lines that can name the reason why etcd ends. The last one does. */
 const isError = /^panic:|"level":"(error|dpanic|panic|fatal)"|"msg":"server error"/;
 
@@ -192,7 +216,11 @@ const hasNotReachedOthers = /cannot fetch cluster info/;
 
 /** What can keep etcd from running, and what to do then. Without an entry, its own words must do. */
 const problems: readonly (readonly [text: RegExp, code: ErrorCode, hint: string])[] = [
-  [/address already in use/, 'ADDRESS_IN_USE', 'End the other process, or choose other ports for the managed etcd.'],
+  [
+    /address already in use/,
+    'ADDRESS_IN_USE',
+    'If the package of etcd has started a service that nothing uses: systemctl disable --now etcd. Otherwise choose other ports: --etcd-client-port, --etcd-peer-port',
+  ],
   [/cannot assign requested address/, 'INVALID_ARGUMENT', 'Use an address of this machine.'],
   [/no space left|quota exceeded/, 'DISK_FULL', 'Free up space; etcd then starts again by itself.'],
   [wasRemoved, 'COORDINATOR_UNAVAILABLE', 'This node is no member any more. Let it join the cluster again.'],

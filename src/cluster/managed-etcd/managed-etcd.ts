@@ -35,6 +35,8 @@ export interface ManagedEtcdOptions {
   readonly quotaBytes?: number | undefined;
   /** Whether the node belongs to the cluster now. If it runs no member, it then takes a place that becomes free. Default never. */
   readonly mayServe?: (() => boolean) | undefined;
+  /** Cancels `open`, which then throws CANCELLED. */
+  readonly signal?: AbortSignal | undefined;
 }
 
 /** A member of the managed etcd with its health. */
@@ -117,8 +119,8 @@ export class ManagedEtcd implements AsyncDisposable {
     const file = new MemberFile(options.directory, runtime);
     const isNew = prepare(options, file, runtime);
     const opened = new ManagedEtcd(options, file, runtime);
-    const problem = await opened.#process?.begun;
-    if (problem !== undefined && (isNew || isMistake(problem))) {
+    const problem = await opened.#process?.begunUnless(options.signal);
+    if (problem !== undefined && (isNew || isMistake(problem) || problem.code === 'CANCELLED')) {
       await opened[Symbol.asyncDispose]();
       throw problem;
     }
@@ -460,14 +462,15 @@ export class ManagedEtcd implements AsyncDisposable {
     return addressOf(url, this.#options);
   }
 
-  /** Asks at the address for members, which also answers while there is no majority. */
+  /** Asks at the port for members, which also answers while there is no majority. The advertised address may lead elsewhere. */
   #check(): Promise<ProcessAnswer> {
     const { host, peerPort } = this.#options;
     return new Promise((resolve) => {
       try {
         this.#checkAgent ??= new https.Agent({ ...socketSecurity(host, securityOf(this.#options)), keepAlive: true });
         const options = { timeout: answerMs, agent: this.#checkAgent };
-        const request = https.get(`${urlOf(host, peerPort)}/version`, options, (response) => {
+        const local = listeningHost(host) === host ? host : '127.0.0.1';
+        const request = https.get(`${urlOf(local, peerPort)}/version`, options, (response) => {
           response.resume();
           resolve('answers');
         });

@@ -12,14 +12,16 @@ interface ClusterNode {
   readonly runtime: Runtime;
   /** Whether the node belongs to the cluster now. */
   readonly mayServe: () => boolean;
+  /** Cancels the start. */
+  readonly signal: AbortSignal | undefined;
 }
 
 /** Starts this node's etcd; undefined if the coordinator is not managed. @throws QuorateError INVALID_ARGUMENT, and those of `ManagedEtcd.open` */
 export async function openClusterEtcd(node: ClusterNode): Promise<ManagedEtcd | undefined> {
-  const { options, identity, runtime, mayServe } = node;
+  const { options, identity, runtime, mayServe, signal } = node;
   const isManaged = options.cluster?.coordinator === 'managed';
   return isManaged
-    ? await ManagedEtcd.open({ ...etcdOptions(options, identity.nodeName), mayServe }, runtime)
+    ? await ManagedEtcd.open({ ...etcdOptions(options, identity.nodeName), mayServe, signal }, runtime)
     : undefined;
 }
 
