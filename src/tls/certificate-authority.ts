@@ -1,5 +1,6 @@
 import { createHash, createPublicKey, generateKeyPair, randomBytes, X509Certificate } from 'node:crypto';
 import net from 'node:net';
+import { domainToASCII } from 'node:url';
 import { promisify } from 'node:util';
 import type { pki } from 'node-forge';
 import { QuorateError } from '../errors/interface.ts';
@@ -11,8 +12,8 @@ export interface CertificatePair {
 }
 
 export interface CertificateOptions {
-  /** Subject of the certificate. */
-  readonly commonName: string;
+  /** Subject of the certificate, for which `isValidCommonName` holds. Default: the same for all nodes. */
+  readonly commonName?: string | undefined;
   /** Milliseconds since 1970. The certificate is valid from an hour earlier, in case other clocks are slow. */
   readonly nowMs: number;
   readonly ttlMs: number;
@@ -22,6 +23,28 @@ export interface CertificateOptions {
 
 /** Names for connections from a node to itself, and from commands on its machine. */
 export const localNames: readonly string[] = ['localhost', '127.0.0.1', '::1'];
+
+/** Clients look for the host among the alternative names (RFC 9525), so the subject need not name it. Many host names would not fit. */
+const nodeCommonName = 'Quorate node';
+
+/**
+ * Whether a common name is a PrintableString of at most 64 characters (RFC 5280), as which it is encoded. Go, and therefore etcd,
+ * refuses a certificate with other characters in it.
+ */
+export function isValidCommonName(name: string): boolean {
+  return /^[A-Za-z0-9 '()+,./:=?-]{1,64}$/.test(name);
+}
+
+/** A host name as certificates and DNS have it: an internationalized one in Punycode. @throws QuorateError INVALID_ARGUMENT */
+export function asciiName(name: string): string {
+  const ascii = /^[ -~]*$/.test(name) ? name : domainToASCII(name);
+  if (ascii === '') {
+    throw new QuorateError('INVALID_ARGUMENT', `invalid host name: ${JSON.stringify(name)}`, {
+      hint: 'Use host names or IP addresses, such as 10.0.0.5,first.example.',
+    });
+  }
+  return ascii;
+}
 
 /** As strong as AES-128 (NIST SP 800-57 part 1), for the ten years that an authority is valid. */
 const authorityKeyBits = 3072;
@@ -52,7 +75,7 @@ export async function issueCertificate(
   const dnsName = 2;
   const ipAddress = 7;
   const altNames = names.map((name) =>
-    net.isIP(name) === 0 ? { type: dnsName, value: name } : { type: ipAddress, ip: name },
+    net.isIP(name) === 0 ? { type: dnsName, value: asciiName(name) } : { type: ipAddress, ip: name },
   );
   return await makeCertificate(nodeKeyBits, options, authority, [
     { name: 'basicConstraints', cA: false, critical: true },
@@ -64,7 +87,7 @@ export async function issueCertificate(
 
 async function makeCertificate(
   bits: number,
-  { commonName, nowMs, ttlMs, privateKey }: CertificateOptions,
+  { commonName = nodeCommonName, nowMs, ttlMs, privateKey }: CertificateOptions,
   authority: CertificatePair | undefined,
   extensions: object[],
 ): Promise<CertificatePair> {

@@ -4,6 +4,7 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 import { type TestContext, test } from 'node:test';
+import forge from 'node-forge';
 import { createNodeRuntime } from '../runtime/interface.ts';
 import { createAuthority } from './certificate-authority.ts';
 import { CertificateFolder } from './certificate-folder.ts';
@@ -33,6 +34,19 @@ class Renewed {
     );
     await renewCertificate({ ...this.#runtime, clock }, { tlsCa, tlsCaKey, tlsCert, tlsKey }, names);
     return new X509Certificate(this.read('node.crt'));
+  }
+
+  /** Signs the certificate again with a name as it is, in the subject or as one more alternative name. */
+  putRawName(name: string, place: 'subject' | 'alternative'): void {
+    const certificate = forge.pki.certificateFromPem(this.read('node.crt'));
+    if (place === 'subject') {
+      certificate.setSubject([{ name: 'commonName', value: name }]);
+    } else {
+      const { altNames } = certificate.getExtension('subjectAltName') as { altNames: object[] };
+      certificate.setExtensions([{ name: 'subjectAltName', altNames: [...altNames, { type: 2, value: name }] }]);
+    }
+    certificate.sign(forge.pki.privateKeyFromPem(this.read('ca.key')), forge.md.sha256.create());
+    writeFileSync(path.join(this.folder, 'node.crt'), forge.pki.certificateToPem(certificate));
   }
 
   read(name: string): string {
@@ -84,4 +98,37 @@ test('the key of another authority is refused', async (t) => {
   await server.newAuthority();
   writeFileSync(path.join(server.folder, 'ca.crt'), certificate);
   await assert.rejects(server.renew(), { code: 'TLS_FAILED' });
+});
+
+const unusualNames = ['shop_db', `${'a'.repeat(60)}.example`, '*.shop.example', 'bücher.example', '商店.example'];
+
+test('any host name is an alternative name in ASCII, and never the subject', async (t) => {
+  const server = new Renewed(t);
+  await server.newAuthority();
+  await server.renew('10.0.0.1');
+  for (const name of unusualNames) {
+    const certificate = await server.renew(name);
+    assert.equal(certificate.subject, 'CN=Quorate node');
+    assert.ok(certificate.checkHost(new URL(`https://${name.replace('*', 'www')}`).hostname), name);
+    assert.equal((await server.renew(name)).fingerprint256, certificate.fingerprint256, name);
+  }
+  await assert.rejects(server.renew('no bücher'), { code: 'INVALID_ARGUMENT' });
+});
+
+test('a certificate that etcd would refuse is replaced, and one with a host name that fits stays', async (t) => {
+  const server = new Renewed(t);
+  await server.newAuthority();
+  await server.renew('10.0.0.1');
+  for (const name of unusualNames) {
+    server.putRawName(name, 'subject');
+    assert.equal((await server.renew('10.0.0.1')).subject, 'CN=Quorate node', name);
+  }
+  for (const name of ['bücher.example', '商店.example']) {
+    server.putRawName(name, 'alternative');
+    const replaced = await server.renew('10.0.0.1');
+    assert.doesNotMatch(replaced.subjectAltName ?? '', /example/);
+    assert.ok(replaced.checkIP('10.0.0.1'));
+  }
+  server.putRawName('one.example', 'subject');
+  assert.equal((await server.renew('10.0.0.1')).subject, 'CN=one.example');
 });

@@ -4,7 +4,7 @@ import path from 'node:path';
 import type { OptionValues, tlsOptions } from '../config/interface.ts';
 import { QuorateError } from '../errors/interface.ts';
 import type { Runtime } from '../runtime/interface.ts';
-import { clockSkewMs, issueCertificate, localNames } from './certificate-authority.ts';
+import { asciiName, clockSkewMs, issueCertificate, isValidCommonName, localNames } from './certificate-authority.ts';
 
 /** How long the first certificate of a server is valid, in milliseconds. Later ones are valid for as long as the one before. */
 const firstTtlMs = 365 * 24 * 60 * 60 * 1000;
@@ -22,8 +22,8 @@ interface RenewalPaths {
 }
 
 /**
- * Creates or renews the certificate of a server that has the key of its authority: when it is missing, ends soon, lacks a name, or
- * comes from another authority. Its private key stays, so that both files match at any moment.
+ * Creates or renews the certificate of a server that has the key of its authority: when it is missing, ends soon, lacks a name, is
+ * malformed, or comes from another authority. Its private key stays, so that both files match at any moment.
  * @param names host names and IP addresses of the server
  * @throws QuorateError INVALID_ARGUMENT, TLS_FAILED, DISK_FULL, IO_ERROR
  */
@@ -46,20 +46,21 @@ export async function renewCertificate(
     });
   }
   const privateKey = files.existsSync(paths.key) ? read(paths.key) : undefined;
-  const current = files.existsSync(paths.cert) ? parsed(paths.cert, read(paths.cert)) : undefined;
-  const missing = [...names, ...localNames].filter((name) => !(current && isFor(current, name)));
+  const current = files.existsSync(paths.cert) ? parsedUnlessDamaged(paths.cert, read(paths.cert)) : undefined;
+  const missing = [...names.map(asciiName), ...localNames].filter((name) => !(current && isFor(current, name)));
   const ttlMs = current === undefined ? firstTtlMs : lifetimeMs(current);
   const endMs = Math.min(nowMs + ttlMs, issuer.validToDate.getTime());
   const isValid =
     current?.verify(issuer.publicKey) &&
     hasKey(current, privateKey ?? '') &&
     missing.length === 0 &&
+    isWellFormed(current) &&
     !endsSoon(current, nowMs, endMs);
   if (isValid) {
     return;
   }
   const all = [...new Set([...missing, ...(current === undefined ? [] : namesOf(current))])];
-  const options = { commonName: all[0] ?? 'localhost', nowMs, ttlMs: endMs - nowMs, privateKey };
+  const options = { nowMs, ttlMs: endMs - nowMs, privateKey };
   const issued = await issueCertificate(authority, all, options);
   files.makeDirectorySync(path.dirname(paths.cert));
   if (privateKey === undefined) {
@@ -76,6 +77,12 @@ function hasKey(certificate: X509Certificate, privateKey: string): boolean {
   } catch {
     return false;
   }
+}
+
+/** Earlier versions took the common name from a host name, and wrote internationalized names as they were. etcd refuses both. */
+function isWellFormed(certificate: X509Certificate): boolean {
+  const commonName: unknown = certificate.toLegacyObject().subject?.CN ?? '';
+  return (commonName === '' || isValidCommonName(String(commonName))) && !alternativeNames(certificate).some(isEscaped);
 }
 
 function isFor(certificate: X509Certificate, name: string): boolean {
@@ -105,6 +112,18 @@ function parsed(file: string, pem: string): X509Certificate {
   }
 }
 
+/** Earlier versions wrote unreadable certificates for names beyond Latin-1. A file with other content is a mistake. @throws QuorateError TLS_FAILED */
+function parsedUnlessDamaged(file: string, pem: string): X509Certificate | undefined {
+  try {
+    return parsed(file, pem);
+  } catch (error) {
+    if (pem.startsWith('-----BEGIN CERTIFICATE-----')) {
+      return undefined;
+    }
+    throw error;
+  }
+}
+
 /** Whether it is time to renew a certificate, and the new one would be valid for longer. */
 function endsSoon(certificate: X509Certificate, nowMs: number, newEndMs: number): boolean {
   const endMs = certificate.validToDate.getTime();
@@ -115,7 +134,17 @@ function lifetimeMs({ validFromDate, validToDate }: X509Certificate): number {
   return Math.max(0, validToDate.getTime() - validFromDate.getTime() - clockSkewMs);
 }
 
+/** The names that a renewed certificate keeps. */
+function namesOf(certificate: X509Certificate): string[] {
+  return alternativeNames(certificate).filter((name) => !isEscaped(name));
+}
+
+/** Node.js shows a name with characters that no host name has as a JSON string with escape sequences. */
+function isEscaped(name: string): boolean {
+  return name.startsWith('"') && name.includes('\\u');
+}
+
 /** Host names and IP addresses, as in `DNS:one.example, IP Address:10.0.0.1`. */
-function namesOf({ subjectAltName = '' }: X509Certificate): string[] {
+function alternativeNames({ subjectAltName = '' }: X509Certificate): string[] {
   return subjectAltName.split(', ').map((name) => name.replace(/^(DNS|IP Address):/, ''));
 }

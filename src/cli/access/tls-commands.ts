@@ -117,7 +117,7 @@ async function nodeCertificate(
     });
   }
   const all = [...new Set([...given, ...localNames])];
-  return await issueCertificate(authority, all, { commonName: given[0] ?? 'localhost', nowMs, ttlMs });
+  return await issueCertificate(authority, all, { nowMs, ttlMs });
 }
 
 function report(context: CommandContext, json: boolean, folder: string, expiresAtMs: number): void {
