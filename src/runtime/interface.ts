@@ -16,6 +16,7 @@ export {
   noteClosedDatabase,
   openFileBytes,
 } from './machine.ts';
+export { tryMeasuring } from './measurement.ts';
 export {
   fileError,
   fileState,

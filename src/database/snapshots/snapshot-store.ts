@@ -1,7 +1,7 @@
 import path from 'node:path';
 import type { DatabaseLimits } from '../../config/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
-import type { FileHandle, Runtime, Timer } from '../../runtime/interface.ts';
+import { type FileHandle, type Runtime, type Timer, tryMeasuring } from '../../runtime/interface.ts';
 import type { AppliedPosition } from '../../sqlite/interface.ts';
 import { requireFreeBytes } from '../disk-floor.ts';
 import { type FileWork, type Hasher, threadedFileWork } from '../file-work.ts';
@@ -477,7 +477,8 @@ class FrozenContent implements SnapshotContent {
   #watch(): void {
     const { runtime, databasePath, limits } = this.#options;
     this.#timer = runtime.timers.after(walIntervalMs, () => {
-      if (runtime.files.fileSizeSync(`${databasePath}-wal`) < limits.snapshotWalBytes) {
+      const walBytes = tryMeasuring(runtime.logger, 'the WAL', () => runtime.files.fileSizeSync(`${databasePath}-wal`));
+      if (walBytes === undefined || walBytes < limits.snapshotWalBytes) {
         this.#watch();
       } else {
         this.#leaving = this.#leave();

@@ -1,6 +1,6 @@
 import process from 'node:process';
 import type { SeriesResponse } from '../../proto/interface.ts';
-import { type Runtime, Schedule } from '../../runtime/interface.ts';
+import { type Runtime, Schedule, tryMeasuring } from '../../runtime/interface.ts';
 
 /** Interval of the samples in milliseconds, and their number: an hour. */
 const intervalMs = 10_000;
@@ -22,7 +22,7 @@ type Sample = Omit<
 
 /** The last hour of a node, for people without a monitoring system. The cost does not depend on the number of databases. */
 export class NodeSeries implements Disposable {
-  readonly #runtime: Pick<Runtime, 'clock' | 'timers'>;
+  readonly #runtime: Pick<Runtime, 'clock' | 'timers' | 'logger'>;
   readonly #look: () => NodeState;
   readonly #schedule: Schedule;
   readonly #samples: Sample[] = [];
@@ -30,12 +30,14 @@ export class NodeSeries implements Disposable {
   #untilMs = 0;
 
   /** @param look measures the node now */
-  constructor(runtime: Pick<Runtime, 'clock' | 'timers'>, look: () => NodeState) {
+  constructor(runtime: Pick<Runtime, 'clock' | 'timers' | 'logger'>, look: () => NodeState) {
     this.#runtime = runtime;
     this.#look = look;
     this.#schedule = new Schedule(runtime.timers);
     this.#last = { writes: 0, reads: 0, atMs: runtime.clock.monotonicMs(), cpuMs: cpuMs() };
-    this.#schedule.every(intervalMs, () => this.#measure());
+    this.#schedule.every(intervalMs, () =>
+      tryMeasuring(runtime.logger, 'the load of this node', () => this.#measure()),
+    );
   }
 
   #measure(): void {

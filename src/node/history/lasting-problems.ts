@@ -1,4 +1,4 @@
-import { type Runtime, Schedule } from '../../runtime/interface.ts';
+import { type Runtime, Schedule, tryMeasuring } from '../../runtime/interface.ts';
 import type { NodeHistory } from './node-history.ts';
 import { spanText } from './span-text.ts';
 
@@ -26,7 +26,7 @@ interface Lasting {
 
 /** Notes in the history of a node when a problem begins and ends. */
 export class LastingProblems implements Disposable {
-  readonly #runtime: Pick<Runtime, 'clock' | 'timers'>;
+  readonly #runtime: Pick<Runtime, 'clock' | 'timers' | 'logger'>;
   readonly #history: Pick<NodeHistory, 'record'>;
   readonly #look: () => Iterable<Problem>;
   readonly #schedule: Schedule;
@@ -34,7 +34,7 @@ export class LastingProblems implements Disposable {
 
   /** @param look what is wrong now */
   constructor(
-    runtime: Pick<Runtime, 'clock' | 'timers'>,
+    runtime: Pick<Runtime, 'clock' | 'timers' | 'logger'>,
     history: Pick<NodeHistory, 'record'>,
     look: () => Iterable<Problem>,
   ) {
@@ -42,7 +42,7 @@ export class LastingProblems implements Disposable {
     this.#history = history;
     this.#look = look;
     this.#schedule = new Schedule(runtime.timers);
-    this.#schedule.every(lookMs, () => this.#compare());
+    this.#schedule.every(lookMs, () => tryMeasuring(runtime.logger, 'the health of this node', () => this.#compare()));
   }
 
   #compare(): void {

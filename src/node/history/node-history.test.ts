@@ -99,3 +99,21 @@ test('a problem is noted when it begins and when it ends', (t) => {
     ],
   );
 });
+
+test('a look for problems that fails ends none of them, and the next look follows', (t) => {
+  const { runtime, file } = controlled(t);
+  using history = new NodeHistory(runtime, file);
+  let look = (): Problem[] => [{ id: 'DISK_FULL', text: 'the disk is full', hint: '', over: 'it has room' }];
+  using _lasting = new LastingProblems(runtime, history, () => look());
+  const kindsAfterLook = () => {
+    t.mock.timers.tick(10_000);
+    return history.list().map(({ kind }) => kind);
+  };
+  assert.deepEqual(kindsAfterLook(), ['problem']);
+  look = () => {
+    throw new Error('the data folder is gone');
+  };
+  assert.deepEqual(kindsAfterLook(), ['problem']);
+  look = () => [];
+  assert.deepEqual(kindsAfterLook(), ['solved', 'problem']);
+});
