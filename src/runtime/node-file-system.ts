@@ -1,6 +1,7 @@
 import fs from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
+import process from 'node:process';
 import { isQuorateError, QuorateError } from '../errors/interface.ts';
 import type { FileHandle, FileSystem } from './types.ts';
 
@@ -163,7 +164,15 @@ export function readDescriptorSync(descriptor: number, target: Uint8Array, posit
   return attempt('read', `descriptor ${descriptor}`, () => fs.readSync(descriptor, target, 0, target.length, position));
 }
 
+/** Windows refuses to fsync a folder, with EPERM (https://github.com/nodejs/node/issues/3879). */
+export function canSyncFolders(): boolean {
+  return process.platform !== 'win32';
+}
+
 function syncDirectory(directory: string): void {
+  if (!canSyncFolders()) {
+    return;
+  }
   attempt('fsync', directory, () => {
     const descriptor = fs.openSync(directory, 'r');
     try {

@@ -2,6 +2,7 @@ import { randomUUID } from 'node:crypto';
 import fs from 'node:fs/promises';
 import path from 'node:path';
 import { QuorateError } from '../errors/interface.ts';
+import { canSyncFolders } from './node-file-system.ts';
 import type { Runtime } from './types.ts';
 
 /**
@@ -220,8 +221,10 @@ async function link(from: string, to: string): Promise<boolean> {
 }
 
 async function syncFolder(folder: string): Promise<void> {
-  await using handle = await fs.open(folder, 'r');
-  await handle.sync();
+  if (canSyncFolders()) {
+    await using handle = await fs.open(folder, 'r');
+    await handle.sync();
+  }
 }
 
 async function removeAbandoned(folder: string): Promise<void> {

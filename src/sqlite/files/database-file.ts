@@ -10,11 +10,23 @@ import { lacksSharedMemory, mapSqliteError } from '../sqlite-errors.ts';
  * may have the parameters `:a`, `@a` and `$a`, so values are bound by names with their prefix.
  */
 export function openDatabaseFile(path: string, options: DatabaseSyncOptions = {}): DatabaseSync {
-  return new DatabaseSync(path, {
+  const db = new DatabaseSync(path, {
     enableDoubleQuotedStringLiterals: true,
     allowBareNamedParameters: false,
     ...options,
   });
+  useFullFsync(db);
+  return db;
+}
+
+/**
+ * On macOS, fsync leaves the data in the cache of the drive; only F_FULLFSYNC survives a power failure. Every connection needs it, because
+ * the last one to close runs a checkpoint (https://www.sqlite.org/pragma.html#pragma_fullfsync).
+ */
+export function useFullFsync(db: DatabaseSync): void {
+  if (process.platform === 'darwin') {
+    db.exec('PRAGMA fullfsync = ON; PRAGMA checkpoint_fullfsync = ON');
+  }
 }
 
 /** Closes a connection with an authorizer. If that refers to a prepared statement, node:sqlite would never free the connection. */
