@@ -84,9 +84,30 @@ test('the Dockerfile has known instructions, a Node that the package takes, the 
   const ports = ['port', 'http-port', 'etcd-client-port', 'etcd-peer-port'].map(defaultOf);
   assert.equal(argumentOf('EXPOSE'), ports.join(' '));
   assert.ok(names.indexOf('USER') < names.indexOf('ENTRYPOINT') && argumentOf('USER') !== 'root');
-  assert.ok(JSON.parse(argumentOf('ENTRYPOINT'))[0] in bin);
+  assert.deepEqual(JSON.parse(argumentOf('ENTRYPOINT')), ['tini', '--', 'quorate']);
+  assert.ok('quorate' in bin);
   const script = /node_modules\/quorate\/([a-z/.]+)/.exec(argumentOf('HEALTHCHECK'))?.[1] ?? '';
   assert.ok(existsSync(path.join(root, script)), script);
+});
+
+test('the image has an init process, and its build fails with another minor version of etcd', () => {
+  assert.match(argumentOf('FROM'), /^node:\d+-[a-z]+-slim$/);
+  assert.match(argumentOf('RUN'), /apt-get install [^&]* tini /);
+  const check = /&& (etcd --version [^&]*)&&/.exec(argumentOf('RUN'))?.[1] ?? assert.fail('no check of the version');
+  const passes = (version: string) =>
+    spawnSync('sh', ['-c', `etcd() { echo 'etcd Version: ${version}'; }; ${check}`]).status === 0;
+  assert.deepEqual(['3.4.23', '3.5.16', '3.6.5'].map(passes), [false, true, false]);
+});
+
+test('pods reap orphaned processes, and keep the permissions of their files', () => {
+  const manifest = read('deploy/kubernetes/quorate.yaml');
+  assert.match(manifest, /^ {6}shareProcessNamespace: true$/m);
+  assert.match(manifest, /^ {8}fsGroupChangePolicy: OnRootMismatch$/m);
+});
+
+test('the service can write to the folder that the guide names for backups', () => {
+  const folder = /^ReadWritePaths=-(.*)$/m.exec(unit)?.[1] ?? assert.fail('no folder');
+  assert.ok(read('docs/production.md').includes(`file://${folder}`));
 });
 
 test('the health check of the container asks over HTTP and HTTPS', async (t) => {

@@ -1,10 +1,12 @@
 # Image of one node. Build it in a clone:
 #   npm pack && docker build -f deploy/docker/Dockerfile -t quorate .
-FROM node:26-slim
+FROM node:26-trixie-slim
 
-# For `quorate cluster`, whose nodes run it themselves.
+# The nodes of `quorate cluster` run etcd themselves. A cluster can only move to the next minor version of etcd, so the release of
+# Debian is pinned, and the build fails with another version. tini reaps orphaned processes, which Node.js as process 1 does not.
 RUN apt-get update \
-    && apt-get install --yes --no-install-recommends etcd-server \
+    && apt-get install --yes --no-install-recommends etcd-server tini \
+    && etcd --version | grep '^etcd Version: 3\.5\.' \
     && rm -rf /var/lib/apt/lists/*
 
 COPY quorate-*.tgz /tmp/
@@ -24,5 +26,5 @@ HEALTHCHECK --interval=10s --timeout=3s --start-period=60s \
 
 # On SIGTERM the node finishes running requests: allow more time than drain-delay and drain-timeout together.
 STOPSIGNAL SIGTERM
-ENTRYPOINT ["quorate"]
+ENTRYPOINT ["tini", "--", "quorate"]
 CMD ["server", "--json"]

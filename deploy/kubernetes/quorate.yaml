@@ -58,11 +58,15 @@ spec:
       enableServiceLinks: false
       # Longer than drain-delay and drain-timeout together.
       terminationGracePeriodSeconds: 60
+      # The command below replaces the init process of the image, so the pause container reaps orphaned processes.
+      shareProcessNamespace: true
       securityContext:
         runAsNonRoot: true
         runAsUser: 1000
         runAsGroup: 1000
         fsGroup: 1000
+        # Otherwise each mount makes all files accessible to the group, including private keys.
+        fsGroupChangePolicy: OnRootMismatch
         seccompProfile: { type: RuntimeDefault }
       topologySpreadConstraints:
         - maxSkew: 1

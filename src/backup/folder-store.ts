@@ -12,7 +12,8 @@ const linkHint = 'Use a file system that supports hard links.';
 const refusals: Readonly<Record<string, string>> = {
   EACCES: accessHint,
   EPERM: `${accessHint} ${linkHint}`,
-  EROFS: 'The file system is read-only. Mount it read-write.',
+  EROFS:
+    'The file system is read-only. Mount it read-write. Under systemd, add the folder to ReadWritePaths of the service.',
   ENOTDIR: 'A file has the name of a folder. Use another folder.',
   ENOTSUP: linkHint,
   EOPNOTSUPP: linkHint,
