@@ -1,4 +1,4 @@
-import type { LogPosition } from '../log/interface.ts';
+import { isUnsetTime, type LogPosition } from '../log/interface.ts';
 import type { LogRun, StoredLog, StoredSnapshot } from './objects.ts';
 import type { RestorableRange, RestorePoint } from './types.ts';
 
@@ -53,7 +53,7 @@ export function restorableRange({ logs, snapshots }: BackupContent): RestorableR
  * stay until they are older.
  */
 export function retained({ logs, snapshots }: BackupContent, sinceMs: number): BackupContent {
-  const base = snapshots.findLast((snapshot) => snapshot.atMs <= sinceMs && isCurrent(snapshot, logs));
+  const base = snapshots.findLast((snapshot) => isKnownBy(snapshot.atMs, sinceMs) && isCurrent(snapshot, logs));
   if (base === undefined) {
     return { logs, snapshots };
   }
@@ -61,6 +61,11 @@ export function retained({ logs, snapshots }: BackupContent, sinceMs: number): B
   const first = logs.findIndex(({ runs }) => runs.some(isNeeded));
   // The last one has the end of the history.
   return { logs: logs.slice(first), snapshots: snapshots.slice(snapshots.indexOf(base)) };
+}
+
+/** Whether something happened up to a time. What has a time from a clock that was not set may have happened later. */
+function isKnownBy(timeMs: number, atMs: number): boolean {
+  return timeMs <= atMs && !isUnsetTime(timeMs, atMs);
 }
 
 /** Consecutive transactions with the snapshots in between. */
@@ -123,7 +128,10 @@ export function stretchAt(stretches: readonly RestorableStretch[], point: Restor
       });
     case 'time': {
       const stretch = stretches.findLast(({ snapshots, pieces }) => {
-        return Math.min(snapshots[0]?.atMs ?? Infinity, pieces[0]?.run.firstMs ?? Infinity) <= point.atMs;
+        const isReal = (timeMs: number) => !isUnsetTime(timeMs, point.atMs);
+        const firstSnapshotMs = snapshots.map(({ atMs }) => atMs).find(isReal);
+        const firstRecordMs = pieces.flatMap(({ run }) => [run.firstMs, run.lastMs]).find(isReal);
+        return Math.min(firstSnapshotMs ?? Infinity, firstRecordMs ?? Infinity) <= point.atMs;
       });
       // Nothing was committed after the last transaction, but it is unknown when a gap begins.
       const isInGap = stretch !== last && point.atMs > ((stretch && rangeOf(stretch)?.toMs) ?? 0);

@@ -1,6 +1,7 @@
 import { QuorateError } from '../errors/interface.ts';
 import {
   decodeRecords,
+  isUnsetTime,
   type LogPosition,
   type LogRecord,
   type RecordBatch,
@@ -23,6 +24,7 @@ import {
 import { BackupFolder, type DamagedObject, MissingObject, newestContent, readAhead } from './backup-folder.ts';
 import { explainBreak, notRestorable } from './broken-chain.ts';
 import { type LogRun, partKeys, type StoredLog, type StoredSnapshot, snapshotPartBytes } from './objects.ts';
+import { lastRecordUntil } from './time-search.ts';
 import type {
   BackupTransaction,
   ObjectStore,
@@ -46,11 +48,6 @@ export interface ReaderOptions extends SealOptions {
 interface Moment {
   readonly position: LogPosition;
   readonly atMs: number;
-}
-
-interface RecordLimits {
-  readonly throughTxId?: TxId;
-  readonly throughMs?: number;
 }
 
 /**
@@ -209,40 +206,51 @@ export class BackupReader {
   }
 
   async #momentIn(stretch: RestorableStretch, point: RestorePoint): Promise<Moment> {
-    const limits =
-      point.kind === 'latest' ? {} : point.kind === 'time' ? { throughMs: point.atMs } : { throughTxId: point.txId };
-    const last = await this.#lastRecord(stretch, limits);
+    const last =
+      point.kind === 'time'
+        ? await this.#lastUntil(stretch, point.atMs)
+        : await this.#lastRecord(stretch, point.kind === 'latest' ? Infinity : point.txId);
     return last ?? { position: stretch.after, atMs: stretch.snapshots[0]?.atMs ?? 0 };
   }
 
-  /** The last transaction of a stretch within the limits; undefined if all are beyond them. */
-  async #lastRecord(
-    { pieces }: RestorableStretch,
-    { throughTxId = Infinity, throughMs = Infinity }: RecordLimits,
-  ): Promise<Moment | undefined> {
-    for (const { log, run, end } of pieces.toReversed()) {
-      if (run.after.txId >= throughTxId || !mayContain(run, 0, throughMs)) {
-        continue;
-      }
-      if (end === run.end && end.txId <= throughTxId && run.lastMs <= throughMs) {
+  /** The last transaction of a stretch up to one; undefined if all are later. */
+  async #lastRecord({ pieces }: RestorableStretch, throughTxId: TxId): Promise<Moment | undefined> {
+    for (const piece of pieces.filter(({ run }) => run.after.txId < throughTxId).reverse()) {
+      const { run, end } = piece;
+      if (end === run.end && end.txId <= throughTxId) {
         return { position: end, atMs: run.lastMs };
       }
-      const { runs } = await this.folder.readLog(log.key);
-      const { records } = runs.find(({ seq }) => seq === run.seq) ?? {};
-      const isWithin = ({ txId, timeMs }: LogRecord) => txId <= Math.min(throughTxId, end.txId) && timeMs <= throughMs;
-      const last = Array.from(decodeRecords(records ?? new Uint8Array())).findLast(isWithin);
+      const last = (await this.#recordsOf(piece)).findLast(({ txId }) => txId <= throughTxId);
       if (last !== undefined) {
-        const { txId, term, hash, timeMs } = last;
-        return { position: { txId, term, hash: Uint8Array.from(hash) }, atMs: timeMs };
+        return momentOf(last);
       }
     }
     return undefined;
   }
 
+  /** The last transaction of a stretch up to a time; undefined if all are later. */
+  async #lastUntil({ pieces, snapshots }: RestorableStretch, atMs: number): Promise<Moment | undefined> {
+    // A snapshot proves that its transactions were written before it, whatever their times. The log before it may be damaged.
+    const proof = snapshots.findLast((snapshot) => snapshot.atMs <= atMs && !isUnsetTime(snapshot.atMs, atMs));
+    const proven = pieces.findLast(({ run, end }) => end === run.end && end.txId === proof?.position.txId);
+    const isProven = proven !== undefined && proven.run.lastMs <= atMs;
+    if (isProven && pieces.slice(pieces.indexOf(proven) + 1).every(({ run }) => !mayContain(run, 0, atMs))) {
+      return { position: proven.end, atMs: proven.run.lastMs };
+    }
+    const last = await lastRecordUntil(pieces, atMs, (piece) => this.#recordsOf(piece));
+    return last && momentOf(last);
+  }
+
+  async #recordsOf({ log, run, end }: HistoryPiece): Promise<LogRecord[]> {
+    const { runs } = await this.folder.readLog(log.key);
+    const { records = new Uint8Array() } = runs.find(({ seq }) => seq === run.seq) ?? {};
+    return Array.from(decodeRecords(records)).filter(({ txId }) => txId <= end.txId);
+  }
+
   /** Whether the current history has this position, and leads from there to `end` without a gap. */
   async leadsTo(position: LogPosition, end: LogPosition): Promise<boolean> {
     const stretch = this.#stretchWith(position, end);
-    const known = stretch && (await this.#lastRecord(stretch, { throughTxId: position.txId }));
+    const known = stretch && (await this.#lastRecord(stretch, position.txId));
     return stretch !== undefined && isSamePosition(known?.position ?? stretch.after, position);
   }
 
@@ -387,6 +395,10 @@ export class BackupReader {
       }
     }
   }
+}
+
+function momentOf({ txId, term, hash, timeMs }: LogRecord): Moment {
+  return { position: { txId, term, hash: Uint8Array.from(hash) }, atMs: timeMs };
 }
 
 /** Whether an upload may have transactions of that time. After a clock has been corrected, later ones can have an earlier time. */

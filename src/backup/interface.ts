@@ -12,6 +12,7 @@ export { RetentionClock } from './retention-clock.ts';
 export { readKeyFile, seal, unseal } from './sealed-object.ts';
 export { Budget } from './store-limits.ts';
 export { addTestRecord, type BackupTest, readTestRecord, type TestRecord, testRecordSchema } from './test-record.ts';
+export { unknownTime } from './time-search.ts';
 export type {
   BackupAccess,
   BackupSettings,

@@ -6,6 +6,7 @@
 export { LogReader } from './log-reader.ts';
 export { databaseIdBytes, decodeRecord, genesisHash, hashSizeBytes, offsetAfter, RecordEncoder } from './record.ts';
 export { removeHashes, restoreHashes, verifyBatch } from './record-chain.ts';
+export { firstUndatedCounter, isUndated, isUnsetTime } from './record-time.ts';
 export type { SizedSegment } from './recovery.ts';
 export { decodeRecords, readRange, splitRecords } from './segment-scanner.ts';
 export { TransactionLog } from './transaction-log.ts';

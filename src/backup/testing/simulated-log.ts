@@ -51,11 +51,11 @@ export class SimulatedLog implements BackupSource, SnapshotSource {
   }
 
   /** Adds transactions that are not committed yet. */
-  append(count: number, timeMs: number, sizeBytes = 10): void {
+  append(count: number, timeMs: number, sizeBytes = 10, timeCounter = 0): void {
     for (let index = 0; index < count; index += 1) {
       const { txId, hash } = this.end;
       const operations = Buffer.alloc(sizeBytes, `${timeMs} ${this.#term}`);
-      const fields = { timeMs, timeCounter: 0, origin: 1n, schemaHash: 1n, operations };
+      const fields = { timeMs, timeCounter, origin: 1n, schemaHash: 1n, operations };
       const record = encodeRecord({ txId: txId + 1, term: this.#term, ...fields }, hash);
       this.#records.push({ txId: txId + 1, term: this.#term, hash: record.hash, bytes: record.bytes });
     }

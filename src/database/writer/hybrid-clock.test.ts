@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { isUndated } from '../../log/interface.ts';
 import { HybridClock } from './hybrid-clock.ts';
 
 function clockAt(times: number[]): HybridClock {
@@ -34,4 +35,19 @@ test('after a clock was far ahead and has been corrected, times are right again'
       { timeMs: 2000, timeCounter: 1 },
     ],
   );
+});
+
+test('after a start with the clock at 1970, times go on from the log and are undated until the clock is set', () => {
+  const last = { timeMs: Date.UTC(2026, 0), timeCounter: 3 };
+  const setMs = last.timeMs + 5_000;
+  const clock = clockAt([...Array.from({ length: 1_000 }, (_, index) => index), setMs]);
+  clock.observe(last);
+  let before = last;
+  for (let count = 0; count < 1_000; count += 1) {
+    const time = clock.next();
+    assert.ok((time.timeMs - before.timeMs || time.timeCounter - before.timeCounter) > 0);
+    assert.ok(isUndated(time, setMs));
+    before = time;
+  }
+  assert.deepEqual(clock.next(), { timeMs: setMs, timeCounter: 0 });
 });

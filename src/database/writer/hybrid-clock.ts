@@ -1,4 +1,4 @@
-import type { TransactionLog } from '../../log/interface.ts';
+import { firstUndatedCounter, isUnsetTime, type TransactionLog } from '../../log/interface.ts';
 import type { Clock } from '../../runtime/interface.ts';
 
 export interface HybridTime {
@@ -17,6 +17,7 @@ const maxAheadMs = 60_000;
 
 /**
  * A hybrid logical clock: follows the wall clock, but does not go back when that is set back a little, and never returns the same time twice.
+ * While the wall clock is not set, times continue from the last one and are marked as undated.
  * Source: Kulkarni et al., "Logical Physical Clocks", OPODIS 2014.
  */
 export class HybridClock {
@@ -47,7 +48,9 @@ export class HybridClock {
 
   next(): HybridTime {
     const wallMs = Math.floor(this.#clock.nowMs());
-    if (wallMs > this.#timeMs || this.#timeMs - wallMs > maxAheadMs) {
+    if (isUnsetTime(wallMs, this.#timeMs)) {
+      this.#advanceUndated();
+    } else if (wallMs > this.#timeMs || this.#timeMs - wallMs > maxAheadMs) {
       this.#timeMs = wallMs;
       this.#timeCounter = 0;
     } else if (this.#timeCounter < maxCounter) {
@@ -57,5 +60,15 @@ export class HybridClock {
       this.#timeCounter = 0;
     }
     return { timeMs: this.#timeMs, timeCounter: this.#timeCounter };
+  }
+
+  /** Undated records begin a new millisecond, so that the time of the last dated one still names a state. */
+  #advanceUndated(): void {
+    if (this.#timeCounter >= firstUndatedCounter && this.#timeCounter < maxCounter) {
+      this.#timeCounter += 1;
+    } else {
+      this.#timeMs += 1;
+      this.#timeCounter = firstUndatedCounter;
+    }
   }
 }

@@ -57,7 +57,7 @@ async function* copyFromLog(
   const { files } = runtime;
   using log = new PastLog(source, runtime);
   const txId =
-    point.kind === 'time' ? await log.lastUntil(point.atMs) : point.kind === 'latest' ? log.end.txId : point.txId;
+    point.kind === 'time' ? await log.stateAt(point.atMs) : point.kind === 'latest' ? log.end.txId : point.txId;
   const position = txId === undefined ? undefined : await log.reader.positionOf(txId);
   if (position === undefined) {
     return undefined;

@@ -1,8 +1,14 @@
 import path from 'node:path';
-import { type BackupReader, openBackup, openObjectStore, type RestorePoint } from '../../backup/interface.ts';
+import {
+  type BackupReader,
+  openBackup,
+  openObjectStore,
+  type RestorePoint,
+  unknownTime,
+} from '../../backup/interface.ts';
 import { logPath } from '../../database/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
-import { decodeRecords, LogReader, type LogRecord } from '../../log/interface.ts';
+import { decodeRecords, isUndated, LogReader, type LogRecord } from '../../log/interface.ts';
 import type {
   BackupLogEntry,
   TransactionChangesRequest,
@@ -57,6 +63,16 @@ export class PastLog implements Disposable {
       [low, high] = isLater ? [low, middle - 1] : [middle, high];
     }
     return low < this.firstTxId ? undefined : low;
+  }
+
+  /** Like `lastUntil`, for the state at that time. @throws QuorateError BACKUP_NOT_FOUND if the clock was not set then */
+  async stateAt(atMs: number): Promise<number | undefined> {
+    const txId = await this.lastUntil(atMs);
+    const record = txId === undefined ? undefined : await this.record(txId);
+    if (record !== undefined && isUndated(record, atMs)) {
+      throw unknownTime(atMs, record.txId);
+    }
+    return txId;
   }
 
   /** The newest first. */

@@ -1,0 +1,20 @@
+import type { LogRecord } from './types.ts';
+
+/** 2020-01-01 in milliseconds since 1970. A clock that has lost its time starts earlier, for example in 1970 or 2000. */
+const earliestRealMs = 1_577_836_800_000;
+
+/** A `timeCounter` from this one on says that the record was written at its `timeMs` or at any later time. */
+export const firstUndatedCounter = 0xff00;
+
+/**
+ * Whether a time comes from a clock that was not set.
+ * @param referenceMs a time to compare it with; if that is as early, nothing can be told
+ */
+export function isUnsetTime(timeMs: number, referenceMs: number): boolean {
+  return timeMs < earliestRealMs && referenceMs >= earliestRealMs;
+}
+
+/** Whether a record with a time up to `atMs` may have been written later, because the clock was not set. */
+export function isUndated({ timeMs, timeCounter }: Pick<LogRecord, 'timeMs' | 'timeCounter'>, atMs: number): boolean {
+  return timeCounter >= firstUndatedCounter || isUnsetTime(timeMs, atMs);
+}
