@@ -46,7 +46,7 @@ test('more groups than a coordinator serves at once are moved, and recovered by 
   assert.deepEqual(await moveGroups(from, to, runtime), names);
 
   await new GroupStore(to, 'elsewhere').create(configOf('elsewhere', ['two']), 'two');
-  assert.deepEqual(await continueAlone(to, 'one'), { databases: names, lost: ['elsewhere'] });
+  assert.deepEqual(await continueAlone(to, 'one'), { databases: names, mayLoseWrites: names, lost: ['elsewhere'] });
   for (const name of names) {
     const { config, leader } = await new GroupStore(to, name).read();
     assert.deepEqual([config?.members, leader], [[member('one')], undefined]);

@@ -3,23 +3,55 @@ import { QuorateError } from '../errors/interface.ts';
 import { mapConcurrently, type Runtime } from '../runtime/interface.ts';
 import type { Coordinator } from './coordinator.ts';
 import { GroupStore, groupNames } from './group-store.ts';
+import type { GroupConfig } from './types.ts';
 
 /** Maximum number of groups that are rewritten at the same time. */
 const maxConcurrentChanges = 16;
 
+/** What a node continues with after the others were lost. All are names of databases. */
+export interface Recovery {
+  /** Those of which it is the only member now. */
+  readonly databases: readonly string[];
+  /** Those among them that lack acknowledged writes if only the other members had these. */
+  readonly mayLoseWrites: readonly string[];
+  /** Those that are lost with their members. */
+  readonly lost: readonly string[];
+}
+
 /**
  * Makes a node the only member of all groups whose data it has, because the other members are lost for good, with what only they had.
- * @returns the databases of these groups, and those that are lost with their members
+ * @param remembered the groups as the node knows them, for those that the coordinator has lost
  */
 export async function continueAlone(
   coordinator: Coordinator,
   nodeId: string,
-): Promise<{ readonly databases: readonly string[]; readonly lost: readonly string[] }> {
-  const names = await groupNames(coordinator);
-  const kept = await mapConcurrently(names, maxConcurrentChanges, (name) =>
-    new GroupStore(coordinator, name).keepOnly(nodeId),
+  remembered: readonly GroupConfig[] = [],
+): Promise<Recovery> {
+  // This changes no group that exists.
+  await mapConcurrently(remembered, maxConcurrentChanges, (config) =>
+    new GroupStore(coordinator, config.database).create(config, nodeId),
   );
-  return { databases: names.filter((_, index) => kept[index]), lost: names.filter((_, index) => !kept[index]) };
+  const outcomes = await mapConcurrently(await groupNames(coordinator), maxConcurrentChanges, async (name) => {
+    const store = new GroupStore(coordinator, name);
+    const { members = [] } = (await store.read()).config ?? {};
+    const hadOthers = members.some((member) => member.nodeId !== nodeId && !member.witness);
+    return { name, hadOthers, isKept: await store.keepOnly(nodeId) };
+  });
+  const kept = outcomes.filter(({ isKept }) => isKept);
+  return {
+    databases: kept.map(({ name }) => name),
+    mayLoseWrites: kept.filter(({ hadOthers }) => hadOthers).map(({ name }) => name),
+    lost: outcomes.filter(({ isKept }) => !isKept).map(({ name }) => name),
+  };
+}
+
+/** Makes a node a learner in all groups in which it has a vote; see `GroupStore.withdrawVote`. Returns their names. */
+export async function withdrawVotes(coordinator: Coordinator, nodeId: string): Promise<readonly string[]> {
+  const names = await groupNames(coordinator);
+  const changed = await mapConcurrently(names, maxConcurrentChanges, (name) =>
+    new GroupStore(coordinator, name).withdrawVote(nodeId),
+  );
+  return names.filter((_, index) => changed[index]);
 }
 
 const probeKey = 'moving';

@@ -29,7 +29,8 @@ const levelSchema = v.variant('kind', [
   v.looseObject({ kind: v.literal('applied'), acks: count }),
 ]);
 
-const configSchema = v.looseObject({
+/** The configuration of a group, as it is stored. */
+export const configSchema = v.looseObject({
   database: text,
   databaseId: text,
   termBase: count,

@@ -13,7 +13,7 @@ import {
   stateKeys,
 } from './group-state.ts';
 import type { HeartbeatBatch } from './leases/heartbeat-batch.ts';
-import { type Decision, withDecision } from './promotion-rules.ts';
+import { type Decision, mayBeElected, withDecision } from './promotion-rules.ts';
 import type { GroupConfig, GroupMember, LeaderEntry, PlannedSwitch } from './types.ts';
 
 /** Number of elections kept for `quorate explain failover`. */
@@ -235,6 +235,28 @@ export class GroupStore {
         ],
       );
       if (done) {
+        return true;
+      }
+    }
+  }
+
+  /**
+   * Makes a member a learner that has forgotten what it has acknowledged and promised. Returns whether the group has changed.
+   *
+   * This needs no primary: each majority of the remaining members contains another holder of every write that a majority with this member has
+   * acknowledged. The only member that can be elected keeps its vote, because nobody else could ever promote it.
+   */
+  async withdrawVote(nodeId: string): Promise<boolean> {
+    for (;;) {
+      const state = await this.read();
+      const { config } = state;
+      const self = config?.members.find((member) => member.nodeId === nodeId);
+      const hasOthers = config?.members.some((member) => member !== self && mayBeElected(member)) === true;
+      if (config === undefined || config.deleted || self === undefined || self.witness || self.learner || !hasOthers) {
+        return false;
+      }
+      const members = config.members.map((member) => (member === self ? { ...member, learner: true } : member));
+      if (await this.amend(state, { ...config, members })) {
         return true;
       }
     }

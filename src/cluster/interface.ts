@@ -15,10 +15,11 @@ export {
 } from './coordinator.ts';
 export { type CoordinatorClient, type CoordinatorUsage, openCoordinator } from './coordinator-client.ts';
 export { etcdAddresses } from './etcd-session.ts';
-export { continueAlone, moveGroups } from './group-recovery.ts';
-export type { GroupState } from './group-state.ts';
+export { continueAlone, moveGroups, type Recovery, withdrawVotes } from './group-recovery.ts';
+export { configSchema, type GroupState } from './group-state.ts';
 export { GroupStore, groupNames } from './group-store.ts';
 export type { KnownLeader } from './leader-tracker.ts';
+export { installedEtcd } from './managed-etcd/etcd-process.ts';
 export {
   type EtcdMemberStatus,
   ManagedEtcd,

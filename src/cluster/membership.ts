@@ -37,6 +37,8 @@ export interface MembershipOptions {
   /** Undefined on a witness. */
   readonly local: MemberDatabase | undefined;
   readonly runtime: Runtime;
+  /** False while the node does not know whether its folder has all of its promises and acknowledgements. Default: always true. */
+  readonly mayVote?: (() => boolean) | undefined;
   /** Called for each election of this member whose result differs from the previous one. */
   readonly onDecision: (decision: Decision) => void;
   /** Called at intervals while this member is primary and its database is open; several times a second if it has learners. */
@@ -296,7 +298,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
       leads,
       role: local?.role ?? 'witness',
       // A stalled primary can neither win nor promise, so candidates must not wait for it.
-      position: leads === undefined && this.#term?.lease.isStalled ? undefined : local?.position(),
+      position: (leads === undefined && this.#term?.lease.isStalled) || !this.#mayVote ? undefined : local?.position(),
       hears: hasLeft ? undefined : heard,
       unusedMs: local === undefined ? Infinity : local.unusedMs(),
     };
@@ -320,6 +322,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
   /** @throws QuorateError STALE_TERM; UNAVAILABLE while this member endorses another primary */
   async promise(term: number, candidate: string): Promise<MemberPosition> {
     const { local } = this.#options;
+    this.#requireVote();
     if (this.#endorses) {
       throw new QuorateError('UNAVAILABLE', 'this member has just confirmed the current primary');
     }
@@ -331,6 +334,16 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
       this.#term.lease.withdraw();
     }
     return await local.promise(term, candidate);
+  }
+
+  get #mayVote(): boolean {
+    return this.#options.mayVote?.() ?? true;
+  }
+
+  #requireVote(): void {
+    if (!this.#mayVote) {
+      throw new QuorateError('UNAVAILABLE', 'this member is starting, and has not reached the coordinator yet');
+    }
   }
 
   /** Endorses the primary of a term, which has a heartbeat, for some time. @throws QuorateError STALE_TERM */
@@ -534,6 +547,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
     if (state?.config === undefined || self === undefined || local === undefined) {
       return undefined;
     }
+    this.#requireVote();
     if (!this.#group.isVacant) {
       throw new QuorateError('WRONG_ROLE', 'the current primary is still running', {
         hint: 'To change a running primary, use: quorate switchover',

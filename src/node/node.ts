@@ -394,6 +394,7 @@ export class Node implements AsyncDisposable {
       onRole: options.onRole,
       threads: this.threads,
       etcd: this.#etcd,
+      managedDirectory: this.#etcd && options.directory,
       history: this.history,
     });
   }

@@ -1,4 +1,5 @@
 /** Nodes of this process that manage an etcd together. */
+import assert from 'node:assert/strict';
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtempSync, rmSync } from 'node:fs';
@@ -7,15 +8,17 @@ import path from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { findFreePorts } from '../../demo/free-port.ts';
 import {
+  type CoordinatorClient,
   type CoordinatorSettings,
   type EtcdInvitation,
   ManagedEtcd,
   type ManagedEtcdOptions,
+  openCoordinator,
 } from '../../src/cluster/interface.ts';
 import { createNodeRuntime } from '../../src/runtime/interface.ts';
 import { TestAuthority } from '../certificates.ts';
 import type { TestScope } from '../server-process.ts';
-import { eventually, untilState } from '../until.ts';
+import { eventually, until, untilState } from '../until.ts';
 import { coordinatorSettings } from './settings.ts';
 
 const runtime = createNodeRuntime();
@@ -25,6 +28,21 @@ async function endProcess(node: ChildProcess): Promise<void> {
     node.kill('SIGKILL');
     await once(node, 'exit');
   }
+}
+
+export async function coordinatorOf(t: TestScope, managed: ManagedEtcd): Promise<CoordinatorClient> {
+  const settings = coordinatorSettings({ coordinator: 'etcd', coordinatorTimeoutMs: 5_000 });
+  const coordinator = await openCoordinator(settings, runtime, managed);
+  assert.ok(coordinator);
+  t.after(() => coordinator[Symbol.asyncDispose]());
+  return coordinator;
+}
+
+export async function put(coordinator: CoordinatorClient, key: string): Promise<void> {
+  await until(`${key} is written`, async () => {
+    await coordinator.commit([], [{ key, value: key }]).catch(() => {});
+    return (await coordinator.get(key).catch(() => undefined)) !== undefined;
+  });
 }
 
 /** Nodes of one cluster, each with its own folder and ports. */
@@ -96,14 +114,14 @@ export class ManagedCluster {
   }
 
   /** Lets a node join through another one. */
-  async join(name: string, through: ManagedEtcd): Promise<ManagedEtcd> {
+  async join(name: string, through: ManagedEtcd, version?: string): Promise<ManagedEtcd> {
     const { host, peerPort } = await this.options(name);
-    const invitation = await through.addMember({ name, peerUrl: `https://${host}:${peerPort}` });
+    const invitation = await through.addMember({ name, peerUrl: `https://${host}:${peerPort}`, version });
     return await this.start(name, JSON.parse(JSON.stringify(invitation)));
   }
 
-  async recover(name: string): Promise<void> {
-    await ManagedEtcd.recover(await this.options(name), runtime);
+  async recover(name: string): Promise<unknown> {
+    return await ManagedEtcd.recover(await this.options(name), runtime);
   }
 
   async stop(name: string): Promise<void> {

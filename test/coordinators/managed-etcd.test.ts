@@ -3,38 +3,17 @@ import assert from 'node:assert/strict';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:net';
 import path from 'node:path';
-import { describe, type TestContext, test } from 'node:test';
-import {
-  type CoordinatorClient,
-  type GroupConfig,
-  GroupStore,
-  type ManagedEtcd,
-  openCoordinator,
-} from '../../src/cluster/interface.ts';
+import { describe, test } from 'node:test';
+import { type GroupConfig, GroupStore, type ManagedEtcd, openCoordinator } from '../../src/cluster/interface.ts';
 import { createNodeRuntime } from '../../src/runtime/interface.ts';
 import { quorate } from '../command-line.ts';
 import { SmallDisk } from '../exhaustion/small-disk.ts';
-import { eventually, until, untilState } from '../until.ts';
+import { eventually, untilState } from '../until.ts';
 import { etcdMissing } from './etcd-cluster.ts';
-import { ManagedCluster } from './managed-cluster.ts';
+import { coordinatorOf, ManagedCluster, put } from './managed-cluster.ts';
 import { coordinatorSettings } from './settings.ts';
 
 const runtime = createNodeRuntime();
-
-async function coordinatorOf(t: TestContext, managed: ManagedEtcd): Promise<CoordinatorClient> {
-  const settings = coordinatorSettings({ coordinator: 'etcd', coordinatorTimeoutMs: 5_000 });
-  const coordinator = await openCoordinator(settings, runtime, managed);
-  assert.ok(coordinator);
-  t.after(() => coordinator[Symbol.asyncDispose]());
-  return coordinator;
-}
-
-async function put(coordinator: CoordinatorClient, key: string): Promise<void> {
-  await until(`${key} is written`, async () => {
-    await coordinator.commit([], [{ key, value: key }]).catch(() => {});
-    return (await coordinator.get(key).catch(() => undefined)) !== undefined;
-  });
-}
 
 describe('managed etcd', { skip: etcdMissing }, () => {
   test('three members are there again after each of them was killed, and after all restart in any order', async (t) => {

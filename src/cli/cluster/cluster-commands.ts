@@ -256,10 +256,18 @@ function addRecover(group: Command, context: CommandContext): void {
     );
   describe(command, recoverOptions, ['cluster recover --dir /var/lib/quorate']).action(async () => {
     const { dir, json } = context.parse(command, recoverOptions).values;
-    const { databases, lost } = await recoverCluster(folderOptions(context, dir), context.runtime);
-    context.print(json, { databases, lost }, () => {
-      const missing = lost.length === 0 ? '' : `not on this machine, and lost: ${lost.join(', ')}\n`;
-      return `this machine is the only one of ${databases.length} databases\n${missing}Now start its server: quorate server --dir ${dir}\n`;
+    const recovery = await recoverCluster(folderOptions(context, dir), context.runtime);
+    context.print(json, recovery, () => {
+      const { databases, mayLoseWrites, lost, unusableEtcd } = recovery;
+      const lines = [
+        unusableEtcd &&
+          `founded a new etcd with the groups of this machine, because its data was unusable: ${unusableEtcd}`,
+        `this machine is the only one of ${databases.length} databases`,
+        mayLoseWrites.length > 0 && `may lack writes that only the other machines had: ${mayLoseWrites.join(', ')}`,
+        lost.length > 0 && `not on this machine, and lost: ${lost.join(', ')}`,
+        `Now start its server: quorate server --dir ${dir}`,
+      ];
+      return `${lines.filter(Boolean).join('\n')}\n`;
     });
   });
 }

@@ -6,6 +6,7 @@ import type { Readable, Writable } from 'node:stream';
 import { promisify } from 'node:util';
 import { type ErrorCode, QuorateError } from '../../errors/interface.ts';
 import { type Backoff, createBackoff, type Runtime, Schedule } from '../../runtime/interface.ts';
+import { minorVersionIn } from './etcd-version.ts';
 
 /** Delay before a process that has ended starts again, in milliseconds. */
 const restartMs = { first: 100, longest: 10_000 } as const;
@@ -28,6 +29,8 @@ const script = '{ read -r line <&3 || kill -KILL $$; } & exec etcd "$@" 3<&-';
 
 export interface EtcdProcessOptions {
   readonly flags: readonly string[];
+  /** Called before each start, because the installed program can change at any time. Returns why it must not start now. */
+  readonly refuseStart: () => Promise<QuorateError | undefined>;
   /** Asks the process for any answer; has a time limit. */
   readonly check: () => Promise<ProcessAnswer>;
   /** Called when the other members have told it that it is none of them any more. It does not start again. */
@@ -46,6 +49,7 @@ export class EtcdProcess implements AsyncDisposable {
   readonly #begun = Promise.withResolvers<QuorateError | undefined>();
   #child: ChildProcess | undefined;
   #problem: QuorateError | undefined;
+  #damage: QuorateError | undefined;
   #failedStarts = 0;
   #running: Promise<void> | undefined;
 
@@ -82,13 +86,19 @@ export class EtcdProcess implements AsyncDisposable {
     return this.#problem;
   }
 
+  /** Set once it has ended because its data is damaged, or lacks entries that it has acknowledged. Starting again does not help then. */
+  get damage(): QuorateError | undefined {
+    return this.#damage;
+  }
+
   get processId(): number | undefined {
     return this.#child?.pid;
   }
 
   async #run(): Promise<void> {
     do {
-      const problem = await this.#runOnce();
+      const refusal = await this.#options.refuseStart();
+      const problem = refusal ?? (this.#schedule.hasEnded ? stopped() : await this.#runOnce());
       if (this.#schedule.hasEnded) {
         return;
       }
@@ -98,12 +108,20 @@ export class EtcdProcess implements AsyncDisposable {
         this.#options.onRemoved();
         return;
       }
-      this.#runtime.logger.warn({ code: problem.code, reason: problem.message }, 'etcd has ended; starting it again');
-      this.#failedStarts += 1;
-      if (this.#failedStarts >= (hasNotReachedOthers.test(problem.message) ? maxUnreached : maxFailedStarts)) {
-        this.#begun.resolve(problem);
-      }
-    } while (await this.#schedule.pause(this.#backoff.nextDelayMs()));
+      this.#noteFailure(problem, refusal !== undefined);
+    } while (await this.#schedule.pause(this.#damage === undefined ? this.#backoff.nextDelayMs() : restartMs.longest));
+  }
+
+  #noteFailure(problem: QuorateError, isRefused: boolean): void {
+    const { code, message: reason, hint } = problem;
+    const message = isRefused ? 'etcd is not started' : 'etcd has ended; starting it again';
+    this.#runtime.logger.warn({ code, reason, hint }, message);
+    this.#damage ??= code === 'DATABASE_CORRUPT' ? problem : undefined;
+    this.#failedStarts += 1;
+    const maxStarts = hasNotReachedOthers.test(reason) ? maxUnreached : maxFailedStarts;
+    if (isRefused || this.#damage !== undefined || this.#failedStarts >= maxStarts) {
+      this.#begun.resolve(problem);
+    }
   }
 
   /** Resolves with the reason when the process has ended. */
@@ -179,7 +197,7 @@ export class EtcdProcess implements AsyncDisposable {
   /** Ends the process, and resolves when it is gone. */
   async [Symbol.asyncDispose](): Promise<void> {
     this.#schedule[Symbol.dispose]();
-    this.#begun.resolve(new QuorateError('CANCELLED', 'etcd was stopped'));
+    this.#begun.resolve(stopped());
     const child = this.#child;
     child?.kill('SIGTERM');
     const timer = this.#runtime.timers.after(stopMs, () => child?.kill('SIGKILL'));
@@ -196,6 +214,10 @@ async function anySourceAddressFlag(): Promise<string> {
   const name = 'peer-skip-client-san-verification';
   const help = await promisify(execFile)('etcd', ['--help'], { env: environment() }).catch(() => undefined);
   return `${help?.stdout}${help?.stderr}`.includes(`--${name}`) ? `--${name}` : `--experimental-${name}`;
+}
+
+function stopped(): QuorateError {
+  return new QuorateError('CANCELLED', 'etcd was stopped');
 }
 
 /** Lines that can name the reason why etcd ends. The last one does. */
@@ -229,6 +251,11 @@ const problems: readonly (readonly [text: RegExp, code: ErrorCode, hint: string]
     'FORMAT_VERSION',
     'A later version of etcd has written the data. Install that version again.',
   ],
+  [
+    /is out of range \[lastIndex|conflict with committed entry|crc mismatch|max entry size limit|invalid database|checksum error|failed to recover v3 backend/,
+    'DATABASE_CORRUPT',
+    'This node replaces its member as soon as the others have a majority. If they never will: quorate cluster recover',
+  ],
 ];
 
 function problemOf(text: string): QuorateError {
@@ -247,14 +274,19 @@ function environment(): NodeJS.ProcessEnv {
   return { ...Object.fromEntries(others), ETCD_UNSUPPORTED_ARCH: process.arch };
 }
 
-/** @throws QuorateError COORDINATOR_UNAVAILABLE if a program is not installed */
-export async function requireProgram(name: string, installation: string): Promise<void> {
+/** The minor version of the installed etcd, such as `3.4`. @throws QuorateError COORDINATOR_UNAVAILABLE if there is none */
+export async function installedEtcd(): Promise<string> {
   try {
-    await promisify(execFile)(name, ['--version'], { env: environment() });
+    const { stdout } = await promisify(execFile)('etcd', ['--version'], { env: environment() });
+    const version = minorVersionIn(stdout);
+    if (version === undefined) {
+      throw new Error('it does not tell its version');
+    }
+    return version;
   } catch (cause) {
-    throw new QuorateError('COORDINATOR_UNAVAILABLE', `cannot run ${name}: ${(cause as Error).message}`, {
+    throw new QuorateError('COORDINATOR_UNAVAILABLE', `cannot run etcd: ${(cause as Error).message}`, {
       cause,
-      hint: `Install it, version 3.4 or newer: ${installation}`,
+      hint: 'Install it, version 3.4 or newer: apt-get install etcd-server, or https://etcd.io/docs/latest/install/',
     });
   }
 }

@@ -1,16 +1,18 @@
 import https from 'node:https';
 import net from 'node:net';
 import path from 'node:path';
-import { QuorateError } from '../../errors/interface.ts';
+import { text } from 'node:stream/consumers';
+import { asQuorateError, QuorateError } from '../../errors/interface.ts';
 import type { etcd } from '../../proto/interface.ts';
 import { type Runtime, Schedule } from '../../runtime/interface.ts';
 import { type ConnectionSecurity, isLoopback, ownAddresses, socketSecurity } from '../../tls/interface.ts';
 import { type EtcdAddress, type EtcdError, reasonOf } from '../etcd-session.ts';
 import { EtcdAdministration } from './etcd-administration.ts';
-import { EtcdProcess, type ProcessAnswer, requireProgram } from './etcd-process.ts';
+import { EtcdProcess, installedEtcd, type ProcessAnswer } from './etcd-process.ts';
 import { EtcdUpkeep } from './etcd-upkeep.ts';
+import { askClusterVersion, clusterVersionIn, versionProblem } from './etcd-version.ts';
 import { dataMissing, type EtcdInvitation, type KnownMember, MemberFile } from './member-file.ts';
-import { restoreData } from './restored-data.ts';
+import { newClusterToken, restoreData, setDataAside } from './restored-data.ts';
 
 export interface ManagedEtcdOptions {
   /** Folder for the data of the member, and for what this node knows about the others. */
@@ -52,6 +54,14 @@ export interface EtcdMemberStatus {
   readonly problem?: string | undefined;
 }
 
+/** A node that joins. */
+interface NewMember {
+  readonly name: string;
+  readonly peerUrl: string;
+  /** Minor version of its etcd. Nodes of earlier versions do not tell it. */
+  readonly version?: string | undefined;
+}
+
 const defaultQuotaBytes = 2 * 1024 ** 3;
 /** Milliseconds between two looks at the members. */
 const tendMs = 2_000;
@@ -61,6 +71,8 @@ const answerMs = 1_000;
 const placeMs = { limitMs: 30_000, tickMs: 200 } as const;
 /** A node without a member takes a place that was free at so many looks in a row: a new node that joins comes first. */
 const freeLooks = 3;
+/** A member ends that is missing from so many lists in a row. One list proves nothing, because the member that answers may lag. */
+const maxAbsences = 3;
 /** Milliseconds before it tries again when its member could not start. */
 const placeRetryMs = 60_000;
 
@@ -80,6 +92,8 @@ export class ManagedEtcd implements AsyncDisposable {
   /** Keeps the connection of the liveness check: a TLS handshake for each check would be a large part of an idle node's work. */
   #checkAgent: https.Agent | undefined;
   #freeLooks = 0;
+  /** How many lists of the members in a row have lacked the member of this node. */
+  #absences = 0;
   #nextPlaceAtMs = -Infinity;
   #addresses: readonly EtcdAddress[];
 
@@ -102,6 +116,7 @@ export class ManagedEtcd implements AsyncDisposable {
   #start(moreFlags: readonly string[] = []): EtcdProcess {
     const process = {
       flags: [...this.#flags(), ...moreFlags],
+      refuseStart: () => this.#unsuitability(),
       check: () => this.#check(),
       onRemoved: () => this.#noteRemoval(),
     };
@@ -114,10 +129,12 @@ export class ManagedEtcd implements AsyncDisposable {
    * installed; ADDRESS_IN_USE, INVALID_ARGUMENT; for a new member, everything that keeps it from starting
    */
   static async open(options: ManagedEtcdOptions, runtime: Runtime): Promise<ManagedEtcd> {
-    await requireEtcd();
     tellOfMove(options.host, runtime);
     const file = new MemberFile(options.directory, runtime);
     const isNew = prepare(options, file, runtime);
+    if (!file.content?.removed) {
+      await installedEtcd();
+    }
     const opened = new ManagedEtcd(options, file, runtime);
     const problem = await opened.#process?.begunUnless(options.signal);
     if (problem !== undefined && (isNew || isMistake(problem) || problem.code === 'CANCELLED')) {
@@ -130,27 +147,57 @@ export class ManagedEtcd implements AsyncDisposable {
   }
 
   /**
-   * Makes this node the only member, with the data that it has, when a majority is lost for good. Call it on one node, while that
-   * does not run. Lost members that come back find out that they are none any more, and can join again. The last changes may be
-   * lost, so terms must not depend on revisions alone: an election begins above all terms that its voters have promised.
-   * @throws QuorateError MEMBER_NOT_FOUND if the node has no data of a member; MEMBER_EXISTS if others still have a majority;
-   * COORDINATOR_UNAVAILABLE
+   * Makes this node the only member, when a majority is lost for good. Call it on one node, while that does not run. Lost members that come
+   * back find out that they are none any more, and can join again. The last changes may be lost, so terms must not depend on revisions alone: an
+   * election begins above all terms that its voters have promised.
+   * @param otherHosts of nodes that may run a member, besides those that the node remembers as members
+   * @returns undefined if it has kept its data. Otherwise why that was unusable: it has then founded a new, empty cluster
+   * @throws QuorateError MEMBER_EXISTS if others still have a majority; COORDINATOR_UNAVAILABLE, ADDRESS_IN_USE, DISK_FULL
    */
-  static async recover(options: ManagedEtcdOptions, runtime: Runtime): Promise<void> {
+  static async recover(
+    options: ManagedEtcdOptions,
+    runtime: Runtime,
+    otherHosts: readonly string[] = [],
+  ): Promise<QuorateError | undefined> {
     await requireEtcd();
-    const { directory, name } = options;
+    const { directory, clientPort } = options;
     const file = new MemberFile(directory, runtime);
+    const hosts = otherHosts.map((host) => ({ name: host, clientUrl: urlOf(host, clientPort) }));
+    await requireNoMajority(options, [...(file.content?.members ?? []), ...hosts], runtime);
+    try {
+      await ManagedEtcd.#continueAlone(options, file, runtime);
+      return undefined;
+    } catch (thrown) {
+      const problem = asQuorateError(thrown);
+      if (isMistake(problem) || problem.code === 'DISK_FULL') {
+        throw problem;
+      }
+      runtime.files.makeDirectorySync(directory);
+      setDataAside(dataFolder(directory), runtime);
+      // With the default token, the founder of the old cluster would get its old id again, and the old members would overwrite its log.
+      file.write({ members: [], begin: { found: true, token: newClusterToken(runtime) } });
+      await ManagedEtcd.#runUntilAlone(options, file, runtime);
+      return problem;
+    }
+  }
+
+  static async #continueAlone(options: ManagedEtcdOptions, file: MemberFile, runtime: Runtime): Promise<void> {
+    const { directory, name } = options;
     if (!hasData(directory, runtime) || file.content?.removed) {
       throw dataMissing(directory);
     }
-    await requireNoMajority(options, file.content?.members ?? [], runtime);
     const isLearner = file.content?.members.some((member) => member.name === name && member.learner);
     if (isLearner) {
       // etcd cannot make a learner the only member.
       await restoreData(dataFolder(directory), { name, peerUrl: urlOf(options.host, options.peerPort) }, runtime);
     }
     file.write({ members: [] });
-    await using recovered = new ManagedEtcd(options, file, runtime, isLearner ? [] : ['--force-new-cluster']);
+    await ManagedEtcd.#runUntilAlone(options, file, runtime, isLearner ? [] : ['--force-new-cluster']);
+  }
+
+  /** Runs the member until it is the healthy leader of itself alone. */
+  static async #runUntilAlone(...parameters: [ManagedEtcdOptions, MemberFile, Runtime, string[]?]): Promise<void> {
+    await using recovered = new ManagedEtcd(...parameters);
     const problem = await recovered.#process?.begun;
     if (problem !== undefined) {
       throw problem;
@@ -211,10 +258,10 @@ export class ManagedEtcd implements AsyncDisposable {
 
   /**
    * Makes room for a node that joins, and returns what it passes as `begin`. An earlier member of this name is replaced. If there are
-   * enough members, the node only uses them.
+   * enough members, or its etcd has an unsuitable version, the node only uses them.
    * @throws QuorateError MEMBER_EXISTS if that one still runs; COORDINATOR_UNAVAILABLE
    */
-  async addMember(member: { readonly name: string; readonly peerUrl: string }): Promise<EtcdInvitation> {
+  async addMember(member: NewMember): Promise<EtcdInvitation> {
     return await this.#patiently(`no place for ${member.name}`, async (isLate) => {
       const members = await this.#administration.list();
       const former = members.find(({ name, peerUrls }) => name === member.name || peerUrls.includes(member.peerUrl));
@@ -223,7 +270,7 @@ export class ManagedEtcd implements AsyncDisposable {
         await this.#administration.remove(former.ID);
         return undefined;
       }
-      if (members.length >= this.#maxVoters) {
+      if (members.length >= this.#maxVoters || !(await this.#suits(member))) {
         return { answer: { initialCluster: '', endpoints: this.endpoints() } };
       }
       const learner = members.find(({ isLearner }) => isLearner);
@@ -238,6 +285,34 @@ export class ManagedEtcd implements AsyncDisposable {
         : this.#administration.promote(learner.ID));
       return undefined;
     });
+  }
+
+  /** @throws QuorateError COORDINATOR_UNAVAILABLE while the members have not agreed on a version */
+  async #suits({ name, version }: NewMember): Promise<boolean> {
+    if (version === undefined) {
+      return true;
+    }
+    const clusterVersion = await askClusterVersion(this.#addresses);
+    if (clusterVersion === undefined) {
+      throw new QuorateError('COORDINATOR_UNAVAILABLE', 'no member tells the version of the cluster');
+    }
+    const problem = versionProblem(version, clusterVersion);
+    if (problem !== undefined) {
+      this.#runtime.logger.warn({ node: name }, `the new node runs no member of the managed etcd: ${problem.message}`);
+    }
+    return problem === undefined;
+  }
+
+  /** Why the installed etcd must not run as a member of this cluster; undefined if it may. */
+  async #unsuitability(): Promise<QuorateError | undefined> {
+    const { host, clientPort } = this.#options;
+    const others = this.#addresses.filter((address) => address.host !== host || address.port !== clientPort);
+    try {
+      const [installed, told] = await Promise.all([installedEtcd(), askClusterVersion(others)]);
+      return versionProblem(installed, told ?? this.#file.content?.clusterVersion);
+    } catch (error) {
+      return asQuorateError(error);
+    }
   }
 
   /** Takes a member out for good. @throws QuorateError MEMBER_NOT_FOUND, COORDINATOR_UNAVAILABLE */
@@ -324,12 +399,21 @@ export class ManagedEtcd implements AsyncDisposable {
         await this.#takeFreePlace();
         return;
       }
+      const reason = this.#reasonToReplace;
+      if (reason !== undefined) {
+        await this.#giveUpMember(reason);
+        return;
+      }
       const { host, clientPort } = this.#options;
       const own = this.#addressOf(urlOf(host, clientPort));
       const { leader, header } = await this.#administration.status(own);
+      const isLeader = leader !== 0n && leader === header?.memberId;
+      if ((isLeader || leader === 0n) && header !== undefined && (await this.#followsNewCluster(header.clusterId))) {
+        return;
+      }
       await this.#announceAddress();
-      if (leader !== 0n && leader === header?.memberId) {
-        await this.#lead(own, header.clusterId);
+      if (isLeader) {
+        await this.#lead(own);
       }
       if (!this.#own?.learner) {
         await this.#upkeep.keepSnapshots(own);
@@ -346,6 +430,30 @@ export class ManagedEtcd implements AsyncDisposable {
     return this.#file.content?.members.find(({ name }) => name === this.#options.name);
   }
 
+  /** Why the member of this node must begin again without data; undefined if it can continue. */
+  get #reasonToReplace(): string | undefined {
+    const { host, peerPort } = this.#options;
+    if (this.#absences >= maxAbsences) {
+      // Without a majority, its own etcd answers no client, and another cluster sends it no removal.
+      return 'the others have founded a cluster without it';
+    }
+    const own = this.#own;
+    // etcd 3.4 lists a learner whose address is changed as a voter, but never gives it a vote.
+    const hasMoved = own?.learner === true && own.peerUrl !== urlOf(host, peerPort);
+    return this.#process?.damage?.message ?? (hasMoved ? 'its address has changed' : undefined);
+  }
+
+  /** Removes the member of this node, which needs a majority of the others. `#takeFreePlace` then starts a new one. */
+  async #giveUpMember(reason: string): Promise<void> {
+    const own = (await this.#administration.list()).find(({ name }) => name === this.#options.name);
+    if (own !== undefined) {
+      await this.#administration.remove(own.ID);
+    }
+    this.#runtime.logger.warn({ reason }, 'this node gives up its member of the managed etcd');
+    await this.#process?.[Symbol.asyncDispose]();
+    this.#noteRemoval();
+  }
+
   /** Runs a member here when another node was removed: with fewer members, fewer may fail. */
   async #takeFreePlace(): Promise<void> {
     const members = this.#file.content?.members ?? [];
@@ -354,6 +462,10 @@ export class ManagedEtcd implements AsyncDisposable {
     this.#freeLooks = mayServe ? this.#freeLooks + 1 : 0;
     if (this.#freeLooks < freeLooks || this.#runtime.clock.monotonicMs() < this.#nextPlaceAtMs) {
       return;
+    }
+    const unsuitability = await this.#unsuitability();
+    if (unsuitability !== undefined) {
+      return this.#postponePlace(unsuitability);
     }
     const { name, host, peerPort, directory } = this.#options;
     const peerUrl = urlOf(host, peerPort);
@@ -375,9 +487,13 @@ export class ManagedEtcd implements AsyncDisposable {
     }
   }
 
-  async #leavePlace(peerUrl: string, { code, message, hint }: QuorateError): Promise<void> {
+  #postponePlace({ code, message, hint }: QuorateError): void {
     this.#runtime.logger.warn({ code, hint }, `cannot run a member of the managed etcd here: ${message}`);
     this.#nextPlaceAtMs = this.#runtime.clock.monotonicMs() + placeRetryMs;
+  }
+
+  async #leavePlace(peerUrl: string, problem: QuorateError): Promise<void> {
+    this.#postponePlace(problem);
     await this.#process?.[Symbol.asyncDispose]();
     this.#process = undefined;
     this.#file.write({ members: this.#file.content?.members ?? [], removed: true });
@@ -387,23 +503,31 @@ export class ManagedEtcd implements AsyncDisposable {
     }
   }
 
-  /** What only the node of the leader does, for all members. */
-  async #lead(own: EtcdAddress, clusterId: bigint): Promise<void> {
+  /** The other members that have started. */
+  get #others(): readonly KnownMember[] {
     const members = this.#file.content?.members ?? [];
-    const others = members.filter(({ name, clientUrl }) => name !== this.#options.name && clientUrl !== '');
-    for (const member of others) {
+    return members.filter(({ name, clientUrl }) => name !== this.#options.name && clientUrl !== '');
+  }
+
+  /** Ends the member of this node if another one has become the only member of a new cluster meanwhile. Returns whether it has. */
+  async #followsNewCluster(clusterId: bigint): Promise<boolean> {
+    for (const member of this.#others) {
       const status = await this.#administration.status(this.#addressOf(member.clientUrl)).catch(() => undefined);
       if (status?.header !== undefined && status.header.clusterId !== clusterId) {
-        // It has become the only member of a new cluster while this one was away.
         await this.#process?.[Symbol.asyncDispose]();
         this.#noteRemoval([{ ...member, learner: false }]);
-        return;
+        return true;
       }
     }
+    return false;
+  }
+
+  /** What only the node of the leader does, for all members. */
+  async #lead(own: EtcdAddress): Promise<void> {
     await this.#promote().catch(() => {});
     await this.#upkeep.freeSpace(
       own,
-      others.map(({ clientUrl }) => this.#addressOf(clientUrl)),
+      this.#others.map(({ clientUrl }) => this.#addressOf(clientUrl)),
     );
   }
 
@@ -421,6 +545,9 @@ export class ManagedEtcd implements AsyncDisposable {
       learner: isLearner,
     }));
     this.#file.note(known);
+    const { name, host, peerPort } = this.#options;
+    const isListed = known.some((member) => member.name === name || member.peerUrl === urlOf(host, peerPort));
+    this.#absences = isListed || this.#process === undefined ? 0 : this.#absences + 1;
     const addresses = this.#currentAddresses();
     if (JSON.stringify(addresses) !== JSON.stringify(this.#addresses)) {
       this.#addresses = addresses;
@@ -471,7 +598,10 @@ export class ManagedEtcd implements AsyncDisposable {
         const options = { timeout: answerMs, agent: this.#checkAgent };
         const local = listeningHost(host) === host ? host : '127.0.0.1';
         const request = https.get(`${urlOf(local, peerPort)}/version`, options, (response) => {
-          response.resume();
+          // Without a stored version, the next start can only ask the other members.
+          text(response)
+            .then((answer) => this.#noteVersion(answer))
+            .catch(() => {});
           resolve('answers');
         });
         request.on('timeout', () => {
@@ -489,6 +619,13 @@ export class ManagedEtcd implements AsyncDisposable {
     });
   }
 
+  #noteVersion(answer: string): void {
+    const version = clusterVersionIn(answer);
+    if (version !== undefined && !this.#schedule.hasEnded) {
+      this.#file.noteVersion(version);
+    }
+  }
+
   #flags(): string[] {
     const { directory, name, host, clientPort, peerPort, tls, quotaBytes = defaultQuotaBytes } = this.#options;
     const begin = this.#file.content?.begin;
@@ -504,6 +641,7 @@ export class ManagedEtcd implements AsyncDisposable {
       'initial-advertise-peer-urls': peerUrl,
       'initial-cluster': isJoining ? begin.initialCluster : `${name}=${peerUrl}`,
       'initial-cluster-state': isJoining ? 'existing' : 'new',
+      ...(begin !== undefined && 'token' in begin && { 'initial-cluster-token': begin.token }),
       'quota-backend-bytes': quotaBytes,
       // Nobody reads old values.
       'auto-compaction-mode': 'periodic',
@@ -535,15 +673,18 @@ function dataFolder(directory: string): string {
   return path.join(directory, 'data');
 }
 
-/** @throws QuorateError COORDINATOR_UNAVAILABLE if etcd is not installed */
+/** For a new cluster. @throws QuorateError COORDINATOR_UNAVAILABLE if etcd is not installed; FORMAT_VERSION if it is too old */
 export async function requireEtcd(): Promise<void> {
-  await requireProgram('etcd', 'apt-get install etcd-server, or https://etcd.io/docs/latest/install/');
+  const problem = versionProblem(await installedEtcd(), undefined);
+  if (problem !== undefined) {
+    throw problem;
+  }
 }
 
 /** @throws QuorateError MEMBER_EXISTS if another member has a leader */
 async function requireNoMajority(
   options: ManagedEtcdOptions,
-  members: readonly KnownMember[],
+  members: readonly Pick<KnownMember, 'name' | 'clientUrl'>[],
   runtime: Runtime,
 ): Promise<void> {
   using administration = new EtcdAdministration(() => [], runtime);

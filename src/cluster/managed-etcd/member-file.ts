@@ -28,10 +28,12 @@ export type EtcdInvitation = v.InferOutput<typeof invitationSchema>;
 
 const contentSchema = v.looseObject({
   /** How the member begins, until it has data. */
-  begin: v.optional(v.union([v.object({ found: v.literal(true) }), invitationSchema])),
+  begin: v.optional(v.union([v.object({ found: v.literal(true), token: v.optional(text) }), invitationSchema])),
   members: v.pipe(v.array(memberSchema), v.maxLength(100)),
   /** The node is no member, or not any more, and only uses the others. Its data is worthless. */
   removed: v.optional(v.boolean()),
+  /** The lowest minor version among the members, as its own member has last told it. */
+  clusterVersion: v.optional(text),
 });
 
 export type KnownMember = v.InferOutput<typeof memberSchema>;
@@ -64,7 +66,15 @@ export class MemberFile {
 
   /** Notes the members as they are now. The node can do without the file while they answer. */
   note(members: readonly KnownMember[]): void {
-    const content = { ...(this.#content?.removed && { removed: true }), members: [...members] };
+    const { removed, clusterVersion } = this.#content ?? {};
+    this.#update({ ...(removed && { removed }), members: [...members], ...(clusterVersion && { clusterVersion }) });
+  }
+
+  noteVersion(clusterVersion: string): void {
+    this.#update({ members: [], ...this.#content, clusterVersion });
+  }
+
+  #update(content: MemberFileContent): void {
     if (!isDeepStrictEqual(content, this.#content)) {
       this.#content = content;
       this.#file.write(content);

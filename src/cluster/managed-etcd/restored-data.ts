@@ -4,6 +4,7 @@ import process from 'node:process';
 import { promisify } from 'node:util';
 import { QuorateError } from '../../errors/interface.ts';
 import type { Runtime } from '../../runtime/interface.ts';
+import { minorVersionIn } from './etcd-version.ts';
 
 /** Programs that can restore, the one of newer versions first. */
 const programs = ['etcdutl', 'etcdctl'] as const;
@@ -16,21 +17,33 @@ const programs = ['etcdutl', 'etcdctl'] as const;
 export async function restoreData(
   folder: string,
   { name, peerUrl }: { readonly name: string; readonly peerUrl: string },
-  { files, random }: Runtime,
+  runtime: Runtime,
 ): Promise<void> {
+  const { files } = runtime;
   const restored = `${folder}-restored`;
-  const former = `${folder}-before-recovery`;
   files.removeSync(restored);
-  const token = Buffer.from(random.bytes(16)).toString('hex');
   await runAny([
     ...['snapshot', 'restore', path.join(folder, 'member', 'snap', 'db'), '--skip-hash-check', '--data-dir', restored],
     ...['--name', name, '--initial-cluster', `${name}=${peerUrl}`, '--initial-advertise-peer-urls', peerUrl],
-    ...['--initial-cluster-token', token],
+    ...['--initial-cluster-token', newClusterToken(runtime)],
   ]);
-  files.removeSync(former);
-  files.renameSync(folder, former);
+  setDataAside(folder, runtime);
   files.renameSync(restored, folder);
   files.syncDirectorySync(path.dirname(folder));
+}
+
+/** Keeps the data of a member beside its folder, in place of what an earlier recovery has left there. */
+export function setDataAside(folder: string, { files }: Runtime): void {
+  if (files.existsSync(folder)) {
+    const former = `${folder}-before-recovery`;
+    files.removeSync(former);
+    files.renameSync(folder, former);
+  }
+}
+
+/** etcd derives the id of a cluster from this token. Members with another id refuse all of its messages. */
+export function newClusterToken({ random }: Runtime): string {
+  return Buffer.from(random.bytes(16)).toString('hex');
 }
 
 /** Runs the first program that has the version of etcd: another one can write data that etcd does not read. */
@@ -56,7 +69,7 @@ async function runAny(args: readonly string[]): Promise<void> {
 
 /** Major and minor version, such as 3.4. */
 async function versionOf(program: string, command: string): Promise<string | undefined> {
-  return /(\d+\.\d+)\.\d+/.exec(await run(program, [command]))?.[1];
+  return minorVersionIn(await run(program, [command]));
 }
 
 async function run(program: string, args: readonly string[]): Promise<string> {

@@ -20,6 +20,8 @@ export const admissionRequest = v.object({
   /** Address at which other nodes reach it. */
   host: text,
   etcdPeerPort: v.pipe(v.number(), v.integer(), v.minValue(1), v.maxValue(65_535)),
+  /** Minor version of its etcd, such as `3.4`. Earlier versions do not send it. */
+  etcdVersion: v.optional(text),
   /** Whether it has a certificate already. */
   isCertified: v.boolean(),
   /** Of a node that has data of the cluster, because it belonged to it before the nodes ran etcd. */
@@ -74,7 +76,15 @@ export class Admission {
   }
 
   /** @throws QuorateError UNAUTHENTICATED, TLS_FAILED, MEMBER_EXISTS, WRONG_DATABASE, OVERLOADED, COORDINATOR_UNAVAILABLE */
-  async admit({ token, name, host, etcdPeerPort, isCertified, nodeId }: AdmissionRequest): Promise<Welcome> {
+  async admit({
+    token,
+    name,
+    host,
+    etcdPeerPort,
+    etcdVersion,
+    isCertified,
+    nodeId,
+  }: AdmissionRequest): Promise<Welcome> {
     const { secret } = parseJoinToken(token);
     if (!isCertified && this.#options.options.tls.tlsCaKey === undefined) {
       throw certificateMissing();
@@ -89,7 +99,7 @@ export class Admission {
       const restore = await this.#tokens.take(secret);
       try {
         await this.#requireMember(nodeId);
-        return await this.#welcome(name, peerUrl(host, etcdPeerPort));
+        return await this.#welcome({ name, peerUrl: peerUrl(host, etcdPeerPort), version: etcdVersion });
       } catch (error) {
         await restore().catch(() => {});
         throw error;
@@ -109,11 +119,11 @@ export class Admission {
     }
   }
 
-  async #welcome(name: string, url: string): Promise<Welcome> {
+  async #welcome(member: Parameters<ManagedEtcd['addMember']>[0]): Promise<Welcome> {
     const { etcd, options } = this.#options;
     const authority = this.#read('tlsCa').toString();
     const authorityKey = options.tls.tlsCaKey === undefined ? undefined : this.#read('tlsCaKey').toString();
-    const invitation = await etcd.addMember({ name, peerUrl: url });
+    const invitation = await etcd.addMember(member);
     const clusterSecret = options.cluster?.clusterSecret ?? '';
     return { clusterSecret, authority, authorityKey, etcd: invitation };
   }

@@ -1,9 +1,18 @@
 import path from 'node:path';
-import { continueAlone, ManagedEtcd, type ManagedEtcdOptions, openCoordinator } from '../../cluster/interface.ts';
+import {
+  continueAlone,
+  ManagedEtcd,
+  type ManagedEtcdOptions,
+  openCoordinator,
+  type Recovery,
+} from '../../cluster/interface.ts';
 import { assertInvariant, QuorateError } from '../../errors/interface.ts';
 import type { Runtime } from '../../runtime/interface.ts';
+import { systemDatabaseName } from '../auth/permissions.ts';
+import { readRememberedGroups } from '../group/remembered-groups.ts';
 import { NodeDirectory, type NodeIdentity } from '../node-directory.ts';
 import type { NodeOptions } from '../node-options.ts';
+import { localGroups } from './local-groups.ts';
 import { etcdFolder } from './node-folder.ts';
 
 interface ClusterNode {
@@ -27,13 +36,13 @@ export async function openClusterEtcd(node: ClusterNode): Promise<ManagedEtcd | 
 
 /**
  * Makes a node the only one of its cluster, because a majority is lost for good: in etcd, and in all groups whose data it has.
- * @returns see `continueAlone`
+ * If its etcd has no usable data, it founds a new one with the groups that its folder has; `unusableEtcd` then says why.
  * @throws QuorateError INVALID_ARGUMENT; DATABASE_LOCKED if the node runs; and those of `ManagedEtcd.recover`
  */
 export async function recoverCluster(
   options: NodeOptions,
   runtime: Runtime,
-): Promise<Awaited<ReturnType<typeof continueAlone>>> {
+): Promise<Recovery & { readonly unusableEtcd: string | undefined }> {
   const { cluster, directory, name } = options;
   if (cluster?.coordinator !== 'managed' || name === undefined) {
     throw new QuorateError('INVALID_ARGUMENT', `${directory} is not the folder of a node that runs etcd`, {
@@ -42,11 +51,26 @@ export async function recoverCluster(
   }
   using folder = NodeDirectory.open(directory, runtime);
   const { nodeId } = folder.identity(name);
-  await ManagedEtcd.recover(etcdOptions(options, name), runtime);
-  await using etcd = await ManagedEtcd.open(etcdOptions(options, name), runtime);
+  const own = etcdOptions(options, name);
+  const remembered = readRememberedGroups(directory, runtime);
+  const groups = localGroups({
+    databasesPath: folder.databasesPath,
+    remembered,
+    self: { nodeId, name, host: own.host },
+    runtime,
+  });
+  const users = groups.find(({ database }) => database === systemDatabaseName);
+  if (users?.members.some((member) => member.nodeId === nodeId) !== true) {
+    throw new QuorateError('MEMBER_NOT_FOUND', `${directory} has no data of a cluster`, {
+      hint: 'Run this on a machine that has been a member, or create a new cluster and restore the backups.',
+    });
+  }
+  const otherHosts = remembered.get(systemDatabaseName)?.members.map(({ host }) => host);
+  const problem = await ManagedEtcd.recover(own, runtime, otherHosts);
+  await using etcd = await ManagedEtcd.open(own, runtime);
   await using coordinator = await openCoordinator(cluster, runtime, etcd);
   assertInvariant(coordinator !== undefined, 'a managed etcd is a coordinator');
-  return await continueAlone(coordinator, nodeId);
+  return { ...(await continueAlone(coordinator, nodeId, groups)), unusableEtcd: problem?.message };
 }
 
 /** @throws QuorateError INVALID_ARGUMENT */

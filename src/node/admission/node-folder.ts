@@ -1,6 +1,6 @@
 import os from 'node:os';
 import path from 'node:path';
-import { type EtcdInvitation, requireEtcd, storeBegin } from '../../cluster/interface.ts';
+import { type EtcdInvitation, installedEtcd, requireEtcd, storeBegin } from '../../cluster/interface.ts';
 import { type ConfigEntries, folderConfigName, nodeOptions } from '../../config/interface.ts';
 import { readSettings } from '../../database/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
@@ -76,12 +76,20 @@ export async function prepareJoiningNode(node: NewNode, addressText: string, tok
   }
   const nodeId = folder.isInGroup ? opened.identity(folder.name).nodeId : undefined;
   // Before the token is used.
-  await requireEtcd();
+  const etcdVersion = await installedEtcd();
   const ownAuthority = folder.hasCertificates ? folder.read('tls-ca') : undefined;
   const cluster = await findCluster(address, token, ownAuthority);
   const host = folder.advertised ?? cluster.ownAddress;
   const etcdPeerPort = Number(node.settings['etcd-peer-port'] ?? defaultEtcdPeerPort);
-  const request = { token, name: folder.name, host, etcdPeerPort, isCertified: folder.hasCertificates, nodeId };
+  const request = {
+    token,
+    name: folder.name,
+    host,
+    etcdPeerPort,
+    etcdVersion,
+    isCertified: folder.hasCertificates,
+    nodeId,
+  };
   const { clusterSecret, etcd, ...welcome } = await requestAdmission(address, cluster.authority, request);
   if (!folder.hasCertificates) {
     folder.certificates.write('ca', { certificate: welcome.authority, privateKey: welcome.authorityKey ?? '' });

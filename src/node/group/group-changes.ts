@@ -25,6 +25,11 @@ export function noGroup(database: string): GroupConfig {
   return { database, databaseId: '', termBase: 0, members: [], acks: groupAcks(undefined), failover };
 }
 
+/** The rules of a group that was created without options. */
+export function defaultRules(): Pick<GroupConfig, 'acks' | 'failover'> {
+  return { acks: groupAcks(undefined), failover: { automatic: true, leaseMs: leaseLimits.default } };
+}
+
 /** Whether a request only pauses failover, which is possible without a primary. */
 export function isPause({ pauseMs, member, remove, acks, leaseMs }: ChangeGroupRequest): boolean {
   return pauseMs !== undefined && member === undefined && remove === '' && acks === undefined && leaseMs === 0;

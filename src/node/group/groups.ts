@@ -28,11 +28,13 @@ import { enterGroup } from './group-entry.ts';
 import { GroupEvents, roleEvent } from './group-events.ts';
 import { checkSharedUsers, groupOfAll, majorityCounts, withoutGroup } from './group-joining.ts';
 import { GroupMaintenance } from './group-maintenance.ts';
-import type { GrpcGroupPeers } from './group-peers.ts';
+import { type GrpcGroupPeers, nodeIdInUse } from './group-peers.ts';
 import { wireGroup } from './group-wire.ts';
 import { LocalMember } from './local-member.ts';
 import { OwnGroups, type OwnGroupsOptions } from './own-groups.ts';
+import { RememberedGroups } from './remembered-groups.ts';
 import type { RoleEvent, RoleHooks } from './role-hooks.ts';
+import { RollbackGuard } from './rollback-guard.ts';
 import { WritePacer } from './write-pacer.ts';
 
 export interface GroupsOptions {
@@ -48,6 +50,8 @@ export interface GroupsOptions {
   readonly history: Pick<NodeHistory, 'record'>;
   /** See `NodeCoordinationOptions`. */
   readonly nodeLease: boolean;
+  /** The data folder, if the nodes run the coordinator themselves. It then has what they need to recover from the loss of either. */
+  readonly managedDirectory?: string | undefined;
   /** Called when this node has become primary. */
   readonly onPrimary: (database: string) => void;
   /** Called when this node has deleted its copy of a database that was deleted on all members. */
@@ -73,6 +77,8 @@ export class Groups implements AsyncDisposable {
   readonly #maintenance: GroupMaintenance;
   readonly #coordination: NodeCoordination;
   readonly #events: GroupEvents;
+  readonly #guard: RollbackGuard | undefined;
+  readonly #remembered: RememberedGroups | undefined;
 
   /** For the writes to all databases of groups. */
   readonly pacer: WritePacer;
@@ -87,8 +93,17 @@ export class Groups implements AsyncDisposable {
       nodeId: identity.nodeId,
       self: () => ({ name: identity.nodeName, ...options.self() }),
       hasBusyWriter: () => options.threads.hasBusyWriter,
-      onGroupsChanged: (change) => this.#own.changed(change),
+      onGroupsChanged: (change) => {
+        this.#own.changed(change);
+        this.#remember(change.databases);
+      },
     });
+    const { managedDirectory: directory, coordinator } = options;
+    if (directory !== undefined) {
+      const isTwin = () => this.#isTwin();
+      this.#guard = new RollbackGuard({ directory, nodeId: identity.nodeId, coordinator, runtime, isTwin });
+      this.#remembered = new RememberedGroups(directory, runtime);
+    }
     this.#events = new GroupEvents(options);
     this.pacer = new WritePacer(runtime);
     const local = (database: string) => this.#local(database);
@@ -125,7 +140,26 @@ export class Groups implements AsyncDisposable {
     for (const { name } of this.#options.databases.list().filter(({ specification }) => specification.isInGroup)) {
       this.#join(name);
     }
-    this.#coordination.start();
+    const start = () => this.#coordination.start();
+    this.#guard === undefined ? start() : this.#guard.start(start);
+  }
+
+  /** Whether a node with the id of this one answers at the address that the cluster knows. */
+  async #isTwin(): Promise<boolean> {
+    const { coordinator, identity, peers, self } = this.#options;
+    const { config } = await new GroupStore(coordinator, systemDatabaseName).read();
+    const listed = config?.members.find(({ nodeId }) => nodeId === identity.nodeId);
+    return listed !== undefined && (await nodeIdInUse(peers, systemDatabaseName, listed, self())) !== undefined;
+  }
+
+  #remember(names: Iterable<string>): void {
+    for (const name of this.#remembered === undefined ? [] : names) {
+      try {
+        this.#remembered?.set(name, this.#coordination.map.group(name).config);
+      } catch {
+        // `OwnGroups` reports a configuration that cannot be read.
+      }
+    }
   }
 
   /** Stops taking part in a group because another node uses this node's id, or because it has no usable replica. */
@@ -160,6 +194,7 @@ export class Groups implements AsyncDisposable {
       coordination: this.#coordination,
       peers,
       runtime,
+      mayVote: () => this.#guard?.mayVote ?? true,
       local: databases.isInGroup(name) ? this.#local(name) : undefined,
       onDecision: (decision) => this.#events.decided(membership.store, decision),
       onLeading: (config) => this.#maintenance.run(name, config),
@@ -586,6 +621,8 @@ export class Groups implements AsyncDisposable {
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
+    this.#guard?.[Symbol.dispose]();
+    this.#remembered?.[Symbol.dispose]();
     this.#own[Symbol.dispose]();
     await this.#coordination.release();
     await Promise.all([...this.#memberships.values()].map((membership) => membership[Symbol.asyncDispose]()));

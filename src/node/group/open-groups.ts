@@ -26,6 +26,7 @@ export interface GroupSurroundings {
   readonly onDeleted: GroupsOptions['onDeleted'];
   /** For the coordinator `managed`. */
   readonly etcd: ManagedEtcd | undefined;
+  readonly managedDirectory: GroupsOptions['managedDirectory'];
   readonly history: GroupsOptions['history'];
 }
 

@@ -1,0 +1,83 @@
+/** The groups of a stopped node, from its folder alone. */
+import path from 'node:path';
+import type { GroupConfig, GroupMember } from '../../cluster/interface.ts';
+import { contentPath, logPath, readSettings } from '../../database/interface.ts';
+import { asQuorateError } from '../../errors/interface.ts';
+import { TransactionLog } from '../../log/interface.ts';
+import type { Runtime } from '../../runtime/interface.ts';
+import { systemDatabaseName } from '../auth/permissions.ts';
+import { defaultRules, hexId } from '../group/group-changes.ts';
+
+interface StoppedNode {
+  readonly databasesPath: string;
+  /** By database; see `readRememberedGroups`. */
+  readonly remembered: ReadonlyMap<string, GroupConfig>;
+  /** This node as a member, for groups that it does not remember. It publishes its address when it starts. */
+  readonly self: Pick<GroupMember, 'nodeId' | 'name' | 'host'>;
+  readonly runtime: Runtime;
+}
+
+/** The copy of a group's database in the folder. */
+interface LocalCopy {
+  readonly databaseId: string;
+  /** The highest term that it has promised or logged. */
+  readonly term: number;
+}
+
+/** Stands for the members of a group that the node does not remember. They may have had writes that it lacks. */
+const unknownMember = { nodeId: 'unknown', name: 'unknown', host: '' };
+
+/**
+ * A configuration for each group that the node remembers or has a copy of. Terms continue above those of the copy, because a new coordinator
+ * begins with low revisions. A database that is too new to be remembered gets the rules of `systemdb`, like any new database.
+ */
+export function localGroups({ databasesPath, remembered, self, runtime }: StoppedNode): readonly GroupConfig[] {
+  const configs = new Map(remembered);
+  const { acks, failover } = remembered.get(systemDatabaseName) ?? defaultRules();
+  for (const database of runtime.files.listSync(databasesPath)) {
+    const copy = copyIn(path.join(databasesPath, database), runtime);
+    if (copy === undefined) {
+      continue;
+    }
+    const { databaseId, term } = copy;
+    const known = remembered.get(database);
+    const newDatabases = database === systemDatabaseName || undefined;
+    const unknown = {
+      database,
+      databaseId,
+      termBase: 0,
+      members: [asMember(unknownMember)],
+      acks,
+      failover,
+      newDatabases,
+    };
+    const config = known?.databaseId === databaseId ? known : unknown;
+    // A copy counts although the node remembers itself as a learner: it may have been promoted since, and no other copy remains.
+    const own = config.members.find(({ nodeId }) => nodeId === self.nodeId) ?? asMember(self);
+    const members = [{ ...own, learner: false }, ...config.members.filter((member) => member !== own)];
+    configs.set(database, { ...config, members, termBase: Math.max(config.termBase, term) });
+  }
+  return [...configs.values()];
+}
+
+function asMember(node: StoppedNode['self']): GroupMember {
+  const roles = { priority: 0, nofailover: false, nosync: false, witness: false, learner: false };
+  return { ...node, port: 0, httpUrl: '', zone: '', ...roles };
+}
+
+/** Undefined if the database is in no group, or has no content that can be read. */
+function copyIn(directory: string, { files, logger }: Runtime): LocalCopy | undefined {
+  try {
+    const { settings, content, promise } = readSettings(files, directory);
+    if (settings.group === undefined) {
+      return undefined;
+    }
+    const { log } = TransactionLog.open(files, logPath(contentPath(directory, content)));
+    const copy = { databaseId: hexId(log), term: Math.max(log.tip.term, promise?.term ?? 0) };
+    log.close();
+    return copy;
+  } catch (error) {
+    logger.warn({ directory, error: asQuorateError(error).message }, 'cannot read this copy of a database');
+    return undefined;
+  }
+}

@@ -1,0 +1,65 @@
+/** The last configuration of each group, kept in a node's folder. `quorate cluster recover` needs it when all data of etcd is unusable. */
+import path from 'node:path';
+import * as v from 'valibot';
+import { configSchema, type GroupConfig } from '../../cluster/interface.ts';
+import { asQuorateError } from '../../errors/interface.ts';
+import { OptionalFile, type Runtime, Schedule } from '../../runtime/interface.ts';
+
+/** Milliseconds for which changes are collected: the file has all groups, and thousands of them can change in a row. */
+const saveMs = 5_000;
+
+function fileOf(directory: string): string {
+  return path.join(directory, 'groups.json');
+}
+
+/** By database. Empty if the file is missing or damaged. */
+export function readRememberedGroups(directory: string, runtime: Runtime): Map<string, GroupConfig> {
+  const parse = (value: unknown): readonly GroupConfig[] => v.parse(v.array(configSchema), value);
+  const configs = new OptionalFile({ runtime, path: fileOf(directory), subject: 'the last groups', parse }).read();
+  return new Map(configs?.map((config) => [config.database, config]));
+}
+
+/** Keeps that file up to date. */
+export class RememberedGroups implements Disposable {
+  readonly #directory: string;
+  readonly #runtime: Runtime;
+  readonly #schedule: Schedule;
+  readonly #configs: Map<string, GroupConfig>;
+  #hasChanged = false;
+
+  constructor(directory: string, runtime: Runtime) {
+    this.#directory = directory;
+    this.#runtime = runtime;
+    this.#schedule = new Schedule(runtime.timers);
+    this.#configs = readRememberedGroups(directory, runtime);
+  }
+
+  /** @param config undefined: the group has ended */
+  set(database: string, config: GroupConfig | undefined): void {
+    const present = config?.deleted ? undefined : config;
+    // The map parses each configuration once, so the heartbeats of a group bring the same object.
+    if (present !== this.#configs.get(database)) {
+      present === undefined ? this.#configs.delete(database) : this.#configs.set(database, present);
+      this.#hasChanged = true;
+      this.#schedule.within(saveMs, () => this.#save());
+    }
+  }
+
+  #save(): void {
+    const { files, logger } = this.#runtime;
+    try {
+      files.writeFileAtomicSync(fileOf(this.#directory), Buffer.from(JSON.stringify([...this.#configs.values()])));
+      this.#hasChanged = false;
+    } catch (error) {
+      logger.warn({ error: asQuorateError(error).message }, 'cannot save the last groups');
+      this.#schedule.within(saveMs, () => this.#save());
+    }
+  }
+
+  [Symbol.dispose](): void {
+    this.#schedule[Symbol.dispose]();
+    if (this.#hasChanged) {
+      this.#save();
+    }
+  }
+}

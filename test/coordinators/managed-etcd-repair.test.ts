@@ -1,0 +1,168 @@
+/** No single node can break a managed etcd: not by its version, its address, or its data. */
+import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
+import { cpSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import os from 'node:os';
+import path from 'node:path';
+import { describe, type TestContext, test } from 'node:test';
+import { installedEtcd, type ManagedEtcd } from '../../src/cluster/interface.ts';
+import { eventually, untilState } from '../until.ts';
+import { etcdMissing } from './etcd-cluster.ts';
+import { coordinatorOf, ManagedCluster, put } from './managed-cluster.ts';
+
+/** A later minor version. */
+function after(version: string, steps: number): string {
+  return version.replace(/\d+$/, (minor) => String(Number(minor) + steps));
+}
+
+/** Puts a folder before the others in PATH. Returns a function that removes it again. */
+function useProgramsOf(t: TestContext, folder: string): () => void {
+  const { PATH } = process.env;
+  const restore = () => {
+    process.env['PATH'] = PATH;
+  };
+  process.env['PATH'] = `${folder}:${PATH}`;
+  t.after(restore);
+  return restore;
+}
+
+/** Makes the installed etcd claim another version. */
+function claimVersion(t: TestContext, version: string): () => void {
+  const folder = mkdtempSync(path.join(os.tmpdir(), 'quorate-etcd-version-'));
+  t.after(() => rmSync(folder, { recursive: true }));
+  const real = execFileSync('sh', ['-c', 'command -v etcd'], { encoding: 'utf8' }).trim();
+  const script = `#!/bin/sh\n[ "$1" = --version ] && echo "etcd Version: ${version}.0" && exit\nexec ${real} "$@"\n`;
+  writeFileSync(path.join(folder, 'etcd'), script, { mode: 0o755 });
+  return useProgramsOf(t, folder);
+}
+
+async function memberOf(from: ManagedEtcd, name: string) {
+  return (await from.members()).find((member) => member.name === name);
+}
+
+async function storedVersion(cluster: ManagedCluster, name: string): Promise<unknown> {
+  const { directory } = await cluster.options(name);
+  return JSON.parse(readFileSync(path.join(directory, 'members.json'), 'utf8')).clusterVersion;
+}
+
+/** Folders with etcd in the minor versions after the installed one, in ascending order and separated by colons. */
+const laterVersions = process.env['QUORATE_LATER_ETCD']?.split(':');
+
+describe('repairs of a managed etcd', { skip: etcdMissing }, () => {
+  test('a node whose etcd is two versions ahead runs no member, until it has a suitable one', async (t) => {
+    const cluster = new ManagedCluster(t);
+    const version = await installedEtcd();
+    const one = await cluster.start('one', { found: true });
+    await cluster.untilRoles(one, ['leader']);
+    const uninstall = claimVersion(t, after(version, 2));
+    const two = await cluster.join('two', one, after(version, 2));
+    assert.equal(two.processId, undefined);
+    await put(await coordinatorOf(t, two), 'through the others');
+    assert.equal((await one.members()).length, 1);
+
+    // A node of an earlier version of Quorate does not ask for the version of a new member.
+    await assert.rejects(cluster.join('three', one), { code: 'FORMAT_VERSION', hint: /one minor version at a time/ });
+    uninstall();
+    await cluster.join('three', one, version);
+    await cluster.untilRoles(one, ['leader', 'learner']);
+  });
+
+  test('a member is not started again with an etcd that is two versions ahead, also while the others are off', async (t) => {
+    const cluster = new ManagedCluster(t);
+    const version = await installedEtcd();
+    const one = await cluster.start('one', { found: true });
+    await cluster.join('two', one);
+    await untilState('the version is stored', async () => (await storedVersion(cluster, 'two')) === version);
+    await cluster.stop('two');
+    await cluster.stop('one');
+
+    const uninstall = claimVersion(t, after(version, 2));
+    const two = await cluster.start('two');
+    assert.equal(two.processId, undefined);
+    assert.match((await memberOf(two, 'two'))?.problem ?? '', /cannot run in a cluster of etcd/);
+    uninstall();
+    await cluster.untilRoles(await cluster.start('one'), ['leader', 'learner']);
+  });
+
+  test('a cluster is upgraded member by member, one minor version at a time', {
+    skip: laterVersions === undefined && 'QUORATE_LATER_ETCD names no later versions of etcd',
+  }, async (t) => {
+    const cluster = new ManagedCluster(t);
+    await put(await coordinatorOf(t, await cluster.foundThree()), 'before');
+    for (const folder of laterVersions ?? []) {
+      useProgramsOf(t, folder);
+      for (const name of ['one', 'two', 'three']) {
+        await cluster.stop(name);
+        await cluster.untilRoles(await cluster.start(name), ['leader', 'voter', 'voter']);
+      }
+      const version = await installedEtcd();
+      await untilState('all have the version', async () => (await storedVersion(cluster, 'one')) === version);
+    }
+    const coordinator = await coordinatorOf(t, cluster.running.get('one') as ManagedEtcd);
+    assert.deepEqual(await coordinator.keys(''), ['before']);
+  });
+
+  test('the second of two nodes still gets its vote after it has moved', async (t) => {
+    const cluster = new ManagedCluster(t);
+    const one = await cluster.start('one', { found: true });
+    await cluster.join('two', one);
+    await cluster.untilRoles(one, ['leader', 'learner']);
+    await cluster.stop('two');
+    await cluster.change('two', { host: '127.0.0.2', mayServe: () => true });
+    const two = await cluster.start('two');
+    await eventually(
+      () => memberOf(one, 'two'),
+      (member) => member?.healthy === true && member.address.includes('127.0.0.2'),
+      untilState,
+    );
+    await cluster.join('three', one);
+    await cluster.untilRoles(one, ['leader', 'voter', 'voter']);
+    await cluster.untilRoles(two, ['leader', 'voter', 'voter']);
+
+    await cluster.stop('one');
+    await put(await coordinatorOf(t, two), 'without the first');
+  });
+
+  test('a member that has forgotten entries is replaced by a new one on its node', async (t) => {
+    const cluster = new ManagedCluster(t);
+    const one = await cluster.foundThree();
+    const name = (await memberOf(one, 'three'))?.role === 'leader' ? 'two' : 'three';
+    const { directory } = await cluster.options(name);
+    const { id } = (await memberOf(one, name)) ?? {};
+    await cluster.stop(name);
+    cpSync(directory, `${directory}-image`, { recursive: true });
+    const remembering = await cluster.start(name);
+    await put(await coordinatorOf(t, remembering), 'later');
+    await cluster.stop(name);
+    rmSync(directory, { recursive: true });
+    cpSync(`${directory}-image`, directory, { recursive: true });
+
+    await cluster.change(name, { mayServe: () => true });
+    await cluster.start(name);
+    await untilState(
+      'the node has a new member',
+      async () => ![id, undefined].includes((await memberOf(one, name))?.id),
+    );
+    await cluster.untilRoles(one, ['leader', 'voter', 'voter']);
+  });
+
+  test('a node whose data is unusable founds a new cluster, which the old members follow', async (t) => {
+    const cluster = new ManagedCluster(t);
+    await put(await coordinatorOf(t, await cluster.foundThree()), 'before');
+    for (const name of ['three', 'two', 'one']) {
+      await cluster.stop(name);
+    }
+    const log = path.join((await cluster.options('one')).directory, 'data', 'member', 'wal');
+    for (const file of readdirSync(log)) {
+      writeFileSync(path.join(log, file), 'x'.repeat(1_000));
+    }
+    assert.ok((await cluster.recover('one')) instanceof Error);
+    const one = await cluster.start('one');
+    await put(await coordinatorOf(t, one), 'after');
+
+    // It has no majority, so nobody tells it that it was removed.
+    const two = await cluster.start('two');
+    await untilState('it only uses the new cluster', () => two.processId === undefined && two.endpoints().length === 1);
+    assert.deepEqual(await (await coordinatorOf(t, two)).keys(''), ['after']);
+  });
+});
