@@ -128,7 +128,7 @@ export class EtcdProcess implements AsyncDisposable {
   async #runOnce(): Promise<QuorateError> {
     const flags = [...this.#options.flags, await anySourceAddressFlag()];
     if (this.#schedule.hasEnded) {
-      return new QuorateError('CANCELLED', 'etcd was stopped');
+      return stopped();
     }
     const child = spawn('sh', ['-c', script, 'etcd', ...flags], {
       env: environment(),

@@ -73,6 +73,8 @@ const placeMs = { limitMs: 30_000, tickMs: 200 } as const;
 const freeLooks = 3;
 /** A member ends that is missing from so many lists in a row. One list proves nothing, because the member that answers may lag. */
 const maxAbsences = 3;
+/** A member is stuck that runs but serves no client at so many looks in a row, while the others have a leader. */
+const maxStuckLooks = 15;
 /** Milliseconds before it tries again when its member could not start. */
 const placeRetryMs = 60_000;
 
@@ -94,6 +96,8 @@ export class ManagedEtcd implements AsyncDisposable {
   #freeLooks = 0;
   /** How many lists of the members in a row have lacked the member of this node. */
   #absences = 0;
+  /** Looks in a row at which its member seemed stuck. Undefined once it has served a client, or was replaced. */
+  #stuckLooks: number | undefined = 0;
   #nextPlaceAtMs = -Infinity;
   #addresses: readonly EtcdAddress[];
 
@@ -383,6 +387,7 @@ export class ManagedEtcd implements AsyncDisposable {
   #noteRemoval(members = this.#file.content?.members ?? []): void {
     this.#runtime.logger.warn({}, 'this node is no member of the managed etcd any more, and only uses the others');
     this.#process = undefined;
+    this.#stuckLooks = undefined;
     this.#file.write({ members, removed: true });
     this.#addresses = this.#currentAddresses();
   }
@@ -406,7 +411,7 @@ export class ManagedEtcd implements AsyncDisposable {
       }
       const { host, clientPort } = this.#options;
       const own = this.#addressOf(urlOf(host, clientPort));
-      const { leader, header } = await this.#administration.status(own);
+      const { leader, header } = await this.#ownStatus(own);
       const isLeader = leader !== 0n && leader === header?.memberId;
       if ((isLeader || leader === 0n) && header !== undefined && (await this.#followsNewCluster(header.clusterId))) {
         return;
@@ -426,6 +431,26 @@ export class ManagedEtcd implements AsyncDisposable {
     }
   }
 
+  async #ownStatus(own: EtcdAddress): ReturnType<EtcdAdministration['status']> {
+    try {
+      const status = await this.#administration.status(own);
+      this.#stuckLooks = undefined;
+      return status;
+    } catch (error) {
+      if (this.#stuckLooks !== undefined) {
+        const isStuck = this.#process?.problem === undefined && (await this.#othersHaveLeader());
+        this.#stuckLooks = isStuck ? this.#stuckLooks + 1 : 0;
+      }
+      throw error;
+    }
+  }
+
+  async #othersHaveLeader(): Promise<boolean> {
+    const asked = this.#others.map(({ clientUrl }) => this.#administration.status(this.#addressOf(clientUrl)));
+    const answers = await Promise.allSettled(asked);
+    return answers.some((answer) => answer.status === 'fulfilled' && answer.value.leader === answer.value.header?.memberId);
+  }
+
   get #own(): KnownMember | undefined {
     return this.#file.content?.members.find(({ name }) => name === this.#options.name);
   }
@@ -436,6 +461,10 @@ export class ManagedEtcd implements AsyncDisposable {
     if (this.#absences >= maxAbsences) {
       // Without a majority, its own etcd answers no client, and another cluster sends it no removal.
       return 'the others have founded a cluster without it';
+    }
+    if ((this.#stuckLooks ?? 0) >= maxStuckLooks) {
+      // This happens when a majority from old disk images has forgotten entries that this member has committed.
+      return 'it runs, but does not follow the leader';
     }
     const own = this.#own;
     // etcd 3.4 lists a learner whose address is changed as a voter, but never gives it a vote.
