@@ -20,6 +20,7 @@ const memberSchema = v.looseObject({
   nosync: v.boolean(),
   witness: v.boolean(),
   learner: v.boolean(),
+  hasForgotten: v.optional(v.literal(true)),
 });
 
 const levelSchema = v.variant('kind', [

@@ -243,8 +243,7 @@ export class GroupStore {
   /**
    * Makes a member a learner that has forgotten what it has acknowledged and promised. Returns whether the group has changed.
    *
-   * This needs no primary: each majority of the remaining members contains another holder of every write that a majority with this member has
-   * acknowledged. The only member that can be elected keeps its vote, because nobody else could ever promote it.
+   * This needs no primary, because elections need as many answers as before (`promotionNumbers`). The only member that can be elected keeps its vote, because nobody else could ever promote it.
    */
   async withdrawVote(nodeId: string): Promise<boolean> {
     for (;;) {
@@ -255,7 +254,9 @@ export class GroupStore {
       if (config === undefined || config.deleted || self === undefined || self.witness || self.learner || !hasOthers) {
         return false;
       }
-      const members = config.members.map((member) => (member === self ? { ...member, learner: true } : member));
+      const members = config.members.map((member) =>
+        member === self ? { ...member, learner: true, hasForgotten: true as const } : member,
+      );
       if (await this.amend(state, { ...config, members })) {
         return true;
       }

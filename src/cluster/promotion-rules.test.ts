@@ -149,3 +149,13 @@ test('who was refused while another was elected does not hide that election', ()
   assert.deepEqual(withDecision([elected], late), [elected, late]);
   assert.deepEqual(withDecision([next, elected], late), [next, elected, late]);
 });
+
+test('a member that has forgotten its transactions does not lower the number of answers', () => {
+  for (const members of [three, five]) {
+    const [, ...others] = members;
+    const forgetful = member('a', { learner: true, hasForgotten: true });
+    const answersOf = (list: readonly GroupMember[]) => promotionNumbers(group(list, { kind: 'quorum' })).answers;
+    assert.equal(answersOf([forgetful, ...others]), answersOf(members));
+    assert.equal(answersOf([member('a', { learner: true }), ...others]), answersOf(members) - 1);
+  }
+});

@@ -53,7 +53,12 @@ export function promotionNumbers({ members, acks }: Pick<GroupConfig, 'members' 
   const dataMembers = members.filter(countsForAcks).length;
   const holders = holdersOf(acks, dataMembers);
   const votes = members.length > 2 ? Math.floor(members.length / 2) + 1 : 1;
-  return { dataMembers, holders, answers: dataMembers - holders + 1, votes };
+  // Earlier transactions may have counted a member that has forgotten them, so fewer of the others are sure to have them.
+  const earlier =
+    dataMembers + members.filter(({ learner, nosync, hasForgotten }) => learner && hasForgotten && !nosync).length;
+  const answersAmong = (count: number) => count - holdersOf(acks, count) + 1;
+  const answers = Math.max(answersAmong(dataMembers), Math.min(answersAmong(earlier), dataMembers));
+  return { dataMembers, holders, answers, votes };
 }
 
 /**

@@ -23,6 +23,8 @@ export interface GroupMember {
   readonly witness: boolean;
   /** Still copying the database; becomes a full member when it has caught up. */
   readonly learner: boolean;
+  /** Set for a learner that had a vote, and may have lost transactions that it has acknowledged. */
+  readonly hasForgotten?: true | undefined;
 }
 
 /** How many members must have a transaction before it is acknowledged; the group determines which members count. */

@@ -74,6 +74,7 @@ test('a machine from an old disk image has no vote until it has the writes that 
   await Promise.all([machines.start('three'), machines.start('two')]);
   // Together they are a majority of etcd, but must not elect a primary that lacks the write.
   await untilVoters(machines, 'two', 2);
+  await assert.rejects(machines.query('two', 'INSERT INTO orders VALUES (2)'));
   await machines.start('one');
   await untilVoters(machines, 'one', 3);
   await machines.untilComplete('one', 3);

@@ -448,7 +448,9 @@ export class ManagedEtcd implements AsyncDisposable {
   async #othersHaveLeader(): Promise<boolean> {
     const asked = this.#others.map(({ clientUrl }) => this.#administration.status(this.#addressOf(clientUrl)));
     const answers = await Promise.allSettled(asked);
-    return answers.some((answer) => answer.status === 'fulfilled' && answer.value.leader === answer.value.header?.memberId);
+    return answers.some(
+      (answer) => answer.status === 'fulfilled' && answer.value.leader === answer.value.header?.memberId,
+    );
   }
 
   get #own(): KnownMember | undefined {

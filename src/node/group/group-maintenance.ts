@@ -87,7 +87,7 @@ export class GroupMaintenance {
     }
     this.#readySinceMs.delete(name);
     this.#promoting.add(name);
-    const promoted = (member: GroupMember) => (hasCaughtUp(member) ? { ...member, learner: false } : member);
+    const promoted = (member: GroupMember) => (hasCaughtUp(member) ? withVote(member) : member);
     reconfigure(name, (current) => ({ ...current, members: current.members.map(promoted) }))
       .catch((error: unknown) => {
         const { code, message } = asQuorateError(error);
@@ -160,4 +160,8 @@ export class GroupMaintenance {
     }
     await switchOver(name, best.member.nodeId, `The disk of ${identity.nodeName} was full`);
   }
+}
+
+function withVote({ hasForgotten: _, ...member }: GroupMember): GroupMember {
+  return { ...member, learner: false };
 }
