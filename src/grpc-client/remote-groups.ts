@@ -55,6 +55,12 @@ export class RemoteGroups {
     return groups;
   }
 
+  /** Like `list` with health. For all groups, it adds what else a prediction needs, unless the server runs an earlier version. */
+  survey(database = ''): Promise<ListGroupsResponse> {
+    const request = { database, everywhere: false, health: true, survey: true };
+    return unary((callback) => this.#client.list(request, this.#metadata, this.#options(), callback));
+  }
+
   switchover(request: SwitchoverRequest): Promise<SwitchoverResponse> {
     return unary((callback) => this.#client.switchover(request, this.#metadata, this.#options(), callback));
   }

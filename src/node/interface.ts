@@ -70,9 +70,9 @@ export {
   noReplication,
   standalonePrimary,
 } from './node-options.ts';
-export { agreementProblem, spareVoters } from './overview/agreement.ts';
-export { type Condition, conditionOf, severities } from './overview/condition.ts';
+export { type Condition, removalCommand, severities } from './overview/condition.ts';
 export { type NodeView, nodeViews } from './overview/node-views.ts';
+export { type ClusterDescription, type Prediction, predict, type Rated } from './overview/prediction.ts';
 export {
   bytesText,
   copiedText,

@@ -2,6 +2,7 @@ import { once } from 'node:events';
 import { setFlagsFromString } from 'node:v8';
 import { Worker } from 'node:worker_threads';
 import type { GroupResult } from './groups/group-simulation.ts';
+import type { PredictionResult } from './groups/prediction-simulation.ts';
 import type { Mutation } from './mutation.ts';
 import type { SimulationResult } from './simulation.ts';
 
@@ -11,6 +12,7 @@ const memoryFlags = ['--min-semi-space-size=32', '--max-semi-space-size=32', '--
 interface Results {
   readonly cluster: SimulationResult;
   readonly group: GroupResult;
+  readonly prediction: PredictionResult;
 }
 
 export interface SimulationOrder {

@@ -1,7 +1,9 @@
 /** What a SimulationThread runs. */
 import { parentPort } from 'node:worker_threads';
+import { falsePredictions } from './groups/false-predictions.ts';
 import { forgetful, groupMutations } from './groups/group-mutations.ts';
 import { GroupSimulation } from './groups/group-simulation.ts';
+import { PredictionSimulation } from './groups/prediction-simulation.ts';
 import { mutations } from './mutations.ts';
 import { Simulation } from './simulation.ts';
 import type { SimulationOrder } from './simulation-thread.ts';
@@ -9,6 +11,7 @@ import type { SimulationOrder } from './simulation-thread.ts';
 const simulations = {
   cluster: { run: Simulation.run, mutations },
   group: { run: GroupSimulation.run, mutations: [...groupMutations, forgetful] },
+  prediction: { run: PredictionSimulation.run, mutations: falsePredictions },
 };
 
 parentPort?.on('message', async ({ kind, seed, mutation: name }: SimulationOrder) => {

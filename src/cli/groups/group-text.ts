@@ -1,5 +1,5 @@
 import { formatDuration } from '../../config/interface.ts';
-import { countedAbsence, outdatedMembers } from '../../node/interface.ts';
+import { countedAbsence, outdatedMembers, removalCommand } from '../../node/interface.ts';
 import type { Group, GroupMember, MemberHealth } from '../../proto/interface.ts';
 import { isoTime } from '../../runtime/interface.ts';
 import { renderTable } from '../terminal/text-table.ts';
@@ -48,8 +48,12 @@ function healthText(group: Group): string {
  * @param isManaged whether the nodes run etcd, of which `quorate cluster remove` takes them out, too
  */
 export function lostText(groups: readonly Group[], isManaged = false): string {
-  const names = [...new Set(groups.flatMap((group) => countedAbsence(group)?.names ?? []))];
-  const command = isManaged ? 'quorate cluster remove' : 'quorate group leave --all --member';
+  // Only a primary can remove a member.
+  const led = groups.filter(({ leader, health }) =>
+    health?.members.some((one) => one.nodeId === leader && one.reachable),
+  );
+  const names = [...new Set(led.flatMap((group) => countedAbsence(group)?.names ?? []))];
+  const command = removalCommand(isManaged);
   return names.length === 0 ? '' : `${names.join(', ')}, if lost for good: ${command} ${names[0]}`;
 }
 

@@ -57,7 +57,7 @@ const many = node([
 ]);
 
 const textOf = (status: StatusResponse, groups: Group[], size: Parameters<typeof overviewText>[1]) =>
-  overviewText({ status, groups, etcd: [] }, size);
+  overviewText({ status, groups, etcd: [], nowMs: 0 }, size);
 
 const lines = (text: string) => text.trimEnd().split('\n');
 
@@ -177,12 +177,13 @@ test('the nodes of a cluster are listed, those that are not reachable first, wit
   assert.match(unknown, /^paris +0 +1 *$/m);
   assert.match(unknown, /^shop +primary +berlin /m);
 
-  const four = { ...group, members: [...group.members, member('d', 'rome', 4)] };
-  const joined = { ...paris, nodeId: 'd', reachable: true };
-  const present = { ...health, failoverProblem: '', members: [...health.members, joined] } as GroupHealth;
-  const burdened = textOf(node(databases), [{ ...four, health: present }], { columns: 100 });
+  const more = [member('d', 'rome', 4), member('e', 'oslo', 5), member('f', 'riga', 6)];
+  const six = { ...group, members: [...group.members, ...more] };
+  const joined = more.map(({ nodeId }) => ({ ...paris, nodeId, reachable: true }));
+  const present = { ...health, failoverProblem: '', members: [...health.members, ...joined] } as GroupHealth;
+  const burdened = textOf(node(databases), [{ ...six, health: present }], { columns: 100 });
   assert.match(burdened, /^to remove {2}paris, if lost for good: quorate group leave --all --member paris$/m);
-  assert.match(burdened, /^shop .* writes need 3 of 4 members: paris still counts$/m);
+  assert.match(burdened, /^shop .* writes need 4 of 6 members: paris still counts$/m);
 });
 
 test('a hub is shown as such, with the failure of a function that decides its conflicts', () => {

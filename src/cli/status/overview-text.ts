@@ -1,15 +1,15 @@
 import {
-  agreementProblem,
+  type ClusterDescription,
   type Condition,
-  conditionOf,
   type NodeView,
-  nodeViews,
+  type Prediction,
+  predict,
+  type Rated,
   roleText,
   severities,
-  spareVoters,
   versionProblems,
 } from '../../node/interface.ts';
-import type { DatabaseStatus, EtcdMember, Finding, Group, StatusResponse } from '../../proto/interface.ts';
+import type { DatabaseStatus } from '../../proto/interface.ts';
 import { backupsLine } from '../backup/backup-text.ts';
 import { lostText, upgradeText } from '../groups/group-text.ts';
 import { type CellContent, cellOf, displayWidth, renderTable, truncateToWidth } from '../terminal/text-table.ts';
@@ -30,32 +30,25 @@ export interface OverviewSize {
   readonly all?: boolean;
 }
 
-interface Rated {
-  readonly status: DatabaseStatus;
-  readonly condition: Condition;
-}
+/** Columns of the labels of the summary. */
+const labelWidth = 11;
 
-interface Cluster {
-  readonly status: StatusResponse;
-  readonly groups: readonly Group[];
-  /** Members of the etcd that the nodes run; empty if they run none. */
-  readonly etcd: readonly EtcdMember[];
-}
+/** Rows of a screen that the outlook leaves to the rest. */
+const reservedRows = 20;
 
 /** A summary of the node, followed by the nodes of its cluster and its databases, those with problems first. */
-export function overviewText({ status, groups, etcd }: Cluster, size: OverviewSize): string {
-  const byName = new Map(groups.map((group) => [group.database, group]));
-  const rated = status.databases.map(
-    (one): Rated => ({ status: one, condition: conditionOf(one, byName.get(one.database)) }),
-  );
-  rated.sort((a, b) => b.condition.severity - a.condition.severity || (a.status.database < b.status.database ? -1 : 1));
-  const nodes = nodeViews(status, groups);
+export function overviewText(description: ClusterDescription, size: OverviewSize): string {
+  const { status, groups, etcd } = description;
+  const prediction = predict(description);
+  const { rated, nodes, coordinatorProblems } = prediction;
+  const canRemove = coordinatorProblems.every(({ level }) => level !== 'broken');
   const idle = rated.filter((one) => one.status.state === 'idle').length;
   const number = idle === 0 ? rated.length : `${rated.length}, of which ${idle} idle`;
   const cluster = [
+    outlookLines(prediction, size),
     summaryLine('nodes', nodesText(nodes), size),
-    summaryLine('etcd', etcdText(agreementProblem(etcd, nodes.length)), size),
-    summaryLine('to remove', spareVoters(etcd) < 0 ? '' : lostText(groups, etcd.length > 0), size),
+    ...coordinatorProblems.map(({ text }) => summaryLine('WARNING', text, size)),
+    summaryLine('to remove', canRemove ? lostText(groups, etcd.length > 0) : '', size),
     summaryLine('to upgrade', upgradeText(groups), size),
     versionWarnings(nodes, size),
   ].join('');
@@ -71,8 +64,19 @@ export function versionWarnings(nodes: readonly NodeView[], size: OverviewSize):
   return lines.join('') + summaryLine('', problems[0]?.hint ?? '', size);
 }
 
-function etcdText(problem: Finding | undefined): string {
-  return problem === undefined ? '' : `${problem.text}. ${problem.hint}`.trim();
+/** The outlook in whole statements, and the next step. A command that is cut off is useless, so the terminal wraps that one. */
+function outlookLines({ outlook, advice }: Prediction, size: OverviewSize): string {
+  const lines: string[] = [];
+  for (const { text } of outlook) {
+    const joined = `${lines.at(-1)}; ${text}`;
+    const fits = lines.length > 0 && labelWidth + joined.length <= widthOf(size.columns);
+    lines.splice(fits ? -1 : lines.length, 1, fits ? joined : text);
+  }
+  const all = [
+    ...lines.map((line, index) => summaryLine(index === 0 ? 'outlook' : '', line, size)),
+    summaryLine('to do', advice.replaceAll(/\s+/g, ' '), { columns: Number.POSITIVE_INFINITY }),
+  ];
+  return all.slice(0, size.rows && Math.max(0, size.rows - reservedRows)).join('');
 }
 
 function linesOf(text: string): number {
@@ -95,7 +99,7 @@ function countsText(rated: readonly Rated[]): string {
 }
 
 function summaryLine(label: string, text: string, { columns }: OverviewSize): string {
-  return text === '' ? '' : `${truncateToWidth(label.padEnd(11) + text, widthOf(columns))}\n`;
+  return text === '' ? '' : `${truncateToWidth(label.padEnd(labelWidth) + text, widthOf(columns))}\n`;
 }
 
 function nodesText(nodes: readonly NodeView[]): string {

@@ -2,8 +2,8 @@ import type { Command } from 'commander';
 import { defineOptions, option } from '../../config/interface.ts';
 import { isQuorateError, QuorateError } from '../../errors/interface.ts';
 import type { NodeClient } from '../../grpc-client/interface.ts';
-import { nodeViews, statusJson, versionProblems } from '../../node/interface.ts';
-import type { DatabaseStatus, EtcdMember, Group, StatusResponse } from '../../proto/interface.ts';
+import { type ClusterDescription, nodeViews, predict, statusJson, versionProblems } from '../../node/interface.ts';
+import type { DatabaseStatus, EtcdMember, ListGroupsResponse } from '../../proto/interface.ts';
 import { clientOptions } from '../client-options.ts';
 import { type CommandContext, describe, onServer } from '../command-context.ts';
 import { isReady } from '../databases/replica-wait.ts';
@@ -48,43 +48,42 @@ export function addStatusCommand(program: Command, context: CommandContext): voi
   describe(command, statusOptions, examples).action(async (database = '') => {
     const { json, watch, all, ...connection } = context.parse(command, statusOptions).values;
     using client = context.connect(connection);
-    const ask = async () => ({
-      status: await client.status(database),
-      groups: await groupsOf(client, database),
-      etcd: database === '' ? await etcdOf(client) : [],
-    });
-    const jsonOf = ({ status, groups, etcd }: Seen) => ({
-      ...statusJson(status),
-      nodes: nodeViews(status, groups),
-      versionWarnings: versionProblems(nodeViews(status, groups)).map(({ text, hint }) => ({ text, hint })),
-      ...(etcd.length > 0 && { etcd }),
-    });
-    const conflictsOf = async ({ status }: Seen) =>
+    const ask = async (): Promise<ClusterDescription> => {
+      const status = await client.status(database);
+      const [groups, etcd] = await Promise.all([groupsOf(client, database), database === '' ? etcdOf(client) : []]);
+      return { status, ...groups, etcd, nowMs: context.runtime.clock.nowMs() };
+    };
+    const conflictsOf = async ({ status }: ClusterDescription) =>
       database !== '' && status.databases[0]?.multi !== undefined ? await conflictsLine(client, database) : '';
     if (!watch) {
       const seen = await ask();
       const { columns = Number.POSITIVE_INFINITY } = context.streams.terminal ?? {};
       const conflicts = json ? '' : await conflictsOf(seen);
-      context.print(json, jsonOf(seen), () => textOf(seen, database, { columns, all }) + conflicts);
+      context.print(json, jsonOf(seen, database), () => textOf(seen, database, { columns, all }) + conflicts);
       return refuseDivergence(seen.status.databases);
     }
     await watchStatus(context, { ask, database }, (seen) => {
       const { terminal } = context.streams;
       const size = { columns: Number.POSITIVE_INFINITY, ...terminal, all };
       const text = () => textOf(seen, database, size);
-      context.print(json, jsonOf(seen), () =>
+      context.print(json, jsonOf(seen, database), () =>
         terminal === undefined ? text() : clearScreen + fitScreen(text(), terminal),
       );
     });
   });
 }
 
-/** The status of a node, and the groups of its databases. */
-interface Seen {
-  readonly status: StatusResponse;
-  readonly groups: readonly Group[];
-  /** Members of the etcd that the nodes run; empty if they run none. */
-  readonly etcd: readonly EtcdMember[];
+function jsonOf(seen: ClusterDescription, database: string): object {
+  const { status, etcd } = seen;
+  const { outlook, failures, problems, advice, nodes } = predict(seen);
+  return {
+    ...statusJson(status),
+    nodes,
+    versionWarnings: versionProblems(nodes).map(({ text, hint }) => ({ text, hint })),
+    ...(etcd.length > 0 && { etcd }),
+    // A prediction is about the whole cluster.
+    ...(database === '' && { outlook, failures, problems, advice }),
+  };
 }
 
 /** None if the user has no permission, or the server is of an earlier version. */
@@ -109,21 +108,22 @@ async function conflictsLine(client: NodeClient, database: string): Promise<stri
 }
 
 /** Groups with their health; none if the node has no coordinator or the user has no permission. */
-async function groupsOf(client: NodeClient, database: string): Promise<readonly Group[]> {
+async function groupsOf(client: NodeClient, database: string): Promise<ListGroupsResponse> {
   try {
-    return await client.groups.list(database, false, true);
+    return await client.groups.survey(database);
   } catch (error) {
     if (isQuorateError(error) && (error.code === 'NOT_IN_GROUP' || error.code === 'PERMISSION_DENIED')) {
-      return [];
+      return { groups: [], survey: undefined };
     }
     throw error;
   }
 }
 
-function textOf({ status, groups, etcd }: Seen, database: string, size: OverviewSize): string {
+function textOf(seen: ClusterDescription, database: string, size: OverviewSize): string {
+  const { status, groups, etcd } = seen;
   const [one] = status.databases;
   if (database === '' || one === undefined) {
-    return overviewText({ status, groups, etcd }, size) + etcdText(etcd);
+    return overviewText(seen, size) + etcdText(etcd);
   }
   const members = groups.map((group) => `\n${groupText(group)}`).join('');
   const warnings = versionWarnings(nodeViews(status, groups), size);
@@ -131,7 +131,7 @@ function textOf({ status, groups, etcd }: Seen, database: string, size: Overview
 }
 
 interface Watched {
-  readonly ask: () => Promise<Seen>;
+  readonly ask: () => Promise<ClusterDescription>;
   /** Empty for all. */
   readonly database: string;
 }
@@ -140,7 +140,7 @@ interface Watched {
 async function watchStatus(
   { runtime, streams }: CommandContext,
   { ask, database }: Watched,
-  print: (seen: Seen) => void,
+  print: (seen: ClusterDescription) => void,
 ): Promise<void> {
   using stop = stopSignal();
   while (!stop.signal.aborted) {

@@ -52,6 +52,7 @@ export function databaseStatus(
     database: managed.name,
     role: settings?.role ?? '',
     state: managed.state,
+    inGroup: specification.isInGroup,
     databaseId: Buffer.from(managed.databaseId ?? []),
     term: positions.term,
     tipTxId: positions.tip,

@@ -1,6 +1,7 @@
-import { countsForAcks, mayBeElected, promotionNumbers } from '../../cluster/interface.ts';
+import { countsForAcks, promotionNumbers } from '../../cluster/interface.ts';
 import type * as wire from '../../proto/interface.ts';
 import { inTime, type Runtime } from '../../runtime/interface.ts';
+import { type CoordinatorState, groupForecast } from './group-forecast.ts';
 import { groupAcks } from './group-wire.ts';
 
 export interface GroupHealthOptions {
@@ -10,39 +11,49 @@ export interface GroupHealthOptions {
 }
 
 /** Milliseconds after which a silent member counts as unreachable. */
-const answerLimitMs = 2_000;
+export const answerLimitMs = 2_000;
+
+/** For those who need only the states of the members. */
+const workingCoordinator: CoordinatorState = { etcd: [], isLost: false };
+
+/** The answers of members, by node id. */
+type Views = ReadonlyMap<string, wire.MemberView | undefined>;
 
 /** Checks the health of groups by asking their members. Concurrent checks of the same group share one answer. */
 export class GroupHealthCheck {
   readonly #options: GroupHealthOptions;
-  readonly #asking = new Map<string, Promise<wire.GroupHealth>>();
+  readonly #asking = new Map<string, Promise<Views>>();
 
   constructor(options: GroupHealthOptions) {
     this.#options = options;
   }
 
   /** Adds their health to the groups that are not idle. */
-  async examine(groups: readonly wire.Group[]): Promise<wire.Group[]> {
+  async examine(groups: readonly wire.Group[], coordinator?: Promise<CoordinatorState>): Promise<wire.Group[]> {
+    const examined = async (group: wire.Group) => {
+      const [answers, state] = await Promise.all([this.#of(group), coordinator]);
+      const views = group.members.map(({ nodeId }) => answers.get(nodeId));
+      return { ...group, health: groupHealth(group, views, this.#options.runtime.clock.nowMs(), state) };
+    };
     // A question would wake an idle group.
-    return await Promise.all(
-      groups.map(async (group) => (group.idle ? group : { ...group, health: await this.#of(group) })),
-    );
+    return await Promise.all(groups.map(async (group) => (group.idle ? group : await examined(group))));
   }
 
-  #of(group: wire.Group): Promise<wire.GroupHealth> {
-    const { database } = group;
-    const asking = this.#asking.get(database) ?? this.#ask(group).finally(() => this.#asking.delete(database));
-    this.#asking.set(database, asking);
+  #of(group: wire.Group): Promise<Views> {
+    const key = [group.database, ...group.members.map(({ nodeId }) => nodeId)].join(' ');
+    const asking = this.#asking.get(key) ?? this.#ask(group).finally(() => this.#asking.delete(key));
+    this.#asking.set(key, asking);
     return asking;
   }
 
-  async #ask(group: wire.Group): Promise<wire.GroupHealth> {
+  async #ask(group: wire.Group): Promise<Views> {
     const { runtime, view } = this.#options;
     const late = () => new Error('no answer');
-    const answers = group.members.map((member) =>
-      inTime(runtime.timers, answerLimitMs, view(member, group.database), late).catch(() => undefined),
-    );
-    return groupHealth(group, await Promise.all(answers), runtime.clock.nowMs());
+    const answers = group.members.map(async (member) => {
+      const answer = inTime(runtime.timers, answerLimitMs, view(member, group.database), late);
+      return [member.nodeId, await answer.catch(() => undefined)] as const;
+    });
+    return new Map(await Promise.all(answers));
   }
 }
 
@@ -77,63 +88,43 @@ export function groupHealth(
   group: wire.Group,
   views: readonly (wire.MemberView | undefined)[],
   nowMs: number,
+  coordinator = workingCoordinator,
 ): wire.GroupHealth {
   const leader = views.find((view) => (view?.leadsTerm ?? 0) > 0);
+  const members = group.members.map((member, index) => memberHealth(member, views[index], leader));
+  const observed = { members, writesProblem: refusalOf(group, leader), failoverProblem: '', spareMembers: 0 };
+  const forecast = groupForecast({ ...group, health: observed }, { nowMs, coordinator });
+  const { writesProblem, failoverProblem, spareNodes } = forecast;
+  return { members, writesProblem, failoverProblem, spareMembers: spareNodes };
+}
+
+function memberHealth(
+  { nodeId, name, witness }: wire.GroupMember,
+  view: wire.MemberView | undefined,
+  leader: wire.MemberView | undefined,
+): wire.MemberHealth {
+  const { version = '', versions, position, lagMs, diskFull } = view ?? {};
+  const appliedTxId = position?.appliedTxId ?? 0;
   const shown = leader?.position?.appliedTxId ?? 0;
-  const members = group.members.map(({ nodeId }, index): wire.MemberHealth => {
-    const { version = '', versions, position, lagMs } = views[index] ?? {};
-    const appliedTxId = position?.appliedTxId ?? 0;
-    const lagTransactions = position === undefined ? 0 : Math.max(0, shown - appliedTxId);
-    return { nodeId, reachable: views[index] !== undefined, version, versions, appliedTxId, lagTransactions, lagMs };
-  });
-  const failover = failoverProblem(group, views, nowMs);
+  const lagTransactions = position === undefined ? 0 : Math.max(0, shown - appliedTxId);
   return {
-    members,
-    writesProblem: writesProblem(group, leader),
-    failoverProblem: failover,
-    spareMembers: failover === '' ? spareMembers(group, views) : 0,
+    ...{ nodeId, reachable: view !== undefined, version, versions, appliedTxId, lagTransactions, lagMs, diskFull },
+    lacksData: view && !witness && position === undefined,
+    disconnected: view && leader?.quorum?.missing.includes(name),
   };
 }
 
-/** After the failures, an election needs its answers and votes, and each write its holders. */
-function spareMembers(group: wire.Group, views: readonly (wire.MemberView | undefined)[]): number {
-  const { answers, holders, votes } = promotionNumbers({ members: group.members, acks: groupAcks(group.acks) });
-  const reachable = group.members.filter((_, index) => views[index] !== undefined);
-  const withData = reachable.filter((member) => countsForAcks(member)).length;
-  const needed = holders === 1 && group.maxLag !== undefined ? 1 : Math.max(answers, holders);
-  return Math.max(0, Math.min(withData - needed, reachable.length - votes));
-}
-
-function writesProblem({ acks, members, leader }: wire.Group, view: wire.MemberView | undefined): string {
+/** Why the primary refuses writes, as it says itself. */
+function refusalOf({ acks, members, leader }: wire.Group, view: wire.MemberView | undefined): string {
   if (view === undefined) {
     const known = members.find(({ nodeId }) => nodeId === leader);
     return known === undefined ? 'there is no primary' : `the primary, ${known.name}, is not reachable`;
+  }
+  if (view.diskFull) {
+    return 'the disk of the primary is full';
   }
   const { needed = 0, connected = 0, missing = [] } = view.quorum ?? {};
   return connected >= needed || acks?.whenShort === 'degrade'
     ? ''
     : `too few members are connected to the primary; missing: ${missing.join(', ')}`;
-}
-
-/** Checks the rules of an election as far as possible in advance; see docs/failover.md. */
-function failoverProblem(group: wire.Group, views: readonly (wire.MemberView | undefined)[], nowMs: number): string {
-  const { automatic, pausedUntilMs, maxLag, members, leader } = group;
-  const { answers, holders, votes } = promotionNumbers({ members, acks: groupAcks(group.acks) });
-  if (!automatic) {
-    return 'automatic failover is off';
-  }
-  if (pausedUntilMs > nowMs) {
-    return 'failover is paused';
-  }
-  const others = members.filter((member, index) => views[index] !== undefined && member.nodeId !== leader);
-  const withData = others.filter((member) => countsForAcks(member));
-  const which = leader === '' ? '' : ' besides the primary';
-  if (!others.some(mayBeElected)) {
-    return 'no other member that could become primary is reachable';
-  }
-  const mayLose = holders === 1 && maxLag !== undefined;
-  if (withData.length < answers && !mayLose) {
-    return `${answers} members${which} must be reachable, now ${withData.length}`;
-  }
-  return others.length < votes ? `${votes} members${which} must be reachable, now ${others.length}` : '';
 }

@@ -25,6 +25,8 @@ import {
   type RelayResponse,
   type SwitchoverRequest,
   type SwitchoverResponse,
+  type UnsharedDatabases,
+  type ViewsRequest,
   type ViewsResponse,
   type MemberPosition as WirePosition,
   type MemberView as WireView,
@@ -123,13 +125,29 @@ export class GrpcGroupPeers implements GroupPeers, Disposable {
   }
 
   async #views(node: NodeContact, databases: string[], limitMs: number): Promise<WireView[]> {
-    const { nodeId, views } = await this.#call<ViewsResponse>(
+    return (await this.#askNode(node, { databases }, limitMs)).views;
+  }
+
+  /** The databases of a node that another one does not know; undefined if it runs an earlier version. */
+  async unshared(node: NodeContact, unsharedWith: string): Promise<UnsharedDatabases | undefined> {
+    try {
+      return (await this.#askNode(node, { databases: [], unsharedWith }, callLimitMs)).unshared;
+    } catch (error) {
+      if (isQuorateError(error) && error.code === 'NOT_IMPLEMENTED') {
+        return undefined;
+      }
+      throw error;
+    }
+  }
+
+  async #askNode(node: NodeContact, request: ViewsRequest, limitMs: number): Promise<ViewsResponse> {
+    const response = await this.#call<ViewsResponse>(
       node,
       limitMs,
-      (client, metadata, options) => (callback) => client.views({ databases }, metadata, options, callback),
+      (client, metadata, options) => (callback) => client.views(request, metadata, options, callback),
     );
-    checkMember(node.nodeId, nodeId);
-    return views;
+    checkMember(node.nodeId, response.nodeId);
+    return response;
   }
 
   async probe(node: NodeContact, limitMs: number): Promise<void> {

@@ -29,6 +29,7 @@ import { GroupEvents, roleEvent } from './group-events.ts';
 import { checkSharedUsers, groupOfAll, majorityCounts, withoutGroup } from './group-joining.ts';
 import { GroupMaintenance } from './group-maintenance.ts';
 import { type GrpcGroupPeers, nodeIdInUse } from './group-peers.ts';
+import { GroupSurveyor } from './group-survey.ts';
 import { wireGroup } from './group-wire.ts';
 import { LocalMember } from './local-member.ts';
 import { OwnGroups, type OwnGroupsOptions } from './own-groups.ts';
@@ -84,6 +85,8 @@ export class Groups implements AsyncDisposable {
   readonly pacer: WritePacer;
   /** Group commands from users. */
   readonly commands: GroupAdministration;
+  /** For status and the dashboard. */
+  readonly surveyor: GroupSurveyor;
 
   constructor(options: GroupsOptions) {
     const { peers, identity, runtime } = options;
@@ -133,6 +136,7 @@ export class Groups implements AsyncDisposable {
       nodeId: identity.nodeId,
       local,
     });
+    this.surveyor = new GroupSurveyor({ ...options, groups: this, nodeId: identity.nodeId });
   }
 
   /** Joins the groups of this node's databases, and those where it is a witness. */
@@ -564,6 +568,14 @@ export class Groups implements AsyncDisposable {
   async list(name: string): Promise<wire.Group[]> {
     const wanted = name === '' ? this.#active.map(([database]) => database).sort() : [name];
     return wanted.flatMap((one) => (this.get(one).config === undefined ? [] : [this.#wireGroup(one)]));
+  }
+
+  /** The groups of this node that `list` leaves out. */
+  listIdle(): wire.Group[] {
+    return [...this.#memberships].flatMap(([database, { isIdle, config, leader }]) => {
+      const vacant = leader === undefined && this.#coordination.map.group(database).leader?.idleAt === undefined;
+      return isIdle && config !== undefined ? { ...this.#describe(config), vacant } : [];
+    });
   }
 
   /** The other nodes in the groups of this one. */

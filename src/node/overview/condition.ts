@@ -1,6 +1,7 @@
 import type { ConsumerHold, DatabaseStatus, ErrorInfo, Group, ReplicatorStatus } from '../../proto/interface.ts';
+import type { GroupForecast } from '../group/group-forecast.ts';
 import { countedAbsence } from '../group/group-health.ts';
-import { backupProblem, bytesText, copiedText, copyingText, differingCopyName } from './status-words.ts';
+import { backupProblem, bytesText, copiedText, copyingText, differingCopyName, namesText } from './status-words.ts';
 
 /** Databases with a higher severity are listed first. */
 export const severities = { broken: 3, atRisk: 2, busy: 1, fine: 0 } as const;
@@ -13,6 +14,13 @@ export interface Condition {
   readonly hint: string;
 }
 
+/** A group with what follows from its state. */
+export interface JudgedGroup extends Group {
+  readonly forecast: GroupForecast;
+  /** Whether the nodes run etcd, so that machines are added and removed with `quorate cluster`. */
+  readonly isManaged: boolean;
+}
+
 /** What is wrong with a database. */
 interface Trouble {
   readonly text: string;
@@ -22,11 +30,14 @@ interface Trouble {
 /** States that a replica cannot leave without an administrator. */
 export const stuck: ReadonlySet<string> = new Set(['diverged', 'refused', 'stopped', 'snapshot-needed']);
 
+/** Members with data from which on a majority remains after the loss of one. */
+const membersForFailover = 3;
+
 /** States of a replica that replicates as it should. */
 const working: ReadonlySet<string> = new Set(['streaming', 'idle', 'scheduled', 'refreshing']);
 
-/** @param group the group of the database, with its health */
-export function conditionOf(status: DatabaseStatus, group?: Group): Condition {
+/** @param group the group of the database, if it is known */
+export function conditionOf(status: DatabaseStatus, group?: JudgedGroup): Condition {
   const broken = breakageOf(status, group);
   if (broken !== undefined) {
     return { severity: severities.broken, ...broken };
@@ -50,17 +61,21 @@ export function conditionOf(status: DatabaseStatus, group?: Group): Condition {
 }
 
 /** Why clients cannot write to a database through this node; empty if they can, as far as it knows. */
-export function writesProblemOf({ role, state, lastError, quorum, acks }: DatabaseStatus, group?: Group): string {
+export function writesProblemOf(status: DatabaseStatus, group?: JudgedGroup): string {
+  const { role, state, lastError, quorum, acks, inGroup, replicator } = status;
   if (lastError !== undefined && (role === 'primary' || state === 'failed')) {
     return errorText(lastError);
   }
   if (quorum !== undefined && quorum.connected < quorum.needed && acks?.whenShort === 'block') {
     return `too few replicas; missing: ${quorum.missing.join(', ')}`;
   }
-  return group?.health?.writesProblem ?? '';
+  if (group === undefined && inGroup && role === 'replica' && state === 'open' && replicator === undefined) {
+    return 'this node knows no primary of the group';
+  }
+  return group?.forecast.writesProblem ?? '';
 }
 
-function breakageOf(status: DatabaseStatus, group: Group | undefined): Trouble | undefined {
+function breakageOf(status: DatabaseStatus, group: JudgedGroup | undefined): Trouble | undefined {
   const { database, otherPrimary, lastError, replicator, multi, differences } = status;
   if (lastError !== undefined) {
     return troubleOf(lastError);
@@ -81,10 +96,7 @@ function breakageOf(status: DatabaseStatus, group: Group | undefined): Trouble |
   }
   const problem = writesProblemOf(status, group);
   if (problem !== '') {
-    const hint =
-      group === undefined
-        ? 'Start the missing nodes.'
-        : `Start the missing nodes. To see what the others wait for: quorate explain failover ${database}`;
+    const hint = group === undefined ? 'Start the missing nodes.' : writesAdvice(group);
     return { text: `NO WRITES: ${problem}`, hint };
   }
   return consumerBreakageOf(status);
@@ -139,10 +151,10 @@ function replicationRiskOf({ state, reason, snapshot, lastError }: ReplicatorSta
     : { text: `${state}: ${errorText(lastError)}`, hint: lastError.hint };
 }
 
-function groupRiskOf(group: Group): Trouble | undefined {
-  const problem = group.health?.failoverProblem ?? '';
+function groupRiskOf(group: JudgedGroup): Trouble | undefined {
+  const problem = group.forecast.failoverProblem;
   if (problem !== '') {
-    return { text: `NO FAILOVER: ${problem}`, hint: failoverHint(group) };
+    return { text: `NO FAILOVER: ${problem}`, hint: groupAdvice(group) };
   }
   const { names = [], holders, dataMembers } = countedAbsence(group) ?? {};
   const verb = names.length === 1 ? 'counts' : 'count';
@@ -150,20 +162,70 @@ function groupRiskOf(group: Group): Trouble | undefined {
     ? undefined
     : {
         text: `writes need ${holders} of ${dataMembers} members: ${names.join(', ')} still ${verb}`,
-        hint: `If lost for good: quorate group leave --all --member ${names[0]}`,
+        hint: `Start ${namesText(names)} again. Only if lost for good: ${removalCommand(group.isManaged)} ${names[0]}`,
       };
 }
 
-function failoverHint({ database, automatic, pausedUntilMs, members, health }: Group): string {
+/** The command that takes a node out of all groups and, if the nodes run etcd, out of that. */
+export function removalCommand(isManaged: boolean): string {
+  return isManaged ? 'quorate cluster remove' : 'quorate group leave --all --member';
+}
+
+/** The next step towards a group that accepts writes. */
+export function writesAdvice(group: JudgedGroup): string {
+  const { database, automatic, forecast } = group;
+  const explain = `To see what the members wait for: quorate explain failover ${database}`;
+  if (forecast.away.length > 0) {
+    return `Start ${namesText(forecast.away)} again. ${explain}`;
+  }
+  if (forecast.hasPrimary || forecast.candidate === undefined) {
+    return explain;
+  }
+  // Without `--force`, this is refused if it could lose a write.
+  const failover = `Choose a primary: quorate failover ${database} --to ${forecast.candidate}`;
+  return automatic ? (forecast.isPaused ? groupAdvice(group) : explain) : failover;
+}
+
+/** The next step towards a group that survives the loss of a member; empty if the remedy is not in the group. */
+export function groupAdvice(group: JudgedGroup): string {
+  const { database, automatic, members, acks, forecast, isManaged, holders, dataMembers, maxLag } = group;
+  if (forecast.away.length > 0) {
+    return `Start ${namesText(forecast.away)} again.`;
+  }
+  if (!automatic && group.vacant) {
+    // Only a primary changes the rules, and whether the last one continues shows when the database is opened.
+    return `Open the database, and look again: quorate query ${database} "SELECT 1"`;
+  }
   if (!automatic) {
     return `Turn it on: quorate group update ${database} --automatic`;
   }
-  if (pausedUntilMs > 0) {
+  if (forecast.isPaused) {
     return `End the pause: quorate group resume ${database}`;
   }
-  const isAway = (nodeId: string) => health?.members.some((one) => one.nodeId === nodeId && !one.reachable);
-  const away = members.filter(({ nodeId }) => isAway(nodeId)).map(({ name }) => name);
-  return away.length === 0 ? '' : `Start ${away.join(' and ')} again.`;
+  const learners = members.filter(({ learner }) => learner).map(({ name }) => name);
+  if (learners.length > 0) {
+    return `Wait for the copy on ${namesText(learners)}.`;
+  }
+  if (dataMembers < membersForFailover) {
+    return isManaged
+      ? 'Let a third machine join, with a token from: quorate cluster token'
+      : `Add a member with data, on another node: quorate group join ${database}`;
+  }
+  const needsAll = holders === dataMembers || (holders === 1 && maxLag === undefined);
+  const policy = acks?.whenShort === 'degrade' ? ' --when-short block' : '';
+  return needsAll ? `Let writes wait for a majority: quorate group update ${database} --acks quorum${policy}` : '';
+}
+
+function followsNobody({ role, state, replicator, inGroup }: DatabaseStatus): boolean {
+  return role === 'replica' && replicator === undefined && (state === 'open' || (state === 'idle' && inGroup === true));
+}
+
+/** For a replica that follows nobody, and of whose group this node knows nothing. */
+function upstreamRiskOf({ database, state, inGroup }: DatabaseStatus): Trouble {
+  const command = `quorate group join ${database}`;
+  return inGroup
+    ? { text: `${state}, and this node knows no primary of the group`, hint: '' }
+    : { text: `NO UPSTREAM: it gets no new data; to rejoin its group: ${command}`, hint: command };
 }
 
 function hubRiskOf({ lastError, pendingTransactions }: NonNullable<DatabaseStatus['multi']>): Trouble {
@@ -173,15 +235,14 @@ function hubRiskOf({ lastError, pendingTransactions }: NonNullable<DatabaseStatu
     : { text: `HUB UNREACHABLE: ${pendingTransactions} transactions are only here`, hint: '' };
 }
 
-function riskOf(status: DatabaseStatus, group: Group | undefined): Trouble | undefined {
-  const { database, role, state, replicator, ackStatus, replicas, storage, multi, publication } = status;
+function riskOf(status: DatabaseStatus, group: JudgedGroup | undefined): Trouble | undefined {
+  const { database, role, replicator, ackStatus, replicas, storage, multi, publication } = status;
   const replicationRisk = replicator === undefined ? undefined : replicationRiskOf(replicator);
   if (replicationRisk !== undefined) {
     return replicationRisk;
   }
-  if (role === 'replica' && state === 'open' && replicator === undefined && group === undefined) {
-    const command = `quorate group join ${database}`;
-    return { text: `NO UPSTREAM: its data is outdated; to rejoin its group: ${command}`, hint: command };
+  if (group === undefined && followsNobody(status)) {
+    return upstreamRiskOf(status);
   }
   if (multi?.state === 'unreachable') {
     return hubRiskOf(multi);

@@ -1,158 +1,166 @@
-import type { BackupStatus, DatabaseStatus, Finding, Group } from '../../proto/interface.ts';
-import { systemDatabaseName } from '../auth/permissions.ts';
-import { differingBackup } from '../backup/late-backup.ts';
-import { type Condition, severities, writesProblemOf } from './condition.ts';
+/** The first half of the outlook: whether writes work, and which nodes may fail. */
+import type { DatabaseStatus, Finding, NodeReport } from '../../proto/interface.ts';
+import type { Verdict } from '../group/group-forecast.ts';
+import { groupAdvice, type JudgedGroup, writesAdvice, writesProblemOf } from './condition.ts';
+import { finding } from './findings.ts';
+import { namesText } from './status-words.ts';
 
-/** A database with its condition, and its group if it has one. */
-export interface Rated {
-  readonly status: DatabaseStatus;
-  readonly condition: Condition;
-  readonly group: Group | undefined;
+/** A database as this node knows it. A witness has only its group; a node without its coordinator may have only its status. */
+export interface Subject {
+  readonly name: string;
+  readonly status: DatabaseStatus | undefined;
+  readonly group: JudgedGroup | undefined;
 }
 
-/** Maximum number of problems in a summary, and of databases that each names. */
-const maxProblems = 20;
-const maxNames = 3;
-
-/** Age of the oldest transaction that is not in a backup from which people should know, in milliseconds. */
-const lateMs = 60_000;
-
-export function finding(level: string, text: string, hint = ''): Finding {
-  return { level, text, hint, databases: [], count: 0 };
+/** What an outlook is about. */
+export interface Scope {
+  /** Name of this node. */
+  readonly self: string;
+  /** With a coordinator, there can be nodes that share no group with this one, and of which it knows nothing. */
+  readonly hasCoordinator: boolean;
+  readonly databases: readonly Subject[];
+  /** The other members of its groups, unless they are known to be unreachable. */
+  readonly others: readonly Pick<NodeReport, 'name' | 'unshared'>[];
 }
 
-/**
- * Whether writes work, what happens if a node fails, what would be lost, and how old the backup is.
- * @param spareVoters nodes that may fail before the others cannot agree on a primary
- */
-export function outlookOf(rated: readonly Rated[], spareVoters: number): Finding[] {
-  // The users' database has a group and replicas like the others, but people think of their own.
-  const own = rated.filter(({ status }) => status.database !== systemDatabaseName);
-  const used = own.length > 0 ? own : rated;
-  const loss = lossOutlook(used);
-  const backup = backupOutlook(used);
-  // Both may ask for a backup.
-  return [
-    writesOutlook(used),
-    failureOutlook(used, spareVoters),
-    loss,
-    loss.hint === '' ? backup : { ...backup, hint: '' },
-  ];
+/** Whether a database has a group whose state this node does not know. Earlier versions list no idle groups. */
+export function hasUnknownGroup({ status, group }: Subject, { others }: Scope): boolean {
+  return group === undefined && (status?.inGroup ?? (others.length > 0 && status?.state === 'idle'));
 }
 
-function writesOutlook(rated: readonly Rated[]): Finding {
-  const refused = rated.filter(({ status, group }) => writesProblemOf(status, group) !== '').length;
-  if (refused === 0) {
+/** Whether a replica has a connection to its upstream. */
+export function isFollowing({ replicator }: DatabaseStatus): boolean {
+  return replicator?.state === 'streaming' || (replicator?.state === 'idle' && replicator.reason === '');
+}
+
+/** Publications and collections only have rows of other databases. */
+export function isDerived({ publication }: DatabaseStatus): boolean {
+  return publication !== undefined && (publication.source !== '' || publication.sources.length > 0);
+}
+
+/** The hint for what only another node knows. */
+export function askHint(node: string): string {
+  return `Run quorate status on ${node}.`;
+}
+
+/** `upstream`: the database is a replica outside of a group, whose primary does not tell it whether it accepts writes. */
+function writesOf(subject: Subject, scope: Scope): Verdict | 'upstream' {
+  const { status, group } = subject;
+  if (status !== undefined && writesProblemOf(status, group) !== '') {
+    return 'no';
+  }
+  if (group !== undefined || status === undefined) {
+    return group?.forecast.writes ?? 'unknown';
+  }
+  if (status.role === 'replica') {
+    return isFollowing(status) || status.replicator?.state === 'scheduled' ? 'upstream' : 'unknown';
+  }
+  return status.state === 'open' || (status.state === 'idle' && !hasUnknownGroup(subject, scope)) ? 'yes' : 'unknown';
+}
+
+export function writesOutlook(scope: Scope): Finding {
+  const writable = scope.databases.filter(
+    ({ status }) => !status || (status.state !== 'unloaded' && !isDerived(status)),
+  );
+  const all = writable.map((subject) => writesOf(subject, scope));
+  const count = (kind: (typeof all)[number]) => all.filter((one) => one === kind).length;
+  const share = (kind: (typeof all)[number]) => `${count(kind)} of ${all.length} databases`;
+  if (all.length === 0) {
+    return finding('note', 'no database here takes writes');
+  }
+  if (count('no') > 0) {
+    const witnessed = writable.find(({ status, group }) => !status && group?.forecast.writes === 'no')?.group;
+    const text = count('no') === all.length ? 'writes do not work' : `writes fail on ${share('no')}`;
+    return finding('broken', text, witnessed && writesAdvice(witnessed));
+  }
+  if (count('unknown') > 0) {
+    const which = count('unknown') === all.length ? 'the primary accepts' : `${share('unknown')} accept`;
+    return finding('at-risk', `it is unknown whether ${which} writes`);
+  }
+  if (count('upstream') === 0) {
     return finding('fine', 'writes work');
   }
   return finding(
-    'broken',
-    refused === rated.length ? 'writes do not work' : `writes fail on ${refused} of ${rated.length} databases`,
+    'fine',
+    count('yes') === 0 ? 'writes belong on the primary' : `writes work on ${share('yes')}, the others are replicas`,
   );
 }
 
-function failureOutlook(rated: readonly Rated[], spareVoters: number): Finding {
-  const groups = rated.flatMap(({ group }) => (group?.health === undefined ? [] : [group.health]));
-  const replicated = rated.filter(({ status }) => status.role !== 'primary' || status.replicas.length > 0);
-  if (groups.length === 0) {
-    return rated.some(({ group }) => group !== undefined)
-      ? finding('fine', 'no database is in use')
-      : replicated.length > 0
-        ? finding(
-            'note',
-            'no replica takes over by itself',
-            'Automatic failover needs three nodes: see docs/failover.md',
-          )
-        : finding('note', 'this is the only node');
-  }
-  const spare = Math.min(Math.max(0, spareVoters), ...groups.map(({ spareMembers }) => spareMembers));
-  const text = spare === 0 ? 'no node may fail' : spare === 1 ? 'one node may fail' : `${spare} nodes may fail`;
-  return finding(spare === 0 ? 'at-risk' : 'fine', text);
+/** The databases with data that take writes only on one node of the cluster, by the name of that node. */
+function ungroupedOf(scope: Scope): ReadonlyMap<string, readonly string[]> {
+  const own = scope.databases.filter((subject) => {
+    const { status, group } = subject;
+    const hasWrites = status?.role === 'primary' && status.commitTxId > 0 && !isDerived(status);
+    return hasWrites && group === undefined && !hasUnknownGroup(subject, scope);
+  });
+  const all = [
+    [scope.self, own.map(({ name }) => name)] as const,
+    ...scope.others.map(({ name, unshared }) => [name, unshared?.ungrouped ?? []] as const),
+  ];
+  return new Map(all.filter(([, names]) => names.length > 0));
 }
 
-/** Committed transactions that would be gone with the disk of a primary. */
-function lossOf({ status, group }: Rated): number {
-  if (group !== undefined && group.acks?.level !== 'async' && group.acks?.whenShort === 'block') {
-    return 0;
+/** The hint that says where to learn what this node does not know about groups; undefined if it knows all. */
+function unknownGroupsHint(scope: Scope): string | undefined {
+  const other = scope.others.find(({ unshared }) => unshared === undefined || unshared.inOtherGroups.length > 0);
+  if (other !== undefined) {
+    return other.unshared === undefined
+      ? 'Nodes of earlier versions do not report all their databases.'
+      : askHint(other.name);
   }
-  if (status.loss !== undefined) {
-    return status.loss.transactions;
-  }
-  const others = group?.health?.members.filter(({ nodeId, reachable }) => reachable && nodeId !== group.leader) ?? [];
-  return others.length === 0 ? 0 : Math.min(...others.map(({ lagTransactions }) => lagTransactions));
+  return scope.databases.some((subject) => hasUnknownGroup(subject, scope)) ? '' : undefined;
 }
 
-function isBackedUp({ backups }: DatabaseStatus): boolean {
-  return backups.some(({ restorable, state }) => restorable !== undefined || state === 'standby');
+function groupsOf({ databases }: Scope): JudgedGroup[] {
+  return databases.flatMap(({ group }) => group ?? []);
 }
 
-function lossOutlook(rated: readonly Rated[]): Finding {
-  if (rated.some(({ status }) => status.differences !== undefined)) {
-    return finding('at-risk', 'rows that only one copy has would be lost');
-  }
-  const isLone = ({ status, group }: Rated) =>
-    status.role === 'primary' && group === undefined && status.replicas.length === 0 && status.commitTxId > 0;
-  const bare = rated.filter((one) => isLone(one) && !isBackedUp(one.status));
-  if (bare.length > 0) {
-    const what = bare.length === rated.length ? 'everything' : `${bare.length} of ${rated.length} databases`;
-    return finding(
-      'at-risk',
-      `${what} would be lost with this disk`,
-      'Add a replica, or start the server with --backup-to: see docs/backups.md',
-    );
-  }
-  const lost = rated.reduce((sum, one) => sum + (isLone(one) ? 0 : lossOf(one)), 0);
-  return lost === 0
-    ? finding('fine', 'nothing would be lost')
-    : finding('note', `${lost === 1 ? 'one transaction' : `${lost} transactions`} would be lost`);
+/** Whether all databases accept writes after one node has failed, by its name. Empty without groups. */
+export function failuresOf(scope: Scope): ReadonlyMap<string, Verdict> {
+  const forecasts = [...new Set(groupsOf(scope).map(({ forecast }) => forecast))];
+  const ungrouped = ungroupedOf(scope);
+  const rest: Verdict = unknownGroupsHint(scope) === undefined ? 'yes' : 'unknown';
+  const verdictOf = (node: string): Verdict => {
+    const all = [rest, ...forecasts.map(({ without, writes }) => without.get(node) ?? writes)];
+    return ungrouped.has(node) || all.includes('no') ? 'no' : all.includes('unknown') ? 'unknown' : 'yes';
+  };
+  const nodes = forecasts.length === 0 ? [] : [scope.self, ...scope.others.map(({ name }) => name)];
+  return new Map(nodes.sort().map((node) => [node, verdictOf(node)]));
 }
 
-function backupOutlook(rated: readonly Rated[]): Finding {
-  const backups = rated.flatMap(({ status }) => status.backups);
-  const own = backups.filter(({ state }) => state !== 'standby');
-  if (backups.length === 0) {
-    return finding('note', 'there is no backup', 'Start the server with --backup-to: see docs/backups.md');
+export function failureOutlook(scope: Scope, failures: ReadonlyMap<string, Verdict>): Finding {
+  const unknownHint = unknownGroupsHint(scope);
+  const groups = groupsOf(scope);
+  if (groups.length === 0 && unknownHint === undefined && scope.others.length === 0) {
+    return outlookWithoutGroups(scope);
   }
-  if (differingBackup(backups) !== undefined) {
-    return finding('at-risk', 'the backup differs from the database', 'quorate backup status');
+  const needed = [...failures].filter(([, verdict]) => verdict === 'no').map(([node]) => node);
+  if (needed.length > 0) {
+    const text =
+      needed.length === failures.size ? 'no node may fail' : `writes stop if ${namesText(needed, 'or')} fails`;
+    return finding('at-risk', text, failureAdvice(scope));
   }
-  if (rated.some(({ status }) => status.differences !== undefined && status.backups.length > 0)) {
-    return finding('at-risk', 'the backup may differ from the database');
+  const spare = groups.reduce((least, { forecast }) => Math.min(least, forecast.spareNodes), failures.size);
+  if (spare === 0 || unknownHint !== undefined) {
+    return finding('note', 'it is unknown whether a node may fail', unknownHint);
   }
-  if (own.length === 0) {
-    return finding('fine', 'another node makes the backup');
-  }
-  if (own.some(({ restorable }) => restorable === undefined)) {
-    return finding('note', 'the first backup is not complete yet');
-  }
-  const exposureMs = Math.max(...own.map((backup: BackupStatus) => backup.exposureMs));
-  return exposureMs > lateMs
-    ? finding('at-risk', `the last backup is ${Math.round(exposureMs / lateMs)} min old`, 'quorate backup status')
-    : exposureMs === 0
-      ? finding('fine', 'the backup has everything')
-      : finding('fine', `the last backup is ${Math.ceil(exposureMs / 1_000)} s old`);
+  return finding('fine', spare === 1 ? 'one node may fail' : `${spare} nodes may fail`);
 }
 
-const levels: Readonly<Record<number, string>> = {
-  [severities.broken]: 'broken',
-  [severities.atRisk]: 'at-risk',
-  [severities.busy]: 'busy',
-  [severities.fine]: 'fine',
-};
-
-export function findingOf({ severity, text, hint }: Condition): Finding {
-  return finding(levels[severity] ?? '', text, hint);
+/** The problems of groups have their own hints, so this one is for what no database of this node shows. */
+function failureAdvice(scope: Scope): string {
+  const [[node, [database] = []] = []] = ungroupedOf(scope);
+  if (database !== undefined) {
+    return `${database} has no group. On ${node}: quorate group create ${database}. Then on the others: quorate group join ${database}`;
+  }
+  const witnessed = scope.databases.find(({ status, group }) => !status && group?.forecast.spareNodes === 0);
+  return witnessed?.group === undefined ? '' : groupAdvice(witnessed.group);
 }
 
-/** What is wrong with databases, the worst first. Databases with the same problem share one finding. */
-export function problemsOf(rated: readonly Rated[]): Finding[] {
-  const found = new Map<string, Finding>();
-  for (const { status, condition } of rated) {
-    if (condition.severity >= severities.atRisk) {
-      const one = found.get(condition.text) ?? findingOf(condition);
-      const databases = one.databases.length < maxNames ? [...one.databases, status.database] : one.databases;
-      found.set(condition.text, { ...one, databases, count: one.count + 1 });
-    }
-  }
-  return [...found.values()].slice(0, maxProblems);
+function outlookWithoutGroups({ databases, hasCoordinator }: Scope): Finding {
+  const isReplicated = ({ status }: Subject) =>
+    status !== undefined && (status.role === 'replica' || status.replicas.length > 0);
+  return databases.some(isReplicated)
+    ? finding('note', 'no replica takes over by itself', 'Automatic failover needs three nodes: see docs/failover.md')
+    : finding('note', hasCoordinator ? 'this node is in no group' : 'this is the only node');
 }

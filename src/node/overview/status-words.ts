@@ -20,6 +20,15 @@ export function bytesText(bytes: number): string {
   return `${unit === 0 || value >= 100 ? Math.round(value) : value.toFixed(1)} ${units[unit]}`;
 }
 
+/** Names that a sentence has room for. */
+const maxNames = 3;
+
+/** A few names in a sentence: `a, b and c`, `a, b, c and 5 more`. */
+export function namesText(names: readonly string[], conjunction = 'and'): string {
+  const parts = names.length > maxNames ? [...names.slice(0, maxNames), `${names.length - maxNames} more`] : names;
+  return parts.length < 2 ? parts.join('') : `${parts.slice(0, -1).join(', ')} ${conjunction} ${parts.at(-1)}`;
+}
+
 /** How far a publication has copied its rows. */
 export function copiedText({ rows, percent }: CopyProgress): string {
   return `copying rows: ${percent} %, ${rows} so far`;

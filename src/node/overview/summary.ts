@@ -3,9 +3,8 @@ import process from 'node:process';
 import type {
   DatabaseCounts,
   DatabaseSummary,
-  EtcdMember,
   Finding,
-  Group,
+  GroupSurvey,
   NodeSummary,
   NodeVitals,
   StatusResponse,
@@ -17,10 +16,10 @@ import type { Identity } from '../auth/authenticator.ts';
 import { systemDatabaseName } from '../auth/permissions.ts';
 import type { Node } from '../node.ts';
 import { withoutPlaces } from '../visible-status.ts';
-import { agreementProblem, spareVoters } from './agreement.ts';
-import { conditionOf, severities } from './condition.ts';
-import { copiesOf, type NodeView, nodeViews } from './node-views.ts';
-import { finding, findingOf, outlookOf, problemsOf, type Rated } from './outlook.ts';
+import { severities } from './condition.ts';
+import { findingOf } from './findings.ts';
+import { copiesOf, type NodeView } from './node-views.ts';
+import { type ClusterDescription, predict, type Rated } from './prediction.ts';
 import { roleText } from './status-words.ts';
 import { versionProblems } from './version-problems.ts';
 
@@ -36,17 +35,9 @@ const defaultLimit = 50;
 const maxLimit = 1_000;
 
 const microsecondsPerMs = 1_000;
-const millisecondsPerSecond = 1_000;
-
-/** Milliseconds behind the primary from which on a node is a problem. */
-const lateMs = 5_000;
 
 /** Everything that summaries are made of, at one moment. */
-interface Survey {
-  readonly status: StatusResponse;
-  readonly groups: readonly Group[];
-  /** Members of the managed etcd; none without one. */
-  readonly etcd: readonly EtcdMember[];
+interface Survey extends ClusterDescription {
   readonly vitals: NodeVitals;
 }
 
@@ -109,13 +100,18 @@ export class Summaries {
 
   async #make(): Promise<KnownSurvey> {
     const { runtime, groups } = this.#node;
-    const [examined, etcd] = await Promise.all([
-      groups === undefined ? [] : groups.list('').then((all) => groups.commands.health.examine(all)),
-      this.#node.etcdMembers().catch(() => []),
-    ]);
+    const members = this.#node.etcdMembers().catch(() => []);
+    const [surveyed, etcd] = await Promise.all([groups?.surveyor.survey(members), members]);
     const start = process.threadCpuUsage();
     const status = this.#node.status();
-    const survey = { status, groups: examined, etcd, vitals: this.#vitals(status) };
+    const survey = {
+      groups: [],
+      ...surveyed,
+      status,
+      etcd,
+      nowMs: runtime.clock.nowMs(),
+      vitals: this.#vitals(status),
+    };
     const report = reportOf(survey);
     const { user, system } = process.threadCpuUsage(start);
     const restMs = Math.max(minFreshMs, (restFactor * (user + system)) / microsecondsPerMs);
@@ -142,23 +138,18 @@ export class Summaries {
 }
 
 /** @param reader sees only what they may read; absent: everything */
-function reportOf({ status, groups, etcd, vitals }: Survey, reader?: Identity): Report {
+function reportOf({ status, groups, survey, etcd, nowMs, vitals }: Survey, reader?: Identity): Report {
   const isVisible = ({ database }: { readonly database: string }) => reader?.may(database, 'read') !== false;
   const databases = status.databases.filter(isVisible).map((one) => (reader === undefined ? one : withoutPlaces(one)));
   const visible = { ...status, databases };
   const shown = groups.filter(isVisible);
-  const byName = new Map(shown.map((group) => [group.database, group]));
-  const rated = databases.map((one): Rated => {
-    const group = byName.get(one.database);
-    return { status: one, condition: conditionOf(one, group), group };
-  });
-  rated.sort((a, b) => b.condition.severity - a.condition.severity || (a.status.database < b.status.database ? -1 : 1));
-  const nodes = nodeViews(visible, shown);
+  const description = { status: visible, groups: shown, survey: survey && visiblePart(survey, reader), etcd, nowMs };
+  const { outlook, problems, nodes, rated } = predict(description);
   const users = groups.find(({ database }) => database === systemDatabaseName);
   const sharing = new Set(users?.members.map(({ nodeId }) => nodeId));
   return {
-    outlook: outlookOf(rated, spareVoters(etcd)),
-    problems: [...nodeProblems(nodes), ...etcdProblems(etcd, nodes), ...problemsOf(rated), ...versionProblems(nodes)],
+    outlook,
+    problems: [...problems, ...versionProblems(nodes)],
     nodes: nodes.map((node) => ({
       ...nodeSummary(node, vitals, status.httpUrl),
       sharesUsers: node.isSelf || sharing.has(node.nodeId),
@@ -169,27 +160,19 @@ function reportOf({ status, groups, etcd, vitals }: Survey, reader?: Identity): 
   };
 }
 
-function nodeProblems(nodes: readonly NodeView[]): Finding[] {
-  const missing = nodes
-    .filter(({ reachable }) => reachable === false)
-    .map(({ name }) =>
-      finding('at-risk', `node ${name} cannot be reached`, 'Start it again, or check the network between the nodes.'),
-    );
-  const late = nodes
-    .filter(({ reachable, lagMs = 0 }) => reachable !== false && lagMs > lateMs)
-    .map(({ name, lagMs = 0 }) =>
-      finding(
-        'at-risk',
-        `node ${name} is ${Math.round(lagMs / millisecondsPerSecond)} s behind: reads there return old data`,
-        'Its disk, its processor or the network may be slow. Compare its charts with those of the other nodes.',
-      ),
-    );
-  return [...missing, ...late];
-}
-
-function etcdProblems(etcd: readonly EtcdMember[], nodes: readonly NodeView[]): Finding[] {
-  const problem = agreementProblem(etcd, nodes.length);
-  return problem === undefined ? [] : [{ ...problem, text: `etcd ${problem.text}` }];
+function visiblePart(survey: GroupSurvey, reader: Identity | undefined): GroupSurvey {
+  const isVisible = (database: string) => reader?.may(database, 'read') !== false;
+  return {
+    ...survey,
+    idleGroups: survey.idleGroups.filter(({ database }) => isVisible(database)),
+    nodes: survey.nodes.map(({ unshared, ...node }) => ({
+      ...node,
+      unshared: unshared && {
+        ungrouped: unshared.ungrouped.filter(isVisible),
+        inOtherGroups: unshared.inOtherGroups.filter(isVisible),
+      },
+    })),
+  };
 }
 
 function nodeSummary(

@@ -1,6 +1,6 @@
 import type { Finding, NodeVersions } from '../../proto/interface.ts';
+import { finding } from './findings.ts';
 import type { NodeView } from './node-views.ts';
-import { finding } from './outlook.ts';
 
 const products: readonly (readonly [key: keyof NodeVersions, name: string])[] = [
   ['sqlite', 'SQLite'],

@@ -22,10 +22,14 @@ export function groupsService({ node }: RpcContext): Methods<GroupsServer> {
     list: {
       may: (identity, { database, everywhere }) =>
         identity.require(database === '' || everywhere ? everyDatabase : database, 'read'),
-      async run({ database, everywhere, health }) {
+      async run({ database, everywhere, health, survey }) {
         const all = node.requireGroups();
+        const etcd = () => node.etcdMembers().catch(() => []);
+        if (survey && health && database === '' && !everywhere) {
+          return await all.surveyor.survey(etcd());
+        }
         const groups = everywhere ? await all.listAll() : await all.list(database);
-        return { groups: health ? await all.commands.health.examine(groups) : groups };
+        return { groups: health ? await all.surveyor.examine(groups, etcd()) : groups, survey: undefined };
       },
     },
     switchover: {
@@ -79,9 +83,10 @@ export function membershipService({ node }: RpcContext): Omit<Methods<Membership
     },
     views: {
       may,
-      run: async ({ databases }) => ({
+      run: async ({ databases, unsharedWith }) => ({
         nodeId: node.identity.nodeId,
         views: await node.requireGroups().commands.views(databases),
+        unshared: unsharedWith === undefined ? undefined : node.requireGroups().surveyor.unsharedWith(unsharedWith),
       }),
     },
     promise: {

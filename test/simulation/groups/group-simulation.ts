@@ -1,10 +1,8 @@
 import { Chance } from '../chance.ts';
 import { faithful } from '../mutation.ts';
-import { SimulatedNetwork } from '../simulated-network.ts';
 import { world } from '../simulated-time.ts';
 import { Testbed, type TestbedOptions, type TestbedResult } from '../testbed.ts';
-import { Calls } from './calls.ts';
-import { CoordinatorServer } from './coordinator-server.ts';
+import { buildCluster } from './group-cluster.ts';
 import { GroupFaults } from './group-faults.ts';
 import { type DatabasePlan, type GroupPlan, planGroups } from './group-plan.ts';
 import { type GroupWorld, sleep, until } from './group-world.ts';
@@ -43,30 +41,12 @@ export class GroupSimulation {
   private constructor(options: TestbedOptions, readers: OpenReaders) {
     const { seed } = options;
     this.#testbed = new Testbed('group', options, maxDefects);
-    const { time, trace, directory } = this.#testbed;
     const plan = planGroups(seed);
-    const calls = new Calls(time, new Chance(seed, 'calls'));
-    const network = new SimulatedNetwork({
-      time,
-      trace,
-      chance: new Chance(seed, 'network'),
-      windowBytes: plan.windowBytes,
-      onLost: (process) => calls.lose(process),
-    });
+    const { groupWorld, nodes, network } = buildCluster(this.#testbed, seed, plan, readers);
     this.#plan = plan;
     this.#chance = new Chance(seed, 'simulation');
-    this.#world = {
-      nodes: this.#testbed.nodeWorld({ ...plan, network, sendsEagerly: false }),
-      plan,
-      calls,
-      coordinator: new CoordinatorServer(time),
-      readers,
-      node: (name) => this.#node(name),
-    };
-    this.#nodes = plan.nodes.map((name) => new MemberNode(name, directory, this.#world));
-    for (const node of this.#nodes) {
-      network.add(node);
-    }
+    this.#world = groupWorld;
+    this.#nodes = nodes;
     this.#groups = plan.databases.map((database) => new SimulatedGroup(this.#world, database));
     const chance = new Chance(seed, 'faults');
     this.#faults = new GroupFaults({ world: this.#world, nodes: this.#nodes, groups: this.#groups, network, chance });
@@ -84,14 +64,6 @@ export class GroupSimulation {
     } finally {
       await simulation.#testbed.end(simulation.#nodes);
     }
-  }
-
-  #node(name: string): MemberNode {
-    const node = this.#nodes.find((one) => one.name === name);
-    if (node === undefined) {
-      throw new Error(`there is no node ${name}`);
-    }
-    return node;
   }
 
   async #run(): Promise<void> {

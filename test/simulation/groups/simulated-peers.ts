@@ -60,6 +60,11 @@ export class SimulatedPeers implements Pick<GrpcGroupPeers, keyof GrpcGroupPeers
     return views;
   }
 
+  async unshared(node: NodeContact, unsharedWith: string): Promise<wire.UnsharedDatabases | undefined> {
+    const request = { databases: [], unsharedWith };
+    return (await this.#query(node, ({ membership }) => membership.views.run(request, caller))).unshared;
+  }
+
   async probe(node: NodeContact, limitMs: number): Promise<void> {
     await this.#views(node, [], limitMs);
   }

@@ -414,6 +414,10 @@ export interface DatabaseStatus {
   otherPrimary?:
     | string
     | undefined;
+  /** Whether a group decides who is primary, even if the node cannot read that group now. Earlier versions do not send it. */
+  inGroup?:
+    | boolean
+    | undefined;
   /** Only while copies of the database are known to differ. The primary knows of all of them. */
   differences?: DifferenceStatus | undefined;
 }
@@ -3747,6 +3751,7 @@ function createBaseDatabaseStatus(): DatabaseStatus {
     publication: undefined,
     upgrade: undefined,
     otherPrimary: undefined,
+    inGroup: undefined,
     differences: undefined,
   };
 }
@@ -3833,6 +3838,9 @@ export const DatabaseStatus: MessageFns<DatabaseStatus> = {
     }
     if (message.otherPrimary !== undefined) {
       writer.uint32(234).string(message.otherPrimary);
+    }
+    if (message.inGroup !== undefined) {
+      writer.uint32(240).bool(message.inGroup);
     }
     if (message.differences !== undefined) {
       DifferenceStatus.encode(message.differences, writer.uint32(322).fork()).join();
@@ -4069,6 +4077,14 @@ export const DatabaseStatus: MessageFns<DatabaseStatus> = {
             message.otherPrimary = reader.string();
             continue;
           }
+          case 30: {
+            if (tag !== 240) {
+              break;
+            }
+
+            message.inGroup = reader.bool();
+            continue;
+          }
           case 40: {
             if (tag !== 322) {
               break;
@@ -4161,6 +4177,11 @@ export const DatabaseStatus: MessageFns<DatabaseStatus> = {
         ? globalThis.String(object.otherPrimary)
         : isSet(object.other_primary)
         ? globalThis.String(object.other_primary)
+        : undefined,
+      inGroup: isSet(object.inGroup)
+        ? globalThis.Boolean(object.inGroup)
+        : isSet(object.in_group)
+        ? globalThis.Boolean(object.in_group)
         : undefined,
       differences: isSet(object.differences) ? DifferenceStatus.fromJSON(object.differences) : undefined,
     };

@@ -122,6 +122,8 @@ export interface Group {
   idle: boolean;
   /** The database is deleted. The group ends when these members have deleted their copies. */
   deleted: boolean;
+  /** Only in `GroupSurvey.idle_groups`: the last primary has lost its role without resigning, so the next request may need an election. */
+  vacant?: boolean | undefined;
 }
 
 /** Current health of a group, as seen by the answering node. */
@@ -130,8 +132,8 @@ export interface GroupHealth {
   /** Why writes fail now; empty if they work. */
   writesProblem: string;
   /**
-   * Why no member would be elected if the primary failed now, or why none is elected if there is no primary; empty if failover
-   * would work.
+   * Why writes would not continue on another member if the primary failed now, or why they do not if there is no primary; empty if
+   * failover would work.
    */
   failoverProblem: string;
   /** How many more members can fail, one after the other, while writes continue. */
@@ -177,6 +179,12 @@ export interface MemberHealth {
   lagMs?:
     | number
     | undefined;
+  /** Why a reachable member may not count: it has no usable copy, its disk is full, or the primary has no connection to it. */
+  lacksData?: boolean | undefined;
+  diskFull?: boolean | undefined;
+  disconnected?:
+    | boolean
+    | undefined;
   /** Absent if unknown. */
   versions?: NodeVersions | undefined;
 }
@@ -200,12 +208,24 @@ export interface MemberRequest {
 export interface ViewsRequest {
   /** At most 1,000. */
   databases: string[];
+  /** Id of the asking node, if it wants `unshared`. */
+  unsharedWith?: string | undefined;
 }
 
 export interface ViewsResponse {
   nodeId: string;
   /** In the order of the request. The node id of a view is empty if the node does not take part in that group. */
   views: MemberView[];
+  /** Only if requested. Earlier versions do not send it. */
+  unshared?: UnsharedDatabases | undefined;
+}
+
+/** Databases of a node of which another node knows nothing. Each list has at most 100 names. */
+export interface UnsharedDatabases {
+  /** Primaries with data that are in no group. */
+  ungrouped: string[];
+  /** Those in groups of which the other node is no member. */
+  inOtherGroups: string[];
 }
 
 export interface ConfirmLeaseRequest {
@@ -347,10 +367,32 @@ export interface ListGroupsRequest {
   everywhere: boolean;
   /** Include the current health, for which the members are queried. */
   health: boolean;
+  /** With `health` for all groups that are not idle: include `survey`. */
+  survey?: boolean | undefined;
 }
 
 export interface ListGroupsResponse {
   groups: Group[];
+  /** Only if requested. Earlier versions do not send it. */
+  survey?: GroupSurvey | undefined;
+}
+
+/** What a prediction needs besides the health of the groups that are in use. */
+export interface GroupSurvey {
+  /** The other groups of the node. */
+  idleGroups: Group[];
+  /** The other members of all its groups. */
+  nodes: NodeReport[];
+  /** Whether the coordinator has failed to answer the node. */
+  coordinatorLost: boolean;
+}
+
+export interface NodeReport {
+  nodeId: string;
+  name: string;
+  reachable: boolean;
+  /** Absent if unknown. */
+  unshared?: UnsharedDatabases | undefined;
 }
 
 export interface SwitchoverRequest {
@@ -1213,6 +1255,7 @@ function createBaseGroup(): Group {
     health: undefined,
     idle: false,
     deleted: false,
+    vacant: undefined,
   };
 }
 
@@ -1268,6 +1311,9 @@ export const Group: MessageFns<Group> = {
     }
     if (message.deleted !== false) {
       writer.uint32(136).bool(message.deleted);
+    }
+    if (message.vacant !== undefined) {
+      writer.uint32(144).bool(message.vacant);
     }
     return writer;
   },
@@ -1421,6 +1467,14 @@ export const Group: MessageFns<Group> = {
             message.deleted = reader.bool();
             continue;
           }
+          case 18: {
+            if (tag !== 144) {
+              break;
+            }
+
+            message.vacant = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1476,6 +1530,7 @@ export const Group: MessageFns<Group> = {
       health: isSet(object.health) ? GroupHealth.fromJSON(object.health) : undefined,
       idle: isSet(object.idle) ? globalThis.Boolean(object.idle) : false,
       deleted: isSet(object.deleted) ? globalThis.Boolean(object.deleted) : false,
+      vacant: isSet(object.vacant) ? globalThis.Boolean(object.vacant) : undefined,
     };
   },
 };
@@ -1836,6 +1891,9 @@ function createBaseMemberHealth(): MemberHealth {
     appliedTxId: 0,
     lagTransactions: 0,
     lagMs: undefined,
+    lacksData: undefined,
+    diskFull: undefined,
+    disconnected: undefined,
     versions: undefined,
   };
 }
@@ -1859,6 +1917,15 @@ export const MemberHealth: MessageFns<MemberHealth> = {
     }
     if (message.lagMs !== undefined) {
       writer.uint32(49).double(message.lagMs);
+    }
+    if (message.lacksData !== undefined) {
+      writer.uint32(56).bool(message.lacksData);
+    }
+    if (message.diskFull !== undefined) {
+      writer.uint32(64).bool(message.diskFull);
+    }
+    if (message.disconnected !== undefined) {
+      writer.uint32(72).bool(message.disconnected);
     }
     if (message.versions !== undefined) {
       NodeVersions.encode(message.versions, writer.uint32(162).fork()).join();
@@ -1927,6 +1994,30 @@ export const MemberHealth: MessageFns<MemberHealth> = {
             message.lagMs = reader.double();
             continue;
           }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.lacksData = reader.bool();
+            continue;
+          }
+          case 8: {
+            if (tag !== 64) {
+              break;
+            }
+
+            message.diskFull = reader.bool();
+            continue;
+          }
+          case 9: {
+            if (tag !== 72) {
+              break;
+            }
+
+            message.disconnected = reader.bool();
+            continue;
+          }
           case 20: {
             if (tag !== 162) {
               break;
@@ -1971,6 +2062,17 @@ export const MemberHealth: MessageFns<MemberHealth> = {
         : isSet(object.lag_ms)
         ? globalThis.Number(object.lag_ms)
         : undefined,
+      lacksData: isSet(object.lacksData)
+        ? globalThis.Boolean(object.lacksData)
+        : isSet(object.lacks_data)
+        ? globalThis.Boolean(object.lacks_data)
+        : undefined,
+      diskFull: isSet(object.diskFull)
+        ? globalThis.Boolean(object.diskFull)
+        : isSet(object.disk_full)
+        ? globalThis.Boolean(object.disk_full)
+        : undefined,
+      disconnected: isSet(object.disconnected) ? globalThis.Boolean(object.disconnected) : undefined,
       versions: isSet(object.versions) ? NodeVersions.fromJSON(object.versions) : undefined,
     };
   },
@@ -2121,13 +2223,16 @@ export const MemberRequest: MessageFns<MemberRequest> = {
 };
 
 function createBaseViewsRequest(): ViewsRequest {
-  return { databases: [] };
+  return { databases: [], unsharedWith: undefined };
 }
 
 export const ViewsRequest: MessageFns<ViewsRequest> = {
   encode(message: ViewsRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     for (const v of message.databases) {
       writer.uint32(10).string(v!);
+    }
+    if (message.unsharedWith !== undefined) {
+      writer.uint32(18).string(message.unsharedWith);
     }
     return writer;
   },
@@ -2153,6 +2258,14 @@ export const ViewsRequest: MessageFns<ViewsRequest> = {
             message.databases.push(reader.string());
             continue;
           }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.unsharedWith = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2170,12 +2283,17 @@ export const ViewsRequest: MessageFns<ViewsRequest> = {
       databases: globalThis.Array.isArray(object?.databases)
         ? object.databases.map((e: any) => globalThis.String(e))
         : [],
+      unsharedWith: isSet(object.unsharedWith)
+        ? globalThis.String(object.unsharedWith)
+        : isSet(object.unshared_with)
+        ? globalThis.String(object.unshared_with)
+        : undefined,
     };
   },
 };
 
 function createBaseViewsResponse(): ViewsResponse {
-  return { nodeId: "", views: [] };
+  return { nodeId: "", views: [], unshared: undefined };
 }
 
 export const ViewsResponse: MessageFns<ViewsResponse> = {
@@ -2185,6 +2303,9 @@ export const ViewsResponse: MessageFns<ViewsResponse> = {
     }
     for (const v of message.views) {
       MemberView.encode(v!, writer.uint32(18).fork()).join();
+    }
+    if (message.unshared !== undefined) {
+      UnsharedDatabases.encode(message.unshared, writer.uint32(26).fork()).join();
     }
     return writer;
   },
@@ -2218,6 +2339,14 @@ export const ViewsResponse: MessageFns<ViewsResponse> = {
             message.views.push(MemberView.decode(reader, reader.uint32()));
             continue;
           }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.unshared = UnsharedDatabases.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2238,6 +2367,77 @@ export const ViewsResponse: MessageFns<ViewsResponse> = {
         ? globalThis.String(object.node_id)
         : "",
       views: globalThis.Array.isArray(object?.views) ? object.views.map((e: any) => MemberView.fromJSON(e)) : [],
+      unshared: isSet(object.unshared) ? UnsharedDatabases.fromJSON(object.unshared) : undefined,
+    };
+  },
+};
+
+function createBaseUnsharedDatabases(): UnsharedDatabases {
+  return { ungrouped: [], inOtherGroups: [] };
+}
+
+export const UnsharedDatabases: MessageFns<UnsharedDatabases> = {
+  encode(message: UnsharedDatabases, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.ungrouped) {
+      writer.uint32(10).string(v!);
+    }
+    for (const v of message.inOtherGroups) {
+      writer.uint32(18).string(v!);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): UnsharedDatabases {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseUnsharedDatabases();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.ungrouped.push(reader.string());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.inOtherGroups.push(reader.string());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): UnsharedDatabases {
+    return {
+      ungrouped: globalThis.Array.isArray(object?.ungrouped)
+        ? object.ungrouped.map((e: any) => globalThis.String(e))
+        : [],
+      inOtherGroups: globalThis.Array.isArray(object?.inOtherGroups)
+        ? object.inOtherGroups.map((e: any) => globalThis.String(e))
+        : globalThis.Array.isArray(object?.in_other_groups)
+        ? object.in_other_groups.map((e: any) => globalThis.String(e))
+        : [],
     };
   },
 };
@@ -3508,7 +3708,7 @@ export const ChangeGroupRequest: MessageFns<ChangeGroupRequest> = {
 };
 
 function createBaseListGroupsRequest(): ListGroupsRequest {
-  return { database: "", everywhere: false, health: false };
+  return { database: "", everywhere: false, health: false, survey: undefined };
 }
 
 export const ListGroupsRequest: MessageFns<ListGroupsRequest> = {
@@ -3521,6 +3721,9 @@ export const ListGroupsRequest: MessageFns<ListGroupsRequest> = {
     }
     if (message.health !== false) {
       writer.uint32(24).bool(message.health);
+    }
+    if (message.survey !== undefined) {
+      writer.uint32(32).bool(message.survey);
     }
     return writer;
   },
@@ -3562,6 +3765,14 @@ export const ListGroupsRequest: MessageFns<ListGroupsRequest> = {
             message.health = reader.bool();
             continue;
           }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.survey = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3579,18 +3790,22 @@ export const ListGroupsRequest: MessageFns<ListGroupsRequest> = {
       database: isSet(object.database) ? globalThis.String(object.database) : "",
       everywhere: isSet(object.everywhere) ? globalThis.Boolean(object.everywhere) : false,
       health: isSet(object.health) ? globalThis.Boolean(object.health) : false,
+      survey: isSet(object.survey) ? globalThis.Boolean(object.survey) : undefined,
     };
   },
 };
 
 function createBaseListGroupsResponse(): ListGroupsResponse {
-  return { groups: [] };
+  return { groups: [], survey: undefined };
 }
 
 export const ListGroupsResponse: MessageFns<ListGroupsResponse> = {
   encode(message: ListGroupsResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     for (const v of message.groups) {
       Group.encode(v!, writer.uint32(10).fork()).join();
+    }
+    if (message.survey !== undefined) {
+      GroupSurvey.encode(message.survey, writer.uint32(18).fork()).join();
     }
     return writer;
   },
@@ -3616,6 +3831,14 @@ export const ListGroupsResponse: MessageFns<ListGroupsResponse> = {
             message.groups.push(Group.decode(reader, reader.uint32()));
             continue;
           }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.survey = GroupSurvey.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3629,7 +3852,186 @@ export const ListGroupsResponse: MessageFns<ListGroupsResponse> = {
   },
 
   fromJSON(object: any): ListGroupsResponse {
-    return { groups: globalThis.Array.isArray(object?.groups) ? object.groups.map((e: any) => Group.fromJSON(e)) : [] };
+    return {
+      groups: globalThis.Array.isArray(object?.groups) ? object.groups.map((e: any) => Group.fromJSON(e)) : [],
+      survey: isSet(object.survey) ? GroupSurvey.fromJSON(object.survey) : undefined,
+    };
+  },
+};
+
+function createBaseGroupSurvey(): GroupSurvey {
+  return { idleGroups: [], nodes: [], coordinatorLost: false };
+}
+
+export const GroupSurvey: MessageFns<GroupSurvey> = {
+  encode(message: GroupSurvey, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.idleGroups) {
+      Group.encode(v!, writer.uint32(10).fork()).join();
+    }
+    for (const v of message.nodes) {
+      NodeReport.encode(v!, writer.uint32(18).fork()).join();
+    }
+    if (message.coordinatorLost !== false) {
+      writer.uint32(24).bool(message.coordinatorLost);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): GroupSurvey {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseGroupSurvey();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.idleGroups.push(Group.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.nodes.push(NodeReport.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.coordinatorLost = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): GroupSurvey {
+    return {
+      idleGroups: globalThis.Array.isArray(object?.idleGroups)
+        ? object.idleGroups.map((e: any) => Group.fromJSON(e))
+        : globalThis.Array.isArray(object?.idle_groups)
+        ? object.idle_groups.map((e: any) => Group.fromJSON(e))
+        : [],
+      nodes: globalThis.Array.isArray(object?.nodes) ? object.nodes.map((e: any) => NodeReport.fromJSON(e)) : [],
+      coordinatorLost: isSet(object.coordinatorLost)
+        ? globalThis.Boolean(object.coordinatorLost)
+        : isSet(object.coordinator_lost)
+        ? globalThis.Boolean(object.coordinator_lost)
+        : false,
+    };
+  },
+};
+
+function createBaseNodeReport(): NodeReport {
+  return { nodeId: "", name: "", reachable: false, unshared: undefined };
+}
+
+export const NodeReport: MessageFns<NodeReport> = {
+  encode(message: NodeReport, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.nodeId !== "") {
+      writer.uint32(10).string(message.nodeId);
+    }
+    if (message.name !== "") {
+      writer.uint32(18).string(message.name);
+    }
+    if (message.reachable !== false) {
+      writer.uint32(24).bool(message.reachable);
+    }
+    if (message.unshared !== undefined) {
+      UnsharedDatabases.encode(message.unshared, writer.uint32(34).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): NodeReport {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseNodeReport();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.nodeId = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.name = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.reachable = reader.bool();
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.unshared = UnsharedDatabases.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): NodeReport {
+    return {
+      nodeId: isSet(object.nodeId)
+        ? globalThis.String(object.nodeId)
+        : isSet(object.node_id)
+        ? globalThis.String(object.node_id)
+        : "",
+      name: isSet(object.name) ? globalThis.String(object.name) : "",
+      reachable: isSet(object.reachable) ? globalThis.Boolean(object.reachable) : false,
+      unshared: isSet(object.unshared) ? UnsharedDatabases.fromJSON(object.unshared) : undefined,
+    };
   },
 };
 

@@ -1,0 +1,207 @@
+/**
+ * Whether a group accepts writes, now and after nodes have failed, by the rules of elections in docs/failover.md.
+ *
+ * Some facts are unknown, such as the state of members that were not asked. Each question is therefore answered twice, for the best and
+ * for the worst case, and the verdict is `unknown` if the answers differ.
+ */
+import { countsForAcks, mayBeElected, type PromotionNumbers, promotionNumbers } from '../../cluster/interface.ts';
+import type { EtcdMember, Group, GroupMember, MemberHealth } from '../../proto/interface.ts';
+import { groupAcks } from './group-wire.ts';
+
+export type Verdict = 'yes' | 'no' | 'unknown';
+
+/** The coordinator, as one node sees it. */
+export interface CoordinatorState {
+  /** Members of the managed etcd; none without one. */
+  readonly etcd: readonly EtcdMember[];
+  /** Whether it has failed to answer. */
+  readonly isLost: boolean;
+}
+
+/** What is known of a member. */
+export type MemberState = Pick<MemberHealth, 'reachable'> & Partial<MemberHealth>;
+
+/** What a group depends on. */
+export interface Surroundings {
+  readonly nowMs: number;
+  readonly coordinator: CoordinatorState;
+  /** By node id. These stand in for the members of a group that has no health of its own. */
+  readonly nodes?: ReadonlyMap<string, MemberState>;
+}
+
+export interface GroupForecast {
+  readonly writes: Verdict;
+  /** Empty unless writes certainly fail. */
+  readonly writesProblem: string;
+  /** Empty unless writes would certainly not continue on another member. */
+  readonly failoverProblem: string;
+  readonly isPaused: boolean;
+  /** Whether the primary, or the last one of an idle group, can be reached. */
+  readonly hasPrimary: boolean;
+  /** Name of a reachable member that could become primary. */
+  readonly candidate: string | undefined;
+  /** Whether writes continue after one node has failed, by the names of all members and voters of etcd. */
+  readonly without: ReadonlyMap<string, Verdict>;
+  /** How many nodes can fail, whichever they are, while writes certainly continue. */
+  readonly spareNodes: number;
+  /** Names of the members that cannot be reached. */
+  readonly away: readonly string[];
+  /** Names of the members that have the data and can be reached; undefined if that is unknown. */
+  readonly copies: readonly string[] | undefined;
+}
+
+/** How many more voters of the managed etcd may fail; negative without a majority, and infinite if the nodes run no etcd. */
+export function spareVoters(members: readonly EtcdMember[], failed: readonly string[] = []): number {
+  const voters = members.filter(({ role }) => role !== 'learner');
+  const healthy = voters.filter(({ name, healthy }) => healthy && !failed.includes(name)).length;
+  return members.length === 0 ? Number.POSITIVE_INFINITY : healthy - (Math.floor(voters.length / 2) + 1);
+}
+
+interface Member extends GroupMember {
+  readonly state: MemberState | undefined;
+}
+
+interface Situation extends Surroundings {
+  readonly group: Group;
+  readonly members: readonly Member[];
+  readonly numbers: PromotionNumbers;
+}
+
+interface Scenario extends Situation {
+  /** Names of the nodes that fail. */
+  readonly failed: readonly string[];
+  readonly isBestCase: boolean;
+  /** The members that run afterwards. */
+  readonly up: readonly Member[];
+}
+
+export function groupForecast(group: Group, surroundings: Surroundings): GroupForecast {
+  const { health, leader } = group;
+  const stateOf = (id: string) =>
+    health === undefined ? surroundings.nodes?.get(id) : health.members.find(({ nodeId }) => nodeId === id);
+  const members = group.members.map((member) => ({ ...member, state: stateOf(member.nodeId) }));
+  const numbers = promotionNumbers({ members, acks: groupAcks(group.acks) });
+  const situation = { ...surroundings, group, members, numbers };
+  const writesProblem = health?.writesProblem || obstacle(scenario(situation, [], true));
+  // The primary of a group with health has just confirmed that it accepts writes.
+  const writes = writesProblem !== '' ? 'no' : health === undefined ? verdict(situation, []) : 'yes';
+  const names = new Set([...members, ...surroundings.coordinator.etcd].map(({ name }) => name));
+  const without = new Map([...names].map((name) => [name, verdict(situation, [name])]));
+  const primary = members.filter(({ nodeId }) => nodeId === leader).map(({ name }) => name);
+  const survivesAnyOne = writes === 'yes' && [...without.values()].every((one) => one === 'yes');
+  const copies = members.filter(({ witness, learner, state }) => !witness && !learner && !state?.lacksData);
+  return {
+    writes,
+    writesProblem,
+    failoverProblem: failoverObstacle(scenario(situation, primary, true)),
+    isPaused: group.pausedUntilMs > surroundings.nowMs,
+    hasPrimary: members.some(({ nodeId, state }) => nodeId === leader && state?.reachable),
+    candidate: members.find((member) => member.state?.reachable && mayBeElected(member) && acknowledges(member))?.name,
+    without,
+    spareNodes: survivesAnyOne ? Math.min(spareMembers(situation), spareVoters(surroundings.coordinator.etcd)) : 0,
+    away: members.filter(({ state }) => state?.reachable === false).map(({ name }) => name),
+    copies: copies.some(({ state }) => state === undefined)
+      ? undefined
+      : copies.filter(({ state }) => state?.reachable).map(({ name }) => name),
+  };
+}
+
+function scenario(situation: Situation, failed: readonly string[], isBestCase: boolean): Scenario {
+  const up = situation.members.filter(({ name, state }) => !failed.includes(name) && (state?.reachable ?? isBestCase));
+  return { ...situation, failed, isBestCase, up };
+}
+
+function verdict(situation: Situation, failed: readonly string[]): Verdict {
+  if (obstacle(scenario(situation, failed, false)) === '') {
+    return 'yes';
+  }
+  return obstacle(scenario(situation, failed, true)) === '' ? 'unknown' : 'no';
+}
+
+/** Candidates count as members with data, and those as voters, so no order of failures is worse than this one. */
+function spareMembers(situation: Situation): number {
+  const weight = (member: Member) =>
+    member.nodeId === situation.group.leader ? 3 : acknowledges(member) ? 1 + Number(mayBeElected(member)) : 0;
+  const { up } = scenario(situation, [], false);
+  const order = up.toSorted((a, b) => weight(b) - weight(a)).map(({ name }) => name);
+  // The primary needs its connected replicas if it is not among those that fail.
+  const others = order.slice(1);
+  const survives = (count: number) =>
+    [order, others].every((names) => obstacle(scenario(situation, names.slice(0, count), false)) === '');
+  return order.findIndex((_, index) => !survives(index + 1));
+}
+
+function hasData(member: Member): boolean {
+  return countsForAcks(member) && !member.state?.lacksData;
+}
+
+function acknowledges(member: Member): boolean {
+  return hasData(member) && !member.state?.diskFull;
+}
+
+/** Why writes fail; empty if they work. */
+function obstacle(one: Scenario): string {
+  const { group, members, numbers, up, isBestCase } = one;
+  if (!up.some(({ nodeId }) => nodeId === group.leader) || (group.vacant && !isBestCase)) {
+    return failoverObstacle(one);
+  }
+  const holders = up.filter((member) => acknowledges(member) && (isBestCase || !member.state?.disconnected));
+  if (holders.length < numbers.holders) {
+    const missing = members.filter((member) => countsForAcks(member) && !holders.includes(member));
+    return `too few members can acknowledge; missing: ${missing.map(({ name }) => name).join(', ')}`;
+  }
+  // The last primary of an idle group may have lost its term, and then needs answers like any candidate.
+  const mayNeedAnswers = group.health === undefined && !isBestCase && numbers.holders > 1;
+  const problem = mayNeedAnswers ? answersObstacle(one) : '';
+  // Without a coordinator, a primary continues while all members confirm it.
+  return problem || (isBestCase && up.length === members.length ? '' : coordinatorObstacle(one));
+}
+
+/** Why none of the remaining members becomes a primary that accepts writes; empty if one does. */
+function failoverObstacle(one: Scenario): string {
+  const { group, numbers, up, nowMs } = one;
+  if (!group.automatic) {
+    return 'automatic failover is off';
+  }
+  if (group.pausedUntilMs > nowMs) {
+    return 'failover is paused';
+  }
+  if (!up.some((member) => mayBeElected(member) && acknowledges(member))) {
+    return 'no other member that could become primary is reachable';
+  }
+  const holders = up.filter(acknowledges).length;
+  return (
+    answersObstacle(one) ||
+    shortage(one, numbers.votes, up.length) ||
+    (holders < numbers.holders
+      ? `a new primary needs ${numbers.holders} members for a write, and has ${holders}`
+      : '') ||
+    coordinatorObstacle(one)
+  );
+}
+
+function answersObstacle(one: Scenario): string {
+  const { group, numbers, up, isBestCase } = one;
+  const { maxLag, idle } = group;
+  const answering = up.filter(hasData);
+  const isWithinLag =
+    maxLag !== undefined && (isBestCase || answering.some(({ state }) => (state?.lagTransactions ?? 0) <= maxLag));
+  // The primary of an idle group has named its last transaction; see `numbersAfter`.
+  const needsNone = numbers.holders === 1 && (isWithinLag || (idle && isBestCase));
+  return needsNone ? '' : shortage(one, numbers.answers, answering.length);
+}
+
+function shortage({ group }: Scenario, needed: number, found: number): string {
+  const which = group.leader === '' ? '' : ' besides the primary';
+  return found < needed ? `${needed} members${which} must be reachable, now ${found}` : '';
+}
+
+function coordinatorObstacle({ coordinator: { etcd, isLost }, failed }: Scenario): string {
+  if (spareVoters(etcd) < 0) {
+    return 'etcd has no majority';
+  }
+  if (isLost) {
+    return 'the coordinator does not answer';
+  }
+  return spareVoters(etcd, failed) < 0 ? `etcd has no majority without ${failed.join(', ')}` : '';
+}

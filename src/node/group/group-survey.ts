@@ -1,0 +1,88 @@
+import { GroupStore } from '../../cluster/interface.ts';
+import type * as wire from '../../proto/interface.ts';
+import { inTime, type Runtime } from '../../runtime/interface.ts';
+import { systemDatabaseName } from '../auth/permissions.ts';
+import type { DatabaseCatalog } from '../databases/database-catalog.ts';
+import type { CoordinatorState } from './group-forecast.ts';
+import { answerLimitMs } from './group-health.ts';
+import type { GrpcGroupPeers } from './group-peers.ts';
+import type { Groups } from './groups.ts';
+
+export interface GroupSurveyorOptions {
+  readonly groups: Pick<Groups, 'list' | 'listIdle' | 'find' | 'commands' | 'coordinator'>;
+  readonly databases: DatabaseCatalog;
+  readonly peers: GrpcGroupPeers;
+  readonly nodeId: string;
+  readonly runtime: Runtime;
+}
+
+/** Maximum number of names in each list of `UnsharedDatabases`. */
+const maxNames = 100;
+
+/** Collects what a prediction needs to know about the groups of a node, the other nodes and the coordinator. It opens no database. */
+export class GroupSurveyor {
+  readonly #options: GroupSurveyorOptions;
+
+  constructor(options: GroupSurveyorOptions) {
+    this.#options = options;
+  }
+
+  /** Adds their health to groups, with what the coordinator means for them. @param etcd members of the managed etcd */
+  examine(groups: readonly wire.Group[], etcd: Promise<readonly wire.EtcdMember[]>): Promise<wire.Group[]> {
+    return this.#options.groups.commands.health.examine(groups, this.#coordinator(etcd));
+  }
+
+  /** The groups that are not idle with their health, and all the rest. @param etcd members of the managed etcd */
+  async survey(etcd: Promise<readonly wire.EtcdMember[]>): Promise<wire.ListGroupsResponse> {
+    const { groups, nodeId } = this.#options;
+    const idleGroups = groups.listIdle();
+    const active = await groups.list('');
+    const members = new Map(
+      [...idleGroups, ...active].flatMap((group) => group.members.map((one) => [one.nodeId, one])),
+    );
+    members.delete(nodeId);
+    const coordinator = this.#coordinator(etcd);
+    const [examined, nodes, { isLost }] = await Promise.all([
+      groups.commands.health.examine(active, coordinator),
+      Promise.all([...members.values()].map((member) => this.#report(member))),
+      coordinator,
+    ]);
+    return { groups: examined, survey: { idleGroups, nodes, coordinatorLost: isLost } };
+  }
+
+  /** The databases with data on this node that another node does not have as a member of their groups. */
+  unsharedWith(nodeId: string): wire.UnsharedDatabases {
+    const { databases, groups } = this.#options;
+    const own = databases.list().filter(({ name }) => name !== systemDatabaseName);
+    const ungrouped = own.filter(({ specification: { mayGetGroup, hasOwnRows }, opened, idle }) => {
+      return mayGetGroup && hasOwnRows && (opened?.positions() ?? idle?.positions)?.commit !== 0;
+    });
+    const inOtherGroups = own.filter(({ name }) =>
+      groups.find(name)?.config?.members.every((member) => member.nodeId !== nodeId),
+    );
+    const namesOf = (some: typeof own) => some.slice(0, maxNames).map(({ name }) => name);
+    return { ungrouped: namesOf(ungrouped), inOtherGroups: namesOf(inOtherGroups) };
+  }
+
+  async #report(member: wire.GroupMember): Promise<wire.NodeReport> {
+    const { peers, nodeId: own } = this.#options;
+    const { nodeId, name } = member;
+    return await this.#inTime(peers.unshared(member, own)).then(
+      (unshared) => ({ nodeId, name, reachable: true, unshared }),
+      () => ({ nodeId, name, reachable: false, unshared: undefined }),
+    );
+  }
+
+  async #coordinator(members: Promise<readonly wire.EtcdMember[]>): Promise<CoordinatorState> {
+    const read = this.#inTime(new GroupStore(this.#options.groups.coordinator, systemDatabaseName).read());
+    const isLost = await read.then(
+      () => false,
+      () => true,
+    );
+    return { etcd: await members, isLost };
+  }
+
+  #inTime<T>(answer: Promise<T>): Promise<T> {
+    return inTime(this.#options.runtime.timers, answerLimitMs, answer, () => new Error('no answer'));
+  }
+}

@@ -1,0 +1,185 @@
+/** The second half of the outlook: what would be lost with the disk of one node, and what the backup has. */
+import type { BackupStatus, DatabaseStatus, Finding } from '../../proto/interface.ts';
+import { differingBackup, failedTest } from '../backup/late-backup.ts';
+import type { JudgedGroup } from './condition.ts';
+import { finding } from './findings.ts';
+import { askHint, hasUnknownGroup, isDerived, isFollowing, type Scope, type Subject } from './outlook.ts';
+import { namesText } from './status-words.ts';
+
+/** Age of the oldest transaction that is not in a backup from which people should know, in milliseconds. */
+const lateMs = 60_000;
+
+/** A number of acknowledged transactions; `all` if no other copy can be reached. */
+type Loss = number | 'all' | 'unknown';
+
+function lossOf(subject: Subject, scope: Scope): Loss {
+  const { status, group } = subject;
+  if (group !== undefined) {
+    return groupLoss(group, status);
+  }
+  if (status === undefined || hasUnknownGroup(subject, scope) || !['open', 'idle'].includes(status.state)) {
+    return 'unknown';
+  }
+  if (isDerived(status)) {
+    return 0;
+  }
+  return status.role === 'primary' ? primaryLoss(status) : replicaLoss(status);
+}
+
+function groupLoss({ forecast, holders, health, leader }: JudgedGroup, status: DatabaseStatus | undefined): Loss {
+  const { copies } = forecast;
+  if (copies === undefined) {
+    return 'unknown';
+  }
+  if (copies.length < 2) {
+    return status?.role === 'primary' ? (backupLoss(status) ?? 'all') : 'unknown';
+  }
+  if (holders > 1) {
+    // Two members have each write, but with too many away, one of those may be the only one left.
+    return forecast.writes === 'yes' ? 0 : 'unknown';
+  }
+  if (status?.role === 'primary') {
+    return primaryLoss(status);
+  }
+  const replicas = health?.members.filter((one) => one.reachable && one.nodeId !== leader && one.appliedTxId > 0) ?? [];
+  return health?.writesProblem === '' && replicas.length > 0
+    ? Math.min(...replicas.map(({ lagTransactions }) => lagTransactions))
+    : 'unknown';
+}
+
+/** A replica that is not connected may never return, so it does not count. */
+function primaryLoss(status: DatabaseStatus): Loss {
+  const { commitTxId, replicas, multi } = status;
+  const missing = [
+    ...replicas.map(({ durableTxId }) => Math.max(0, commitTxId - durableTxId)),
+    ...(multi?.hub && multi.state === 'connected' ? [multi.pendingTransactions] : []),
+    ...[backupLoss(status) ?? []].flat(),
+  ];
+  return commitTxId === 0 ? 0 : missing.length === 0 ? 'all' : Math.min(...missing);
+}
+
+/** What this replica lacks of its primary. */
+function replicaLoss(status: DatabaseStatus): Loss {
+  const { replicator, publication } = status;
+  const knowsPrimary = isFollowing(status) && !replicator?.upstreamIsReplica && publication === undefined;
+  return knowsPrimary ? (replicator?.receivedLagTransactions ?? 0) : 'unknown';
+}
+
+/** Transactions that the best backup lacks; undefined if none is known to be restorable. */
+function backupLoss({ backups }: DatabaseStatus): number | undefined {
+  const usable = backups.filter(
+    ({ state, restorable, lastTest }) =>
+      restorable !== undefined && !['standby', 'conflict', 'differs'].includes(state) && !lastTest?.failure,
+  );
+  return usable.length === 0 ? undefined : Math.min(...usable.map((one) => one.exposureTransactions));
+}
+
+export function lossOutlook(scope: Scope): Finding {
+  const { databases, others } = scope;
+  if (databases.some(({ status }) => status?.differences !== undefined)) {
+    return finding('at-risk', 'rows that only one copy has would be lost');
+  }
+  const losses = databases.map((subject) => lossOf(subject, scope));
+  const bare = databases.filter((_, index) => losses[index] === 'all');
+  if (bare.length > 0) {
+    const what = bare.length === databases.length ? 'everything' : `${bare.length} of ${databases.length} databases`;
+    const hadCopies = bare.every(({ status, group }) => group !== undefined || status?.loss?.replicaName);
+    return hadCopies
+      ? finding('at-risk', `${what} could be lost with this disk: no other copy can be reached`)
+      : finding(
+          'at-risk',
+          `${what} would be lost with this disk`,
+          'Add a replica, or start the server with --backup-to: see docs/backups.md',
+        );
+  }
+  const other = others.find(hasUnshared);
+  if (other !== undefined) {
+    return finding('note', `it is unknown what would be lost with the disk of ${other.name}`, askHint(other.name));
+  }
+  if (losses.includes('unknown')) {
+    return finding('note', 'it is unknown what would be lost');
+  }
+  const lost = losses.reduce<number>((sum, loss) => sum + Number(loss), 0);
+  const where = scope.hasCoordinator && databases.every(({ group }) => group === undefined) ? ' with this disk' : '';
+  return lost === 0
+    ? finding('fine', `nothing would be lost${where}`)
+    : finding('note', `${lost === 1 ? 'one transaction' : `${lost} transactions`} would be lost`);
+}
+
+/** Whether another node has, or may have, databases that this one does not know. */
+function hasUnshared({ unshared }: Scope['others'][number]): boolean {
+  return unshared === undefined || unshared.ungrouped.length + unshared.inOtherGroups.length > 0;
+}
+
+export function backupOutlook(scope: Scope): Finding {
+  const all = scope.databases.flatMap(({ status }) => status ?? []);
+  const backups = all.flatMap((status) => status.backups);
+  // Only this node's own settings are known. The primary of a replica and other members of a group can make backups, too.
+  const isAlone = scope.others.length === 0 && all.every(({ role, inGroup }) => role === 'primary' && !inGroup);
+  if (backups.length === 0) {
+    return isAlone
+      ? finding('note', 'there is no backup', 'Start the server with --backup-to: see docs/backups.md')
+      : finding(
+          'note',
+          'this node makes no backup',
+          'Unless another node does, start the servers with --backup-to: see docs/backups.md',
+        );
+  }
+  const trouble = backupTrouble(all, backups);
+  if (trouble !== undefined) {
+    return trouble;
+  }
+  // An empty database needs no backup. The content of one that is not loaded is unknown.
+  const filled = all.filter((one) => !isDerived(one) && (one.commitTxId > 0 || !['open', 'idle'].includes(one.state)));
+  const omitted = filled.filter((status) => status.backups.length === 0).map(({ database }) => database);
+  if (omitted.length > 0) {
+    return finding('note', `this node makes no backup of ${namesText(omitted)}`, 'quorate backup status');
+  }
+  return backupProgress(filled, scope);
+}
+
+function backupTrouble(all: readonly DatabaseStatus[], backups: readonly BackupStatus[]): Finding | undefined {
+  const atRisk = (text: string) => finding('at-risk', text, 'quorate backup status');
+  if (differingBackup(backups) !== undefined) {
+    return atRisk('the backup differs from the database');
+  }
+  if (all.some((status) => status.differences !== undefined && status.backups.length > 0)) {
+    return finding('at-risk', 'the backup may differ from the database');
+  }
+  if (failedTest(backups) !== undefined) {
+    return atRisk('the backup has failed its test restore');
+  }
+  const exposureMs = oldestMs(backups);
+  if (exposureMs > lateMs) {
+    return atRisk(`the last backup is ${Math.round(exposureMs / lateMs)} min old`);
+  }
+  return backups.some(({ state }) => state === 'retrying' || state === 'conflict')
+    ? atRisk('the backup is failing')
+    : undefined;
+}
+
+/** Age of the oldest transaction that this node has not uploaded, in milliseconds. */
+function oldestMs(backups: readonly BackupStatus[]): number {
+  return backups.reduce((most, { state, exposureMs }) => (state === 'standby' ? most : Math.max(most, exposureMs)), 0);
+}
+
+/** @param filled databases with data, all of which have a backup that works */
+function backupProgress(filled: readonly DatabaseStatus[], { others }: Scope): Finding {
+  const uploaded = filled.filter(({ backups }) => backups.some(({ state }) => state !== 'standby'));
+  const own = uploaded.flatMap(({ backups }) => backups).filter(({ state }) => state !== 'standby');
+  if (own.some(({ restorable }) => restorable === undefined)) {
+    return finding('note', 'the first backup is not complete yet');
+  }
+  if (uploaded.length < filled.length) {
+    const share = uploaded.length === 0 ? '' : ` of ${filled.length - uploaded.length} of ${filled.length} databases`;
+    return finding('fine', `another node makes the backup${share}`);
+  }
+  if (own.some(({ exposureTransactions }) => exposureTransactions > 0)) {
+    return finding('fine', `the last backup is ${Math.max(1, Math.ceil(oldestMs(own) / 1_000))} s old`);
+  }
+  const isCurrent = (status: DatabaseStatus) =>
+    status.role === 'primary' || (replicaLoss(status) === 0 && status.replicator?.lagTransactions === 0);
+  return uploaded.every(isCurrent) && !others.some(hasUnshared)
+    ? finding('fine', 'the backup has everything')
+    : finding('note', 'the backup has what this node has');
+}

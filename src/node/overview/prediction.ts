@@ -1,0 +1,176 @@
+/** All that `quorate status` and the dashboard say about safety follows from one description of the cluster, in `predict`. */
+import type { DatabaseStatus, EtcdMember, Finding, Group, GroupSurvey, StatusResponse } from '../../proto/interface.ts';
+import { systemDatabaseName } from '../auth/permissions.ts';
+import { groupForecast, type MemberState, type Surroundings, type Verdict } from '../group/group-forecast.ts';
+import { agreementProblems } from './agreement.ts';
+import { type Condition, conditionOf, type JudgedGroup, severities } from './condition.ts';
+import { backupOutlook, lossOutlook } from './data-outlook.ts';
+import { finding, findingOf } from './findings.ts';
+import { type NodeView, nodeViews } from './node-views.ts';
+import { failureOutlook, failuresOf, type Scope, writesOutlook } from './outlook.ts';
+import { namesText } from './status-words.ts';
+
+/** A cluster as one of its nodes sees it at one moment. */
+export interface ClusterDescription {
+  readonly status: StatusResponse;
+  /** The groups of the node that are not idle, with their health. */
+  readonly groups: readonly Group[];
+  /** Undefined without a coordinator, without permission, and from a server of an earlier version. */
+  readonly survey?: GroupSurvey | undefined;
+  /** Members of the managed etcd; none without one. */
+  readonly etcd: readonly EtcdMember[];
+  /** Milliseconds since 1970. */
+  readonly nowMs: number;
+}
+
+/** A database of the node with its condition, and its group if that is known. */
+export interface Rated {
+  readonly status: DatabaseStatus;
+  readonly condition: Condition;
+  readonly group: JudgedGroup | undefined;
+}
+
+export interface Prediction {
+  /** Whether writes work, which nodes may fail, what would be lost with the disk of one node, and what the backup has. */
+  readonly outlook: readonly Finding[];
+  /** For each reachable node of a group: whether all databases accept writes after it has failed. */
+  readonly failures: readonly { readonly node: string; readonly writesContinue: Verdict }[];
+  /** What is wrong with the coordinator, with nodes and with databases, each with its least destructive remedy first. */
+  readonly problems: readonly Finding[];
+  /** The part of `problems` that is about the coordinator. */
+  readonly coordinatorProblems: readonly Finding[];
+  /** The next step, which is the hint of the worst finding; empty if nothing is at risk, or no remedy is known. */
+  readonly advice: string;
+  readonly nodes: readonly NodeView[];
+  /** The worst first. */
+  readonly rated: readonly Rated[];
+}
+
+/** Maximum number of problems of databases, and of databases that each names. */
+const maxProblems = 20;
+const maxNames = 3;
+
+/** Milliseconds behind the primary from which on a node is a problem. */
+const lateMs = 5_000;
+
+/** What works now, and what would happen after a failure. What the description does not show is called unknown. */
+export function predict(description: ClusterDescription): Prediction {
+  const { status, groups, survey, etcd } = description;
+  const judged = judgedGroups(description);
+  const rated = status.databases.map((one): Rated => {
+    const group = judged.get(one.database);
+    return { status: one, condition: conditionOf(one, group), group };
+  });
+  rated.sort((a, b) => b.condition.severity - a.condition.severity || (a.status.database < b.status.database ? -1 : 1));
+  const nodes = withReports(nodeViews(status, groups), survey);
+  const scope = scopeOf(description, judged, nodes);
+  const failures = failuresOf(scope);
+  const loss = lossOutlook(scope);
+  const backup = backupOutlook(scope);
+  const coordinatorProblems = agreementProblems({ etcd, isLost: survey?.coordinatorLost === true }, nodes);
+  const problems = [...coordinatorProblems, ...nodeProblems(nodes), ...problemsOf(rated)];
+  // Both may ask for a backup.
+  const data = [loss, loss.hint === '' ? backup : { ...backup, hint: '' }];
+  const outlook = [writesOutlook(scope), failureOutlook(scope, failures), ...data];
+  return {
+    ...{ outlook, problems, coordinatorProblems, nodes, rated, advice: adviceOf([...problems, ...outlook]) },
+    failures: [...failures].map(([node, writesContinue]) => ({ node, writesContinue })),
+  };
+}
+
+function adviceOf(findings: readonly Finding[]): string {
+  const firstOf = (level: string) => findings.find((one) => one.level === level && one.hint !== '');
+  return (firstOf('broken') ?? firstOf('at-risk'))?.hint ?? '';
+}
+
+/** By database. Thousands of idle groups have few different forecasts. */
+function judgedGroups(description: ClusterDescription): ReadonlyMap<string, JudgedGroup> {
+  const { groups, survey, etcd, nowMs } = description;
+  const coordinator = { etcd, isLost: survey?.coordinatorLost === true };
+  const surroundings: Surroundings = { nowMs, coordinator, nodes: nodeStates(description) };
+  const known = new Map<string, JudgedGroup['forecast']>();
+  const forecastOf = (group: Group) => {
+    const { members, acks, automatic, maxLag, pausedUntilMs, leader, idle, vacant, health } = group;
+    const key = JSON.stringify([members, acks, automatic, maxLag, pausedUntilMs, leader, idle, vacant, health]);
+    const forecast = known.get(key) ?? groupForecast(group, surroundings);
+    known.set(key, forecast);
+    return forecast;
+  };
+  const isManaged = etcd.length > 0;
+  const all = [...(survey?.idleGroups ?? []), ...groups].filter(({ deleted }) => !deleted);
+  return new Map(all.map((group) => [group.database, { ...group, forecast: forecastOf(group), isManaged }]));
+}
+
+/** A disk that is full for one database counts as full for the idle ones. */
+function nodeStates({ status, groups, survey }: ClusterDescription): ReadonlyMap<string, MemberState> {
+  const full = new Set(groups.flatMap(({ health }) => health?.members.filter((one) => one.diskFull) ?? []).map(idOf));
+  const nodes = [...(survey?.nodes ?? []), { nodeId: status.nodeId, reachable: true }];
+  return new Map(nodes.map(({ nodeId, reachable }) => [nodeId, { reachable, diskFull: full.has(nodeId) }]));
+}
+
+function idOf({ nodeId }: { readonly nodeId: string }): string {
+  return nodeId;
+}
+
+/** Adds the unreachable nodes that share only idle groups with this one. */
+function withReports(nodes: readonly NodeView[], survey: GroupSurvey | undefined): readonly NodeView[] {
+  const reports = survey?.nodes ?? [];
+  const known = new Set(nodes.map(idOf));
+  const blank = { isSelf: false, version: '', versions: undefined, lagMs: undefined, httpUrl: '' };
+  const counts = { primaryOf: 0, replicaOf: 0, lagTransactions: 0 };
+  const lost = reports.filter(({ nodeId, reachable }) => !reachable && !known.has(nodeId));
+  return [...nodes, ...lost.map(({ nodeId, name }) => ({ ...blank, ...counts, nodeId, name, reachable: false }))];
+}
+
+/** The users' database has a group and replicas like the others, but people think of their own. */
+function scopeOf(
+  { status, survey }: ClusterDescription,
+  judged: ReadonlyMap<string, JudgedGroup>,
+  nodes: readonly NodeView[],
+): Scope {
+  const local = new Map(status.databases.map((one) => [one.database, one]));
+  // A witness has groups without databases.
+  const names = [...new Set([...local.keys(), ...judged.keys()])];
+  const own = names.filter((name) => name !== systemDatabaseName);
+  const databases = (own.length > 0 ? own : names).map((name) => ({
+    name,
+    status: local.get(name),
+    group: judged.get(name),
+  }));
+  const members = new Set([...judged.values()].flatMap((group) => group.members.map(idOf)));
+  const unasked = nodes.filter(
+    ({ nodeId, isSelf, reachable }) => !isSelf && reachable !== false && members.has(nodeId),
+  );
+  const others =
+    survey?.nodes.filter(({ reachable }) => reachable) ?? unasked.map(({ name }) => ({ name, unshared: undefined }));
+  return { self: status.nodeName, hasCoordinator: survey !== undefined, databases, others };
+}
+
+function nodeProblems(nodes: readonly NodeView[]): Finding[] {
+  const away = nodes.filter(({ reachable }) => reachable === false).map(({ name }) => name);
+  const hint = `Start ${namesText(away)} again, or check the network between the nodes.`;
+  const missing = away.map((name) => finding('at-risk', `node ${name} cannot be reached`, hint));
+  const late = nodes
+    .filter(({ reachable, lagMs = 0 }) => reachable !== false && lagMs > lateMs)
+    .map(({ name, lagMs = 0 }) =>
+      finding(
+        'at-risk',
+        `node ${name} is ${Math.round(lagMs / 1_000)} s behind: reads there return old data`,
+        'Its disk, its processor or the network may be slow. Compare its charts with those of the other nodes.',
+      ),
+    );
+  return [...missing, ...late];
+}
+
+/** What is wrong with databases, the worst first. Databases with the same problem share one finding. */
+function problemsOf(rated: readonly Rated[]): Finding[] {
+  const found = new Map<string, Finding>();
+  for (const { status, condition } of rated) {
+    if (condition.severity >= severities.atRisk) {
+      const one = found.get(condition.text) ?? findingOf(condition);
+      const databases = one.databases.length < maxNames ? [...one.databases, status.database] : one.databases;
+      found.set(condition.text, { ...one, databases, count: one.count + 1 });
+    }
+  }
+  return [...found.values()].slice(0, maxProblems);
+}

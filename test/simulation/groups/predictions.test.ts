@@ -1,0 +1,50 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { SimulationThread } from '../simulation-thread.ts';
+import { falsePredictions } from './false-predictions.ts';
+import type { PredictionCounts } from './prediction-simulation.ts';
+
+const simulations = new SimulationThread('prediction');
+
+const firstSeed = Number(process.env['QUORATE_SEED'] ?? 1);
+const seeds = Number(process.env['QUORATE_PREDICTION_SEEDS'] ?? 200);
+
+/** Seeds in one test. The time limit of a test must be enough for all of them, also on a slow machine. */
+const seedsPerTest = 25;
+
+/** Seeds within which a false prediction that is put in on purpose must be noticed. */
+const seedsPerMutation = 150;
+
+const counts: PredictionCounts[] = [];
+
+for (let first = firstSeed; first < firstSeed + seeds; first += seedsPerTest) {
+  const last = Math.min(first + seedsPerTest, firstSeed + seeds) - 1;
+  test(`what status predicts happens, and what it advises helps: seeds ${first} to ${last}`, async () => {
+    for (let seed = first; seed <= last; seed += 1) {
+      const { defects, traceTail, counts: counted } = await simulations.run(seed);
+      assert.deepEqual(defects, [], [`seed ${seed}`, ...traceTail].join('\n'));
+      counts.push(counted);
+    }
+  });
+}
+
+test('status commits itself, and each kind of prediction was tried', { skip: seeds < 100 }, () => {
+  const total = (name: keyof PredictionCounts) => counts.reduce((sum, ofSeed) => sum + ofSeed[name], 0);
+  const perSeed = { yes: 0.5, no: 0.5, idle: 0.5, nothingLost: 1, lost: 0.03, advice: 0.3 };
+  for (const [name, least] of Object.entries(perSeed) as [keyof PredictionCounts, number][]) {
+    assert.ok(total(name) > least * seeds, `${name}: only ${total(name)} in ${seeds} seeds`);
+  }
+  assert.ok(total('unknown') < (total('yes') + total('no')) / 5, `${total('unknown')} predictions are unknown`);
+});
+
+for (const mutation of falsePredictions) {
+  test(`the comparison notices ${mutation.name}`, async (context) => {
+    for (let seed = 1; seed <= seedsPerMutation; seed += 1) {
+      const [defect = ''] = (await simulations.run(seed, mutation)).defects;
+      if (/ said ".*, but /.test(defect)) {
+        return context.diagnostic(`seed ${seed}: ${defect}`);
+      }
+    }
+    assert.fail(`${seedsPerMutation} seeds did not notice it`);
+  });
+}
