@@ -18,7 +18,7 @@ export function agreementProblems({ etcd, isLost }: CoordinatorState, nodes: rea
   const unhealthy = etcd.filter(({ healthy, name }) => !healthy && name !== '');
   const stopped = unhealthy.filter((member) => !runs(member) && member.role !== 'learner').map(({ name }) => name);
   if (spare < 0 && stopped.length > 0) {
-    const hint = `Start ${namesText(stopped)} again. Only if lost for good, stop this server and run: quorate cluster recover`;
+    const hint = `Start ${namesText(stopped)} again. Only if lost for good, stop this server and run with its --dir: quorate cluster recover`;
     return [finding('broken', `etcd has NO MAJORITY without ${stopped.join(', ')}: no node can become primary`, hint)];
   }
   const ailing = unhealthy.filter(runs).map(({ name, problem }) => {
