@@ -1,15 +1,21 @@
-import { GroupStore } from '../../cluster/interface.ts';
+import { type CoordinatorClient, GroupStore, type Membership } from '../../cluster/interface.ts';
 import type * as wire from '../../proto/interface.ts';
 import { inTime, type Runtime } from '../../runtime/interface.ts';
 import { systemDatabaseName } from '../auth/permissions.ts';
 import type { DatabaseCatalog } from '../databases/database-catalog.ts';
 import type { CoordinatorState } from './group-forecast.ts';
-import { answerLimitMs } from './group-health.ts';
+import { answerLimitMs, type GroupHealthCheck } from './group-health.ts';
 import type { GrpcGroupPeers } from './group-peers.ts';
-import type { Groups } from './groups.ts';
 
 export interface GroupSurveyorOptions {
-  readonly groups: Pick<Groups, 'list' | 'listIdle' | 'find' | 'commands' | 'coordinator'>;
+  /** These are the methods of `Groups`. */
+  readonly groups: {
+    list(name: string): Promise<wire.Group[]>;
+    listIdle(): wire.Group[];
+    find(name: string): Membership | undefined;
+  };
+  readonly health: GroupHealthCheck;
+  readonly coordinator: CoordinatorClient;
   readonly databases: DatabaseCatalog;
   readonly peers: GrpcGroupPeers;
   readonly nodeId: string;
@@ -29,12 +35,12 @@ export class GroupSurveyor {
 
   /** Adds their health to groups, with what the coordinator means for them. @param etcd members of the managed etcd */
   examine(groups: readonly wire.Group[], etcd: Promise<readonly wire.EtcdMember[]>): Promise<wire.Group[]> {
-    return this.#options.groups.commands.health.examine(groups, this.#coordinator(etcd));
+    return this.#options.health.examine(groups, this.#coordinator(etcd));
   }
 
   /** The groups that are not idle with their health, and all the rest. @param etcd members of the managed etcd */
   async survey(etcd: Promise<readonly wire.EtcdMember[]>): Promise<wire.ListGroupsResponse> {
-    const { groups, nodeId } = this.#options;
+    const { groups, health, nodeId } = this.#options;
     const idleGroups = groups.listIdle();
     const active = await groups.list('');
     const members = new Map(
@@ -43,7 +49,7 @@ export class GroupSurveyor {
     members.delete(nodeId);
     const coordinator = this.#coordinator(etcd);
     const [examined, nodes, { isLost }] = await Promise.all([
-      groups.commands.health.examine(active, coordinator),
+      health.examine(active, coordinator),
       Promise.all([...members.values()].map((member) => this.#report(member))),
       coordinator,
     ]);
@@ -74,7 +80,7 @@ export class GroupSurveyor {
   }
 
   async #coordinator(members: Promise<readonly wire.EtcdMember[]>): Promise<CoordinatorState> {
-    const read = this.#inTime(new GroupStore(this.#options.groups.coordinator, systemDatabaseName).read());
+    const read = this.#inTime(new GroupStore(this.#options.coordinator, systemDatabaseName).read());
     const isLost = await read.then(
       () => false,
       () => true,

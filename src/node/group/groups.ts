@@ -136,7 +136,8 @@ export class Groups implements AsyncDisposable {
       nodeId: identity.nodeId,
       local,
     });
-    this.surveyor = new GroupSurveyor({ ...options, groups: this, nodeId: identity.nodeId });
+    const { health } = this.commands;
+    this.surveyor = new GroupSurveyor({ ...options, groups: this, health, nodeId: identity.nodeId });
   }
 
   /** Joins the groups of this node's databases, and those where it is a witness. */

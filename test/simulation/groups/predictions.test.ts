@@ -15,6 +15,13 @@ const seedsPerTest = 25;
 /** Seeds within which a false prediction that is put in on purpose must be noticed. */
 const seedsPerMutation = 150;
 
+/** Seeds that notice one. They are tried before all others, since a search can take a minute. */
+const knownSeeds: Readonly<Record<string, number>> = {
+  'members of idle groups that count as reachable': 15,
+  'a pause of failover that is overlooked': 37,
+  'writes that are taken to be on two members': 93,
+};
+
 const counts: PredictionCounts[] = [];
 
 for (let first = firstSeed; first < firstSeed + seeds; first += seedsPerTest) {
@@ -39,7 +46,8 @@ test('status commits itself, and each kind of prediction was tried', { skip: see
 
 for (const mutation of falsePredictions) {
   test(`the comparison notices ${mutation.name}`, async (context) => {
-    for (let seed = 1; seed <= seedsPerMutation; seed += 1) {
+    const others = Array.from({ length: seedsPerMutation }, (_, index) => index + 1);
+    for (const seed of [knownSeeds[mutation.name] ?? [], others].flat()) {
       const [defect = ''] = (await simulations.run(seed, mutation)).defects;
       if (/ said ".*, but /.test(defect)) {
         return context.diagnostic(`seed ${seed}: ${defect}`);
