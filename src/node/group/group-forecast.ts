@@ -80,7 +80,7 @@ export function groupForecast(group: Group, surroundings: Surroundings): GroupFo
   const stateOf = (id: string) =>
     health === undefined ? surroundings.nodes?.get(id) : health.members.find(({ nodeId }) => nodeId === id);
   const members = group.members.map((member) => ({ ...member, state: stateOf(member.nodeId) }));
-  const numbers = promotionNumbers({ members, acks: groupAcks(group.acks) });
+  const numbers = numbersOf(group);
   const situation = { ...surroundings, group, members, numbers };
   const writesProblem = health?.writesProblem || obstacle(scenario(situation, [], true));
   // The primary of a group with health has just confirmed that it accepts writes.
@@ -104,6 +104,12 @@ export function groupForecast(group: Group, surroundings: Surroundings): GroupFo
       ? undefined
       : copies.filter(({ state }) => state?.reachable).map(({ name }) => name),
   };
+}
+
+/** A member that has forgotten its writes can raise the number of answers, which only the number in the group shows. */
+function numbersOf({ members, acks, answers }: Group): PromotionNumbers {
+  const numbers = promotionNumbers({ members, acks: groupAcks(acks) });
+  return answers > Math.max(numbers.answers, numbers.votes) ? { ...numbers, answers } : numbers;
 }
 
 function scenario(situation: Situation, failed: readonly string[], isBestCase: boolean): Scenario {

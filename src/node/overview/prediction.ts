@@ -90,8 +90,19 @@ function judgedGroups(description: ClusterDescription): ReadonlyMap<string, Judg
   const surroundings: Surroundings = { nowMs, coordinator, nodes: nodeStates(description) };
   const known = new Map<string, JudgedGroup['forecast']>();
   const forecastOf = (group: Group) => {
-    const { members, acks, automatic, maxLag, pausedUntilMs, leader, idle, vacant, health } = group;
-    const key = JSON.stringify([members, acks, automatic, maxLag, pausedUntilMs, leader, idle, vacant, health]);
+    const { members, acks, answers, automatic, maxLag, pausedUntilMs, leader, idle, vacant, health } = group;
+    const key = JSON.stringify([
+      members,
+      acks,
+      answers,
+      automatic,
+      maxLag,
+      pausedUntilMs,
+      leader,
+      idle,
+      vacant,
+      health,
+    ]);
     const forecast = known.get(key) ?? groupForecast(group, surroundings);
     known.set(key, forecast);
     return forecast;
