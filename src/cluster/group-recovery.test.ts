@@ -6,7 +6,7 @@ import { test } from 'node:test';
 import { createNodeRuntime } from '../runtime/interface.ts';
 import { maxCoordinatorEntries, maxPendingCalls } from './coordinator.ts';
 import { CoordinatorClient } from './coordinator-client.ts';
-import { continueAlone, moveGroups } from './group-recovery.ts';
+import { continueAlone, moveGroups, withdrawVotes } from './group-recovery.ts';
 import { GroupStore } from './group-store.ts';
 import { LocalCoordinator } from './local-coordinator.ts';
 import type { GroupConfig, GroupMember } from './types.ts';
@@ -51,4 +51,19 @@ test('more groups than a coordinator serves at once are moved, and recovered by 
     const { config, leader } = await new GroupStore(to, name).read();
     assert.deepEqual([config?.members, leader], [[member('one')], undefined]);
   }
+});
+
+test('a node from an old disk image is recovered with the databases that the image has', async (t) => {
+  const root = mkdtempSync(path.join(os.tmpdir(), 'quorate-group-recovery-'));
+  t.after(() => rmSync(root, { recursive: true, force: true }));
+  await using coordinator = await coordinatorIn(root);
+  const [early, late] = [configOf('early', ['one', 'two']), configOf('late', ['one', 'two'])];
+  for (const config of [early, late]) {
+    await new GroupStore(coordinator, config.database).create(config, 'two');
+  }
+  assert.deepEqual(await withdrawVotes(coordinator, 'one'), ['early', 'late']);
+
+  const recovery = await continueAlone(coordinator, 'one', [early]);
+  assert.deepEqual(recovery, { databases: ['early'], mayLoseWrites: ['early'], lost: ['late'] });
+  assert.deepEqual((await new GroupStore(coordinator, 'early').read()).config?.members, [member('one')]);
 });

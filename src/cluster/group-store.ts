@@ -213,16 +213,23 @@ export class GroupStore {
     }
   }
 
-  /** Removes all members but one, without asking them. Returns false if that one does not have the data. */
-  async keepOnly(nodeId: string): Promise<boolean> {
+  /**
+   * Removes all members but one, without asking them. Returns false if that one does not have the data.
+   * @param hasCopy whether its folder has the database. For a member that has forgotten transactions, that old copy is all that remains
+   */
+  async keepOnly(nodeId: string, hasCopy: boolean): Promise<boolean> {
     for (;;) {
       const state = await this.read();
       const { config, revisions } = state;
       const self = config?.members.find((member) => member.nodeId === nodeId);
-      if (config === undefined || self === undefined || self.witness || self.learner) {
+      if (config === undefined || self === undefined) {
         return false;
       }
-      const members = [{ ...self, nofailover: false, nosync: false }];
+      const { hasForgotten = false, ...kept } = self;
+      if (self.witness || (self.learner && !(hasForgotten && hasCopy))) {
+        return false;
+      }
+      const members = [{ ...kept, nofailover: false, nosync: false, learner: false }];
       const termBase = config.termBase + revisions.term + unknownTerms;
       // A fixed number of replicas cannot be waited for any more.
       const acks: GroupConfig['acks'] =
