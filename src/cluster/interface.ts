@@ -23,10 +23,10 @@ export { installedEtcd } from './managed-etcd/etcd-process.ts';
 export {
   type EtcdMemberStatus,
   ManagedEtcd,
-  type ManagedEtcdOptions,
   requireEtcd,
 } from './managed-etcd/managed-etcd.ts';
 export { type EtcdInvitation, storeBegin } from './managed-etcd/member-file.ts';
+export type { ManagedEtcdOptions } from './managed-etcd/member-options.ts';
 export { type CloseRule, Membership, type MembershipOptions } from './membership.ts';
 export { NodeCoordination } from './node-coordination.ts';
 export type { SwitchoverReport } from './primary-term.ts';

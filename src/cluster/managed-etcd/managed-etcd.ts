@@ -1,45 +1,16 @@
-import https from 'node:https';
-import net from 'node:net';
 import path from 'node:path';
-import { text } from 'node:stream/consumers';
 import { asQuorateError, QuorateError } from '../../errors/interface.ts';
 import type { etcd } from '../../proto/interface.ts';
 import { type Runtime, Schedule } from '../../runtime/interface.ts';
-import { type ConnectionSecurity, isLoopback, ownAddresses, socketSecurity } from '../../tls/interface.ts';
 import { type EtcdAddress, type EtcdError, reasonOf } from '../etcd-session.ts';
 import { EtcdAdministration } from './etcd-administration.ts';
-import { EtcdProcess, installedEtcd, type ProcessAnswer } from './etcd-process.ts';
+import { EtcdProcess, installedEtcd } from './etcd-process.ts';
 import { EtcdUpkeep } from './etcd-upkeep.ts';
 import { askClusterVersion, clusterVersionIn, versionProblem } from './etcd-version.ts';
+import { LivenessCheck } from './liveness-check.ts';
 import { dataMissing, type EtcdInvitation, type KnownMember, MemberFile } from './member-file.ts';
+import { addressOf, dataFolder, flagsOf, type ManagedEtcdOptions, tellOfMove, urlOf } from './member-options.ts';
 import { newClusterToken, restoreData, setDataAside } from './restored-data.ts';
-
-export interface ManagedEtcdOptions {
-  /** Folder for the data of the member, and for what this node knows about the others. */
-  readonly directory: string;
-  /** Name of the node; unique in the cluster. */
-  readonly name: string;
-  /** Address at which other nodes reach this one. */
-  readonly host: string;
-  /** Ports for clients and for the other members. */
-  readonly clientPort: number;
-  readonly peerPort: number;
-  /**
-   * Paths of PEM files. The certificate is for `host`, as a server and as a client. New connections use replaced files, but another
-   * authority needs a restart.
-   */
-  readonly tls: { readonly authority: string; readonly certificate: string; readonly key: string };
-  /** What to do without data: found a cluster, or join one. Stored, and ignored once there is data. */
-  readonly begin?: { readonly found: true } | EtcdInvitation | undefined;
-  /** Maximum number of members. Default 3. */
-  readonly maxVoters?: 3 | 5 | undefined;
-  /** Maximum size of etcd's data in bytes. Default 2 GiB. */
-  readonly quotaBytes?: number | undefined;
-  /** Whether the node belongs to the cluster now. If it runs no member, it then takes a place that becomes free. Default never. */
-  readonly mayServe?: (() => boolean) | undefined;
-  /** Cancels `open`, which then throws CANCELLED. */
-  readonly signal?: AbortSignal | undefined;
-}
 
 /** A member of the managed etcd with its health. */
 export interface EtcdMemberStatus {
@@ -62,11 +33,8 @@ interface NewMember {
   readonly version?: string | undefined;
 }
 
-const defaultQuotaBytes = 2 * 1024 ** 3;
 /** Milliseconds between two looks at the members. */
 const tendMs = 2_000;
-/** Milliseconds for the process to say that it is alive. */
-const answerMs = 1_000;
 /** Milliseconds for a place for a new member, while others join or leave. */
 const placeMs = { limitMs: 30_000, tickMs: 200 } as const;
 /** A node without a member takes a place that was free at so many looks in a row: a new node that joins comes first. */
@@ -86,13 +54,12 @@ export class ManagedEtcd implements AsyncDisposable {
   readonly #schedule: Schedule;
   readonly #administration: EtcdAdministration;
   readonly #upkeep: EtcdUpkeep;
+  readonly #liveness: LivenessCheck;
   /** Undefined while this node only uses the members of others. */
   #process: EtcdProcess | undefined;
   #isTending = false;
   /** Whether its member has no data yet, and still needs the stored invitation. */
   #isBeginning = false;
-  /** Keeps the connection of the liveness check: a TLS handshake for each check would be a large part of an idle node's work. */
-  #checkAgent: https.Agent | undefined;
   #freeLooks = 0;
   /** How many lists of the members in a row have lacked the member of this node. */
   #absences = 0;
@@ -111,6 +78,7 @@ export class ManagedEtcd implements AsyncDisposable {
     this.#runtime = runtime;
     this.#file = file;
     this.#schedule = new Schedule(runtime.timers);
+    this.#liveness = new LivenessCheck(options, (answer) => this.#noteVersion(answer));
     this.#addresses = this.#currentAddresses();
     this.#administration = new EtcdAdministration(() => this.#addresses, runtime);
     this.#upkeep = new EtcdUpkeep(this.#administration, path.join(options.directory, 'snapshots'), runtime);
@@ -119,9 +87,9 @@ export class ManagedEtcd implements AsyncDisposable {
 
   #start(moreFlags: readonly string[] = []): EtcdProcess {
     const process = {
-      flags: [...this.#flags(), ...moreFlags],
+      flags: [...flagsOf(this.#options, this.#file.content?.begin), ...moreFlags],
       refuseStart: () => this.#unsuitability(),
-      check: () => this.#check(),
+      check: () => this.#liveness.run(),
       onRemoved: () => this.#noteRemoval(),
     };
     return EtcdProcess.start(process, this.#runtime);
@@ -620,36 +588,7 @@ export class ManagedEtcd implements AsyncDisposable {
     return addressOf(url, this.#options);
   }
 
-  /** Asks at the port for members, which also answers while there is no majority. The advertised address may lead elsewhere. */
-  #check(): Promise<ProcessAnswer> {
-    const { host, peerPort } = this.#options;
-    return new Promise((resolve) => {
-      try {
-        this.#checkAgent ??= new https.Agent({ ...socketSecurity(host, securityOf(this.#options)), keepAlive: true });
-        const options = { timeout: answerMs, agent: this.#checkAgent };
-        const local = listeningHost(host) === host ? host : '127.0.0.1';
-        const request = https.get(`${urlOf(local, peerPort)}/version`, options, (response) => {
-          // Without a stored version, the next start can only ask the other members.
-          text(response)
-            .then((answer) => this.#noteVersion(answer))
-            .catch(() => {});
-          resolve('answers');
-        });
-        request.on('timeout', () => {
-          resolve('silent');
-          request.destroy();
-        });
-        // It also answers when it refuses the certificate.
-        request.on('error', ({ code }: NodeJS.ErrnoException) =>
-          resolve(code === 'ECONNREFUSED' ? 'closed' : 'answers'),
-        );
-      } catch {
-        // The files of the certificate cannot be read now.
-        resolve('closed');
-      }
-    });
-  }
-
+  /** Without a stored version, the next start can only ask the other members. */
   #noteVersion(answer: string): void {
     const version = clusterVersionIn(answer);
     if (version !== undefined && !this.#schedule.hasEnded) {
@@ -657,51 +596,12 @@ export class ManagedEtcd implements AsyncDisposable {
     }
   }
 
-  #flags(): string[] {
-    const { directory, name, host, clientPort, peerPort, tls, quotaBytes = defaultQuotaBytes } = this.#options;
-    const begin = this.#file.content?.begin;
-    const isJoining = begin !== undefined && 'initialCluster' in begin;
-    const peerUrl = urlOf(host, peerPort);
-    const listening = listeningHost(host);
-    return Object.entries({
-      name,
-      'data-dir': dataFolder(directory),
-      'listen-client-urls': urlOf(listening, clientPort),
-      'advertise-client-urls': urlOf(host, clientPort),
-      'listen-peer-urls': urlOf(listening, peerPort),
-      'initial-advertise-peer-urls': peerUrl,
-      'initial-cluster': isJoining ? begin.initialCluster : `${name}=${peerUrl}`,
-      'initial-cluster-state': isJoining ? 'existing' : 'new',
-      ...(begin !== undefined && 'token' in begin && { 'initial-cluster-token': begin.token }),
-      'quota-backend-bytes': quotaBytes,
-      // Nobody reads old values.
-      'auto-compaction-mode': 'periodic',
-      'auto-compaction-retention': '5m',
-      // Entries of the Raft log kept in memory.
-      'snapshot-count': 10_000,
-      'client-cert-auth': true,
-      'cert-file': tls.certificate,
-      'key-file': tls.key,
-      'trusted-ca-file': tls.authority,
-      'peer-client-cert-auth': true,
-      'peer-cert-file': tls.certificate,
-      'peer-key-file': tls.key,
-      'peer-trusted-ca-file': tls.authority,
-      logger: 'zap',
-      'log-level': 'warn',
-    }).map(([flag, value]) => `--${flag}=${value}`);
-  }
-
   async [Symbol.asyncDispose](): Promise<void> {
     this.#schedule[Symbol.dispose]();
-    this.#checkAgent?.destroy();
+    this.#liveness[Symbol.dispose]();
     await this.#process?.[Symbol.asyncDispose]();
     this.#administration[Symbol.dispose]();
   }
-}
-
-function dataFolder(directory: string): string {
-  return path.join(directory, 'data');
 }
 
 /** For a new cluster. @throws QuorateError COORDINATOR_UNAVAILABLE if etcd is not installed; FORMAT_VERSION if it is too old */
@@ -762,34 +662,6 @@ function isMistake({ code }: QuorateError): boolean {
 /** The most members with a vote that are worth having: an even number survives no more than one less. */
 function usefulVoters(members: number, maxVoters: number): number {
   return Math.min(members - ((members + 1) % 2), maxVoters);
-}
-
-function addressOf(url: string, options: ManagedEtcdOptions): EtcdAddress {
-  const { hostname, port } = new URL(url);
-  return { host: hostname.replace(/^\[|\]$/g, ''), port: Number(port), security: securityOf(options) };
-}
-
-function securityOf({ tls }: ManagedEtcdOptions): ConnectionSecurity {
-  return { kind: 'tls', caPath: tls.authority, certPath: tls.certificate, keyPath: tls.key };
-}
-
-function urlOf(host: string, port: number): string {
-  return `https://${host.includes(':') ? `[${host}]` : host}:${port}`;
-}
-
-/** Helps when a machine has got another address: its node would only find out that it reaches nobody. */
-function tellOfMove(host: string, { logger }: Runtime): void {
-  const own = ownAddresses().map(({ address }) => address);
-  if (net.isIP(host) !== 0 && !isLoopback(host) && own.length > 0 && !own.includes(host)) {
-    const hint =
-      'If it has moved, change advertise-address in the config file. Behind a forwarded port, this is as it should be.';
-    logger.warn({ own, hint }, `this machine does not have the address ${host}, at which others look for it`);
-  }
-}
-
-/** Listens on the address itself if this machine has it, and otherwise, such as behind a name or a container's port, on all. */
-function listeningHost(host: string): string {
-  return isLoopback(host) || ownAddresses().some(({ address }) => address === host) ? host : '0.0.0.0';
 }
 
 function unavailable(what: string, cause: EtcdError | undefined): QuorateError {

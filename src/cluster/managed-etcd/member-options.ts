@@ -1,0 +1,103 @@
+/** The options of a member of the managed etcd, and the addresses, paths and flags that follow from them. */
+import net from 'node:net';
+import path from 'node:path';
+import type { Runtime } from '../../runtime/interface.ts';
+import { type ConnectionSecurity, isLoopback, ownAddresses } from '../../tls/interface.ts';
+import type { EtcdAddress } from '../etcd-session.ts';
+import type { EtcdInvitation, MemberFile } from './member-file.ts';
+
+export interface ManagedEtcdOptions {
+  /** Folder for the data of the member, and for what this node knows about the others. */
+  readonly directory: string;
+  /** Name of the node; unique in the cluster. */
+  readonly name: string;
+  /** Address at which other nodes reach this one. */
+  readonly host: string;
+  /** Ports for clients and for the other members. */
+  readonly clientPort: number;
+  readonly peerPort: number;
+  /**
+   * Paths of PEM files. The certificate is for `host`, as a server and as a client. New connections use replaced files, but another
+   * authority needs a restart.
+   */
+  readonly tls: { readonly authority: string; readonly certificate: string; readonly key: string };
+  /** What to do without data: found a cluster, or join one. Stored, and ignored once there is data. */
+  readonly begin?: { readonly found: true } | EtcdInvitation | undefined;
+  /** Maximum number of members. Default 3. */
+  readonly maxVoters?: 3 | 5 | undefined;
+  /** Maximum size of etcd's data in bytes. Default 2 GiB. */
+  readonly quotaBytes?: number | undefined;
+  /** Whether the node belongs to the cluster now. If it runs no member, it then takes a place that becomes free. Default never. */
+  readonly mayServe?: (() => boolean) | undefined;
+  /** Cancels `open`, which then throws CANCELLED. */
+  readonly signal?: AbortSignal | undefined;
+}
+
+const defaultQuotaBytes = 2 * 1024 ** 3;
+
+/** @param begin how a member without data begins */
+export function flagsOf(options: ManagedEtcdOptions, begin: NonNullable<MemberFile['content']>['begin']): string[] {
+  const { directory, name, host, clientPort, peerPort, tls, quotaBytes = defaultQuotaBytes } = options;
+  const isJoining = begin !== undefined && 'initialCluster' in begin;
+  const peerUrl = urlOf(host, peerPort);
+  const listening = listeningHost(host);
+  return Object.entries({
+    name,
+    'data-dir': dataFolder(directory),
+    'listen-client-urls': urlOf(listening, clientPort),
+    'advertise-client-urls': urlOf(host, clientPort),
+    'listen-peer-urls': urlOf(listening, peerPort),
+    'initial-advertise-peer-urls': peerUrl,
+    'initial-cluster': isJoining ? begin.initialCluster : `${name}=${peerUrl}`,
+    'initial-cluster-state': isJoining ? 'existing' : 'new',
+    ...(begin !== undefined && 'token' in begin && { 'initial-cluster-token': begin.token }),
+    'quota-backend-bytes': quotaBytes,
+    // Nobody reads old values.
+    'auto-compaction-mode': 'periodic',
+    'auto-compaction-retention': '5m',
+    // Entries of the Raft log kept in memory.
+    'snapshot-count': 10_000,
+    'client-cert-auth': true,
+    'cert-file': tls.certificate,
+    'key-file': tls.key,
+    'trusted-ca-file': tls.authority,
+    'peer-client-cert-auth': true,
+    'peer-cert-file': tls.certificate,
+    'peer-key-file': tls.key,
+    'peer-trusted-ca-file': tls.authority,
+    logger: 'zap',
+    'log-level': 'warn',
+  }).map(([flag, value]) => `--${flag}=${value}`);
+}
+
+export function dataFolder(directory: string): string {
+  return path.join(directory, 'data');
+}
+
+export function addressOf(url: string, options: ManagedEtcdOptions): EtcdAddress {
+  const { hostname, port } = new URL(url);
+  return { host: hostname.replace(/^\[|\]$/g, ''), port: Number(port), security: securityOf(options) };
+}
+
+export function securityOf({ tls }: ManagedEtcdOptions): ConnectionSecurity {
+  return { kind: 'tls', caPath: tls.authority, certPath: tls.certificate, keyPath: tls.key };
+}
+
+export function urlOf(host: string, port: number): string {
+  return `https://${host.includes(':') ? `[${host}]` : host}:${port}`;
+}
+
+/** Helps when a machine has got another address: its node would only find out that it reaches nobody. */
+export function tellOfMove(host: string, { logger }: Runtime): void {
+  const own = ownAddresses().map(({ address }) => address);
+  if (net.isIP(host) !== 0 && !isLoopback(host) && own.length > 0 && !own.includes(host)) {
+    const hint =
+      'If it has moved, change advertise-address in the config file. Behind a forwarded port, this is as it should be.';
+    logger.warn({ own, hint }, `this machine does not have the address ${host}, at which others look for it`);
+  }
+}
+
+/** Listens on the address itself if this machine has it, and otherwise, such as behind a name or a container's port, on all. */
+export function listeningHost(host: string): string {
+  return isLoopback(host) || ownAddresses().some(({ address }) => address === host) ? host : '0.0.0.0';
+}
