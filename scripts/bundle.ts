@@ -6,6 +6,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import process from 'node:process';
 import { fileURLToPath } from 'node:url';
+import { decode, encode } from '@jridgewell/sourcemap-codec';
 import { type BuildOptions, build, type Plugin } from 'esbuild';
 import { buildDashboard } from './dashboard.ts';
 
@@ -158,7 +159,22 @@ export async function bundle(folder: string, target: BuildOptions = forPackage):
     completeLibrary(path.join(folder, `${name}.js`));
   }
   const built = results.flatMap(({ metafile }) => Object.keys(metafile?.outputs ?? {}));
-  return [...built.map((file) => path.basename(file)), 'dashboard'];
+  const names = built.map((file) => path.basename(file));
+  for (const name of target === forPackage ? names.filter((each) => each.endsWith('.js.map')) : []) {
+    keepOnlyLines(path.join(folder, name));
+  }
+  return [...names, 'dashboard'];
+}
+
+/** Leaves one position for each line of the source in a source map. Those of all tokens would be a quarter of the package. */
+function keepOnlyLines(file: string): void {
+  const map = JSON.parse(readFileSync(file, 'utf8')) as { mappings: string };
+  const lines = decode(map.mappings).map((segments) =>
+    segments
+      .filter(([, source, line], i) => source !== segments[i - 1]?.[1] || line !== segments[i - 1]?.[2])
+      .map(([column, source = 0, line = 0]): [number, number, number, number] => [column, source, line, 0]),
+  );
+  writeFileSync(file, JSON.stringify({ ...map, names: [], mappings: encode(lines) }));
 }
 
 /** What programs import that starts threads and processes. */
