@@ -89,9 +89,12 @@ class Repair {
       await this.#repairPrimary();
     }
     await client.verification.repairCopies(database, 'begin');
-    await this.#copyReplicas();
+    const areAllCopied = await this.#copyReplicas();
     const { backups } = await client.verification.repairCopies(database, 'end');
     this.#print('backup', { backups }, backups === 0 ? 'there is no backup' : 'the backup has a new snapshot');
+    if (areAllCopied) {
+      await this.#awaitLastReports();
+    }
     await this.#checkResult();
   }
 
@@ -264,8 +267,8 @@ class Repair {
     }
   }
 
-  /** Lets connected replicas copy the primary one after the other, so that the others can acknowledge writes. */
-  async #copyReplicas(): Promise<void> {
+  /** Lets connected replicas copy the primary one after the other, so that the others can acknowledge writes. Returns whether none is left. */
+  async #copyReplicas(): Promise<boolean> {
     const { clock, timers } = this.#context.runtime;
     const { client, database } = this.#primary;
     const asked = new Set<string>();
@@ -290,8 +293,20 @@ class Repair {
         await client.verification.repairCopies(database, 'copy', next.replicaId);
         progressMs = clock.monotonicMs();
       } else if (waiting.length === 0 || isLate) {
-        return;
+        return waiting.length === 0;
       }
+    }
+  }
+
+  /** The primary forgets a report when it has sent the snapshot, but the replica may repeat it until it has installed that. */
+  async #awaitLastReports(): Promise<void> {
+    const { clock, timers } = this.#context.runtime;
+    for (const copy of this.#copies.all.filter((one) => one !== this.#primary)) {
+      await this.#isComparable(copy);
+    }
+    const endMs = clock.monotonicMs() + replicaWait.limitMs;
+    while (reportedReplicas(await statusOf(this.#primary)).length > 0 && clock.monotonicMs() < endMs) {
+      await timers.sleep(replicaWait.tickMs);
     }
   }
 
