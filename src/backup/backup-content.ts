@@ -64,7 +64,7 @@ export function retained({ logs, snapshots }: BackupContent, sinceMs: number): B
 }
 
 /** Whether something happened up to a time. What has a time from a clock that was not set may have happened later. */
-function isKnownBy(timeMs: number, atMs: number): boolean {
+export function isKnownBy(timeMs: number, atMs: number): boolean {
   return timeMs <= atMs && !isUnsetTime(timeMs, atMs);
 }
 

@@ -1,7 +1,6 @@
 import { QuorateError } from '../errors/interface.ts';
 import {
   decodeRecords,
-  isUnsetTime,
   type LogPosition,
   type LogRecord,
   type RecordBatch,
@@ -14,6 +13,7 @@ import {
   type BackupContent,
   currentHistory,
   type HistoryPiece,
+  isKnownBy,
   isSamePosition,
   type RestorableStretch,
   rangeOf,
@@ -231,7 +231,7 @@ export class BackupReader {
   /** The last transaction of a stretch up to a time; undefined if all are later. */
   async #lastUntil({ pieces, snapshots }: RestorableStretch, atMs: number): Promise<Moment | undefined> {
     // A snapshot proves that its transactions were written before it, whatever their times. The log before it may be damaged.
-    const proof = snapshots.findLast((snapshot) => snapshot.atMs <= atMs && !isUnsetTime(snapshot.atMs, atMs));
+    const proof = snapshots.findLast((snapshot) => isKnownBy(snapshot.atMs, atMs));
     const proven = pieces.findLast(({ run, end }) => end === run.end && end.txId === proof?.position.txId);
     const isProven = proven !== undefined && proven.run.lastMs <= atMs;
     if (isProven && pieces.slice(pieces.indexOf(proven) + 1).every(({ run }) => !mayContain(run, 0, atMs))) {

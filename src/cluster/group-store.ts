@@ -250,7 +250,8 @@ export class GroupStore {
   /**
    * Makes a member a learner that has forgotten what it has acknowledged and promised. Returns whether the group has changed.
    *
-   * This needs no primary, because elections need as many answers as before (`promotionNumbers`). The only member that can be elected keeps its vote, because nobody else could ever promote it.
+   * This needs no primary, because elections need as many answers as before (`promotionNumbers`). The only member that can be elected
+   * keeps its vote, because nobody else could ever promote it.
    */
   async withdrawVote(nodeId: string): Promise<boolean> {
     for (;;) {

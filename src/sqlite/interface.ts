@@ -189,7 +189,7 @@ export {
   type TransactionCommand,
 } from './sql/statement-text.ts';
 export { firstKeyword, quoteIdentifier, tokenize } from './sql/tokenizer.ts';
-export { leavesTransactionOpen, newerSqliteHint, withOpenTransaction } from './sqlite-errors.ts';
+export { leavesTransactionOpen, newerSqliteHint, sqlError, withOpenTransaction } from './sqlite-errors.ts';
 export {
   counterFunctions,
   countersAfter,

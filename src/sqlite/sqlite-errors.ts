@@ -67,6 +67,11 @@ export function violatedForeignKey(hint?: string): QuorateError {
   });
 }
 
+/** The same error as from SQLite itself. */
+export function sqlError(message: string, sqliteErrorNumber = 1): QuorateError {
+  return new QuorateError('SQL_ERROR', message, { details: { sqliteErrorNumber } });
+}
+
 /** The error of a COMMIT after which its transaction is still open, as in SQLite when a deferred foreign key is violated. */
 export function withOpenTransaction({ code, message, hint, details }: QuorateError): QuorateError {
   return new QuorateError(code, message, { hint, details: { ...details, transactionOpen: true } });

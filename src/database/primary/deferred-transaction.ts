@@ -14,6 +14,7 @@ import {
   type Statement,
   type StatementDescription,
   type StatementResult,
+  sqlError,
   type TransactionPragmas,
 } from '../../sqlite/interface.ts';
 import type { ReadSnapshot } from '../readers/snapshot-readers.ts';
@@ -264,7 +265,7 @@ export class DeferredTransaction implements ClientTransaction {
       requireSavepointRoom(this.#savepoints.length);
       this.#savepoints.push(name);
     } else if (at < 0) {
-      throw new QuorateError('SQL_ERROR', `no such savepoint: ${name}`, { details: { sqliteErrorNumber: 1 } });
+      throw sqlError(`no such savepoint: ${name}`);
     } else {
       this.#savepoints.length = action === 'release' ? at : at + 1;
     }

@@ -1,5 +1,5 @@
 import type { Position } from '../../database/interface.ts';
-import { assertInvariant, QuorateError } from '../../errors/interface.ts';
+import { assertInvariant } from '../../errors/interface.ts';
 import { nodeFileSystem, ScratchFolder } from '../../runtime/interface.ts';
 import {
   isLasting,
@@ -14,6 +14,7 @@ import {
   type StatementKind,
   type StatementResult,
   savepointsAfter,
+  sqlError,
   type TransactionCommand,
 } from '../../sqlite/interface.ts';
 import { CountedConnection } from './connection-counters.ts';
@@ -349,9 +350,4 @@ export class ReplicatedEngine implements Engine, StatementOwner, SettingOwner, C
 
 function newTransaction(isSavepoint: boolean): OpenTransaction {
   return { savepoints: [], isSavepoint, snapshot: undefined, writing: undefined, hasChangedSchema: false };
-}
-
-/** The same error as from SQLite itself. */
-function sqlError(message: string, sqliteErrorNumber = 1): QuorateError {
-  return new QuorateError('SQL_ERROR', message, { details: { sqliteErrorNumber } });
 }

@@ -13,6 +13,7 @@ import {
   type StatementResult,
   type StatementText,
   savepointsAfter,
+  sqlError,
   type TransactionCommand,
   type TransactionPragmas,
 } from '../../sqlite/interface.ts';
@@ -416,11 +417,6 @@ function hasRun(error: unknown): boolean {
 /** Ignores errors, because the transaction may already have ended. */
 async function rollBackQuietly(transaction: OpenTransaction): Promise<void> {
   await transaction.rollback().catch(() => {});
-}
-
-/** The same error as from SQLite itself. */
-function sqlError(message: string): QuorateError {
-  return new QuorateError('SQL_ERROR', message, { details: { sqliteErrorNumber: 1 } });
 }
 
 /** Error for later requests of a transaction that was rolled back because of an error. */

@@ -1,6 +1,6 @@
 /** What changes have lost, and how to write it again. The dashboard uses this in browsers, so it needs nothing of Node.js. */
 import type { ReadableRow, ReadableValue } from '../operations/row-image.ts';
-import { quoteIdentifier, quoteString } from '../sql/tokenizer.ts';
+import { quoteIdentifier, quoteString, rowidNames } from '../sql/tokenizer.ts';
 
 /** For `conflictOf`. Names no columns, because the last ones are missing in tables of earlier versions and of subscribers. */
 export const conflictsSql = 'SELECT * FROM quorate_conflicts';
@@ -143,7 +143,7 @@ async function lostRowOf(read: Read, database: string, conflict: Conflict): Prom
 /** Whether a row of the current table has the hidden rowid that a conflict names. */
 async function findsByRowid(read: Read, conflict: Conflict): Promise<boolean> {
   const [name = ''] = Object.keys(conflict.key);
-  const isHidden = /^(rowid|_rowid_|oid)$/.test(name) && !(await columnsOf(read, conflict.table)).includes(name);
+  const isHidden = rowidNames.includes(name) && !(await columnsOf(read, conflict.table)).includes(name);
   return isHidden && (await read(comparison(conflict, {}))).length > 0;
 }
 

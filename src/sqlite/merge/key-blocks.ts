@@ -8,6 +8,7 @@ import {
   identifierOf,
   outerTokens,
   quoteIdentifier,
+  rowidNames,
   type TextEdit,
   type Token,
   tokenize,
@@ -258,7 +259,7 @@ function endsSource(tokens: readonly Token[], i: number): boolean {
 
 function isKey({ keyColumns, valueColumns }: TableShape, name: string): boolean {
   const folded = foldCase(name);
-  const isRowid = ['rowid', '_rowid_', 'oid'].includes(folded);
+  const isRowid = rowidNames.includes(folded);
   return (
     folded === foldCase(keyColumns[0]?.name ?? '') ||
     (isRowid && !valueColumns.some((column) => foldCase(column.name) === folded))

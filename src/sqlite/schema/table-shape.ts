@@ -1,6 +1,6 @@
 import type { DatabaseSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
-import { foldCase, quoteIdentifier, tokenize } from '../sql/tokenizer.ts';
+import { foldCase, quoteIdentifier, rowidNames, tokenize } from '../sql/tokenizer.ts';
 
 /** https://www.sqlite.org/datatype3.html section 3.1; BLOB is also called "no affinity". */
 export type Affinity = 'INTEGER' | 'TEXT' | 'BLOB' | 'REAL' | 'NUMERIC';
@@ -108,7 +108,7 @@ function columnShape(row: ColumnRow, strict: boolean): ColumnShape {
 /** A name of the rowid that is not used by a column. */
 function freeRowidName(declaration: TableDeclaration, columns: readonly ColumnRow[]): string {
   const taken = new Set(columns.map((column) => column.name.toLowerCase()));
-  const free = ['rowid', '_rowid_', 'oid'].find((name) => !taken.has(name));
+  const free = rowidNames.find((name) => !taken.has(name));
   if (free === undefined) {
     throw new QuorateError(
       'UNSUPPORTED_STATEMENT',

@@ -181,6 +181,9 @@ export function outerTokens(tokens: readonly Token[], from = 0, to = tokens.leng
   return found;
 }
 
+/** The names of the rowid, unless a column has them. */
+export const rowidNames: readonly string[] = ['rowid', '_rowid_', 'oid'];
+
 /** An identifier in double quotes. */
 export function quoteIdentifier(name: string): string {
   return `"${name.replaceAll('"', '""')}"`;

@@ -11,12 +11,14 @@ import {
   identifierOf,
   outerTokens,
   quoteIdentifier,
+  rowidNames,
   type TextEdit,
   type Token,
   tokenize,
   withEdits,
 } from '../sql/tokenizer.ts';
-import { rowidNames, withExpressions } from './rewritten-statement.ts';
+import { sqlError } from '../sqlite-errors.ts';
+import { withExpressions } from './rewritten-statement.ts';
 import { listParameters } from './value-binding.ts';
 
 /** In the order of the grammar. SET and FROM belong to an UPDATE. */
@@ -54,9 +56,7 @@ export function withLimitAsSubquery(db: DatabaseSync, sql: string, readSchema?: 
   readSchema?.();
   const target = targetOf(db, sql, write.target);
   if (write.LIMIT === undefined) {
-    throw new QuorateError('SQL_ERROR', `ORDER BY without LIMIT on ${write.verb}`, {
-      details: { sqliteErrorNumber: 1 },
-    });
+    throw sqlError(`ORDER BY without LIMIT on ${write.verb}`);
   }
   const hasParameters = (clause: readonly Token[] = []) => clause.some(({ kind }) => kind === 'parameter');
   const isRepeated = write.FROM !== undefined && (hasParameters(write.FROM) || hasParameters(write.WHERE));

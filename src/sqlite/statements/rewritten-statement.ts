@@ -5,6 +5,7 @@ import {
   identifierOf,
   nextToken,
   outerTokens,
+  rowidNames,
   type TextEdit,
   type Token,
   tokenize,
@@ -42,9 +43,6 @@ const explainWords = new Set(['EXPLAIN', 'QUERY', 'PLAN']);
 /** Statements that can start with WITH. */
 const takesExpressions = new Set(['WITH', 'SELECT', 'VALUES', 'INSERT', 'REPLACE', 'UPDATE', 'DELETE']);
 
-/** Names of the rowid, which a common table expression lacks. */
-export const rowidNames = ['rowid', '_rowid_', 'oid'];
-
 /** Whether SQLite reports reads of its schema table under this name, which is spelled as in the statement. */
 export function isSchemaTable(name: string | null): boolean {
   return /^sqlite_(master|schema)$/i.test(name ?? '');
@@ -65,6 +63,7 @@ export function withVisibleSchema(text: string, reader: SchemaReader): string {
     return text;
   }
   const names = tokens.map((token) => nameOf(sql, token));
+  // A common table expression has no rowid of its own.
   const rowids = rowidNames.filter((name) => names.includes(name));
   // With an argument, these functions only return rows for that name.
   const called = new Set(names.filter((_, i) => tokens[i + 1]?.text === '('));

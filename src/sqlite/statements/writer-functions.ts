@@ -12,6 +12,7 @@ import type { DatabaseSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
 import type { SchemaSnapshot, TableCatalogue } from '../schema/table-catalogue.ts';
 import { firstKeyword, foldCase } from '../sql/tokenizer.ts';
+import { sqlError } from '../sqlite-errors.ts';
 import { isBuiltIn } from './built-in-functions.ts';
 import {
   calledByReplicas,
@@ -36,7 +37,7 @@ export class WriterFunctions {
   #usable = noFunctions;
   /** Each signature that was ever registered on the connection. */
   #registered = noFunctions;
-  /** For each table whose definition or index calls one of the current functions, its name. */
+  /** For each table whose index or generated column calls one of the usable functions, its name. */
   #dependent: { readonly schema: SchemaSnapshot; readonly tables: ReadonlyMap<string, string> } | undefined;
 
   constructor(db: DatabaseSync, catalogue: TableCatalogue) {
@@ -156,9 +157,8 @@ function failing({ name, length }: ProgramFunction): ProgramFunction {
   });
 }
 
-/** The same error as from SQLite itself. */
 function noSuchFunction(name: string): QuorateError {
-  return new QuorateError('SQL_ERROR', `no such function: ${name}`, { details: { sqliteErrorNumber: 1 } });
+  return sqlError(`no such function: ${name}`);
 }
 
 function neededByReplicas(what: string): QuorateError {
