@@ -63,7 +63,9 @@ test('a node from an old disk image is recovered with the databases that the ima
   }
   assert.deepEqual(await withdrawVotes(coordinator, 'one'), ['early', 'late']);
 
-  const recovery = await continueAlone(coordinator, 'one', [early]);
+  // Since its start, the node also remembers the group whose database it lacks.
+  const { config: learned = late } = await new GroupStore(coordinator, 'late').read();
+  const recovery = await continueAlone(coordinator, 'one', [early, learned]);
   assert.deepEqual(recovery, { databases: ['early'], mayLoseWrites: ['early'], lost: ['late'] });
   assert.deepEqual((await new GroupStore(coordinator, 'early').read()).config?.members, [member('one')]);
 });

@@ -20,7 +20,7 @@ export interface Recovery {
 
 /**
  * Makes a node the only member of all groups whose data it has, because the other members are lost for good, with what only they had.
- * @param remembered the groups of the databases in the node's folder, as it knows them. The coordinator may have lost them
+ * @param remembered the groups as the node knows them, for those that the coordinator has lost. It is a learner in those whose database it lacks
  */
 export async function continueAlone(
   coordinator: Coordinator,
@@ -31,7 +31,8 @@ export async function continueAlone(
   await mapConcurrently(remembered, maxConcurrentChanges, (config) =>
     new GroupStore(coordinator, config.database).create(config, nodeId),
   );
-  const copies = new Set(remembered.map(({ database }) => database));
+  const hasCopy = ({ members }: GroupConfig) => members.some((one) => one.nodeId === nodeId && !one.learner);
+  const copies = new Set(remembered.filter(hasCopy).map(({ database }) => database));
   const outcomes = await mapConcurrently(await groupNames(coordinator), maxConcurrentChanges, async (name) => {
     const store = new GroupStore(coordinator, name);
     const { members = [] } = (await store.read()).config ?? {};
