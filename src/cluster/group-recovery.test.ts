@@ -69,3 +69,14 @@ test('a node from an old disk image is recovered with the databases that the ima
   assert.deepEqual(recovery, { databases: ['early'], mayLoseWrites: ['early'], lost: ['late'] });
   assert.deepEqual((await new GroupStore(coordinator, 'early').read()).config?.members, [member('one')]);
 });
+
+test('a node from an old disk image keeps its vote only where no other member has the data', async (t) => {
+  const root = mkdtempSync(path.join(os.tmpdir(), 'quorate-group-recovery-'));
+  t.after(() => rmSync(root, { recursive: true, force: true }));
+  await using coordinator = await coordinatorIn(root);
+  for (const role of ['nofailover', 'witness', 'learner']) {
+    const members = [member('one'), { ...member('two'), [role]: true }];
+    await new GroupStore(coordinator, role).create({ ...configOf(role, []), members }, 'one');
+  }
+  assert.deepEqual(await withdrawVotes(coordinator, 'one'), ['nofailover']);
+});

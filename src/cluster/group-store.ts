@@ -13,7 +13,7 @@ import {
   stateKeys,
 } from './group-state.ts';
 import type { HeartbeatBatch } from './leases/heartbeat-batch.ts';
-import { type Decision, mayBeElected, withDecision } from './promotion-rules.ts';
+import { countsForAcks, type Decision, withDecision } from './promotion-rules.ts';
 import type { GroupConfig, GroupMember, LeaderEntry, PlannedSwitch } from './types.ts';
 
 /** Number of elections kept for `quorate explain failover`. */
@@ -250,7 +250,7 @@ export class GroupStore {
   /**
    * Makes a member a learner that has forgotten what it has acknowledged and promised. Returns whether the group has changed.
    *
-   * This needs no primary, because elections need as many answers as before (`promotionNumbers`). The only member that can be elected
+   * This needs no primary, because elections need as many answers as before (`promotionNumbers`). The only member with data
    * keeps its vote, because nobody else could ever promote it.
    */
   async withdrawVote(nodeId: string): Promise<boolean> {
@@ -258,7 +258,7 @@ export class GroupStore {
       const state = await this.read();
       const { config } = state;
       const self = config?.members.find((member) => member.nodeId === nodeId);
-      const hasOthers = config?.members.some((member) => member !== self && mayBeElected(member)) === true;
+      const hasOthers = config?.members.some((member) => member !== self && countsForAcks(member)) === true;
       if (config === undefined || config.deleted || self === undefined || self.witness || self.learner || !hasOthers) {
         return false;
       }

@@ -159,3 +159,13 @@ test('a member that has forgotten its transactions does not lower the number of 
     assert.equal(answersOf([member('a', { learner: true }), ...others]), answersOf(members) - 1);
   }
 });
+
+test('a group with members that have forgotten keeps its quorums, and a primary can still reach them', () => {
+  const forgetful = (id: string) => member(id, { learner: true, hasForgotten: true });
+  const levels: GroupAcks['level'][] = [{ kind: 'quorum' }, { kind: 'sync', acks: 2 }, { kind: 'async' }];
+  for (const level of levels) {
+    const restored = group([forgetful('a'), forgetful('b'), member('c')], level);
+    assert.deepEqual(promotionNumbers(restored), promotionNumbers(group(three, level)));
+    assert.deepEqual(leaderAcks(restored, 'c'), leaderAcks(group(three, level), 'c'));
+  }
+});

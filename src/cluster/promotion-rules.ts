@@ -20,6 +20,14 @@ export function countsForAcks({ witness, nosync, learner }: GroupMember): boolea
   return !witness && !nosync && !learner;
 }
 
+/**
+ * Whether a member is among those that hold acknowledged writes. One that has forgotten earlier writes still is, so that the sizes of all
+ * quorums stay the same: its new acknowledgements are true, but its answer in an election proves nothing.
+ */
+function isHolder(member: GroupMember): boolean {
+  return countsForAcks({ ...member, learner: member.learner && member.hasForgotten !== true });
+}
+
 /** Whether a member can become primary automatically. */
 export function mayBeElected(member: GroupMember): boolean {
   return countsForAcks(member) && !member.nofailover;
@@ -50,15 +58,10 @@ export function lacksData(own: MemberPosition | undefined, last: LeaderEntry | u
 }
 
 export function promotionNumbers({ members, acks }: Pick<GroupConfig, 'members' | 'acks'>): PromotionNumbers {
-  const dataMembers = members.filter(countsForAcks).length;
+  const dataMembers = members.filter(isHolder).length;
   const holders = holdersOf(acks, dataMembers);
   const votes = members.length > 2 ? Math.floor(members.length / 2) + 1 : 1;
-  // Earlier transactions may have counted a member that has forgotten them, so fewer of the others are sure to have them.
-  const earlier =
-    dataMembers + members.filter(({ learner, nosync, hasForgotten }) => learner && hasForgotten && !nosync).length;
-  const answersAmong = (count: number) => count - holdersOf(acks, count) + 1;
-  const answers = Math.max(answersAmong(dataMembers), Math.min(answersAmong(earlier), dataMembers));
-  return { dataMembers, holders, answers, votes };
+  return { dataMembers, holders, answers: dataMembers - holders + 1, votes };
 }
 
 /**
@@ -85,7 +88,7 @@ function holdersOf({ level, whenShort }: GroupConfig['acks'], dataMembers: numbe
 
 /** Acknowledgement settings of a primary: its replicas are all other members that count. */
 export function leaderAcks({ members, acks, database }: GroupConfig, leaderId: string): AckSettings {
-  const others = members.filter((member) => countsForAcks(member) && member.nodeId !== leaderId);
+  const others = members.filter((member) => isHolder(member) && member.nodeId !== leaderId);
   // A single member is its own majority. An empty list of members would count every replica.
   if (others.length === 0 && acks.level.kind === 'quorum') {
     return { ...acks, level: { kind: 'async' }, members: [] };
