@@ -49,6 +49,18 @@ async function storedVersion(cluster: ManagedCluster, name: string): Promise<unk
 const laterVersions = process.env['QUORATE_LATER_ETCD']?.split(':');
 
 describe('repairs of a managed etcd', { skip: etcdMissing }, () => {
+  test('a recovery refuses an etcd that is too new for its data, and leaves that data as it is', async (t) => {
+    const cluster = new ManagedCluster(t);
+    const version = await installedEtcd();
+    await put(await coordinatorOf(t, await cluster.start('one', { found: true })), 'before');
+    await untilState('the stored version', async () => (await storedVersion(cluster, 'one')) === version);
+    await cluster.stop('one');
+    const restore = claimVersion(t, after(version, 2));
+    await assert.rejects(cluster.recover('one'), { code: 'FORMAT_VERSION' });
+    restore();
+    assert.equal(await cluster.recover('one'), undefined);
+  });
+
   test('a node whose etcd is two versions ahead runs no member, until it has a suitable one', async (t) => {
     const cluster = new ManagedCluster(t);
     const version = await installedEtcd();

@@ -124,16 +124,23 @@ export class ManagedEtcd implements AsyncDisposable {
    * election begins above all terms that its voters have promised.
    * @param otherHosts of nodes that may run a member, besides those that the node remembers as members
    * @returns undefined if it has kept its data. Otherwise why that was unusable: it has then founded a new, empty cluster
-   * @throws QuorateError MEMBER_EXISTS if others still have a majority; COORDINATOR_UNAVAILABLE, ADDRESS_IN_USE, DISK_FULL
+   * @throws QuorateError MEMBER_EXISTS if others still have a majority; COORDINATOR_UNAVAILABLE, FORMAT_VERSION, ADDRESS_IN_USE, DISK_FULL
    */
   static async recover(
     options: ManagedEtcdOptions,
     runtime: Runtime,
     otherHosts: readonly string[] = [],
   ): Promise<QuorateError | undefined> {
-    await requireEtcd();
     const { directory, clientPort } = options;
     const file = new MemberFile(directory, runtime);
+    // An unsuitable program could damage good data, which would then count as unusable.
+    const unsuitability = versionProblem(
+      await installedEtcd(),
+      hasData(directory, runtime) ? file.content?.clusterVersion : undefined,
+    );
+    if (unsuitability !== undefined) {
+      throw unsuitability;
+    }
     const hosts = otherHosts.map((host) => ({ name: host, clientUrl: urlOf(host, clientPort) }));
     await requireNoMajority(options, [...(file.content?.members ?? []), ...hosts], runtime);
     try {

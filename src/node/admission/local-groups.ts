@@ -32,7 +32,14 @@ const unknownMember = { nodeId: 'unknown', name: 'unknown', host: '' };
  * begins with low revisions. A database that is too new to be remembered gets the rules of `systemdb`, like any new database.
  */
 export function localGroups({ databasesPath, remembered, self, runtime }: StoppedNode): readonly GroupConfig[] {
-  const configs = new Map(remembered);
+  // The node is a learner wherever no copy is found below.
+  const asLearner = (member: GroupMember) => (member.nodeId === self.nodeId ? { ...member, learner: true } : member);
+  const configs = new Map(
+    [...remembered].map(([name, config]): [string, GroupConfig] => [
+      name,
+      { ...config, members: config.members.map(asLearner) },
+    ]),
+  );
   const { acks, failover } = remembered.get(systemDatabaseName) ?? defaultRules();
   for (const database of runtime.files.listSync(databasesPath)) {
     const copy = copyIn(path.join(databasesPath, database), runtime);
