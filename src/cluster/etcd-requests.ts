@@ -7,7 +7,14 @@ import type { EtcdMember, EtcdRequest, EtcdSession } from './etcd-session.ts';
 export function range(
   asked: Pick<etcd.RangeRequest, 'key' | 'limit'> & Partial<etcd.RangeRequest>,
 ): EtcdRequest<etcd.RangeResponse> {
-  const request = { rangeEnd: Buffer.alloc(0), revision: 0n, countOnly: false, keysOnly: false, ...asked };
+  const request = {
+    rangeEnd: Buffer.alloc(0),
+    revision: 0n,
+    countOnly: false,
+    keysOnly: false,
+    serializable: false,
+    ...asked,
+  };
   return ({ kv }, ...call) => kv.range(request, ...call);
 }
 

@@ -1,5 +1,5 @@
 /** Commands that rewrite all groups of a coordinator. */
-import { QuorateError } from '../errors/interface.ts';
+import { isQuorateError, QuorateError } from '../errors/interface.ts';
 import { mapConcurrently, type Runtime } from '../runtime/interface.ts';
 import type { Coordinator } from './coordinator.ts';
 import { GroupStore, groupNames } from './group-store.ts';
@@ -32,12 +32,12 @@ export async function continueAlone(
     new GroupStore(coordinator, config.database).create(config, nodeId),
   );
   const hasCopy = ({ members }: GroupConfig) => members.some((one) => one.nodeId === nodeId && !one.learner);
-  const copies = new Set(remembered.filter(hasCopy).map(({ database }) => database));
+  const copies = new Map(remembered.filter(hasCopy).map(({ database, databaseId }) => [database, databaseId]));
   const outcomes = await mapConcurrently(await groupNames(coordinator), maxConcurrentChanges, async (name) => {
     const store = new GroupStore(coordinator, name);
     const { members = [] } = (await store.read()).config ?? {};
     const hadOthers = members.some((member) => member.nodeId !== nodeId && !member.witness);
-    return { name, hadOthers, isKept: await store.keepOnly(nodeId, copies.has(name)) };
+    return { name, hadOthers, isKept: await store.keepOnly(nodeId, copies.get(name)) };
   });
   const kept = outcomes.filter(({ isKept }) => isKept);
   return {
@@ -51,9 +51,17 @@ export async function continueAlone(
 export async function withdrawVotes(coordinator: Coordinator, nodeId: string): Promise<readonly string[]> {
   const names = await groupNames(coordinator);
   const changed = await mapConcurrently(names, maxConcurrentChanges, (name) =>
-    new GroupStore(coordinator, name).withdrawVote(nodeId),
+    new GroupStore(coordinator, name).withdrawVote(nodeId).catch(unlessUnreadable),
   );
   return names.filter((_, index) => changed[index]);
+}
+
+/** Nobody can vote in a group whose entries cannot be read, so it must not keep a node out of the others. */
+function unlessUnreadable(error: unknown): false {
+  if (isQuorateError(error) && error.code === 'DATABASE_CORRUPT') {
+    return false;
+  }
+  throw error;
 }
 
 const probeKey = 'moving';

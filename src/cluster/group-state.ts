@@ -20,7 +20,7 @@ const memberSchema = v.looseObject({
   nosync: v.boolean(),
   witness: v.boolean(),
   learner: v.boolean(),
-  hasForgotten: v.optional(v.literal(true)),
+  hasForgotten: v.optional(v.boolean()),
 });
 
 const levelSchema = v.variant('kind', [

@@ -13,7 +13,7 @@ import {
   stateKeys,
 } from './group-state.ts';
 import type { HeartbeatBatch } from './leases/heartbeat-batch.ts';
-import { countsForAcks, type Decision, withDecision } from './promotion-rules.ts';
+import { countsForAcks, type Decision, promotionNumbers, withDecision, withVote } from './promotion-rules.ts';
 import type { GroupConfig, GroupMember, LeaderEntry, PlannedSwitch } from './types.ts';
 
 /** Number of elections kept for `quorate explain failover`. */
@@ -215,9 +215,9 @@ export class GroupStore {
 
   /**
    * Removes all members but one, without asking them. Returns false if that one does not have the data.
-   * @param hasCopy whether its folder has the database. For a member that has forgotten transactions, that old copy is all that remains
+   * @param copyId id of the database in its folder, if it has one. The copy of a learner may lag, but it is all that remains
    */
-  async keepOnly(nodeId: string, hasCopy: boolean): Promise<boolean> {
+  async keepOnly(nodeId: string, copyId: string | undefined): Promise<boolean> {
     for (;;) {
       const state = await this.read();
       const { config, revisions } = state;
@@ -225,15 +225,12 @@ export class GroupStore {
       if (config === undefined || self === undefined) {
         return false;
       }
-      const { hasForgotten = false, ...kept } = self;
-      if (self.witness || (self.learner && !(hasForgotten && hasCopy))) {
+      if (self.witness || (self.learner && copyId !== config.databaseId)) {
         return false;
       }
-      const members = [{ ...kept, nofailover: false, nosync: false, learner: false }];
+      const members = [{ ...withVote(self), nofailover: false, nosync: false }];
       const termBase = config.termBase + revisions.term + unknownTerms;
-      // A fixed number of replicas cannot be waited for any more.
-      const acks: GroupConfig['acks'] =
-        config.acks.level.kind === 'async' ? config.acks : { ...config.acks, level: { kind: 'quorum' } };
+      const acks = withoutFixedAcks(config);
       const { done } = await this.#coordinator.commit(
         [this.#unchanged('config', state), this.#unchanged('term', state)],
         [
@@ -242,6 +239,30 @@ export class GroupStore {
         ],
       );
       if (done) {
+        return true;
+      }
+    }
+  }
+
+  /**
+   * Removes a lost member without a primary, and without waiting until the others have its writes. The smaller group elects a primary by
+   * its usual rules. Returns false if no other member has the data; the group then stays as it is.
+   */
+  async removeByForce(name: string): Promise<boolean> {
+    for (;;) {
+      const state = await this.read();
+      const { config } = state;
+      const others = config?.members.filter((member) => member.name !== name) ?? [];
+      // Members from old disk images cannot catch up if nobody else remains.
+      const members = others.some(countsForAcks)
+        ? others
+        : others.map((one) => (one.hasForgotten ? withVote(one) : one));
+      if (config === undefined || !members.some(countsForAcks)) {
+        return false;
+      }
+      const { holders, dataMembers } = promotionNumbers({ ...config, members });
+      const acks = holders > dataMembers ? withoutFixedAcks(config) : config.acks;
+      if (await this.amend(state, { ...config, members, acks })) {
         return true;
       }
     }
@@ -351,6 +372,11 @@ export class GroupStore {
   #change(name: StateKey, value: object | undefined): CoordinatorChange {
     return { key: this.#prefix + name, value: value && JSON.stringify(value) };
   }
+}
+
+/** For a group that has lost members, so that a fixed number of replicas cannot be waited for any more. */
+function withoutFixedAcks({ acks }: GroupConfig): GroupConfig['acks'] {
+  return acks.level.kind === 'async' ? acks : { ...acks, level: { kind: 'quorum' } };
 }
 
 /** @throws QuorateError LEASE_LOST */

@@ -20,6 +20,7 @@ export { configSchema, type GroupState } from './group-state.ts';
 export { GroupStore, groupNames } from './group-store.ts';
 export type { KnownLeader } from './leader-tracker.ts';
 export { installedEtcd } from './managed-etcd/etcd-process.ts';
+export type { EtcdProgram } from './managed-etcd/etcd-program.ts';
 export {
   type EtcdMemberStatus,
   ManagedEtcd,
@@ -37,6 +38,7 @@ export {
   countsForAcks,
   type Decision,
   type ElectionKind,
+  isHolder,
   leaderAcks,
   mayBeElected,
   memberReplicas,
@@ -44,6 +46,7 @@ export {
   promotionNumbers,
   type Rule,
   type Vote,
+  withVote,
 } from './promotion-rules.ts';
 export type {
   AskPurpose,

@@ -24,8 +24,13 @@ export function countsForAcks({ witness, nosync, learner }: GroupMember): boolea
  * Whether a member is among those that hold acknowledged writes. One that has forgotten earlier writes still is, so that the sizes of all
  * quorums stay the same: its new acknowledgements are true, but its answer in an election proves nothing.
  */
-function isHolder(member: GroupMember): boolean {
+export function isHolder(member: GroupMember): boolean {
   return countsForAcks({ ...member, learner: member.learner && member.hasForgotten !== true });
+}
+
+/** A learner as a full member. */
+export function withVote({ hasForgotten: _, ...member }: GroupMember): GroupMember {
+  return { ...member, learner: false };
 }
 
 /** Whether a member can become primary automatically. */

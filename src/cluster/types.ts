@@ -24,7 +24,7 @@ export interface GroupMember {
   /** Still copying the database; becomes a full member when it has caught up. */
   readonly learner: boolean;
   /** Set for a learner that had a vote, and may have lost transactions that it has acknowledged. */
-  readonly hasForgotten?: true | undefined;
+  readonly hasForgotten?: boolean | undefined;
 }
 
 /** How many members must have a transaction before it is acknowledged; the group determines which members count. */

@@ -153,7 +153,7 @@ export class Database implements AsyncDisposable {
       context,
       files: this.#files,
       sink: this.#sink,
-      saveRecords: () => client().call('saveRecords'),
+      saveRecords: () => client().call('saveRecords', { commonTxId: undefined }),
       changeContent: (content, txId) => this.#changeContent(content, txId),
     });
     this.#inbox = new FileInbox(context, installer);
@@ -489,6 +489,11 @@ export class Database implements AsyncDisposable {
     this.#onEvent(['truncated', this.#positions.get('tip')]);
     this.#snapshots.discard();
     return report;
+  }
+
+  /** Saves the records of this replica after a transaction, or all of them, as `rejoin` does. */
+  saveRecords(commonTxId: number | undefined): Promise<Pick<RejoinReport, 'transactions' | 'file'>> {
+    return this.#client.call('saveRecords', { commonTxId });
   }
 
   /** Overwrites rows with the upstream's content. @throws QuorateError WRONG_ROLE … */

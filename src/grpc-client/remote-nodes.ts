@@ -4,6 +4,7 @@ import type {
   EtcdMember,
   ListEtcdResponse,
   NodesClient,
+  RemoveNodeRequest,
   RemoveNodeResponse,
   RevokeJoinTokensResponse,
 } from '../proto/interface.ts';
@@ -37,12 +38,9 @@ export class RemoteNodes {
     return revoked;
   }
 
-  /** Returns the databases whose groups the node has left. It has no time limit, because there can be thousands. */
-  async remove(name: string): Promise<readonly string[]> {
-    const { databases } = await unary<RemoveNodeResponse>((callback) =>
-      this.#client.remove({ name }, this.#metadata, callback),
-    );
-    return databases;
+  /** It has no time limit, because the node can be in thousands of groups. */
+  remove(request: RemoveNodeRequest): Promise<RemoveNodeResponse> {
+    return unary<RemoveNodeResponse>((callback) => this.#client.remove(request, this.#metadata, callback));
   }
 
   /** Members of the managed etcd; none if there is no such etcd. */

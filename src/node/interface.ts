@@ -70,7 +70,8 @@ export {
   noReplication,
   standalonePrimary,
 } from './node-options.ts';
-export { type Condition, removalCommand, severities } from './overview/condition.ts';
+export { type Condition, severities } from './overview/condition.ts';
+export { type RemovalRules, removalCommand } from './overview/group-advice.ts';
 export { type NodeView, nodeViews } from './overview/node-views.ts';
 export { type ClusterDescription, type Prediction, predict, type Rated } from './overview/prediction.ts';
 export {

@@ -382,8 +382,8 @@ export class Node implements AsyncDisposable {
 
   async #openGroups(): Promise<Groups | undefined> {
     const { options, identity, databases, runtime } = this;
-    const mayServe = () => databases.isInGroup(systemDatabaseName);
-    this.#etcd = await openClusterEtcd({ options, identity, runtime, mayServe, signal: this.#signal });
+    const groups = () => this.#groups;
+    this.#etcd = await openClusterEtcd({ options, identity, runtime, groups, signal: this.#signal });
     await moveFormerGroups(options, this.#etcd, runtime);
     return await openGroups(options.cluster, {
       ...{ identity, databases, runtime, transport: this.#transport },

@@ -15,13 +15,13 @@ const application = fileURLToPath(new URL('application.ts', import.meta.url));
 const applicationFlags = process.execArgv.filter((flag) => flag.startsWith('--conditions'));
 
 interface Machine {
-  readonly address: string;
+  address: string;
   /** Where its commands reach its server. */
-  readonly host: string;
+  host: string;
   /** What comes before its commands. */
   prefix: readonly string[];
   /** Flags with which a node begins here. */
-  readonly flags: readonly string[];
+  flags: readonly string[];
   child: ChildProcess | undefined;
 }
 
@@ -38,7 +38,10 @@ interface Started {
 
 export const machineNames = ['one', 'two', 'three', 'four'] as const;
 
-export type MachineName = (typeof machineNames)[number];
+/** The loopback has room for one more. */
+const loopbackNames = [...machineNames, 'five'] as const;
+
+export type MachineName = (typeof loopbackNames)[number];
 
 /** Machines that run nodes as people do: with the command line only. Each has a namespace, or an address of the loopback. */
 export class Machines {
@@ -67,9 +70,8 @@ export class Machines {
       string,
       string,
     ];
-    const machines = machineNames.map((name, index) => {
-      const address = `127.0.0.${index + 1}`;
-      return [name, { address, host: address, prefix: [], flags: ['--address', address], child: undefined }] as const;
+    const machines = loopbackNames.map((name, index) => {
+      return [name, { ...onAddress(`127.0.0.${index + 1}`), prefix: [], child: undefined }] as const;
     });
     const etcd = { QUORATE_ETCD_CLIENT_PORT: client, QUORATE_ETCD_PEER_PORT: peer };
     return new Machines(t, new Map(machines), { QUORATE_PORT: port, QUORATE_HTTP_PORT: http, ...etcd });
@@ -98,6 +100,11 @@ export class Machines {
 
   address(name: MachineName): string {
     return this.#machine(name).address;
+  }
+
+  /** Gives a machine on the loopback another address. Its config file must follow. */
+  setAddress(name: MachineName, address: string): void {
+    Object.assign(this.#machine(name), onAddress(address));
   }
 
   folder(name: MachineName): string {
@@ -180,6 +187,9 @@ export class Machines {
       stdio: ['ignore', 'pipe', 'pipe'],
     });
     this.#children.add(child);
+    const earlier = machine.child;
+    // A server that never becomes ready can be stopped, too. A second command must not hide one that runs.
+    machine.child = earlier?.exitCode === null && earlier.signalCode === null ? earlier : child;
     let lastError = '';
     createInterface({ input: child.stderr }).on('line', (line) => {
       lastError = line;
@@ -258,6 +268,10 @@ interface Status {
   readonly nodes: readonly { readonly reachable: boolean }[];
 }
 
+function onAddress(address: string): Pick<Machine, 'address' | 'host' | 'flags'> {
+  return { address, host: address, flags: ['--address', address] };
+}
+
 async function end(child: ChildProcess, signal: NodeJS.Signals): Promise<void> {
   if (child.exitCode === null && child.signalCode === null) {
     const closed = new Promise((resolve) => child.once('close', resolve));
@@ -266,7 +280,8 @@ async function end(child: ChildProcess, signal: NodeJS.Signals): Promise<void> {
   }
 }
 
-function failureOf(line: string): Error & Partial<Failure> {
+/** The error in the last line that a command has printed with `--json`. */
+export function failureOf(line: string): Error & Partial<Failure> {
   try {
     const { error } = JSON.parse(line.trim().split('\n').at(-1) ?? '') as { error: Failure };
     return Object.assign(new Error(error.message), error);

@@ -158,6 +158,58 @@ describe('repairs of a managed etcd', { skip: etcdMissing }, () => {
     await cluster.untilRoles(one, ['leader', 'voter', 'voter']);
   });
 
+  test('a member that cannot start is replaced, whatever etcd calls the damage', async (t) => {
+    const cluster = new ManagedCluster(t);
+    const one = await cluster.foundThree();
+    const { id } = (await memberOf(one, 'three')) ?? {};
+    await cluster.stop('three');
+    const snapshots = path.join((await cluster.options('three')).directory, 'data', 'member', 'snap');
+    rmSync(snapshots, { recursive: true });
+    writeFileSync(snapshots, 'a file in the place of a folder');
+    await cluster.change('three', { mayServe: () => true });
+    await cluster.start('three');
+    await untilState(
+      'the node has a new member',
+      async () => ![id, undefined].includes((await memberOf(one, 'three'))?.id),
+    );
+    await cluster.untilRoles(one, ['leader', 'voter', 'voter']);
+  });
+
+  test('a cluster with a majority yields to a recovery on a machine that was none of its members', async (t) => {
+    const cluster = new ManagedCluster(t);
+    const { clientPort } = await cluster.options('one');
+    const shop = () => ({ id: 'shop', hosts: ['127.0.0.1', '127.0.0.2'] });
+    await cluster.change('one', { cluster: shop });
+    await cluster.change('four', { cluster: shop, host: '127.0.0.2', clientPort });
+    await put(await coordinatorOf(t, await cluster.start('one', { found: true })), 'before');
+    await cluster.stop('one');
+    await cluster.recover('four');
+    const four = await cluster.start('four');
+    await put(await coordinatorOf(t, four), 'after');
+
+    const one = await cluster.start('one');
+    await untilState('it only uses the new cluster', () => `${one.endpoints()}` === `${four.endpoints()}`);
+    assert.deepEqual(await (await coordinatorOf(t, one)).keys(''), ['after']);
+    assert.equal(one.processId, undefined);
+    assert.notEqual(four.processId, undefined);
+  });
+
+  test('a cluster does not yield to an unrelated one at the address of one of its machines', async (t) => {
+    const cluster = new ManagedCluster(t);
+    const { clientPort } = await cluster.options('one');
+    await cluster.change('four', { cluster: () => ({ id: 'blog', hosts: [] }), host: '127.0.0.2', clientPort });
+    await cluster.recover('four');
+    await cluster.start('four');
+    await cluster.change('one', { cluster: () => ({ id: 'shop', hosts: ['127.0.0.1', '127.0.0.2'] }) });
+    await put(await coordinatorOf(t, await cluster.start('one', { found: true })), 'own');
+    await cluster.stop('one');
+
+    // A member looks for a later generation before its start ends.
+    const one = await cluster.start('one');
+    assert.notEqual(one.processId, undefined);
+    assert.deepEqual(await (await coordinatorOf(t, one)).keys(''), ['own']);
+  });
+
   test('a node whose data is unusable founds a new cluster, which the old members follow', async (t) => {
     const cluster = new ManagedCluster(t);
     await put(await coordinatorOf(t, await cluster.foundThree()), 'before');

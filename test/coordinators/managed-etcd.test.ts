@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:net';
 import path from 'node:path';
-import { describe, test } from 'node:test';
+import { describe, type TestContext, test } from 'node:test';
 import { type GroupConfig, GroupStore, type ManagedEtcd, openCoordinator } from '../../src/cluster/interface.ts';
 import { createNodeRuntime } from '../../src/runtime/interface.ts';
 import { quorate } from '../command-line.ts';
@@ -146,11 +146,9 @@ describe('managed etcd', { skip: etcdMissing }, () => {
     await assert.rejects(cluster.start('one', { found: true }), { code: 'COORDINATOR_UNAVAILABLE', hint: /apt-get/ });
   });
 
-  test('a member that is full of old values makes room by itself', async (t) => {
-    const cluster = new ManagedCluster(t);
-    await cluster.change('one', { quotaBytes: 16 * 1024 * 1024 });
-    const one = await cluster.start('one', { found: true });
-    const coordinator = await coordinatorOf(t, one);
+  /** Fills etcd, and returns an attempt to write to it. */
+  async function fill(t: TestContext, through: ManagedEtcd): Promise<() => Promise<boolean>> {
+    const coordinator = await coordinatorOf(t, through);
     const value = 'x'.repeat(200_000);
     const write = () => coordinator.commit([], [{ key: 'key', value }]);
     await assert.rejects(
@@ -161,13 +159,46 @@ describe('managed etcd', { skip: etcdMissing }, () => {
       },
       { message: /space exceeded/ },
     );
-    await untilState('it takes writes again', () =>
+    return () =>
       write().then(
         () => true,
         () => false,
-      ),
-    );
+      );
+  }
+
+  const small = { quotaBytes: 16 * 1024 * 1024, mayServe: () => true };
+
+  test('a member that is full of old values makes room by itself', async (t) => {
+    const cluster = new ManagedCluster(t);
+    await cluster.change('one', small);
+    const one = await cluster.start('one', { found: true });
+    await untilState('it takes writes again', await fill(t, one));
     await cluster.untilRoles(one, ['leader']);
+  });
+
+  test('a full etcd with a learner makes room, and keeps it', async (t) => {
+    const cluster = new ManagedCluster(t);
+    await cluster.change('one', small);
+    await cluster.change('two', small);
+    const one = await cluster.start('one', { found: true });
+    await cluster.join('two', one);
+    await cluster.untilRoles(one, ['leader', 'learner']);
+    const write = await fill(t, one);
+    await untilState('it takes writes again', write);
+    await cluster.untilRoles(one, ['leader', 'learner']);
+    assert.ok(await write());
+  });
+
+  test('a full member that continues alone keeps its data', async (t) => {
+    const cluster = new ManagedCluster(t);
+    await cluster.change('one', small);
+    const one = await cluster.start('one', { found: true });
+    await fill(t, one);
+    await cluster.stop('one');
+    assert.equal(await cluster.recover('one'), undefined);
+    const coordinator = await coordinatorOf(t, await cluster.start('one'));
+    await put(coordinator, 'after');
+    assert.deepEqual(await coordinator.keys(''), ['after', 'key']);
   });
 
   test('one of three goes on alone when two are lost for good, and these stop when they come back', async (t) => {

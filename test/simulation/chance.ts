@@ -30,4 +30,10 @@ export class Chance {
   pick<T>(choices: readonly T[]): T {
     return choices[this.integer(0, choices.length - 1)] as T;
   }
+
+  /** The same items in a random order. */
+  shuffle<T>(items: readonly T[]): T[] {
+    const ranked = items.map((item) => ({ item, rank: this.random.next() }));
+    return ranked.sort((a, b) => a.rank - b.rank).map(({ item }) => item);
+  }
 }

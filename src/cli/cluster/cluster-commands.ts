@@ -236,14 +236,29 @@ function addRevoke(group: Command, context: CommandContext): void {
   });
 }
 
+const removeOptions = defineOptions('Removing', {
+  force: option.boolean(
+    { default: false },
+    'Also remove it from groups with too few members for a safe change. Writes that only lost machines had are lost.',
+  ),
+});
+
 function addRemove(group: Command, context: CommandContext): void {
   const command = group
     .command('remove <name>')
     .description('Remove a machine that is stopped or lost for good. To replace it, use "cluster join" with its name.');
-  onServer(context, command, {}, ['cluster remove three']).run(async ({ client, json }, name: string) => {
-    const databases = await client.nodes.remove(name);
-    context.print(json, { name, databases }, () => `removed ${name}, which had ${databases.length} databases\n`);
-  });
+  onServer(context, command, removeOptions, ['cluster remove three']).run(
+    async ({ client, json, force }, name: string) => {
+      const { databases, mayLoseWrites } = await client.nodes.remove({ name, force });
+      const loss =
+        mayLoseWrites.length === 0 ? '' : `may lack writes that only lost machines had: ${mayLoseWrites.join(', ')}\n`;
+      context.print(
+        json,
+        { name, databases, mayLoseWrites },
+        () => `removed ${name}, which had ${databases.length} databases\n${loss}`,
+      );
+    },
+  );
 }
 
 const recoverOptions = { dir: nodeOptions.dir, ...outputOptions } as const;

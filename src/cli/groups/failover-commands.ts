@@ -166,7 +166,8 @@ function explainDecision(decision: Decision): string {
     `${isoTime(atMs)} ${database}: ${candidate} ${outcome}`,
     `type: ${kind}; ${silenceText(decision)}`,
     `members with data: ${dataMembers}; acknowledged writes are on at least ${holders}, so ${answers} must answer`,
-    riskText(decision),
+    // An election without a new primary has lost nothing.
+    ...(refusal === undefined || decision.mayLose > 0 ? [riskText(decision)] : []),
     `duration: ${Object.entries(timings)
       .map(([step, ms]) => `${step} ${ms} ms`)
       .join(', ')}`,

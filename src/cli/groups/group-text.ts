@@ -1,5 +1,5 @@
 import { formatDuration } from '../../config/interface.ts';
-import { countedAbsence, outdatedMembers, removalCommand } from '../../node/interface.ts';
+import { countedAbsence, outdatedMembers, type RemovalRules, removalCommand } from '../../node/interface.ts';
 import type { Group, GroupMember, MemberHealth } from '../../proto/interface.ts';
 import { isoTime } from '../../runtime/interface.ts';
 import { renderTable } from '../terminal/text-table.ts';
@@ -43,18 +43,15 @@ function healthText(group: Group): string {
   return `${needs} Reachable now: ${reachable} of ${members.length}\n${states}${rest}`;
 }
 
-/**
- * Unreachable members that make writes need more of the others, with the command that removes them; empty if there are none.
- * @param isManaged whether the nodes run etcd, of which `quorate cluster remove` takes them out, too
- */
-export function lostText(groups: readonly Group[], isManaged = false): string {
+/** Unreachable members that make writes need more of the others, with the command that removes them; empty if there are none. */
+export function lostText(groups: readonly Group[], rules: RemovalRules = { isManaged: false, forced: [] }): string {
   // Only a primary can remove a member.
   const led = groups.filter(({ leader, health }) =>
     health?.members.some((one) => one.nodeId === leader && one.reachable),
   );
   const names = [...new Set(led.flatMap((group) => countedAbsence(group)?.names ?? []))];
-  const command = removalCommand(isManaged);
-  return names.length === 0 ? '' : `${names.join(', ')}, if lost for good: ${command} ${names[0]}`;
+  const [first] = names;
+  return first === undefined ? '' : `${names.join(', ')}, if lost for good: ${removalCommand(first, rules)}`;
 }
 
 /** The nodes that must be upgraded until their groups can use all features; empty if there are none. */
@@ -80,8 +77,10 @@ function stateTexts(state: MemberHealth | undefined): string[] {
   return state?.reachable ? ['reachable', `${state.lagTransactions} tx`, state.version] : ['UNREACHABLE', '', ''];
 }
 
-function roleText({ nodeId, witness, learner, nosync, nofailover }: GroupMember, leader: string): string {
+function roleText(member: GroupMember, leader: string): string {
+  const { nodeId, witness, learner, hasForgotten, nosync, nofailover } = member;
+  const copying = hasForgotten ? 'old copy, no vote' : 'copying';
   const role = witness ? 'witness' : nodeId === leader ? 'primary' : 'replica';
-  const marks = [...(learner ? ['copying'] : []), ...(nosync ? ['nosync'] : []), ...(nofailover ? ['nofailover'] : [])];
+  const marks = [...(learner ? [copying] : []), ...(nosync ? ['nosync'] : []), ...(nofailover ? ['nofailover'] : [])];
   return marks.length === 0 ? role : `${role} (${marks.join(', ')})`;
 }

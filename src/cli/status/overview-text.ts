@@ -38,7 +38,7 @@ const reservedRows = 20;
 
 /** A summary of the node, followed by the nodes of its cluster and its databases, those with problems first. */
 export function overviewText(description: ClusterDescription, size: OverviewSize): string {
-  const { status, groups, etcd } = description;
+  const { status, groups } = description;
   const prediction = predict(description);
   const { rated, nodes, coordinatorProblems } = prediction;
   const canRemove = coordinatorProblems.every(({ level }) => level !== 'broken');
@@ -48,7 +48,7 @@ export function overviewText(description: ClusterDescription, size: OverviewSize
     outlookLines(prediction, size),
     summaryLine('nodes', nodesText(nodes), size),
     ...coordinatorProblems.map(({ text }) => summaryLine('WARNING', text, size)),
-    summaryLine('to remove', canRemove ? lostText(groups, etcd.length > 0) : '', size),
+    summaryLine('to remove', canRemove ? lostText(groups, prediction.removal) : '', size),
     summaryLine('to upgrade', upgradeText(groups), size),
     versionWarnings(nodes, size),
   ].join('');

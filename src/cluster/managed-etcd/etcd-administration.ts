@@ -1,6 +1,7 @@
 import { Metadata } from '@grpc/grpc-js';
 import type { etcd } from '../../proto/interface.ts';
 import type { Runtime } from '../../runtime/interface.ts';
+import { range } from '../etcd-requests.ts';
 import {
   type EtcdAddress,
   type EtcdError,
@@ -9,6 +10,7 @@ import {
   EtcdSession,
   reasonOf,
 } from '../etcd-session.ts';
+import type { FoundCluster, Lineage } from './generation.ts';
 
 /** Milliseconds for a change that needs a majority, over all members. */
 const changeMs = 5_000;
@@ -16,6 +18,9 @@ const changeMs = 5_000;
 const statusMs = 1_000;
 /** Milliseconds for a member to remove old entries, to rewrite its file, or to send a copy of it. */
 const fileMs = 300_000;
+
+/** See `generation.ts`. It is outside the prefix of the coordinator. */
+const generationKey = Buffer.from('quorate-generation');
 
 /** Values of etcd's enums AlarmType and AlarmAction. */
 const noSpace = 1;
@@ -70,6 +75,26 @@ export class EtcdAdministration implements Disposable {
 
   status(address: EtcdAddress): Promise<etcd.StatusResponse> {
     return this.#ask(address, statusMs, ({ maintenance }, ...call) => maintenance.status({}, ...call));
+  }
+
+  /** What one member knows of its cluster. This needs no majority. */
+  async describe(address: EtcdAddress): Promise<FoundCluster> {
+    const { members } = await this.#ask<etcd.MemberListResponse>(address, statusMs, ({ cluster }, ...call) =>
+      cluster.memberList({}, ...call),
+    );
+    const request = range({ key: generationKey, limit: 1n, serializable: true });
+    const { header, kvs } = await this.#ask(address, statusMs, request);
+    const [generation, owner = ''] = Buffer.from(kvs[0]?.value ?? '0')
+      .toString()
+      .split(' ');
+    return { generation: Number(generation), owner, clusterId: header?.clusterId ?? 0n, members };
+  }
+
+  async storeLineage({ generation, owner }: Lineage): Promise<void> {
+    const put = { key: generationKey, value: Buffer.from(`${generation} ${owner}`) };
+    await this.#change<etcd.TxnResponse>(({ kv }, ...call) =>
+      kv.txn({ compare: [], success: [{ request: { $case: 'requestPut', value: put } }] }, ...call),
+    );
   }
 
   /** Members that have reached their size limit: etcd refuses writes until their alarms are disarmed. */

@@ -50,6 +50,7 @@ export class EtcdProcess implements AsyncDisposable {
   #child: ChildProcess | undefined;
   #problem: QuorateError | undefined;
   #damage: QuorateError | undefined;
+  #lastingFailure: QuorateError | undefined;
   #failedStarts = 0;
   #running: Promise<void> | undefined;
 
@@ -86,9 +87,12 @@ export class EtcdProcess implements AsyncDisposable {
     return this.#problem;
   }
 
-  /** Set once it has ended because its data is damaged, or lacks entries that it has acknowledged. Starting again does not help then. */
+  /**
+   * Set once it has ended because its data is damaged, or lacks entries that it has acknowledged. Starting again does not help then. etcd has
+   * many messages for damage, so any reason without a known remedy counts while it ends each start.
+   */
   get damage(): QuorateError | undefined {
-    return this.#damage;
+    return this.#damage ?? this.#lastingFailure;
   }
 
   get processId(): number | undefined {
@@ -119,7 +123,9 @@ export class EtcdProcess implements AsyncDisposable {
     this.#damage ??= code === 'DATABASE_CORRUPT' ? problem : undefined;
     this.#failedStarts += 1;
     const maxStarts = hasNotReachedOthers.test(reason) ? maxUnreached : maxFailedStarts;
-    if (isRefused || this.#damage !== undefined || this.#failedStarts >= maxStarts) {
+    const isLasting = this.#failedStarts >= maxStarts;
+    this.#lastingFailure = isLasting && !isRefused && code === 'COORDINATOR_UNAVAILABLE' ? problem : undefined;
+    if (isRefused || this.#damage !== undefined || isLasting) {
       this.#begun.resolve(problem);
     }
   }
@@ -175,6 +181,7 @@ export class EtcdProcess implements AsyncDisposable {
 
   #noteAnswer(): void {
     this.#problem = undefined;
+    this.#lastingFailure = undefined;
     this.#failedStarts = 0;
     this.#backoff.reset();
     this.#begun.resolve(undefined);
@@ -252,7 +259,7 @@ const problems: readonly (readonly [text: RegExp, code: ErrorCode, hint: string]
     'A later version of etcd has written the data. Install that version again.',
   ],
   [
-    /is out of range \[lastIndex|conflict with committed entry|crc mismatch|max entry size limit|invalid database|checksum error|failed to recover v3 backend/,
+    /is out of range \[lastIndex|conflict with committed entry|crc mismatch|max entry size limit|invalid database|failed to open database|checksum error|failed to recover v3 backend/,
     'DATABASE_CORRUPT',
     'This node replaces its member as soon as the others have a majority. If they never will: quorate cluster recover',
   ],

@@ -2,7 +2,7 @@ import path from 'node:path';
 import type { etcd } from '../../proto/interface.ts';
 import { isoTime, type Runtime } from '../../runtime/interface.ts';
 import type { EtcdAddress } from '../etcd-session.ts';
-import type { EtcdAdministration } from './etcd-administration.ts';
+import type { Administration } from './etcd-program.ts';
 
 /** A file is rewritten when it is larger than this, and less than half of it is used. */
 const minDefragmentBytes = 64 * 1024 * 1024;
@@ -12,15 +12,21 @@ const spacePauseMs = 60_000;
 const snapshots = { everyMs: 6 * 60 * 60_000, kept: 4 } as const;
 const partialSuffix = '.partial';
 
+interface OtherMember {
+  readonly id: bigint;
+  readonly address: EtcdAddress;
+  readonly learner: boolean;
+}
+
 /** What etcd needs from its administrator while it runs, except changes of its members. */
 export class EtcdUpkeep {
-  readonly #administration: EtcdAdministration;
+  readonly #administration: Administration;
   readonly #runtime: Runtime;
   readonly #directory: string;
   #spaceFreedAtMs = -Infinity;
 
   /** @param directory for snapshots */
-  constructor(administration: EtcdAdministration, directory: string, runtime: Runtime) {
+  constructor(administration: Administration, directory: string, runtime: Runtime) {
     this.#administration = administration;
     this.#runtime = runtime;
     this.#directory = directory;
@@ -30,7 +36,7 @@ export class EtcdUpkeep {
    * Frees space of all members, one after the other: their requests wait meanwhile. Only the node of the leader does this.
    * @param others the other members
    */
-  async freeSpace(own: EtcdAddress, others: readonly EtcdAddress[]): Promise<void> {
+  async freeSpace(own: EtcdAddress, others: readonly OtherMember[]): Promise<void> {
     const { clock, logger } = this.#runtime;
     const alarms = await this.#administration.spaceAlarms(own);
     if (clock.monotonicMs() < this.#spaceFreedAtMs + spacePauseMs) {
@@ -41,19 +47,29 @@ export class EtcdUpkeep {
       logger.warn({ members: alarms.length }, 'etcd has reached its size limit; freeing space');
       await this.#administration.compact(own);
     }
-    // The leader comes last, so that it changes at most once.
-    for (const address of [...others, own]) {
-      const status = await this.#administration.status(address);
-      if (alarms.length > 0 || isWasteful(status)) {
-        this.#spaceFreedAtMs = clock.monotonicMs();
-        await this.#administration.defragment(address);
-        const { dbSize: after } = await this.#administration.status(address);
-        const sizes = { beforeBytes: Number(status.dbSize), afterBytes: Number(after) };
-        logger.info({ member: address.host, port: address.port, ...sizes }, 'defragmented a member of etcd');
-      }
+    // The leader comes last, so that it changes at most once. A member that is away must not keep the others full.
+    for (const { address } of others.filter(({ learner }) => !learner)) {
+      await this.#defragment(address, alarms).catch(() => {});
+    }
+    await this.#defragment(own, alarms);
+    // etcd refuses to defragment a learner, which would raise the alarm again. Its node starts a new member with a small copy.
+    for (const { id } of others.filter(({ learner }) => learner && alarms.length > 0)) {
+      await this.#administration.remove(id);
     }
     for (const alarm of alarms) {
       await this.#administration.disarm(own, alarm);
+    }
+  }
+
+  async #defragment(address: EtcdAddress, alarms: readonly bigint[]): Promise<void> {
+    const { clock, logger } = this.#runtime;
+    const status = await this.#administration.status(address);
+    if (alarms.length > 0 || isWasteful(status)) {
+      this.#spaceFreedAtMs = clock.monotonicMs();
+      await this.#administration.defragment(address);
+      const { dbSize: after } = await this.#administration.status(address);
+      const sizes = { beforeBytes: Number(status.dbSize), afterBytes: Number(after) };
+      logger.info({ member: address.host, port: address.port, ...sizes }, 'defragmented a member of etcd');
     }
   }
 

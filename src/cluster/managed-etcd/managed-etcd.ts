@@ -3,14 +3,23 @@ import { asQuorateError, QuorateError } from '../../errors/interface.ts';
 import type { etcd } from '../../proto/interface.ts';
 import { type Runtime, Schedule } from '../../runtime/interface.ts';
 import { type EtcdAddress, type EtcdError, reasonOf } from '../etcd-session.ts';
-import { EtcdAdministration } from './etcd-administration.ts';
-import { EtcdProcess, installedEtcd } from './etcd-process.ts';
+import { installedEtcd } from './etcd-process.ts';
+import type { Administration, RunningEtcd } from './etcd-program.ts';
 import { EtcdUpkeep } from './etcd-upkeep.ts';
-import { askClusterVersion, clusterVersionIn, versionProblem } from './etcd-version.ts';
+import { clusterVersionIn, versionProblem } from './etcd-version.ts';
+import { type FoundCluster, findClusters, nextGeneration } from './generation.ts';
 import { LivenessCheck } from './liveness-check.ts';
-import { dataMissing, type EtcdInvitation, type KnownMember, MemberFile } from './member-file.ts';
-import { addressOf, dataFolder, flagsOf, type ManagedEtcdOptions, tellOfMove, urlOf } from './member-options.ts';
-import { newClusterToken, restoreData, setDataAside } from './restored-data.ts';
+import { dataMissing, type EtcdInvitation, type KnownMember, knownMember, MemberFile } from './member-file.ts';
+import {
+  addressOf,
+  dataFolder,
+  flagsOf,
+  type ManagedEtcdOptions,
+  programOf,
+  tellOfMove,
+  urlOf,
+} from './member-options.ts';
+import { newClusterToken, setDataAside } from './restored-data.ts';
 
 /** A member of the managed etcd with its health. */
 export interface EtcdMemberStatus {
@@ -52,11 +61,11 @@ export class ManagedEtcd implements AsyncDisposable {
   readonly #runtime: Runtime;
   readonly #file: MemberFile;
   readonly #schedule: Schedule;
-  readonly #administration: EtcdAdministration;
+  readonly #administration: Administration;
   readonly #upkeep: EtcdUpkeep;
   readonly #liveness: LivenessCheck;
   /** Undefined while this node only uses the members of others. */
-  #process: EtcdProcess | undefined;
+  #process: RunningEtcd | undefined;
   #isTending = false;
   /** Whether its member has no data yet, and still needs the stored invitation. */
   #isBeginning = false;
@@ -80,19 +89,19 @@ export class ManagedEtcd implements AsyncDisposable {
     this.#schedule = new Schedule(runtime.timers);
     this.#liveness = new LivenessCheck(options, (answer) => this.#noteVersion(answer));
     this.#addresses = this.#currentAddresses();
-    this.#administration = new EtcdAdministration(() => this.#addresses, runtime);
+    this.#administration = programOf(options).administer(() => this.#addresses, runtime);
     this.#upkeep = new EtcdUpkeep(this.#administration, path.join(options.directory, 'snapshots'), runtime);
     this.#process = file.content?.removed ? undefined : this.#start(moreFlags);
   }
 
-  #start(moreFlags: readonly string[] = []): EtcdProcess {
+  #start(moreFlags: readonly string[] = []): RunningEtcd {
     const process = {
       flags: [...flagsOf(this.#options, this.#file.content?.begin), ...moreFlags],
       refuseStart: () => this.#unsuitability(),
       check: () => this.#liveness.run(),
       onRemoved: () => this.#noteRemoval(),
     };
-    return EtcdProcess.start(process, this.#runtime);
+    return programOf(this.#options).start(process, this.#runtime);
   }
 
   /**
@@ -105,7 +114,7 @@ export class ManagedEtcd implements AsyncDisposable {
     const file = new MemberFile(options.directory, runtime);
     const isNew = prepare(options, file, runtime);
     if (!file.content?.removed) {
-      await installedEtcd();
+      await programOf(options).version();
     }
     const opened = new ManagedEtcd(options, file, runtime);
     const problem = await opened.#process?.begunUnless(options.signal);
@@ -135,7 +144,7 @@ export class ManagedEtcd implements AsyncDisposable {
     const file = new MemberFile(directory, runtime);
     // An unsuitable program could damage good data, which would then count as unusable.
     const unsuitability = versionProblem(
-      await installedEtcd(),
+      await programOf(options).version(),
       hasData(directory, runtime) ? file.content?.clusterVersion : undefined,
     );
     if (unsuitability !== undefined) {
@@ -168,7 +177,8 @@ export class ManagedEtcd implements AsyncDisposable {
     const isLearner = file.content?.members.some((member) => member.name === name && member.learner);
     if (isLearner) {
       // etcd cannot make a learner the only member.
-      await restoreData(dataFolder(directory), { name, peerUrl: urlOf(options.host, options.peerPort) }, runtime);
+      const member = { name, peerUrl: urlOf(options.host, options.peerPort) };
+      await programOf(options).restoreData(dataFolder(directory), member, runtime);
     }
     file.write({ members: [] });
     await ManagedEtcd.#runUntilAlone(options, file, runtime, isLearner ? [] : ['--force-new-cluster']);
@@ -181,10 +191,22 @@ export class ManagedEtcd implements AsyncDisposable {
     if (problem !== undefined) {
       throw problem;
     }
-    await recovered.#patiently('this node cannot be the only member', async () => {
-      const [own, ...others] = await recovered.members();
-      return own?.role === 'leader' && own.healthy && others.length === 0 ? { answer: undefined } : undefined;
-    });
+    await recovered.#patiently('this node cannot be the only member', () => recovered.#beginGeneration());
+  }
+
+  /** Undefined until the member of this node leads alone. */
+  async #beginGeneration(): Promise<{ readonly answer: undefined } | undefined> {
+    const [own, ...others] = await this.members();
+    if (own?.role !== 'leader' || others.length > 0) {
+      return undefined;
+    }
+    await this.#upkeep.freeSpace(this.#ownAddress, []);
+    const stored = await this.#administration.describe(this.#ownAddress);
+    const last = Math.max(stored.generation, this.#file.content?.generation ?? 0);
+    const generation = nextGeneration(last, this.#runtime.clock.nowMs());
+    await this.#administration.storeLineage({ generation, owner: this.#options.cluster?.()?.id ?? stored.owner });
+    this.#file.noteGeneration(generation);
+    return { answer: undefined };
   }
 
   /** Of the etcd process; undefined while it starts again, and on a node that was removed. */
@@ -258,8 +280,8 @@ export class ManagedEtcd implements AsyncDisposable {
           answer: this.#invitation(member.name, member.peerUrl, await this.#administration.add(member.peerUrl)),
         };
       }
-      // etcd has only one learner at a time. One that has never started has nothing to lose.
-      await (learner.name === '' && isLate()
+      // etcd has only one learner at a time. One that does not run has nothing to lose, and its node can take a free place later.
+      await (isLate() && !(await this.#answers(learner))
         ? this.#administration.remove(learner.ID)
         : this.#administration.promote(learner.ID));
       return undefined;
@@ -271,7 +293,7 @@ export class ManagedEtcd implements AsyncDisposable {
     if (version === undefined) {
       return true;
     }
-    const clusterVersion = await askClusterVersion(this.#addresses);
+    const clusterVersion = await programOf(this.#options).askClusterVersion(this.#addresses);
     if (clusterVersion === undefined) {
       throw new QuorateError('COORDINATOR_UNAVAILABLE', 'no member tells the version of the cluster');
     }
@@ -287,7 +309,8 @@ export class ManagedEtcd implements AsyncDisposable {
     const { host, clientPort } = this.#options;
     const others = this.#addresses.filter((address) => address.host !== host || address.port !== clientPort);
     try {
-      const [installed, told] = await Promise.all([installedEtcd(), askClusterVersion(others)]);
+      const program = programOf(this.#options);
+      const [installed, told] = await Promise.all([program.version(), program.askClusterVersion(others)]);
       return versionProblem(installed, told ?? this.#file.content?.clusterVersion);
     } catch (error) {
       return asQuorateError(error);
@@ -336,16 +359,17 @@ export class ManagedEtcd implements AsyncDisposable {
   }
 
   /** @throws QuorateError MEMBER_EXISTS */
-  async #requireDead({ name, clientUrls: [clientUrl] }: etcd.Member): Promise<void> {
-    const answers =
-      clientUrl !== undefined &&
-      (await this.#administration.status(this.#addressOf(clientUrl)).then(
-        () => true,
-        () => false,
-      ));
-    if (answers) {
-      throw new QuorateError('MEMBER_EXISTS', `${name} is a member of the managed etcd and runs, at ${clientUrl}`);
+  async #requireDead(member: etcd.Member): Promise<void> {
+    if (await this.#answers(member)) {
+      const message = `${member.name} is a member of the managed etcd and runs, at ${member.clientUrls[0]}`;
+      throw new QuorateError('MEMBER_EXISTS', message);
     }
+  }
+
+  /** Another member can have taken its address. */
+  async #answers({ ID, clientUrls: [clientUrl] }: etcd.Member): Promise<boolean> {
+    const asked = clientUrl === undefined ? undefined : this.#administration.status(this.#addressOf(clientUrl));
+    return (await asked?.catch(() => undefined))?.header?.memberId === ID;
   }
 
   #invitation(name: string, peerUrl: string, members: readonly etcd.Member[]): EtcdInvitation {
@@ -359,11 +383,11 @@ export class ManagedEtcd implements AsyncDisposable {
     return this.#options.maxVoters ?? 3;
   }
 
-  #noteRemoval(members = this.#file.content?.members ?? []): void {
+  #noteRemoval(): void {
     this.#runtime.logger.warn({}, 'this node is no member of the managed etcd any more, and only uses the others');
     this.#process = undefined;
     this.#stuckLooks = undefined;
-    this.#file.write({ members, removed: true });
+    this.#file.write({ members: this.#file.content?.members ?? [], removed: true });
     this.#addresses = this.#currentAddresses();
   }
 
@@ -374,30 +398,15 @@ export class ManagedEtcd implements AsyncDisposable {
     }
     this.#isTending = true;
     try {
-      await this.#refresh();
+      const isAnswered = await this.#refresh();
+      if (!isAnswered || this.#file.content?.generation === undefined) {
+        await this.#searchCluster();
+      }
       if (this.#process === undefined) {
-        await this.#takeFreePlace();
-        return;
+        return await this.#takeFreePlace();
       }
       const reason = this.#reasonToReplace;
-      if (reason !== undefined) {
-        await this.#giveUpMember(reason);
-        return;
-      }
-      const { host, clientPort } = this.#options;
-      const own = this.#addressOf(urlOf(host, clientPort));
-      const { leader, header } = await this.#ownStatus(own);
-      const isLeader = leader !== 0n && leader === header?.memberId;
-      if ((isLeader || leader === 0n) && header !== undefined && (await this.#followsNewCluster(header.clusterId))) {
-        return;
-      }
-      await this.#announceAddress();
-      if (isLeader) {
-        await this.#lead(own);
-      }
-      if (!this.#own?.learner) {
-        await this.#upkeep.keepSnapshots(own);
-      }
+      await (reason === undefined ? this.#tendMember() : this.#giveUpMember(reason));
     } catch (error) {
       // Also while there is no majority, or a member has not caught up: the next round tries again.
       this.#runtime.logger.debug({ reason: reasonOf(error as EtcdError) }, 'cannot look after etcd now');
@@ -406,7 +415,30 @@ export class ManagedEtcd implements AsyncDisposable {
     }
   }
 
-  async #ownStatus(own: EtcdAddress): ReturnType<EtcdAdministration['status']> {
+  async #tendMember(): Promise<void> {
+    const own = this.#ownAddress;
+    const { leader, header } = await this.#ownStatus(own);
+    const isLeader = leader !== 0n && leader === header?.memberId;
+    if (isLeader || leader === 0n) {
+      await this.#searchCluster(header?.clusterId);
+    }
+    if (this.#process === undefined) {
+      return;
+    }
+    await this.#announceAddress();
+    if (isLeader) {
+      await this.#lead(own);
+    }
+    if (!this.#own?.learner) {
+      await this.#upkeep.keepSnapshots(own);
+    }
+  }
+
+  get #ownAddress(): EtcdAddress {
+    return this.#addressOf(urlOf(this.#options.host, this.#options.clientPort));
+  }
+
+  async #ownStatus(own: EtcdAddress): Promise<etcd.StatusResponse> {
     try {
       const status = await this.#administration.status(own);
       this.#stuckLooks = undefined;
@@ -451,23 +483,36 @@ export class ManagedEtcd implements AsyncDisposable {
 
   /** Removes the member of this node, which needs a majority of the others. `#takeFreePlace` then starts a new one. */
   async #giveUpMember(reason: string): Promise<void> {
-    const own = (await this.#administration.list()).find(({ name }) => name === this.#options.name);
-    if (own !== undefined) {
-      await this.#administration.remove(own.ID);
-    }
+    await this.#removeOwnMember();
     this.#runtime.logger.warn({ reason }, 'this node gives up its member of the managed etcd');
     await this.#process?.[Symbol.asyncDispose]();
     this.#noteRemoval();
+  }
+
+  /** A member with the name of this node that runs on another machine belongs to a successor, or to the original of this folder. */
+  async #removeOwnMember(): Promise<void> {
+    const { name, host, clientPort, peerPort } = this.#options;
+    const isOwn = (member: etcd.Member) =>
+      member.name === name || (member.name === '' && member.peerUrls.includes(urlOf(host, peerPort)));
+    const own = (await this.#administration.list()).find(isOwn);
+    if (own !== undefined && (own.clientUrls.includes(urlOf(host, clientPort)) || !(await this.#answers(own)))) {
+      await this.#administration.remove(own.ID);
+    }
   }
 
   /** Runs a member here when another node was removed: with fewer members, fewer may fail. */
   async #takeFreePlace(): Promise<void> {
     const members = this.#file.content?.members ?? [];
     const hasPlace = members.length > 0 && members.length < this.#maxVoters && !members.some(({ learner }) => learner);
-    const mayServe = hasPlace && this.#own === undefined && this.#options.mayServe?.() === true;
+    // An old copy of the folder lacks the member that this node has had since.
+    const isListed = this.#own !== undefined;
+    const mayServe = (hasPlace || isListed) && (await this.#options.mayServe?.()) === true;
     this.#freeLooks = mayServe ? this.#freeLooks + 1 : 0;
     if (this.#freeLooks < freeLooks || this.#runtime.clock.monotonicMs() < this.#nextPlaceAtMs) {
       return;
+    }
+    if (isListed) {
+      return await this.#removeOwnMember();
     }
     const unsuitability = await this.#unsuitability();
     if (unsuitability !== undefined) {
@@ -515,41 +560,73 @@ export class ManagedEtcd implements AsyncDisposable {
     return members.filter(({ name, clientUrl }) => name !== this.#options.name && clientUrl !== '');
   }
 
-  /** Ends the member of this node if another one has become the only member of a new cluster meanwhile. Returns whether it has. */
-  async #followsNewCluster(clusterId: bigint): Promise<boolean> {
-    for (const member of this.#others) {
-      const status = await this.#administration.status(this.#addressOf(member.clientUrl)).catch(() => undefined);
-      if (status?.header !== undefined && status.header.clusterId !== clusterId) {
-        await this.#process?.[Symbol.asyncDispose]();
-        this.#noteRemoval([{ ...member, learner: false }]);
-        return true;
-      }
+  /**
+   * Asks all machines of the cluster for their etcd, and continues with the latest generation; see `generation.ts`.
+   * @param ownClusterId of the member of this node, if that answers
+   */
+  async #searchCluster(ownClusterId?: bigint): Promise<void> {
+    const known = this.#file.content?.generation ?? 0;
+    const found = await this.#findClusters();
+    // A recovery by an earlier version has stored no generation.
+    const isNewer = ({ generation, clusterId }: FoundCluster) =>
+      generation > known || (generation === known && ownClusterId !== undefined && clusterId !== ownClusterId);
+    const newer = found.find(isNewer);
+    const latest = newer ?? found.find(({ generation }) => generation === known);
+    if (latest === undefined || this.#schedule.hasEnded || this.#isBeginning) {
+      return;
     }
-    return false;
+    if (newer !== undefined && this.#process !== undefined && !this.#isListedIn(newer)) {
+      await this.#process[Symbol.asyncDispose]();
+      this.#noteRemoval();
+    }
+    this.#file.noteGeneration(latest.generation);
+    if (newer !== undefined || ownClusterId === undefined) {
+      this.#noteMembers(latest.members);
+    }
+  }
+
+  #findClusters(): Promise<readonly FoundCluster[]> {
+    const { id: owner, hosts = [] } = this.#options.cluster?.() ?? {};
+    const members = new Set([...this.endpoints(), ...this.#others.map(({ clientUrl }) => clientUrl)]);
+    const others = hosts.map((host) => urlOf(host, this.#options.clientPort)).filter((url) => !members.has(url));
+    const addressesOf = (urls: Iterable<string>) => [...urls].map((url) => this.#addressOf(url));
+    return findClusters(this.#administration, { members: addressesOf(members), others: addressesOf(others), owner });
+  }
+
+  /** A member that has just begun does not know its id yet. */
+  #isListedIn({ members }: FoundCluster): boolean {
+    const own = this.#own;
+    const peerUrl = urlOf(this.#options.host, this.#options.peerPort);
+    return members.map(knownMember).some((member) => (own ? member.id === own.id : member.peerUrl === peerUrl));
   }
 
   /** What only the node of the leader does, for all members. */
   async #lead(own: EtcdAddress): Promise<void> {
     await this.#promote().catch(() => {});
-    await this.#upkeep.freeSpace(
-      own,
-      this.#others.map(({ clientUrl }) => this.#addressOf(clientUrl)),
-    );
+    const others = this.#others.map(({ id, clientUrl, learner }) => ({
+      id: BigInt(`0x${id}`),
+      address: this.#addressOf(clientUrl),
+      learner,
+    }));
+    await this.#upkeep.freeSpace(own, others);
+    const { id: owner } = this.#options.cluster?.() ?? {};
+    const stored = await this.#administration.describe(own);
+    if (owner !== undefined && stored.owner !== owner) {
+      await this.#administration.storeLineage({ generation: stored.generation, owner });
+    }
   }
 
-  /** Reads the members. While there is none that answers, the known ones stay. */
-  async #refresh(): Promise<void> {
+  /** Reads the members. Returns false while there is none that answers; the known ones then stay. */
+  async #refresh(): Promise<boolean> {
     const members = await this.#administration.list().catch(() => undefined);
-    if (members === undefined || this.#schedule.hasEnded || this.#isBeginning) {
-      return;
+    if (members !== undefined && !this.#schedule.hasEnded && !this.#isBeginning) {
+      this.#noteMembers(members);
     }
-    const known = members.map(({ ID, name, peerUrls, clientUrls, isLearner }) => ({
-      id: ID.toString(16),
-      name,
-      peerUrl: peerUrls[0] ?? '',
-      clientUrl: clientUrls[0] ?? '',
-      learner: isLearner,
-    }));
+    return members !== undefined;
+  }
+
+  #noteMembers(members: readonly etcd.Member[]): void {
+    const known = members.map(knownMember);
     this.#file.note(known);
     const { name, host, peerPort } = this.#options;
     const isListed = known.some((member) => member.name === name || member.peerUrl === urlOf(host, peerPort));
@@ -625,7 +702,7 @@ async function requireNoMajority(
   members: readonly Pick<KnownMember, 'name' | 'clientUrl'>[],
   runtime: Runtime,
 ): Promise<void> {
-  using administration = new EtcdAdministration(() => [], runtime);
+  using administration = programOf(options).administer(() => [], runtime);
   for (const { clientUrl, name } of members.filter((member) => member.clientUrl !== '')) {
     const status = await administration.status(addressOf(clientUrl, options)).catch(() => undefined);
     if (status !== undefined && status.leader !== 0n) {

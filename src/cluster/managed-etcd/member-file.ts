@@ -2,6 +2,7 @@ import path from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import * as v from 'valibot';
 import { QuorateError } from '../../errors/interface.ts';
+import type { etcd } from '../../proto/interface.ts';
 import { OptionalFile, type Runtime } from '../../runtime/interface.ts';
 
 const text = v.pipe(v.string(), v.maxLength(10_000));
@@ -34,10 +35,17 @@ const contentSchema = v.looseObject({
   removed: v.optional(v.boolean()),
   /** The lowest minor version among the members, as its own member has last told it. */
   clusterVersion: v.optional(text),
+  /** See `generation.ts`. Absent until a member has told it. */
+  generation: v.optional(v.number()),
 });
 
 export type KnownMember = v.InferOutput<typeof memberSchema>;
 export type MemberFileContent = v.InferOutput<typeof contentSchema>;
+
+/** A member as the file has it. */
+export function knownMember({ ID, name, peerUrls, clientUrls, isLearner }: etcd.Member): KnownMember {
+  return { id: ID.toString(16), name, peerUrl: peerUrls[0] ?? '', clientUrl: clientUrls[0] ?? '', learner: isLearner };
+}
 
 /** What a node knows about the managed etcd while none of its members answers. Beside the data of its own member. */
 export class MemberFile {
@@ -58,8 +66,9 @@ export class MemberFile {
     return this.#content;
   }
 
-  /** Replaces the content durably. @throws QuorateError DISK_FULL, IO_ERROR */
-  write(content: MemberFileContent): void {
+  /** Replaces the content durably. The generation stays unless it is given. @throws QuorateError DISK_FULL, IO_ERROR */
+  write(given: MemberFileContent): void {
+    const content = { ...this.#generation, ...given };
     this.#runtime.files.writeFileAtomicSync(this.#path, Buffer.from(`${JSON.stringify(content, null, 2)}\n`));
     this.#content = content;
   }
@@ -67,11 +76,21 @@ export class MemberFile {
   /** Notes the members as they are now. The node can do without the file while they answer. */
   note(members: readonly KnownMember[]): void {
     const { removed, clusterVersion } = this.#content ?? {};
-    this.#update({ ...(removed && { removed }), members: [...members], ...(clusterVersion && { clusterVersion }) });
+    const kept = { ...(removed && { removed }), ...(clusterVersion && { clusterVersion }), ...this.#generation };
+    this.#update({ ...kept, members: [...members] });
   }
 
   noteVersion(clusterVersion: string): void {
     this.#update({ members: [], ...this.#content, clusterVersion });
+  }
+
+  noteGeneration(generation: number): void {
+    this.#update({ members: [], ...this.#content, generation });
+  }
+
+  get #generation(): Pick<MemberFileContent, 'generation'> {
+    const { generation } = this.#content ?? {};
+    return generation === undefined ? {} : { generation };
   }
 
   #update(content: MemberFileContent): void {

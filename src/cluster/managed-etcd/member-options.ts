@@ -4,6 +4,7 @@ import path from 'node:path';
 import type { Runtime } from '../../runtime/interface.ts';
 import { type ConnectionSecurity, isLoopback, ownAddresses } from '../../tls/interface.ts';
 import type { EtcdAddress } from '../etcd-session.ts';
+import { type EtcdProgram, installedProgram } from './etcd-program.ts';
 import type { EtcdInvitation, MemberFile } from './member-file.ts';
 
 export interface ManagedEtcdOptions {
@@ -28,9 +29,17 @@ export interface ManagedEtcdOptions {
   /** Maximum size of etcd's data in bytes. Default 2 GiB. */
   readonly quotaBytes?: number | undefined;
   /** Whether the node belongs to the cluster now. If it runs no member, it then takes a place that becomes free. Default never. */
-  readonly mayServe?: (() => boolean) | undefined;
+  readonly mayServe?: (() => boolean | Promise<boolean>) | undefined;
+  /** The cluster of nodes, once the node has joined it. Any of its hosts may run a member of which this node does not know. */
+  readonly cluster?: (() => { readonly id: string; readonly hosts: readonly string[] } | undefined) | undefined;
   /** Cancels `open`, which then throws CANCELLED. */
   readonly signal?: AbortSignal | undefined;
+  /** Default: the installed etcd. */
+  readonly program?: EtcdProgram | undefined;
+}
+
+export function programOf({ program = installedProgram }: ManagedEtcdOptions): EtcdProgram {
+  return program;
 }
 
 const defaultQuotaBytes = 2 * 1024 ** 3;

@@ -180,9 +180,10 @@ export class ReplicaRole implements WriterRole {
     outbox.emit(['truncated', positions.get('tip')]);
   }
 
-  /** Saves the whole log: a snapshot will replace it, and it is unknown which of its records the snapshot contains. */
-  saveRecords(): SavedRecords {
-    return saveRecords(this.#saving(), undefined);
+  /** Saves the records after the fork point, or the whole log if that is unknown, as before a snapshot replaces it. */
+  saveRecords(commonTxId: number | undefined): SavedRecords {
+    const saving = this.#saving();
+    return saveRecords(saving, commonTxId === undefined ? undefined : saving.log.positionOf(commonTxId));
   }
 
   /** Shows everything that this replica has received since its last refresh. */

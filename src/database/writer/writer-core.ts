@@ -144,7 +144,7 @@ export class WriterCore {
     truncate: ({ txId, term }) => this.#as(ReplicaRole).truncate(txId, term),
     ends: () => this.#as(ReplicaRole).ends(),
     rejoin: (request) => this.#as(ReplicaRole).rejoin(request),
-    saveRecords: () => this.#as(ReplicaRole).saveRecords(),
+    saveRecords: ({ commonTxId }) => this.#as(ReplicaRole).saveRecords(commonTxId),
     repair: (request) => this.#as(ReplicaRole).repair(request),
     setRepairPhase: (phase) => this.#as(ReplicaRole).setRepairPhase(phase),
     showAll: () => (call) => this.#as(ReplicaRole).showAll(call),

@@ -137,8 +137,8 @@ export interface WriterCalls {
   ends(): LogEnds;
   /** Goes back to the fork point, or reports that a snapshot is needed. */
   rejoin(request: RejoinRequest): RejoinReport;
-  /** Saves all records of its log, before a snapshot replaces them. */
-  saveRecords(): SavedRecords;
+  /** Saves the records after the fork point, or all if that is unknown. */
+  saveRecords(request: Pick<RejoinRequest, 'commonTxId'>): SavedRecords;
   repair(request: RepairRequest): RepairReport;
   /** Starts, renews or ends a repair, during which wrong rows do not stop applying. */
   setRepairPhase(phase: RepairPhase): void;

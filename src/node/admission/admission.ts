@@ -2,14 +2,14 @@ import path from 'node:path';
 import * as v from 'valibot';
 import type { ManagedEtcd } from '../../cluster/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
-import type { EtcdMember, Group } from '../../proto/interface.ts';
+import type { EtcdMember, RemoveNodeResponse } from '../../proto/interface.ts';
 import type { Runtime } from '../../runtime/interface.ts';
 import { authorityFingerprint } from '../../tls/interface.ts';
 import { systemDatabaseName } from '../auth/permissions.ts';
-import { forEachGroup } from '../group/each-group.ts';
 import type { Groups } from '../group/groups.ts';
 import type { NodeOptions } from '../node-options.ts';
 import { JoinTokens, joinTokenText, parseJoinToken } from './join-tokens.ts';
+import { removeNode } from './node-removal.ts';
 
 const text = v.pipe(v.string(), v.minLength(1), v.maxLength(4_096));
 
@@ -57,8 +57,8 @@ export class Admission {
   readonly #options: AdmissionOptions;
   readonly #tokens: JoinTokens;
   #requests = 0;
-  /** By the name of the node. With thousands of databases, a removal outlasts the patience of some clients, which then ask again. */
-  readonly #removals = new Map<string, Promise<readonly string[]>>();
+  /** The removals that run. With thousands of databases, a removal outlasts the patience of some clients, which then ask again. */
+  readonly #removals = new Map<string, Promise<RemoveNodeResponse>>();
 
   constructor(options: AdmissionOptions) {
     this.#options = options;
@@ -134,52 +134,19 @@ export class Admission {
   }
 
   /**
-   * Removes a node that does not run from all groups, and from etcd. Returns the databases of these groups.
-   * @throws QuorateError MEMBER_NOT_FOUND, MEMBER_EXISTS if it runs; errors of `Groups.leave`
+   * Removes a node that does not run from all groups, and from etcd.
+   * @throws QuorateError as `removeNode` does
    */
-  async remove(name: string): Promise<readonly string[]> {
-    const removal = this.#removals.get(name) ?? this.#remove(name).finally(() => this.#removals.delete(name));
-    this.#removals.set(name, removal);
+  async remove(
+    name: string,
+    { force = false }: { readonly force?: boolean | undefined } = {},
+  ): Promise<RemoveNodeResponse> {
+    const key = `${name} ${force}`;
+    const removal =
+      this.#removals.get(key) ??
+      removeNode({ ...this.#options, name, force }).finally(() => this.#removals.delete(key));
+    this.#removals.set(key, removal);
     return await removal;
-  }
-
-  async #remove(name: string): Promise<readonly string[]> {
-    const { groups, etcd, runtime } = this.#options;
-    const isIn = ({ members }: { readonly members: readonly { readonly name: string }[] }) =>
-      members.some((member) => member.name === name);
-    const remaining = async () => (await groups.listAll()).filter(isIn);
-    const found = await remaining();
-    const hasEtcd = isIn({ members: await etcd.members() });
-    if (found.length === 0 && !hasEtcd) {
-      throw new QuorateError('MEMBER_NOT_FOUND', `the cluster has no node ${name}`, {
-        hint: 'Its nodes are listed by: quorate status',
-      });
-    }
-    await this.#requireStopped(name, found);
-    const left = new Set<string>();
-    // New databases get this member until it has left the group of `systemdb`.
-    for (let next = found; next.length > 0; next = (await remaining()).filter(({ database }) => !left.has(database))) {
-      const databases = next.map(({ database }) => database);
-      await forEachGroup({ runtime, activity: `removing ${name} from its groups` }, databases, async (database) => {
-        await groups.leave(database, name);
-        left.add(database);
-      });
-    }
-    if (hasEtcd) {
-      await etcd.removeMember(name);
-    }
-    return [...left].sort();
-  }
-
-  /** @param found its groups @throws QuorateError MEMBER_EXISTS */
-  async #requireStopped(name: string, found: readonly Group[]): Promise<void> {
-    const group = found.find(({ database }) => database === systemDatabaseName) ?? found.at(-1);
-    // A health check leaves out idle groups.
-    const [examined] = await this.#options.groups.commands.health.examine(group ? [{ ...group, idle: false }] : []);
-    const nodeId = examined?.members.find((member) => member.name === name)?.nodeId;
-    if (examined?.health?.members.some((member) => member.nodeId === nodeId && member.reachable)) {
-      throw new QuorateError('MEMBER_EXISTS', `${name} is still running`, { hint: 'Stop it first.' });
-    }
   }
 
   async members(): Promise<EtcdMember[]> {

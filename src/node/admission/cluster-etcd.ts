@@ -1,6 +1,9 @@
 import path from 'node:path';
 import {
   continueAlone,
+  type EtcdProgram,
+  type GroupConfig,
+  GroupStore,
   ManagedEtcd,
   type ManagedEtcdOptions,
   openCoordinator,
@@ -9,6 +12,7 @@ import {
 import { assertInvariant, QuorateError } from '../../errors/interface.ts';
 import type { Runtime } from '../../runtime/interface.ts';
 import { systemDatabaseName } from '../auth/permissions.ts';
+import type { Groups } from '../group/groups.ts';
 import { readRememberedGroups } from '../group/remembered-groups.ts';
 import { NodeDirectory, type NodeIdentity } from '../node-directory.ts';
 import type { NodeOptions } from '../node-options.ts';
@@ -19,19 +23,42 @@ interface ClusterNode {
   readonly options: NodeOptions;
   readonly identity: NodeIdentity;
   readonly runtime: Runtime;
-  /** Whether the node belongs to the cluster now. */
-  readonly mayServe: () => boolean;
+  /** Undefined until they are open, which needs etcd. */
+  readonly groups: () => Pick<Groups, 'coordinator' | 'rememberedCluster'> | undefined;
   /** Cancels the start. */
   readonly signal: AbortSignal | undefined;
+  /** Default: the installed etcd. */
+  readonly program?: EtcdProgram | undefined;
+}
+
+/** What a simulation replaces in a recovery. */
+interface RecoveryServices extends Pick<ClusterNode, 'program'> {
+  readonly openCoordinator: typeof openCoordinator;
 }
 
 /** Starts this node's etcd; undefined if the coordinator is not managed. @throws QuorateError INVALID_ARGUMENT, and those of `ManagedEtcd.open` */
 export async function openClusterEtcd(node: ClusterNode): Promise<ManagedEtcd | undefined> {
-  const { options, identity, runtime, mayServe, signal } = node;
-  const isManaged = options.cluster?.coordinator === 'managed';
-  return isManaged
-    ? await ManagedEtcd.open({ ...etcdOptions(options, identity.nodeName), mayServe, signal }, runtime)
-    : undefined;
+  const { options, identity, runtime, groups, signal, program } = node;
+  if (options.cluster?.coordinator !== 'managed') {
+    return undefined;
+  }
+  const mayServe = () => belongsToCluster(node);
+  const atStart = readRememberedGroups(options.directory, runtime).get(systemDatabaseName);
+  const cluster = () => clusterOf(groups()?.rememberedCluster() ?? atStart);
+  const own = etcdOptions(options, identity.nodeName);
+  return await ManagedEtcd.open({ ...own, mayServe, cluster, signal, program }, runtime);
+}
+
+/** All nodes of a cluster share their users, so the group of `systemdb` stands for it. */
+function clusterOf(users: GroupConfig | undefined): { readonly id: string; readonly hosts: string[] } | undefined {
+  return users && { id: users.databaseId, hosts: users.members.map(({ host }) => host).filter(Boolean) };
+}
+
+/** Only the coordinator knows: a node that was removed while it was away still takes itself for a member. */
+async function belongsToCluster({ groups, identity }: ClusterNode): Promise<boolean> {
+  const { coordinator } = groups() ?? {};
+  const state = coordinator && (await new GroupStore(coordinator, systemDatabaseName).read());
+  return state?.config?.members.some(({ nodeId }) => nodeId === identity.nodeId) === true;
 }
 
 /**
@@ -42,6 +69,7 @@ export async function openClusterEtcd(node: ClusterNode): Promise<ManagedEtcd | 
 export async function recoverCluster(
   options: NodeOptions,
   runtime: Runtime,
+  services: RecoveryServices = { openCoordinator },
 ): Promise<Recovery & { readonly unusableEtcd: string | undefined }> {
   const { cluster, directory, name } = options;
   if (cluster?.coordinator !== 'managed' || name === undefined) {
@@ -51,7 +79,7 @@ export async function recoverCluster(
   }
   using folder = NodeDirectory.open(directory, runtime);
   const { nodeId } = folder.identity(name);
-  const own = etcdOptions(options, name);
+  const own = { ...etcdOptions(options, name), program: services.program };
   const remembered = readRememberedGroups(directory, runtime);
   const groups = localGroups({
     databasesPath: folder.databasesPath,
@@ -66,9 +94,9 @@ export async function recoverCluster(
     });
   }
   const otherHosts = remembered.get(systemDatabaseName)?.members.map(({ host }) => host);
-  const problem = await ManagedEtcd.recover(own, runtime, otherHosts);
+  const problem = await ManagedEtcd.recover({ ...own, cluster: () => clusterOf(users) }, runtime, otherHosts);
   await using etcd = await ManagedEtcd.open(own, runtime);
-  await using coordinator = await openCoordinator(cluster, runtime, etcd);
+  await using coordinator = await services.openCoordinator(cluster, runtime, etcd);
   assertInvariant(coordinator !== undefined, 'a managed etcd is a coordinator');
   return { ...(await continueAlone(coordinator, nodeId, groups)), unusableEtcd: problem?.message };
 }

@@ -174,7 +174,7 @@ class NodeFolder {
     const file = path.join(this.#root, folderConfigName);
     if (this.#node.runtime.files.existsSync(file)) {
       throw new QuorateError('INVALID_ARGUMENT', `${file} exists, so this node has been set up already`, {
-        hint: `Start it with: quorate server --dir ${this.#root}. Edit this file to change its options. For another machine: quorate cluster token`,
+        hint: `Start it with: quorate server --dir ${this.#root}. Edit this file to change its options. If it was removed from its cluster, join with an empty folder. For another machine: quorate cluster token`,
       });
     }
   }

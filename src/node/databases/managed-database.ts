@@ -10,13 +10,14 @@ import {
   type RepairReport,
   type RepairRequest,
   setContentAside,
+  type Upstream,
 } from '../../database/interface.ts';
 import { asQuorateError, QuorateError } from '../../errors/interface.ts';
 import { type AttachedReplica, Exporter, type ReplicatorStatus } from '../../replication/interface.ts';
 import type { MultiPart } from '../../sqlite/interface.ts';
 import { DatabaseBackup, type TestedBackupStatus } from '../backup/database-backup.ts';
 import { Following, type InboundStream } from '../following/following.ts';
-import { rejoinRequest } from '../following/rejoining.ts';
+import { findForkPointOf, rejoinRequest } from '../following/rejoining.ts';
 import { DatabaseUse } from '../idle/database-use.ts';
 import { forgetIdle, type IdleDatabase, rememberIdle } from '../idle/idle-database.ts';
 import { databaseContext, type NodeServices } from '../node-services.ts';
@@ -359,6 +360,17 @@ export class ManagedDatabase {
         exporter.close(new QuorateError('UNAVAILABLE', reason));
         this.#follow(database);
       }
+    });
+  }
+
+  /** Saves the transactions of this replica that another copy lacks to a file, and changes nothing else. @throws as `rejoin` does */
+  saveDivergence(other: Upstream): Promise<Pick<RejoinReport, 'transactions' | 'file'>> {
+    return this.use(async (database) => {
+      if (database.positions().tip === 0) {
+        return { transactions: 0, file: '' };
+      }
+      const { commonTxId, certain } = await findForkPointOf(database, this.#services.upstreams, other);
+      return await database.saveRecords(certain ? commonTxId : undefined);
     });
   }
 

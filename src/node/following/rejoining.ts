@@ -1,4 +1,4 @@
-import type { Database, RejoinRequest } from '../../database/interface.ts';
+import type { Database, RejoinRequest, Upstream } from '../../database/interface.ts';
 import { isQuorateError, QuorateError } from '../../errors/interface.ts';
 import {
   type ForkPoint,
@@ -63,14 +63,20 @@ function isAhead({ isInGroup, replicator }: RejoinContext): boolean {
   return isRefused && !isInGroup;
 }
 
-/** Finds the last common transaction of a replica and its upstream. @throws QuorateError WRONG_ROLE, UNAVAILABLE … */
-function findForkPointOf(database: Database, upstreams: UpstreamClients): Promise<ForkPoint> {
-  return upstreams.use(database, async (client, name) => {
-    const { tipTxId } = await client.verification.positions(name, []);
+/**
+ * Finds the last common transaction of a replica and its upstream.
+ * @param other stands in for the upstream
+ * @throws QuorateError WRONG_ROLE, UNAVAILABLE …
+ */
+export function findForkPointOf(database: Database, upstreams: UpstreamClients, other?: Upstream): Promise<ForkPoint> {
+  const { name, settings } = database;
+  const replication = { ...settings.replication, upstream: other ?? settings.replication.upstream };
+  return upstreams.use({ name, settings: { ...settings, replication } }, async (client, remoteName) => {
+    const { tipTxId } = await client.verification.positions(remoteName, []);
     return await findForkPoint(ownHistory(database), {
       tipTxId,
       async hashes(txIds) {
-        const { positions } = await client.verification.positions(name, txIds);
+        const { positions } = await client.verification.positions(remoteName, txIds);
         return new Map(positions.map(({ txId, hash }) => [txId, hash]));
       },
     });

@@ -4,7 +4,13 @@
  * Some facts are unknown, such as the state of members that were not asked. Each question is therefore answered twice, for the best and
  * for the worst case, and the verdict is `unknown` if the answers differ.
  */
-import { countsForAcks, mayBeElected, type PromotionNumbers, promotionNumbers } from '../../cluster/interface.ts';
+import {
+  countsForAcks,
+  isHolder,
+  mayBeElected,
+  type PromotionNumbers,
+  promotionNumbers,
+} from '../../cluster/interface.ts';
 import type { EtcdMember, Group, GroupMember, MemberHealth } from '../../proto/interface.ts';
 import { groupAcks } from './group-wire.ts';
 
@@ -17,6 +23,9 @@ export interface CoordinatorState {
   /** Whether it has failed to answer. */
   readonly isLost: boolean;
 }
+
+/** For those who need only the states of the members. */
+export const workingCoordinator: CoordinatorState = { etcd: [], isLost: false };
 
 /** What is known of a member. */
 export type MemberState = Pick<MemberHealth, 'reachable'> & Partial<MemberHealth>;
@@ -46,6 +55,10 @@ export interface GroupForecast {
   readonly spareNodes: number;
   /** Names of the members that cannot be reached. */
   readonly away: readonly string[];
+  /** Those among them that can be removed only by force, which may lose acknowledged writes. */
+  readonly forcedRemovals: readonly string[];
+  /** Whether the members that can be reached are too few for an election. */
+  readonly lacksVoters: boolean;
   /** Names of the members that have the data and can be reached; undefined if that is unknown. */
   readonly copies: readonly string[] | undefined;
 }
@@ -82,7 +95,8 @@ export function groupForecast(group: Group, surroundings: Surroundings): GroupFo
   const members = group.members.map((member) => ({ ...member, state: stateOf(member.nodeId) }));
   const numbers = numbersOf(group);
   const situation = { ...surroundings, group, members, numbers };
-  const writesProblem = health?.writesProblem || obstacle(scenario(situation, [], true));
+  const present = scenario(situation, [], true);
+  const writesProblem = health?.writesProblem || obstacle(present);
   // The primary of a group with health has just confirmed that it accepts writes.
   const writes = writesProblem !== '' ? 'no' : health === undefined ? verdict(situation, []) : 'yes';
   const names = new Set([...members, ...surroundings.coordinator.etcd].map(({ name }) => name));
@@ -100,16 +114,27 @@ export function groupForecast(group: Group, surroundings: Surroundings): GroupFo
     without,
     spareNodes: survivesAnyOne ? Math.min(spareMembers(situation), spareVoters(surroundings.coordinator.etcd)) : 0,
     away: members.filter(({ state }) => state?.reachable === false).map(({ name }) => name),
+    forcedRemovals: forcedRemovals(present),
+    lacksVoters: electionObstacle(present) !== '',
     copies: copies.some(({ state }) => state === undefined)
       ? undefined
       : copies.filter(({ state }) => state?.reachable).map(({ name }) => name),
   };
 }
 
-/** A member that has forgotten its writes can raise the number of answers, which only the number in the group shows. */
-function numbersOf({ members, acks, answers }: Group): PromotionNumbers {
-  const numbers = promotionNumbers({ members, acks: groupAcks(acks) });
-  return answers > Math.max(numbers.answers, numbers.votes) ? { ...numbers, answers } : numbers;
+function numbersOf({ members, acks }: Pick<Group, 'members' | 'acks'>): PromotionNumbers {
+  return promotionNumbers({ members, acks: groupAcks(acks) });
+}
+
+/** Only a primary removes a member, and only when enough of the others have all of its writes. */
+function forcedRemovals(one: Scenario): string[] {
+  const { group, members, up } = one;
+  const hasPrimary = up.some(({ nodeId }) => nodeId === group.leader) && !group.vacant;
+  const lacksHolders = (lost: Member) =>
+    up.filter(hasData).length < numbersOf({ ...group, members: members.filter((other) => other !== lost) }).holders;
+  const away = members.filter((member) => !up.includes(member));
+  const lacksPrimary = !hasPrimary && electionObstacle(one) !== '';
+  return away.filter((lost) => lacksPrimary || lacksHolders(lost)).map(({ name }) => name);
 }
 
 function scenario(situation: Situation, failed: readonly string[], isBestCase: boolean): Scenario {
@@ -142,7 +167,7 @@ function hasData(member: Member): boolean {
 }
 
 function acknowledges(member: Member): boolean {
-  return hasData(member) && !member.state?.diskFull;
+  return isHolder(member) && !member.state?.lacksData && !member.state?.diskFull;
 }
 
 /** Why writes fail; empty if they work. */
@@ -153,7 +178,7 @@ function obstacle(one: Scenario): string {
   }
   const holders = up.filter((member) => acknowledges(member) && (isBestCase || !member.state?.disconnected));
   if (holders.length < numbers.holders) {
-    const missing = members.filter((member) => countsForAcks(member) && !holders.includes(member));
+    const missing = members.filter((member) => isHolder(member) && !holders.includes(member));
     return `too few members can acknowledge; missing: ${missing.map(({ name }) => name).join(', ')}`;
   }
   // The last primary of an idle group may have lost its term, and then needs answers like any candidate.
@@ -172,18 +197,23 @@ function failoverObstacle(one: Scenario): string {
   if (group.pausedUntilMs > nowMs) {
     return 'failover is paused';
   }
-  if (!up.some((member) => mayBeElected(member) && acknowledges(member))) {
-    return 'no other member that could become primary is reachable';
-  }
   const holders = up.filter(acknowledges).length;
   return (
-    answersObstacle(one) ||
-    shortage(one, numbers.votes, up.length) ||
+    electionObstacle(one) ||
     (holders < numbers.holders
       ? `a new primary needs ${numbers.holders} members for a write, and has ${holders}`
       : '') ||
     coordinatorObstacle(one)
   );
+}
+
+/** Why the remaining members are too few to elect a primary; empty if they are enough. */
+function electionObstacle(one: Scenario): string {
+  const { numbers, up } = one;
+  if (!up.some((member) => mayBeElected(member) && acknowledges(member))) {
+    return 'no other member that could become primary is reachable';
+  }
+  return answersObstacle(one) || shortage(one, numbers.votes, up.length);
 }
 
 function answersObstacle(one: Scenario): string {

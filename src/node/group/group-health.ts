@@ -1,7 +1,7 @@
 import { countsForAcks, promotionNumbers } from '../../cluster/interface.ts';
 import type * as wire from '../../proto/interface.ts';
 import { inTime, type Runtime } from '../../runtime/interface.ts';
-import { type CoordinatorState, groupForecast } from './group-forecast.ts';
+import { type CoordinatorState, groupForecast, workingCoordinator } from './group-forecast.ts';
 import { groupAcks } from './group-wire.ts';
 
 export interface GroupHealthOptions {
@@ -12,9 +12,6 @@ export interface GroupHealthOptions {
 
 /** Milliseconds after which a silent member counts as unreachable. */
 export const answerLimitMs = 2_000;
-
-/** For those who need only the states of the members. */
-const workingCoordinator: CoordinatorState = { etcd: [], isLost: false };
 
 /** The answers of members, by node id. */
 type Views = ReadonlyMap<string, wire.MemberView | undefined>;

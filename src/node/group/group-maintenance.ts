@@ -6,6 +6,7 @@ import {
   type GroupMember,
   mayBeElected,
   promotionNumbers,
+  withVote,
 } from '../../cluster/interface.ts';
 import { asQuorateError, QuorateError } from '../../errors/interface.ts';
 import { positionOf } from './group-wire.ts';
@@ -160,8 +161,4 @@ export class GroupMaintenance {
     }
     await switchOver(name, best.member.nodeId, `The disk of ${identity.nodeName} was full`);
   }
-}
-
-function withVote({ hasForgotten: _, ...member }: GroupMember): GroupMember {
-  return { ...member, learner: false };
 }

@@ -21,11 +21,11 @@ import {
   GroupsClient,
   type MemberRequest,
   MembershipClient,
+  type NodeReport,
   type RelayRequest,
   type RelayResponse,
   type SwitchoverRequest,
   type SwitchoverResponse,
-  type UnsharedDatabases,
   type ViewsRequest,
   type ViewsResponse,
   type MemberPosition as WirePosition,
@@ -128,13 +128,14 @@ export class GrpcGroupPeers implements GroupPeers, Disposable {
     return (await this.#askNode(node, { databases }, limitMs)).views;
   }
 
-  /** The databases of a node that another one does not know; undefined if it runs an earlier version. */
-  async unshared(node: NodeContact, unsharedWith: string): Promise<UnsharedDatabases | undefined> {
+  /** What a node tells the status of another one; nothing if it runs an earlier version. */
+  async report(node: NodeContact, unsharedWith: string): Promise<Pick<NodeReport, 'unshared' | 'transactions'>> {
     try {
-      return (await this.#askNode(node, { databases: [], unsharedWith }, callLimitMs)).unshared;
+      const { unshared, transactions } = await this.#askNode(node, { databases: [], unsharedWith }, callLimitMs);
+      return { unshared, transactions };
     } catch (error) {
       if (isQuorateError(error) && error.code === 'NOT_IMPLEMENTED') {
-        return undefined;
+        return { unshared: undefined };
       }
       throw error;
     }

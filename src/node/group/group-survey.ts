@@ -1,4 +1,4 @@
-import { type CoordinatorClient, GroupStore, type Membership } from '../../cluster/interface.ts';
+import { type CoordinatorClient, type GroupConfig, GroupStore, type Membership } from '../../cluster/interface.ts';
 import type * as wire from '../../proto/interface.ts';
 import { inTime, type Runtime } from '../../runtime/interface.ts';
 import { systemDatabaseName } from '../auth/permissions.ts';
@@ -13,6 +13,7 @@ export interface GroupSurveyorOptions {
     list(name: string): Promise<wire.Group[]>;
     listIdle(): wire.Group[];
     find(name: string): Membership | undefined;
+    rememberedCluster(): GroupConfig | undefined;
   };
   readonly health: GroupHealthCheck;
   readonly coordinator: CoordinatorClient;
@@ -43,8 +44,10 @@ export class GroupSurveyor {
     const { groups, health, nodeId } = this.#options;
     const idleGroups = groups.listIdle();
     const active = await groups.list('');
+    const listed = [...idleGroups, ...active].flatMap((group) => group.members);
+    // A node knows no group until it has reached the coordinator.
     const members = new Map(
-      [...idleGroups, ...active].flatMap((group) => group.members.map((one) => [one.nodeId, one])),
+      (listed.length > 0 ? listed : (groups.rememberedCluster()?.members ?? [])).map((one) => [one.nodeId, one]),
     );
     members.delete(nodeId);
     const coordinator = this.#coordinator(etcd);
@@ -53,11 +56,25 @@ export class GroupSurveyor {
       Promise.all([...members.values()].map((member) => this.#report(member))),
       coordinator,
     ]);
-    return { groups: examined, survey: { idleGroups, nodes, coordinatorLost: isLost } };
+    return {
+      groups: examined,
+      survey: { idleGroups, nodes, coordinatorLost: isLost, transactions: this.#transactions },
+    };
+  }
+
+  /** What this node tells the status of another one. */
+  reportFor(nodeId: string): Pick<wire.NodeReport, 'unshared' | 'transactions'> {
+    return { unshared: this.#unsharedWith(nodeId), transactions: this.#transactions };
+  }
+
+  /** The node with the most transactions loses the least if it continues alone. */
+  get #transactions(): number {
+    const grouped = this.#options.databases.list().filter(({ specification }) => specification.isInGroup);
+    return grouped.reduce((sum, { opened, idle }) => sum + ((opened?.positions() ?? idle?.positions)?.durable ?? 0), 0);
   }
 
   /** The databases with data on this node that another node does not have as a member of their groups. */
-  unsharedWith(nodeId: string): wire.UnsharedDatabases {
+  #unsharedWith(nodeId: string): wire.UnsharedDatabases {
     const { databases, groups } = this.#options;
     const own = databases.list().filter(({ name }) => name !== systemDatabaseName);
     const ungrouped = own.filter(({ specification: { mayGetGroup, hasOwnRows }, opened, idle }) => {
@@ -73,8 +90,8 @@ export class GroupSurveyor {
   async #report(member: wire.GroupMember): Promise<wire.NodeReport> {
     const { peers, nodeId: own } = this.#options;
     const { nodeId, name } = member;
-    return await this.#inTime(peers.unshared(member, own)).then(
-      (unshared) => ({ nodeId, name, reachable: true, unshared }),
+    return await this.#inTime(peers.report(member, own)).then(
+      (report) => ({ ...report, nodeId, name, reachable: true }),
       () => ({ nodeId, name, reachable: false, unshared: undefined }),
     );
   }

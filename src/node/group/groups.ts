@@ -31,6 +31,7 @@ import { GroupMaintenance } from './group-maintenance.ts';
 import { type GrpcGroupPeers, nodeIdInUse } from './group-peers.ts';
 import { GroupSurveyor } from './group-survey.ts';
 import { wireGroup } from './group-wire.ts';
+import { LeftBehindWrites } from './left-behind-writes.ts';
 import { LocalMember } from './local-member.ts';
 import { OwnGroups, type OwnGroupsOptions } from './own-groups.ts';
 import { RememberedGroups } from './remembered-groups.ts';
@@ -80,6 +81,7 @@ export class Groups implements AsyncDisposable {
   readonly #events: GroupEvents;
   readonly #guard: RollbackGuard | undefined;
   readonly #remembered: RememberedGroups | undefined;
+  readonly #leftBehind: LeftBehindWrites | undefined;
 
   /** For the writes to all databases of groups. */
   readonly pacer: WritePacer;
@@ -106,6 +108,7 @@ export class Groups implements AsyncDisposable {
       const isTwin = () => this.#isTwin();
       this.#guard = new RollbackGuard({ directory, nodeId: identity.nodeId, coordinator, runtime, isTwin });
       this.#remembered = new RememberedGroups(directory, runtime);
+      this.#leftBehind = new LeftBehindWrites({ ...options, map: this.#coordination.map });
     }
     this.#events = new GroupEvents(options);
     this.pacer = new WritePacer(runtime);
@@ -550,6 +553,9 @@ export class Groups implements AsyncDisposable {
     const { databases } = this.#options;
     // A witness can have a different database with that name.
     const database = databases.isInGroup(name) ? databases.get(name) : undefined;
+    if (database !== undefined && membership.config !== undefined) {
+      await this.#leftBehind?.save(database, membership.config);
+    }
     await database?.update(withoutGroup);
     if (isPrimary) {
       await database?.update((current) => ({ ...current, role: 'primary' }));
@@ -573,10 +579,14 @@ export class Groups implements AsyncDisposable {
 
   /** The groups of this node that `list` leaves out. */
   listIdle(): wire.Group[] {
-    return [...this.#memberships].flatMap(([database, { isIdle, config, leader }]) => {
-      const vacant = leader === undefined && this.#coordination.map.group(database).leader?.idleAt === undefined;
-      return isIdle && config !== undefined ? { ...this.#describe(config), vacant } : [];
-    });
+    return [...this.#memberships.values()].flatMap(({ isIdle, config }) =>
+      isIdle && config !== undefined ? this.#describe(config) : [],
+    );
+  }
+
+  /** The group of `systemdb` in a cluster that runs its own etcd, as this node has last seen it, also before its start. */
+  rememberedCluster(): GroupConfig | undefined {
+    return this.#remembered?.get(systemDatabaseName);
   }
 
   /** The other nodes in the groups of this one. */
@@ -619,8 +629,12 @@ export class Groups implements AsyncDisposable {
     const membership = this.find(config.database);
     const { leader } = this.#coordination.map.group(config.database);
     const isIdle = membership?.isIdle ?? leader?.idleAt !== undefined;
-    const last = isIdle ? leader && { member: leader, term: leader.term } : undefined;
-    return wireGroup(config, last ?? membership?.leader, isIdle);
+    if (!isIdle) {
+      return wireGroup(config, membership?.leader);
+    }
+    const last = leader === undefined ? membership?.leader : { member: leader, term: leader.term };
+    const vacant = membership?.leader === undefined && leader?.idleAt === undefined;
+    return { ...wireGroup(config, last, true), vacant };
   }
 
   #wireGroup(name: string): wire.Group {
@@ -636,6 +650,7 @@ export class Groups implements AsyncDisposable {
   async [Symbol.asyncDispose](): Promise<void> {
     this.#guard?.[Symbol.dispose]();
     this.#remembered?.[Symbol.dispose]();
+    this.#leftBehind?.[Symbol.dispose]();
     this.#own[Symbol.dispose]();
     await this.#coordination.release();
     await Promise.all([...this.#memberships.values()].map((membership) => membership[Symbol.asyncDispose]()));

@@ -34,6 +34,10 @@ export class RememberedGroups implements Disposable {
     this.#configs = readRememberedGroups(directory, runtime);
   }
 
+  get(database: string): GroupConfig | undefined {
+    return this.#configs.get(database);
+  }
+
   /** @param config undefined: the group has ended */
   set(database: string, config: GroupConfig | undefined): void {
     const present = config?.deleted ? undefined : config;

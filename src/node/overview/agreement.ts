@@ -1,38 +1,48 @@
 import type { EtcdMember, Finding } from '../../proto/interface.ts';
 import { type CoordinatorState, spareVoters } from '../group/group-forecast.ts';
 import { finding } from './findings.ts';
-import type { NodeView } from './node-views.ts';
+import { absenceAdvice, type RemovalRules } from './group-advice.ts';
 import { namesText } from './status-words.ts';
 
 /** With so many nodes, a cluster should survive the loss of any one. */
 const nodesForFailover = 3;
 
-type KnownNode = Pick<NodeView, 'name' | 'reachable'>;
+/** A node of the cluster, as far as the coordinator is concerned. */
+export interface KnownNode {
+  readonly name: string;
+  readonly reachable: boolean | undefined;
+  readonly isSelf?: boolean | undefined;
+  /** On its disk, in all databases of groups; undefined if unknown. */
+  readonly transactions?: number | undefined;
+}
 
 /** What is wrong with the coordinator, and what to do. */
-export function agreementProblems({ etcd, isLost }: CoordinatorState, nodes: readonly KnownNode[]): Finding[] {
+export function agreementProblems(
+  { etcd, isLost }: CoordinatorState,
+  nodes: readonly KnownNode[],
+  removal: RemovalRules,
+): Finding[] {
   const spare = spareVoters(etcd);
   // Without a majority, no member is healthy. One that reports its size has answered.
   const runs = ({ name, databaseBytes }: EtcdMember) =>
     databaseBytes > 0 || nodes.some((node) => node.name === name && node.reachable);
   const unhealthy = etcd.filter(({ healthy, name }) => !healthy && name !== '');
-  const stopped = unhealthy.filter((member) => !runs(member) && member.role !== 'learner').map(({ name }) => name);
-  if (spare < 0 && stopped.length > 0) {
-    const hint = `Start ${namesText(stopped)} again. Only if lost for good, stop this server and run with its --dir: quorate cluster recover`;
-    return [finding('broken', `etcd has NO MAJORITY without ${stopped.join(', ')}: no node can become primary`, hint)];
-  }
+  const stopped = unhealthy.filter((member) => !runs(member));
   const ailing = unhealthy.filter(runs).map(({ name, problem }) => {
-    return finding(
-      'at-risk',
-      `etcd on ${name} is not healthy: ${problem}`,
-      `If this lasts, see the log of the server on ${name}.`,
-    );
+    const hint = `If this lasts, see the log of the server on ${name}.`;
+    return finding('at-risk', `etcd on ${name} is not healthy: ${problem}`, hint);
   });
   if (spare < 0) {
-    return [finding('broken', 'etcd has NO MAJORITY: no node can become primary'), ...ailing];
+    const voters = stopped.filter(({ role }) => role !== 'learner').map(({ name }) => name);
+    const without = voters.length === 0 ? '' : ` without ${voters.join(', ')}`;
+    const text = `etcd has NO MAJORITY${without}: no node can become primary`;
+    return [finding('broken', text, majorityAdvice(voters, nodes)), ...(voters.length === 0 ? ailing : [])];
   }
   if (isLost) {
-    const hint = 'Check that it runs, and that this node can reach it.';
+    const hint =
+      etcd.length > 0
+        ? 'If this lasts, see the log of this server.'
+        : 'Check that it runs, and that this node can reach it.';
     return [finding('broken', 'the coordinator does not answer: no node can become primary', hint), ...ailing];
   }
   if (spare > 0 || nodes.length < nodesForFailover) {
@@ -40,15 +50,39 @@ export function agreementProblems({ etcd, isLost }: CoordinatorState, nodes: rea
   }
   const voters = etcd.filter(({ healthy, role }) => healthy && role !== 'learner').length;
   const text = `etcd has a vote on ${voters} of ${nodes.length} nodes: when one more fails, writes can stop`;
-  return [finding('at-risk', text, votersAdvice(etcd, stopped)), ...ailing];
+  const names = stopped.map(({ name }) => name);
+  // A node that is away has a finding of its own, and may take the free place when it returns.
+  const patience = nodes.some(({ reachable }) => reachable === false) ? '' : (ailing[0]?.hint ?? votersAdvice(etcd));
+  const hint = names.length > 0 ? absenceAdvice(names, removal) : patience;
+  return [finding('at-risk', text, hint), ...ailing];
 }
 
-function votersAdvice(etcd: readonly EtcdMember[], [stopped]: readonly string[]): string {
-  if (stopped !== undefined) {
-    return `Start ${stopped} again. Only if it is lost for good: quorate cluster remove ${stopped}`;
+/** A recovery loses what the other nodes have, so all of them are started first, also those without a vote. */
+function majorityAdvice(stoppedVoters: readonly string[], nodes: readonly KnownNode[]): string {
+  const away = nodes.filter(({ reachable }) => reachable === false).map(({ name }) => name);
+  const names = [...new Set([...stoppedVoters, ...away])];
+  if (stoppedVoters.length > 0) {
+    return `Start ${namesText(names)} again. Only if lost for good, ${recoveryStep(nodes)}`;
   }
-  const learners = etcd.filter(({ role }) => role === 'learner').map(({ name }) => name || 'a new member');
-  return learners.length === 0
-    ? ''
-    : `The vote of ${namesText(learners)} counts when it has caught up. If this lasts, see the log of the server there.`;
+  const start = away.length === 0 ? '' : `Start ${namesText(away)} again. `;
+  return `${start}If this lasts a minute, see the logs of the servers. Only if etcd cannot be repaired, ${recoveryStep(nodes)}`;
+}
+
+function recoveryStep(nodes: readonly KnownNode[]): string {
+  const own = nodes.find(({ isSelf }) => isSelf)?.transactions ?? Number.POSITIVE_INFINITY;
+  const ahead = nodes.filter(({ transactions = 0 }) => transactions > own);
+  const [best] = ahead.toSorted((a, b) => (b.transactions ?? 0) - (a.transactions ?? 0));
+  const where =
+    best === undefined ? 'stop this server and run' : `stop ${best.name}, which has more data, and run there`;
+  return `${where} with its --dir: quorate cluster recover`;
+}
+
+function votersAdvice(etcd: readonly EtcdMember[]): string {
+  const [learner] = etcd.filter(({ role }) => role === 'learner');
+  if (learner?.name === '') {
+    return 'A machine has begun to join. If its server never starts, let another machine join, with a token from: quorate cluster token';
+  }
+  return learner === undefined
+    ? 'Wait until another node has started a member of etcd. If none does, the logs of their servers say why.'
+    : `The vote of ${learner.name} counts when it has caught up. If this lasts, see the log of the server there.`;
 }

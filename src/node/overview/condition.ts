@@ -1,7 +1,7 @@
-import type { ConsumerHold, DatabaseStatus, ErrorInfo, Group, ReplicatorStatus } from '../../proto/interface.ts';
-import type { GroupForecast } from '../group/group-forecast.ts';
+import type { ConsumerHold, DatabaseStatus, ErrorInfo, ReplicatorStatus } from '../../proto/interface.ts';
 import { countedAbsence } from '../group/group-health.ts';
-import { backupProblem, bytesText, copiedText, copyingText, differingCopyName, namesText } from './status-words.ts';
+import { absenceAdvice, groupAdvice, type JudgedGroup, writesAdvice } from './group-advice.ts';
+import { backupProblem, bytesText, copiedText, copyingText, differingCopyName } from './status-words.ts';
 
 /** Databases with a higher severity are listed first. */
 export const severities = { broken: 3, atRisk: 2, busy: 1, fine: 0 } as const;
@@ -14,13 +14,6 @@ export interface Condition {
   readonly hint: string;
 }
 
-/** A group with what follows from its state. */
-export interface JudgedGroup extends Group {
-  readonly forecast: GroupForecast;
-  /** Whether the nodes run etcd, so that machines are added and removed with `quorate cluster`. */
-  readonly isManaged: boolean;
-}
-
 /** What is wrong with a database. */
 interface Trouble {
   readonly text: string;
@@ -29,9 +22,6 @@ interface Trouble {
 
 /** States that a replica cannot leave without an administrator. */
 export const stuck: ReadonlySet<string> = new Set(['diverged', 'refused', 'stopped', 'snapshot-needed']);
-
-/** Members with data from which on a majority remains after the loss of one. */
-const membersForFailover = 3;
 
 /** States of a replica that replicates as it should. */
 const working: ReadonlySet<string> = new Set(['streaming', 'idle', 'scheduled', 'refreshing']);
@@ -162,58 +152,8 @@ function groupRiskOf(group: JudgedGroup): Trouble | undefined {
     ? undefined
     : {
         text: `writes need ${holders} of ${dataMembers} members: ${names.join(', ')} still ${verb}`,
-        hint: `Start ${namesText(names)} again. Only if lost for good: ${removalCommand(group.isManaged)} ${names[0]}`,
+        hint: absenceAdvice(names, group.removal),
       };
-}
-
-/** The command that takes a node out of all groups and, if the nodes run etcd, out of that. */
-export function removalCommand(isManaged: boolean): string {
-  return isManaged ? 'quorate cluster remove' : 'quorate group leave --all --member';
-}
-
-/** The next step towards a group that accepts writes. */
-export function writesAdvice(group: JudgedGroup): string {
-  const { database, automatic, forecast } = group;
-  const explain = `To see what the members wait for: quorate explain failover ${database}`;
-  if (forecast.away.length > 0) {
-    return `Start ${namesText(forecast.away)} again. ${explain}`;
-  }
-  if (forecast.hasPrimary || forecast.candidate === undefined) {
-    return explain;
-  }
-  // Without `--force`, this is refused if it could lose a write.
-  const failover = `Choose a primary: quorate failover ${database} --to ${forecast.candidate}`;
-  return automatic ? (forecast.isPaused ? groupAdvice(group) : explain) : failover;
-}
-
-/** The next step towards a group that survives the loss of a member; empty if the remedy is not in the group. */
-export function groupAdvice(group: JudgedGroup): string {
-  const { database, automatic, members, acks, forecast, isManaged, holders, dataMembers, maxLag } = group;
-  if (forecast.away.length > 0) {
-    return `Start ${namesText(forecast.away)} again.`;
-  }
-  if (!automatic && group.vacant) {
-    // Only a primary changes the rules, and whether the last one continues shows when the database is opened.
-    return `Open the database, and look again: quorate query ${database} "SELECT 1"`;
-  }
-  if (!automatic) {
-    return `Turn it on: quorate group update ${database} --automatic`;
-  }
-  if (forecast.isPaused) {
-    return `End the pause: quorate group resume ${database}`;
-  }
-  const learners = members.filter(({ learner }) => learner).map(({ name }) => name);
-  if (learners.length > 0) {
-    return `Wait for the copy on ${namesText(learners)}.`;
-  }
-  if (dataMembers < membersForFailover) {
-    return isManaged
-      ? 'Let a third machine join, with a token from: quorate cluster token'
-      : `Add a member with data, on another node: quorate group join ${database}`;
-  }
-  const needsAll = holders === dataMembers || (holders === 1 && maxLag === undefined);
-  const policy = acks?.whenShort === 'degrade' ? ' --when-short block' : '';
-  return needsAll ? `Let writes wait for a majority: quorate group update ${database} --acks quorum${policy}` : '';
 }
 
 function followsNobody({ role, state, replicator, inGroup }: DatabaseStatus): boolean {

@@ -1,8 +1,8 @@
 /** The second half of the outlook: what would be lost with the disk of one node, and what the backup has. */
 import type { BackupStatus, DatabaseStatus, Finding } from '../../proto/interface.ts';
 import { differingBackup, failedTest } from '../backup/late-backup.ts';
-import type { JudgedGroup } from './condition.ts';
 import { finding } from './findings.ts';
+import type { JudgedGroup } from './group-advice.ts';
 import { askHint, hasUnknownGroup, isDerived, isFollowing, type Scope, type Subject } from './outlook.ts';
 import { namesText } from './status-words.ts';
 

@@ -99,7 +99,7 @@ function membersOf({ members, leader, health }: Group): Seen[] {
 
 /** For a database in no group: this node, its upstream and its replicas. */
 function peersOf(
-  { role, replicator, replicas, storage, commitTxId }: DatabaseStatus,
+  { role, replicator, replicas, storage, commitTxId, inGroup }: DatabaseStatus,
   self: string,
   members: ReadonlyMap<string, string>,
 ): Seen[] {
@@ -119,15 +119,16 @@ function peersOf(
   const isInIdleGroup = state === 'idle' && lagTransactions === 0 && members.has(address);
   const lagMs = isPrompt && !isInIdleGroup ? replicator?.lagMs : undefined;
   const isReachable = state === 'streaming' || (state === 'idle' && reason === '');
+  const isFormerMember = inGroup === true && !isReachable && !members.has(address);
   const own = { nodeId: self, primaryOf: Number(isPrimary), replicaOf: Number(!isPrimary), lagTransactions, lagMs };
   const isConnected = (id: string) => replicas.some(({ replicaId }) => replicaId === id);
-  // Those of a former primary follow its successor.
-  const known = isPrimary ? (storage?.holds ?? []) : [];
+  // Those of a former primary follow its successor. The log of a group is also kept for members that were removed.
+  const known = isPrimary && !inGroup ? (storage?.holds ?? []) : [];
   const disconnected = known.filter(({ replicaId }) => !isConnected(replicaId));
   const upstreamRoles = { primaryOf: Number(!upstreamIsReplica), replicaOf: Number(upstreamIsReplica) };
   return [
     own,
-    ...(address === ''
+    ...(address === '' || isFormerMember
       ? []
       : [
           {

@@ -1,8 +1,9 @@
 /** The first half of the outlook: whether writes work, and which nodes may fail. */
 import type { DatabaseStatus, Finding, NodeReport } from '../../proto/interface.ts';
 import type { Verdict } from '../group/group-forecast.ts';
-import { groupAdvice, type JudgedGroup, writesAdvice, writesProblemOf } from './condition.ts';
+import { writesProblemOf } from './condition.ts';
 import { finding } from './findings.ts';
+import { groupAdvice, type JudgedGroup, writesAdvice } from './group-advice.ts';
 import { namesText } from './status-words.ts';
 
 /** A database as this node knows it. A witness has only its group; a node without its coordinator may have only its status. */

@@ -226,3 +226,25 @@ test('databases with the same problem share one entry, and the worst come first'
     ['DISK_FULL: the disk is full', 'Free some space.', ['d00', 'd01', 'd02'], 40],
   );
 });
+
+test('a removal is advised with force only for a node without which too few have all writes', () => {
+  const five = ['one', 'two', 'three', 'four', 'five'];
+  const adviceOf = (shop: Group, away: readonly string[]) =>
+    predict({ ...cluster([shop], away), etcd: etcdOf('leader') }).advice;
+  assert.match(adviceOf(group('shop', five), ['four', 'five']), /lost for good: quorate cluster remove four$/);
+  assert.match(adviceOf(group('shop', five), five.slice(2)), /its last writes: quorate cluster remove three --force$/);
+  // Removing the learner would leave a group that still needs three members.
+  assert.match(adviceOf(group('shop', five, {}, ['three']), five.slice(2)), /: quorate cluster remove four$/);
+});
+
+test('a group that elects no primary by itself needs one before a node can be removed', () => {
+  const manual = group('shop', ['two', 'one', 'three'], { automatic: false, idle: true, leader: 'three' });
+  const { advice } = predict({ ...cluster([manual], ['three']), etcd: etcdOf('leader') });
+  assert.equal(advice, 'Start three again. Or choose a primary: quorate failover shop --to one');
+});
+
+test('a node that its cluster has removed is told to keep its folder, and not to undo its writes', () => {
+  const left = ['shop', 'systemdb'].map((name) => database(name, { role: 'replica' }));
+  const { advice } = predict({ ...alone(...left), etcd: etcdOf('leader') });
+  assert.match(advice, /^Keep its folder.*with an empty folder: quorate cluster join$/);
+});

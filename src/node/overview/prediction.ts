@@ -2,10 +2,11 @@
 import type { DatabaseStatus, EtcdMember, Finding, Group, GroupSurvey, StatusResponse } from '../../proto/interface.ts';
 import { systemDatabaseName } from '../auth/permissions.ts';
 import { groupForecast, type MemberState, type Surroundings, type Verdict } from '../group/group-forecast.ts';
-import { agreementProblems } from './agreement.ts';
-import { type Condition, conditionOf, type JudgedGroup, severities } from './condition.ts';
+import { agreementProblems, type KnownNode } from './agreement.ts';
+import { type Condition, conditionOf, severities } from './condition.ts';
 import { backupOutlook, lossOutlook } from './data-outlook.ts';
 import { finding, findingOf } from './findings.ts';
+import { absenceAdvice, type JudgedGroup, type RemovalRules } from './group-advice.ts';
 import { type NodeView, nodeViews } from './node-views.ts';
 import { failureOutlook, failuresOf, type Scope, writesOutlook } from './outlook.ts';
 import { namesText } from './status-words.ts';
@@ -41,6 +42,7 @@ export interface Prediction {
   readonly coordinatorProblems: readonly Finding[];
   /** The next step, which is the hint of the worst finding; empty if nothing is at risk, or no remedy is known. */
   readonly advice: string;
+  readonly removal: RemovalRules;
   readonly nodes: readonly NodeView[];
   /** The worst first. */
   readonly rated: readonly Rated[];
@@ -53,10 +55,13 @@ const maxNames = 3;
 /** Milliseconds behind the primary from which on a node is a problem. */
 const lateMs = 5_000;
 
+const removedAdvice =
+  'Keep its folder: writes that the cluster lacks are in databases/NAME/saved there. Then stop it, and let it join with an empty folder: quorate cluster join';
+
 /** What works now, and what would happen after a failure. What the description does not show is called unknown. */
 export function predict(description: ClusterDescription): Prediction {
   const { status, groups, survey, etcd } = description;
-  const judged = judgedGroups(description);
+  const { judged, removal } = judgedGroups(description);
   const rated = status.databases.map((one): Rated => {
     const group = judged.get(one.database);
     return { status: one, condition: conditionOf(one, group), group };
@@ -67,15 +72,30 @@ export function predict(description: ClusterDescription): Prediction {
   const failures = failuresOf(scope);
   const loss = lossOutlook(scope);
   const backup = backupOutlook(scope);
-  const coordinatorProblems = agreementProblems({ etcd, isLost: survey?.coordinatorLost === true }, nodes);
-  const problems = [...coordinatorProblems, ...nodeProblems(nodes), ...problemsOf(rated)];
+  const coordinator = { etcd, isLost: survey?.coordinatorLost === true };
+  const coordinatorProblems = isRemoved(description)
+    ? [finding('broken', 'this node was removed from its cluster: its databases get no new data', removedAdvice)]
+    : agreementProblems(coordinator, withTransactions(nodes, survey), removal);
+  const problems = [...coordinatorProblems, ...nodeProblems(nodes, survey, removal), ...problemsOf(rated)];
   // Both may ask for a backup.
   const data = [loss, loss.hint === '' ? backup : { ...backup, hint: '' }];
   const outlook = [writesOutlook(scope), failureOutlook(scope, failures), ...data];
   return {
-    ...{ outlook, problems, coordinatorProblems, nodes, rated, advice: adviceOf([...problems, ...outlook]) },
+    outlook,
+    problems,
+    coordinatorProblems,
+    removal,
+    nodes,
+    rated,
+    advice: adviceOf([...problems, ...outlook]),
     failures: [...failures].map(([node, writesContinue]) => ({ node, writesContinue })),
   };
+}
+
+/** Whether a cluster that runs its own etcd has continued without this node. */
+function isRemoved({ status, etcd }: ClusterDescription): boolean {
+  const users = status.databases.find(({ database }) => database === systemDatabaseName);
+  return etcd.length > 0 && users?.role === 'replica' && users.inGroup === false && users.replicator === undefined;
 }
 
 function adviceOf(findings: readonly Finding[]): string {
@@ -83,33 +103,32 @@ function adviceOf(findings: readonly Finding[]): string {
   return (firstOf('broken') ?? firstOf('at-risk'))?.hint ?? '';
 }
 
-/** By database. Thousands of idle groups have few different forecasts. */
-function judgedGroups(description: ClusterDescription): ReadonlyMap<string, JudgedGroup> {
+interface JudgedGroups {
+  /** By database. */
+  readonly judged: ReadonlyMap<string, JudgedGroup>;
+  readonly removal: RemovalRules;
+}
+
+/** Thousands of idle groups have few different forecasts. */
+function judgedGroups(description: ClusterDescription): JudgedGroups {
   const { groups, survey, etcd, nowMs } = description;
   const coordinator = { etcd, isLost: survey?.coordinatorLost === true };
   const surroundings: Surroundings = { nowMs, coordinator, nodes: nodeStates(description) };
   const known = new Map<string, JudgedGroup['forecast']>();
   const forecastOf = (group: Group) => {
-    const { members, acks, answers, automatic, maxLag, pausedUntilMs, leader, idle, vacant, health } = group;
-    const key = JSON.stringify([
-      members,
-      acks,
-      answers,
-      automatic,
-      maxLag,
-      pausedUntilMs,
-      leader,
-      idle,
-      vacant,
-      health,
-    ]);
+    const { members, acks, automatic, maxLag, pausedUntilMs, leader, idle, vacant, health } = group;
+    const key = JSON.stringify([members, acks, automatic, maxLag, pausedUntilMs, leader, idle, vacant, health]);
     const forecast = known.get(key) ?? groupForecast(group, surroundings);
     known.set(key, forecast);
     return forecast;
   };
-  const isManaged = etcd.length > 0;
   const all = [...(survey?.idleGroups ?? []), ...groups].filter(({ deleted }) => !deleted);
-  return new Map(all.map((group) => [group.database, { ...group, forecast: forecastOf(group), isManaged }]));
+  const forecasts = all.map((group) => ({ ...group, forecast: forecastOf(group) }));
+  const removal = {
+    isManaged: etcd.length > 0,
+    forced: [...new Set([...known.values()].flatMap((forecast) => forecast.forcedRemovals))],
+  };
+  return { judged: new Map(forecasts.map((group) => [group.database, { ...group, removal }])), removal };
 }
 
 /** A disk that is full for one database counts as full for the idle ones. */
@@ -131,6 +150,13 @@ function withReports(nodes: readonly NodeView[], survey: GroupSurvey | undefined
   const counts = { primaryOf: 0, replicaOf: 0, lagTransactions: 0 };
   const lost = reports.filter(({ nodeId, reachable }) => !reachable && !known.has(nodeId));
   return [...nodes, ...lost.map(({ nodeId, name }) => ({ ...blank, ...counts, nodeId, name, reachable: false }))];
+}
+
+/** Also has the reachable nodes of which no open database tells. */
+function withTransactions(nodes: readonly NodeView[], survey: GroupSurvey | undefined): readonly KnownNode[] {
+  const reports = new Map(survey?.nodes.map((report) => [report.nodeId, report]));
+  const viewed = nodes.map((node) => (node.isSelf ? { ...node, transactions: survey?.transactions } : node));
+  return [...viewed.filter(({ nodeId }) => !reports.has(nodeId)), ...reports.values()];
 }
 
 /** The users' database has a group and replicas like the others, but people think of their own. */
@@ -157,10 +183,15 @@ function scopeOf(
   return { self: status.nodeName, hasCoordinator: survey !== undefined, databases, others };
 }
 
-function nodeProblems(nodes: readonly NodeView[]): Finding[] {
-  const away = nodes.filter(({ reachable }) => reachable === false).map(({ name }) => name);
-  const hint = `Start ${namesText(away)} again, or check the network between the nodes.`;
-  const missing = away.map((name) => finding('at-risk', `node ${name} cannot be reached`, hint));
+function nodeProblems(nodes: readonly NodeView[], survey: GroupSurvey | undefined, removal: RemovalRules): Finding[] {
+  const away = nodes.filter(({ reachable }) => reachable === false);
+  const names = away.map(({ name }) => name);
+  const members = new Set(survey?.nodes.map(idOf));
+  const hint =
+    removal.isManaged && away.every(({ nodeId }) => members.has(nodeId))
+      ? absenceAdvice(names, removal)
+      : `Start ${namesText(names)} again, or check the network between the nodes.`;
+  const missing = names.map((name) => finding('at-risk', `node ${name} cannot be reached`, hint));
   const late = nodes
     .filter(({ reachable, lagMs = 0 }) => reachable !== false && lagMs > lateMs)
     .map(({ name, lagMs = 0 }) =>

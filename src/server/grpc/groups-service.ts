@@ -86,7 +86,9 @@ export function membershipService({ node }: RpcContext): Omit<Methods<Membership
       run: async ({ databases, unsharedWith }) => ({
         nodeId: node.identity.nodeId,
         views: await node.requireGroups().commands.views(databases),
-        unshared: unsharedWith === undefined ? undefined : node.requireGroups().surveyor.unsharedWith(unsharedWith),
+        ...(unsharedWith === undefined
+          ? { unshared: undefined }
+          : node.requireGroups().surveyor.reportFor(unsharedWith)),
       }),
     },
     promise: {

@@ -18,7 +18,7 @@ export function nodesService({ node }: RpcContext): Methods<NodesServer> {
     remove: {
       may: sysadminOnly,
       audit: 'node.remove',
-      run: async ({ name }) => ({ databases: [...(await node.requireAdmission().remove(name))] }),
+      run: ({ name, force }) => node.requireAdmission().remove(name, { force }),
     },
     listEtcd: {
       may: (identity) => identity.require(everyDatabase, 'read'),

@@ -17,6 +17,14 @@ export interface ChangeFeed extends Disposable {
   take(wants: (key: string) => boolean): MirrorUpdate | undefined;
 }
 
+export interface CoordinatorContent {
+  readonly entries: readonly CoordinatorEntry[];
+  readonly revision: number;
+}
+
+/** What a node needs of a coordinator. */
+export type CoordinatorEndpoint = Omit<CoordinatorServer, 'fail' | 'state' | 'restore' | 'copy'>;
+
 interface Subscription {
   readonly prefix: string;
   readonly notify: () => void;
@@ -43,21 +51,28 @@ export class CoordinatorServer {
     this.#downUntilMs = this.#time.nowMs + durationMs;
   }
 
-  /** Copies the state. Returns what puts the copy in the place of everything that has changed since. */
+  /** A copy of all entries. */
+  get state(): CoordinatorContent {
+    return { entries: [...this.#entries.values()], revision: this.#revision };
+  }
+
+  /** Puts a copy in the place of everything that has changed since. */
+  restore({ entries, revision }: CoordinatorContent): void {
+    this.#entries.clear();
+    for (const entry of entries) {
+      this.#entries.set(entry.key, entry);
+    }
+    this.#revision = revision;
+    for (const subscription of this.#subscriptions) {
+      subscription.changedKeys = undefined;
+      subscription.notify();
+    }
+  }
+
+  /** Copies the state. Returns what restores the copy. */
   copy(): () => void {
-    const entries = [...this.#entries];
-    const revision = this.#revision;
-    return () => {
-      this.#entries.clear();
-      for (const [key, entry] of entries) {
-        this.#entries.set(key, entry);
-      }
-      this.#revision = revision;
-      for (const subscription of this.#subscriptions) {
-        subscription.changedKeys = undefined;
-        subscription.notify();
-      }
-    };
+    const { state } = this;
+    return () => this.restore(state);
   }
 
   get isDown(): boolean {

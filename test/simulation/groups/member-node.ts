@@ -1,3 +1,4 @@
+import { mkdirSync } from 'node:fs';
 import path from 'node:path';
 import { Database, type DatabaseContext } from '../../../src/database/interface.ts';
 import { asQuorateError, QuorateError } from '../../../src/errors/interface.ts';
@@ -20,6 +21,8 @@ type OpenDatabase = typeof Database.open;
 export class MemberNode extends SimulatedHost<MemberProcess> implements Host {
   readonly #world: GroupWorld;
   readonly #copies = new Map<string, MemberCopy>();
+  /** Whether `MemberCopy` checks that its databases never go back. */
+  protected readonly isWatched: boolean = true;
 
   constructor(name: string, directory: string, groupWorld: GroupWorld) {
     super(name, { directory, clockRate: groupWorld.plan.clockRates[name] }, groupWorld.nodes);
@@ -41,10 +44,13 @@ export class MemberNode extends SimulatedHost<MemberProcess> implements Host {
     const { time, network } = this.#world.nodes;
     const { chance, life, machine, runtime, onInstall } = process.parts;
     const copy = this.copy(context.name);
+    // A database that begins again has a new folder for its content.
+    mkdirSync(path.dirname(copy.folder.sqlitePath), { recursive: true });
     try {
       const fileWork = simulatedFileWork({ time, chance, life, machine, files: runtime.files });
       const database = await open({ ...context, fileWork });
-      process.transports.set(context.name, copy.opened(database, network.transport(this.name, life), onInstall));
+      const transport = network.transport(this.name, life);
+      process.transports.set(context.name, this.isWatched ? copy.opened(database, transport, onInstall) : transport);
       return database;
     } catch (error) {
       // The node opens it again by itself when the disk has room.

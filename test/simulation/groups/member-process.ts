@@ -17,7 +17,7 @@ import { OpenDatabases, openLimits } from '../../../src/node/idle/open-databases
 import { ChangesOfUpstreams } from '../../../src/node/idle/upstream-changes.ts';
 import { WaitingReplicas } from '../../../src/node/idle/waiting-replicas.ts';
 import type { Node } from '../../../src/node/interface.ts';
-import { NodeDirectory } from '../../../src/node/node-directory.ts';
+import { NodeDirectory, type NodeIdentity } from '../../../src/node/node-directory.ts';
 import type { NodeOptions } from '../../../src/node/node-options.ts';
 import type { NodeServices } from '../../../src/node/node-services.ts';
 import {
@@ -30,6 +30,7 @@ import { Slots } from '../../../src/runtime/interface.ts';
 import type { Life } from '../node-life.ts';
 import type { HostedProcess, ProcessParts } from '../simulated-host.ts';
 import type { Endpoint } from './calls.ts';
+import type { CoordinatorEndpoint } from './coordinator-server.ts';
 import { nodeIdOf, nodePort } from './group-plan.ts';
 import type { GroupWorld } from './group-world.ts';
 import { MemberServer, nodeIdentity, partial } from './member-server.ts';
@@ -39,6 +40,12 @@ import { SimulatedPeers, SimulatedUpstreams } from './simulated-peers.ts';
 
 /** Milliseconds that a write waits for a primary. */
 const groupWriteWaitMs = 2_000;
+
+export interface CoordinatorAccess {
+  readonly server: CoordinatorEndpoint;
+  /** See `GroupsOptions`. */
+  readonly managedDirectory?: string;
+}
 
 /**
  * What runs on the machine of a member. It is put together as `Node` is, from the real catalog of databases, the real groups and the
@@ -92,13 +99,34 @@ export class MemberProcess implements HostedProcess {
     const databases = new DatabaseCatalog(services);
     this.#databases = databases;
     await databases.openAll();
-    const groups = this.#newGroups(services, databases);
+    const groups = this.#newGroups(services, databases, await this.reachCoordinator(services, databases));
     this.#groups = groups;
     groups.start();
     this.#server = new MemberServer(this.#newNode(services, databases, groups));
   }
 
-  #newOptions(): NodeOptions {
+  protected identityIn(_directory: NodeDirectory): NodeIdentity {
+    const { name } = this.parts;
+    return { nodeId: nodeIdOf(name), nodeName: name };
+  }
+
+  /** Called when the databases are open, before the node takes part in its groups. */
+  protected async reachCoordinator(_services: NodeServices, _databases: DatabaseCatalog): Promise<CoordinatorAccess> {
+    return { server: this.#world.coordinator };
+  }
+
+  /** The coordinator as this process reaches it. */
+  protected connect(server: CoordinatorEndpoint): CoordinatorClient {
+    const { nodes, calls } = this.#world;
+    const { name, runtime } = this.parts;
+    const onError = (error: unknown) => nodes.onDefect(`${name}: a watch of the coordinator threw ${String(error)}`);
+    return new CoordinatorClient(
+      new SimulatedCoordinator({ server, calls, time: nodes.time, node: this.#endpoint, onError }),
+      runtime,
+    );
+  }
+
+  protected newOptions(): NodeOptions {
     const { databaseLimits, replicationLimits, maxOpenDatabases } = this.#world.plan;
     const limits = limitValues(nodeLimitOptions, {});
     return partial<NodeOptions>({
@@ -111,14 +139,14 @@ export class MemberProcess implements HostedProcess {
 
   #newServices(directory: NodeDirectory): NodeServices {
     const { name, runtime } = this.parts;
-    const options = this.#newOptions();
+    const options = this.newOptions();
     const transport = this.#newTransport();
     return {
       runtime,
       options,
       directory,
       transport,
-      identity: { nodeId: nodeIdOf(name), nodeName: name },
+      identity: this.identityIn(directory),
       readers: partial<ReaderPool>({
         query: async (filePath, statements) => this.#world.readers.query(filePath, statements),
         replace: () => {},
@@ -169,20 +197,14 @@ export class MemberProcess implements HostedProcess {
     });
   }
 
-  #newGroups({ runtime, identity }: NodeServices, databases: DatabaseCatalog): Groups {
-    const { nodes, plan, calls, coordinator: server } = this.#world;
+  #newGroups({ runtime, identity }: NodeServices, databases: DatabaseCatalog, access: CoordinatorAccess): Groups {
+    const { nodes, plan } = this.#world;
     const { name, chance } = this.parts;
     const nodeLease = chance.happens(plan.nodeLeaseShare);
     nodes.trace.add(name, `runs ${nodeLease ? 'with' : 'without'} a node lease`);
-    const coordinator = new SimulatedCoordinator({
-      server,
-      calls,
-      time: nodes.time,
-      node: this.#endpoint,
-      onError: (error) => nodes.onDefect(`${name}: a watch of the coordinator threw ${String(error)}`),
-    });
     return new Groups({
-      coordinator: new CoordinatorClient(coordinator, runtime),
+      coordinator: this.connect(access.server),
+      managedDirectory: access.managedDirectory,
       peers: partial<GrpcGroupPeers>(new SimulatedPeers(this.#world, this.#endpoint)),
       databases,
       threads: this.writers,
@@ -214,7 +236,10 @@ export class MemberProcess implements HostedProcess {
       activity: new Activity(runtime, options.databaseLimits),
       clusterView: new StandaloneView({ databases, upstreams, runtime, status: () => partial({}), zone: undefined }),
       authenticator: partial<Node['authenticator']>({ authenticate: () => nodeIdentity }),
-      security: partial<Node['security']>({ streams: partial<Node['security']['streams']>({ add: () => () => {} }) }),
+      security: partial<Node['security']>({
+        counts: () => ({ users: 1, revokedTokens: 0 }),
+        streams: partial<Node['security']['streams']>({ add: () => () => {} }),
+      }),
     });
   }
 

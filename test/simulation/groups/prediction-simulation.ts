@@ -1,6 +1,5 @@
-import { databaseStatus } from '../../../src/node/databases/database-status.ts';
-import { type Prediction, predict } from '../../../src/node/interface.ts';
-import { type ChangeGroupRequest, type EtcdMember, StatusResponse } from '../../../src/proto/interface.ts';
+import type { Prediction } from '../../../src/node/interface.ts';
+import type { ChangeGroupRequest, EtcdMember } from '../../../src/proto/interface.ts';
 import { Chance } from '../chance.ts';
 import { faithful } from '../mutation.ts';
 import { world } from '../simulated-time.ts';
@@ -9,6 +8,7 @@ import { buildCluster, type GroupCluster } from './group-cluster.ts';
 import { type GroupPlan, planGroups } from './group-plan.ts';
 import { noAnswer, sleep, until } from './group-world.ts';
 import { MemberNode } from './member-node.ts';
+import { predictionOn } from './node-prediction.ts';
 import { OpenReaders } from './open-readers.ts';
 import { SimulatedGroup } from './simulated-group.ts';
 
@@ -224,7 +224,7 @@ export class PredictionSimulation {
       const request = { database: leaderless, to, force: false, dryRun: false };
       return () => this.#ask(node, () => node.requireServer().node.requireGroups().commands.failOver(request));
     }
-    if (advice.includes('may be slow')) {
+    if (advice.includes('may be slow') || advice.startsWith('Wait for the election')) {
       // A replica that is behind catches up by itself, after its next attempt to connect.
       return async () => {};
     }
@@ -244,7 +244,10 @@ export class PredictionSimulation {
     if (command !== undefined && flags in changes) {
       return () => this.#change(database, changes[flags as keyof typeof changes]);
     }
-    if (advice !== '' && !/^(Let a third machine join|Add a member with data)/.test(advice)) {
+    if (
+      advice !== '' &&
+      !/^(Let a third machine join|Let two more machines join|Add a member with data)/.test(advice)
+    ) {
       throw new Error(`nobody can follow this advice: ${advice}`);
     }
     return undefined;
@@ -272,23 +275,14 @@ export class PredictionSimulation {
     }
   }
 
-  async #predict(observer: MemberNode): Promise<Prediction> {
-    const { node } = observer.requireServer();
-    const etcd = this.#etcd();
-    const { groups, survey } = await this.#ask(observer, () =>
-      node.requireGroups().surveyor.survey(Promise.resolve(etcd)),
+  async #predict(observer: MemberNode): Promise<Pick<Prediction, 'outlook' | 'failures' | 'advice'>> {
+    const { outlook, failures, advice, hasIdleGroups } = await this.#ask(observer, () =>
+      predictionOn(observer.requireServer().node, this.#etcd()),
     );
-    const nowMs = node.runtime.clock.nowMs();
-    const databases = node.databases
-      .list()
-      .map((managed) => ({ ...databaseStatus(managed, undefined, node.options, nowMs), changeStreams: 0 }));
-    const status = { ...StatusResponse.decode(new Uint8Array()), ...node.identity, databases };
-    const prediction = predict({ status, groups, survey, etcd, nowMs });
-    const { outlook, failures, advice } = prediction;
-    const told = [outlook.map(({ text }) => text), failures, advice, groups.map(({ health }) => health), survey];
+    const told = [outlook.map(({ text }) => text), failures, advice];
     this.#testbed.trace.add('status', `${observer.name}: ${JSON.stringify(told)}`);
-    this.#counts.idle += Number(survey?.idleGroups.length !== 0);
-    return prediction;
+    this.#counts.idle += Number(hasIdleGroups);
+    return { outlook, failures, advice };
   }
 
   get #hasMajority(): boolean {

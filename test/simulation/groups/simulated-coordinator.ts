@@ -3,7 +3,7 @@ import type { Coordinator, MirrorListener, MirrorUpdate } from '../../../src/clu
 import { QuorateError } from '../../../src/errors/interface.ts';
 import type { SimulatedTime } from '../simulated-time.ts';
 import type { Calls, Endpoint } from './calls.ts';
-import type { CoordinatorServer } from './coordinator-server.ts';
+import type { CoordinatorEndpoint } from './coordinator-server.ts';
 
 /** Milliseconds after which a call has failed. */
 const callLimitMs = 2_000;
@@ -14,7 +14,7 @@ const reconnectMs = 300;
 export const watchName = 'watch';
 
 export interface SimulatedCoordinatorOptions {
-  readonly server: CoordinatorServer;
+  readonly server: CoordinatorEndpoint;
   readonly calls: Calls;
   readonly time: SimulatedTime;
   readonly node: Endpoint;
@@ -25,7 +25,7 @@ export interface SimulatedCoordinatorOptions {
 /** The coordinator as one life of one node reaches it. */
 export class SimulatedCoordinator implements Coordinator {
   readonly #options: SimulatedCoordinatorOptions;
-  readonly #server: CoordinatorServer;
+  readonly #server: CoordinatorEndpoint;
   readonly #node: Endpoint;
   #isClosed = false;
 

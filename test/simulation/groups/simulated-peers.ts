@@ -56,13 +56,21 @@ export class SimulatedPeers implements Pick<GrpcGroupPeers, keyof GrpcGroupPeers
   }
 
   async #views(node: NodeContact, databases: string[], limitMs: number): Promise<wire.MemberView[]> {
-    const { views } = await this.#query(node, ({ membership }) => membership.views.run({ databases }, caller), limitMs);
-    return views;
+    return (await this.#askNode(node, { databases }, limitMs)).views;
   }
 
-  async unshared(node: NodeContact, unsharedWith: string): Promise<wire.UnsharedDatabases | undefined> {
-    const request = { databases: [], unsharedWith };
-    return (await this.#query(node, ({ membership }) => membership.views.run(request, caller))).unshared;
+  async report(node: NodeContact, unsharedWith: string): Promise<Pick<wire.NodeReport, 'unshared' | 'transactions'>> {
+    const { unshared, transactions } = await this.#askNode(node, { databases: [], unsharedWith }, callLimitMs);
+    return { unshared, transactions };
+  }
+
+  /** Another node can have taken the address. */
+  async #askNode(node: NodeContact, request: wire.ViewsRequest, limitMs: number): Promise<wire.ViewsResponse> {
+    const answer = await this.#query(node, ({ membership }) => membership.views.run(request, caller), limitMs);
+    if (answer.nodeId !== node.nodeId) {
+      throw new QuorateError('UNAVAILABLE', `another node answers at ${node.host}`);
+    }
+    return answer;
   }
 
   async probe(node: NodeContact, limitMs: number): Promise<void> {

@@ -50,6 +50,8 @@ export interface RangeRequest {
   limit: bigint;
   /** 0: the current one. */
   revision: bigint;
+  /** Answered by one member from its own data, also without a majority. */
+  serializable: boolean;
   keysOnly: boolean;
   countOnly: boolean;
 }
@@ -450,6 +452,7 @@ function createBaseRangeRequest(): RangeRequest {
     rangeEnd: Buffer.alloc(0),
     limit: 0n,
     revision: 0n,
+    serializable: false,
     keysOnly: false,
     countOnly: false,
   };
@@ -474,6 +477,9 @@ export const RangeRequest: MessageFns<RangeRequest> = {
         throw new globalThis.Error("value provided for field message.revision of type int64 too large");
       }
       writer.uint32(32).int64(message.revision);
+    }
+    if (message.serializable !== false) {
+      writer.uint32(56).bool(message.serializable);
     }
     if (message.keysOnly !== false) {
       writer.uint32(64).bool(message.keysOnly);
@@ -529,6 +535,14 @@ export const RangeRequest: MessageFns<RangeRequest> = {
             message.revision = reader.int64() as bigint;
             continue;
           }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.serializable = reader.bool();
+            continue;
+          }
           case 8: {
             if (tag !== 64) {
               break;
@@ -567,6 +581,7 @@ export const RangeRequest: MessageFns<RangeRequest> = {
         : Buffer.alloc(0),
       limit: isSet(object.limit) ? BigInt(object.limit) : 0n,
       revision: isSet(object.revision) ? BigInt(object.revision) : 0n,
+      serializable: isSet(object.serializable) ? globalThis.Boolean(object.serializable) : false,
       keysOnly: isSet(object.keysOnly)
         ? globalThis.Boolean(object.keysOnly)
         : isSet(object.keys_only)

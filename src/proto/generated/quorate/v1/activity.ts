@@ -162,7 +162,7 @@ export interface Event {
   atMs: number;
   lastAtMs: number;
   times: number;
-  /** `started`, `stopped`, `elected`, `refused` (an attempt to become primary), `problem` or `solved`. */
+  /** `started`, `stopped`, `elected`, `refused` (an attempt to become primary), `saved` (writes that only this node had), `problem` or `solved`. */
   kind: string;
   /** "fine", "note", "at-risk" or "broken". */
   level: string;

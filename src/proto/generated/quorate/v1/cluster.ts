@@ -40,11 +40,15 @@ export interface RevokeJoinTokensResponse {
 
 export interface RemoveNodeRequest {
   name: string;
+  /** Also remove it from groups in which too few members remain to show that they have all acknowledged writes. */
+  force?: boolean | undefined;
 }
 
 export interface RemoveNodeResponse {
   /** Databases whose groups it has left. */
   databases: string[];
+  /** Those among them that needed `force`. */
+  mayLoseWrites: string[];
 }
 
 export interface ListEtcdRequest {
@@ -80,6 +84,8 @@ export interface GroupMember {
   witness: boolean;
   /** Still copying the database. */
   learner: boolean;
+  /** A learner that was a full member, until it was started from an old copy of its folder. */
+  hasForgotten?: boolean | undefined;
 }
 
 export interface GroupAcks {
@@ -122,7 +128,7 @@ export interface Group {
   idle: boolean;
   /** The database is deleted. The group ends when these members have deleted their copies. */
   deleted: boolean;
-  /** Only in `GroupSurvey.idle_groups`: the last primary has lost its role without resigning, so the next request may need an election. */
+  /** Only for an idle group: the last primary has lost its role without resigning, so the next request may need an election. */
   vacant?: boolean | undefined;
 }
 
@@ -217,7 +223,11 @@ export interface ViewsResponse {
   /** In the order of the request. The node id of a view is empty if the node does not take part in that group. */
   views: MemberView[];
   /** Only if requested. Earlier versions do not send it. */
-  unshared?: UnsharedDatabases | undefined;
+  unshared?:
+    | UnsharedDatabases
+    | undefined;
+  /** With `unshared`: the number of transactions on its disk, in all databases of its groups. */
+  transactions?: number | undefined;
 }
 
 /** Databases of a node of which another node knows nothing. Each list has at most 100 names. */
@@ -385,6 +395,8 @@ export interface GroupSurvey {
   nodes: NodeReport[];
   /** Whether the coordinator has failed to answer the node. */
   coordinatorLost: boolean;
+  /** Of the node itself; see `ViewsResponse`. */
+  transactions?: number | undefined;
 }
 
 export interface NodeReport {
@@ -392,7 +404,11 @@ export interface NodeReport {
   name: string;
   reachable: boolean;
   /** Absent if unknown. */
-  unshared?: UnsharedDatabases | undefined;
+  unshared?:
+    | UnsharedDatabases
+    | undefined;
+  /** See `ViewsResponse`. */
+  transactions?: number | undefined;
 }
 
 export interface SwitchoverRequest {
@@ -622,13 +638,16 @@ export const RevokeJoinTokensResponse: MessageFns<RevokeJoinTokensResponse> = {
 };
 
 function createBaseRemoveNodeRequest(): RemoveNodeRequest {
-  return { name: "" };
+  return { name: "", force: undefined };
 }
 
 export const RemoveNodeRequest: MessageFns<RemoveNodeRequest> = {
   encode(message: RemoveNodeRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.name !== "") {
       writer.uint32(10).string(message.name);
+    }
+    if (message.force !== undefined) {
+      writer.uint32(16).bool(message.force);
     }
     return writer;
   },
@@ -654,6 +673,14 @@ export const RemoveNodeRequest: MessageFns<RemoveNodeRequest> = {
             message.name = reader.string();
             continue;
           }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.force = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -667,18 +694,24 @@ export const RemoveNodeRequest: MessageFns<RemoveNodeRequest> = {
   },
 
   fromJSON(object: any): RemoveNodeRequest {
-    return { name: isSet(object.name) ? globalThis.String(object.name) : "" };
+    return {
+      name: isSet(object.name) ? globalThis.String(object.name) : "",
+      force: isSet(object.force) ? globalThis.Boolean(object.force) : undefined,
+    };
   },
 };
 
 function createBaseRemoveNodeResponse(): RemoveNodeResponse {
-  return { databases: [] };
+  return { databases: [], mayLoseWrites: [] };
 }
 
 export const RemoveNodeResponse: MessageFns<RemoveNodeResponse> = {
   encode(message: RemoveNodeResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     for (const v of message.databases) {
       writer.uint32(10).string(v!);
+    }
+    for (const v of message.mayLoseWrites) {
+      writer.uint32(18).string(v!);
     }
     return writer;
   },
@@ -704,6 +737,14 @@ export const RemoveNodeResponse: MessageFns<RemoveNodeResponse> = {
             message.databases.push(reader.string());
             continue;
           }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.mayLoseWrites.push(reader.string());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -720,6 +761,11 @@ export const RemoveNodeResponse: MessageFns<RemoveNodeResponse> = {
     return {
       databases: globalThis.Array.isArray(object?.databases)
         ? object.databases.map((e: any) => globalThis.String(e))
+        : [],
+      mayLoseWrites: globalThis.Array.isArray(object?.mayLoseWrites)
+        ? object.mayLoseWrites.map((e: any) => globalThis.String(e))
+        : globalThis.Array.isArray(object?.may_lose_writes)
+        ? object.may_lose_writes.map((e: any) => globalThis.String(e))
         : [],
     };
   },
@@ -945,6 +991,7 @@ function createBaseGroupMember(): GroupMember {
     nosync: false,
     witness: false,
     learner: false,
+    hasForgotten: undefined,
   };
 }
 
@@ -982,6 +1029,9 @@ export const GroupMember: MessageFns<GroupMember> = {
     }
     if (message.learner !== false) {
       writer.uint32(88).bool(message.learner);
+    }
+    if (message.hasForgotten !== undefined) {
+      writer.uint32(96).bool(message.hasForgotten);
     }
     return writer;
   },
@@ -1087,6 +1137,14 @@ export const GroupMember: MessageFns<GroupMember> = {
             message.learner = reader.bool();
             continue;
           }
+          case 12: {
+            if (tag !== 96) {
+              break;
+            }
+
+            message.hasForgotten = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1120,6 +1178,11 @@ export const GroupMember: MessageFns<GroupMember> = {
       nosync: isSet(object.nosync) ? globalThis.Boolean(object.nosync) : false,
       witness: isSet(object.witness) ? globalThis.Boolean(object.witness) : false,
       learner: isSet(object.learner) ? globalThis.Boolean(object.learner) : false,
+      hasForgotten: isSet(object.hasForgotten)
+        ? globalThis.Boolean(object.hasForgotten)
+        : isSet(object.has_forgotten)
+        ? globalThis.Boolean(object.has_forgotten)
+        : undefined,
     };
   },
 };
@@ -2293,7 +2356,7 @@ export const ViewsRequest: MessageFns<ViewsRequest> = {
 };
 
 function createBaseViewsResponse(): ViewsResponse {
-  return { nodeId: "", views: [], unshared: undefined };
+  return { nodeId: "", views: [], unshared: undefined, transactions: undefined };
 }
 
 export const ViewsResponse: MessageFns<ViewsResponse> = {
@@ -2306,6 +2369,9 @@ export const ViewsResponse: MessageFns<ViewsResponse> = {
     }
     if (message.unshared !== undefined) {
       UnsharedDatabases.encode(message.unshared, writer.uint32(26).fork()).join();
+    }
+    if (message.transactions !== undefined) {
+      writer.uint32(32).uint64(message.transactions);
     }
     return writer;
   },
@@ -2347,6 +2413,14 @@ export const ViewsResponse: MessageFns<ViewsResponse> = {
             message.unshared = UnsharedDatabases.decode(reader, reader.uint32());
             continue;
           }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.transactions = longToNumber(reader.uint64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2368,6 +2442,7 @@ export const ViewsResponse: MessageFns<ViewsResponse> = {
         : "",
       views: globalThis.Array.isArray(object?.views) ? object.views.map((e: any) => MemberView.fromJSON(e)) : [],
       unshared: isSet(object.unshared) ? UnsharedDatabases.fromJSON(object.unshared) : undefined,
+      transactions: isSet(object.transactions) ? globalThis.Number(object.transactions) : undefined,
     };
   },
 };
@@ -3860,7 +3935,7 @@ export const ListGroupsResponse: MessageFns<ListGroupsResponse> = {
 };
 
 function createBaseGroupSurvey(): GroupSurvey {
-  return { idleGroups: [], nodes: [], coordinatorLost: false };
+  return { idleGroups: [], nodes: [], coordinatorLost: false, transactions: undefined };
 }
 
 export const GroupSurvey: MessageFns<GroupSurvey> = {
@@ -3873,6 +3948,9 @@ export const GroupSurvey: MessageFns<GroupSurvey> = {
     }
     if (message.coordinatorLost !== false) {
       writer.uint32(24).bool(message.coordinatorLost);
+    }
+    if (message.transactions !== undefined) {
+      writer.uint32(32).uint64(message.transactions);
     }
     return writer;
   },
@@ -3914,6 +3992,14 @@ export const GroupSurvey: MessageFns<GroupSurvey> = {
             message.coordinatorLost = reader.bool();
             continue;
           }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.transactions = longToNumber(reader.uint64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3939,12 +4025,13 @@ export const GroupSurvey: MessageFns<GroupSurvey> = {
         : isSet(object.coordinator_lost)
         ? globalThis.Boolean(object.coordinator_lost)
         : false,
+      transactions: isSet(object.transactions) ? globalThis.Number(object.transactions) : undefined,
     };
   },
 };
 
 function createBaseNodeReport(): NodeReport {
-  return { nodeId: "", name: "", reachable: false, unshared: undefined };
+  return { nodeId: "", name: "", reachable: false, unshared: undefined, transactions: undefined };
 }
 
 export const NodeReport: MessageFns<NodeReport> = {
@@ -3960,6 +4047,9 @@ export const NodeReport: MessageFns<NodeReport> = {
     }
     if (message.unshared !== undefined) {
       UnsharedDatabases.encode(message.unshared, writer.uint32(34).fork()).join();
+    }
+    if (message.transactions !== undefined) {
+      writer.uint32(40).uint64(message.transactions);
     }
     return writer;
   },
@@ -4009,6 +4099,14 @@ export const NodeReport: MessageFns<NodeReport> = {
             message.unshared = UnsharedDatabases.decode(reader, reader.uint32());
             continue;
           }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.transactions = longToNumber(reader.uint64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4031,6 +4129,7 @@ export const NodeReport: MessageFns<NodeReport> = {
       name: isSet(object.name) ? globalThis.String(object.name) : "",
       reachable: isSet(object.reachable) ? globalThis.Boolean(object.reachable) : false,
       unshared: isSet(object.unshared) ? UnsharedDatabases.fromJSON(object.unshared) : undefined,
+      transactions: isSet(object.transactions) ? globalThis.Number(object.transactions) : undefined,
     };
   },
 };

@@ -1,0 +1,32 @@
+/** Everything that a node does with the program etcd: processes and connections. A simulation replaces it. */
+import type { Runtime } from '../../runtime/interface.ts';
+import type { EtcdAddress } from '../etcd-session.ts';
+import { EtcdAdministration } from './etcd-administration.ts';
+import { EtcdProcess, type EtcdProcessOptions, installedEtcd } from './etcd-process.ts';
+import { askClusterVersion } from './etcd-version.ts';
+import { restoreData } from './restored-data.ts';
+
+/** The public part of `EtcdProcess`. */
+export type RunningEtcd = Pick<EtcdProcess, keyof EtcdProcess>;
+
+/** The public part of `EtcdAdministration`. */
+export type Administration = Pick<EtcdAdministration, keyof EtcdAdministration>;
+
+/** See the top of this file. */
+export interface EtcdProgram {
+  readonly version: typeof installedEtcd;
+  readonly askClusterVersion: typeof askClusterVersion;
+  readonly restoreData: typeof restoreData;
+  start(options: EtcdProcessOptions, runtime: Runtime): RunningEtcd;
+  /** @param addresses of the members that answer for the whole cluster */
+  administer(addresses: () => readonly EtcdAddress[], runtime: Runtime): Administration;
+}
+
+/** The etcd that is installed on this machine. */
+export const installedProgram: EtcdProgram = {
+  version: installedEtcd,
+  askClusterVersion,
+  restoreData,
+  start: (options, runtime) => EtcdProcess.start(options, runtime),
+  administer: (addresses, runtime) => new EtcdAdministration(addresses, runtime),
+};

@@ -1,0 +1,93 @@
+/** `quorate cluster remove`: takes a node that does not run out of all groups, and out of etcd. */
+import { GroupStore, type ManagedEtcd } from '../../cluster/interface.ts';
+import { QuorateError } from '../../errors/interface.ts';
+import type { Group, RemoveNodeResponse } from '../../proto/interface.ts';
+import type { Runtime } from '../../runtime/interface.ts';
+import { systemDatabaseName } from '../auth/permissions.ts';
+import { forEachGroup } from '../group/each-group.ts';
+import { groupForecast, type MemberState, workingCoordinator } from '../group/group-forecast.ts';
+import type { Groups } from '../group/groups.ts';
+
+interface Removal {
+  readonly name: string;
+  /** Whether to remove it also where that may lose acknowledged writes. */
+  readonly force: boolean;
+  readonly groups: Groups;
+  readonly etcd: ManagedEtcd;
+  readonly runtime: Runtime;
+}
+
+/** By node id. */
+type NodeStates = ReadonlyMap<string, MemberState>;
+
+/** @throws QuorateError MEMBER_NOT_FOUND, MEMBER_EXISTS if it runs; UNAVAILABLE if it needs force; errors of `Groups.leave` */
+export async function removeNode(removal: Removal): Promise<RemoveNodeResponse> {
+  const { name, groups, etcd, runtime } = removal;
+  const isIn = ({ members }: { readonly members: readonly { readonly name: string }[] }) =>
+    members.some((member) => member.name === name);
+  const left = new Set<string>();
+  const remaining = async () => (await groups.listAll()).filter((group) => isIn(group) && !left.has(group.database));
+  const found = await remaining();
+  const hasEtcd = isIn({ members: await etcd.members() });
+  if (found.length === 0 && !hasEtcd) {
+    throw new QuorateError('MEMBER_NOT_FOUND', `the cluster has no node ${name}`, {
+      hint: 'Its nodes are listed by: quorate status',
+    });
+  }
+  const nodes = await nodeStates(removal, found);
+  const mayLoseWrites: string[] = [];
+  // New databases get this member until it has left the group of `systemdb`.
+  for (let next = found; next.length > 0; next = await remaining()) {
+    const forced = forcedAmong(next, nodes, removal);
+    const databases = next.map(({ database }) => database);
+    await forEachGroup({ runtime, activity: `removing ${name} from its groups` }, databases, async (database) => {
+      await (forced.has(database) ? removeByForce(removal, database) : groups.leave(database, name));
+      left.add(database);
+    });
+    mayLoseWrites.push(...forced);
+  }
+  if (hasEtcd) {
+    await etcd.removeMember(name);
+  }
+  return { databases: [...left].sort(), mayLoseWrites: mayLoseWrites.sort() };
+}
+
+/** Which nodes can be reached. @param found the groups of the node @throws QuorateError MEMBER_EXISTS if it runs */
+async function nodeStates({ name, groups }: Removal, found: readonly Group[]): Promise<NodeStates> {
+  const group = found.find(({ database }) => database === systemDatabaseName) ?? found.at(-1);
+  // A health check leaves out idle groups.
+  const [examined] = await groups.commands.health.examine(group ? [{ ...group, idle: false }] : []);
+  const nodes = new Map(examined?.health?.members.map(({ nodeId, reachable }) => [nodeId, { reachable }]));
+  if (examined?.members.some((member) => member.name === name && nodes.get(member.nodeId)?.reachable)) {
+    throw new QuorateError('MEMBER_EXISTS', `${name} is still running`, { hint: 'Stop it first.' });
+  }
+  return nodes;
+}
+
+/** The databases whose groups cannot change safely. @throws QuorateError UNAVAILABLE if there are any, unless the removal is forced */
+function forcedAmong(found: readonly Group[], nodes: NodeStates, { name, force, runtime }: Removal): Set<string> {
+  const surroundings = { nowMs: runtime.clock.nowMs(), coordinator: workingCoordinator, nodes };
+  const forced = found.filter(
+    (group) => !group.deleted && groupForecast(group, surroundings).forcedRemovals.includes(name),
+  );
+  const [first] = forced;
+  if (first !== undefined && !force) {
+    const message = `too few members of ${first.database} can be reached to show that they have all acknowledged writes`;
+    throw new QuorateError('UNAVAILABLE', message, {
+      hint: `Start the other machines. To continue without the writes that only lost ones had: quorate cluster remove ${name} --force`,
+      details: { databases: forced.length },
+    });
+  }
+  return new Set(forced.map(({ database }) => database));
+}
+
+/** @throws QuorateError WRONG_ROLE if no other member has the database */
+async function removeByForce({ name, groups, runtime }: Removal, database: string): Promise<void> {
+  if (!(await new GroupStore(groups.coordinator, database).removeByForce(name))) {
+    throw new QuorateError('WRONG_ROLE', `only ${name} has the database ${database}`, {
+      hint: `Delete it, and restore it from its backup: quorate database delete ${database}`,
+    });
+  }
+  // If a later step fails, no answer names this database.
+  runtime.logger.warn({ database, node: name }, 'removed a node by force; writes that only lost nodes had are lost');
+}

@@ -1,0 +1,82 @@
+/**
+ * Saves the writes that only a removed node has.
+ *
+ * After `quorate cluster recover` or a forced removal, the cluster continues without the last writes of the machines that were taken for lost.
+ * Such a machine can return, and two of them can even accept new writes before they meet the others. Its copy stays as it is, but nobody
+ * could tell from that copy what the cluster lacks. So the node compares its log with that of a member before it leaves the group.
+ */
+import { countsForAcks, type GroupConfig, type GroupMember, type NodeCoordination } from '../../cluster/interface.ts';
+import { asQuorateError, errorCodes } from '../../errors/interface.ts';
+import { createBackoff, type Runtime, Schedule, Slots } from '../../runtime/interface.ts';
+import type { ManagedDatabase } from '../databases/managed-database.ts';
+import type { NodeHistory } from '../history/node-history.ts';
+import type { NodeIdentity } from '../node-directory.ts';
+import type { GrpcGroupPeers } from './group-peers.ts';
+
+/** Databases that are compared at the same time. Each comparison opens one on a member. */
+const maxComparisons = 4;
+
+/** Milliseconds between attempts while no member answers. That can last: the survivor of a recovery is started by hand. */
+const retryMs = { first: 200, longest: 5_000 } as const;
+
+interface LeftBehindWritesOptions {
+  readonly identity: NodeIdentity;
+  readonly map: Pick<NodeCoordination['map'], 'group'>;
+  readonly peers: Pick<GrpcGroupPeers, 'upstream'>;
+  readonly history: Pick<NodeHistory, 'record'>;
+  readonly runtime: Runtime;
+}
+
+/** See the top of this file. */
+export class LeftBehindWrites implements Disposable {
+  readonly #options: LeftBehindWritesOptions;
+  readonly #schedule: Schedule;
+  readonly #slots = new Slots(maxComparisons);
+
+  constructor(options: LeftBehindWritesOptions) {
+    this.#options = options;
+    this.#schedule = new Schedule(options.runtime.timers);
+  }
+
+  /**
+   * Does nothing while the group lists this node, or if its database is deleted.
+   * @throws QuorateError CANCELLED if the node stops first. It is still in the group then, so its next start repeats this
+   */
+  async save(database: ManagedDatabase, config: GroupConfig): Promise<void> {
+    const { identity, runtime } = this.#options;
+    if (config.deleted || config.members.some(({ nodeId }) => nodeId === identity.nodeId)) {
+      return;
+    }
+    const backoff = createBackoff(runtime.random, retryMs.first, retryMs.longest);
+    for (let attempt = 0; ; attempt += 1) {
+      const members = this.#options.map.group(database.name).config?.members.filter(countsForAcks) ?? [];
+      const member = members[attempt % members.length];
+      try {
+        return await (member && this.#saveAgainst(database, member));
+      } catch (thrown) {
+        const { code, message: error } = asQuorateError(thrown);
+        if (errorCodes[code].retry === undefined && !this.#schedule.hasEnded) {
+          const message = 'cannot tell which writes only this node has; export the database to keep them';
+          return runtime.logger.warn({ database: database.name, code, error }, message);
+        }
+      }
+      await runtime.timers.sleep(backoff.nextDelayMs(), this.#schedule.signal);
+    }
+  }
+
+  async #saveAgainst(database: ManagedDatabase, member: GroupMember): Promise<void> {
+    using _slot = await this.#slots.take(this.#schedule.signal);
+    const { peers, history, runtime } = this.#options;
+    const { name } = database;
+    const { transactions, file } = await database.saveDivergence(peers.upstream(member, name));
+    if (transactions > 0) {
+      const text = `${transactions} transactions of ${name} that the cluster lacks were saved`;
+      runtime.logger.warn({ database: name, transactions, file }, text);
+      history.record({ kind: 'saved', level: 'at-risk', text, detail: file, databases: [name] });
+    }
+  }
+
+  [Symbol.dispose](): void {
+    this.#schedule[Symbol.dispose]();
+  }
+}

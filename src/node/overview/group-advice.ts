@@ -1,0 +1,104 @@
+/** The least destructive next step for a group that takes no writes, or would not survive a failure. */
+import type { Group } from '../../proto/interface.ts';
+import type { GroupForecast } from '../group/group-forecast.ts';
+import { namesText } from './status-words.ts';
+
+/** How a lost node is removed from all groups. */
+export interface RemovalRules {
+  /** Whether the nodes run etcd, so that machines are added and removed with `quorate cluster`. */
+  readonly isManaged: boolean;
+  /** Names of the nodes without which some group has too few members for a safe removal. */
+  readonly forced: readonly string[];
+}
+
+/** A group with what follows from its state. */
+export interface JudgedGroup extends Group {
+  readonly forecast: GroupForecast;
+  readonly removal: RemovalRules;
+}
+
+/** Members with data from which on a majority remains after the loss of one. */
+const membersForFailover = 3;
+
+/** The command that takes a node out of all groups and, if the nodes run etcd, out of that. */
+export function removalCommand(name: string, { isManaged, forced }: RemovalRules): string {
+  const force = forced.includes(name) ? ' --force' : '';
+  return isManaged ? `quorate cluster remove ${name}${force}` : `quorate group leave --all --member ${name}`;
+}
+
+/** What to do about nodes that cannot be reached. */
+export function absenceAdvice(names: readonly string[], rules: RemovalRules): string {
+  const name = names.find((one) => !rules.forced.includes(one)) ?? names[0] ?? '';
+  const loss = rules.isManaged && rules.forced.includes(name) ? ', with its last writes' : '';
+  return `Start ${namesText(names)} again. Only if lost for good${loss}: ${removalCommand(name, rules)}`;
+}
+
+/** The next step towards a group that accepts writes. */
+export function writesAdvice(group: JudgedGroup): string {
+  const { database, automatic, forecast, members } = group;
+  const explain = `To see what the members wait for: quorate explain failover ${database}`;
+  if (forecast.away.length > 0) {
+    return awayAdvice(group, explain);
+  }
+  if (forecast.hasPrimary || forecast.candidate === undefined) {
+    return explain;
+  }
+  // Without `--force`, this is refused if it could lose a write.
+  const failover = `quorate failover ${database} --to ${forecast.candidate}`;
+  const forgetful = members.filter(({ hasForgotten }) => hasForgotten).map(({ name }) => name);
+  if (forecast.lacksVoters && forgetful.length > 0) {
+    return `Writes may be lost, because ${namesText(forgetful)} started from old disk images. To continue: ${failover} --force`;
+  }
+  if (!automatic) {
+    return `Choose a primary: ${failover}`;
+  }
+  if (forecast.isPaused) {
+    return groupAdvice(group);
+  }
+  return forecast.lacksVoters ? explain : `Wait for the election. ${explain}`;
+}
+
+/** Only a primary removes a member, so a group that elects none by itself needs a command first. */
+function awayAdvice({ database, automatic, forecast, removal }: JudgedGroup, explain: string): string {
+  const { away, hasPrimary, isPaused, lacksVoters, candidate } = forecast;
+  const start = `Start ${namesText(away)} again.`;
+  if (!hasPrimary && !lacksVoters && (!automatic || isPaused)) {
+    return `${start} Or choose a primary: quorate failover ${database} --to ${candidate}`;
+  }
+  return removal.isManaged ? absenceAdvice(away, removal) : `${start} ${explain}`;
+}
+
+/** The next step towards a group that survives the loss of a member; empty if the remedy is not in the group. */
+export function groupAdvice(group: JudgedGroup): string {
+  const { database, automatic, members, acks, forecast, removal, holders, dataMembers, maxLag } = group;
+  if (forecast.away.length > 0) {
+    return removal.isManaged ? absenceAdvice(forecast.away, removal) : `Start ${namesText(forecast.away)} again.`;
+  }
+  if (!automatic && group.vacant) {
+    // Only a primary changes the rules, and whether the last one continues shows when the database is opened.
+    return `Open the database, and look again: quorate query ${database} "SELECT 1"`;
+  }
+  if (!automatic) {
+    return `Turn it on: quorate group update ${database} --automatic`;
+  }
+  if (forecast.isPaused) {
+    return `End the pause: quorate group resume ${database}`;
+  }
+  const learners = members.filter(({ learner }) => learner).map(({ name }) => name);
+  if (learners.length > 0) {
+    return `Wait for the copy on ${namesText(learners)}.`;
+  }
+  if (dataMembers < membersForFailover) {
+    return growthAdvice(group);
+  }
+  const needsAll = holders === dataMembers || (holders === 1 && maxLag === undefined);
+  const policy = acks?.whenShort === 'degrade' ? ' --when-short block' : '';
+  return needsAll ? `Let writes wait for a majority: quorate group update ${database} --acks quorum${policy}` : '';
+}
+
+function growthAdvice({ database, dataMembers, removal }: JudgedGroup): string {
+  const machines = dataMembers === 1 ? 'two more machines' : 'a third machine';
+  return removal.isManaged
+    ? `Let ${machines} join, with a token from: quorate cluster token`
+    : `Add a member with data, on another node: quorate group join ${database}`;
+}
