@@ -24,6 +24,7 @@ const tasks = {
   simulate: { file: 'test/simulation/main.ts' },
   'random-sql': { file: 'test/random-sessions/main.ts' },
   'random-merges': { file: 'test/random-merges/main.ts' },
+  'random-operations': { file: 'test/operations/main.ts' },
   'random-paths': { file: 'test/paths/main.ts' },
   bench: { file: 'bench/main.ts' },
   lint: { file: 'scripts/checks.ts', argumentList: ['lint', 'layers'] },

@@ -1,7 +1,8 @@
 /**
  * `npm run simulate`: whole clusters under seeds; README.md beside this file tells how they work.
  *
- * `--groups` runs groups that elect their primary. `--seeds N` runs so many, from `--from` on; `--seed N` runs one;
+ * `--groups` runs groups that elect their primary, and `--operations` a cluster that runs its own etcd.
+ * `--seeds N` runs so many, from `--from` on; `--seed N` runs one;
  * `--minutes N` runs as many as there is time for; `--writes N` sets how many writes each run without `--groups` has;
  * `--trace` prints everything that happens. Ends with exit code 1 when a seed fails, and says how to run it again.
  */
@@ -9,11 +10,13 @@ import { parseArgs } from 'node:util';
 import { describeFailure } from './failure-report.ts';
 import { describeGroupFailure, summarizeGroup } from './groups/group-report.ts';
 import { GroupSimulation } from './groups/group-simulation.ts';
+import { describeOperationsFailure, simulateOperations, summarizeOperations } from './managed/operations-simulation.ts';
 import { defaultWrites, Simulation, type SimulationResult } from './simulation.ts';
 
 const { values } = parseArgs({
   options: {
     groups: { type: 'boolean', default: false },
+    operations: { type: 'boolean', default: false },
     seed: { type: 'string' },
     seeds: { type: 'string', default: '20' },
     from: { type: 'string', default: '1' },
@@ -51,6 +54,11 @@ const onTraceLine = values.trace ? (line: string) => console.log(line) : undefin
 
 /** Runs a seed and tells of it. Returns whether all was well. */
 async function run(seed: number): Promise<boolean> {
+  if (values.operations) {
+    const result = await simulateOperations({ seed, onTraceLine });
+    console.log(summarizeOperations(result));
+    return tell(result.defects, () => describeOperationsFailure(result));
+  }
   if (values.groups) {
     const result = await GroupSimulation.run({ seed, onTraceLine });
     console.log(summarizeGroup(result));

@@ -3,6 +3,7 @@ import { setFlagsFromString } from 'node:v8';
 import { Worker } from 'node:worker_threads';
 import type { GroupResult } from './groups/group-simulation.ts';
 import type { PredictionResult } from './groups/prediction-simulation.ts';
+import type { OperationsResult } from './managed/operations-simulation.ts';
 import type { Mutation } from './mutation.ts';
 import type { SimulationResult } from './simulation.ts';
 
@@ -13,6 +14,7 @@ interface Results {
   readonly cluster: SimulationResult;
   readonly group: GroupResult;
   readonly prediction: PredictionResult;
+  readonly operations: OperationsResult;
 }
 
 export interface SimulationOrder {

@@ -4,6 +4,8 @@ import { falsePredictions } from './groups/false-predictions.ts';
 import { forgetful, groupMutations } from './groups/group-mutations.ts';
 import { GroupSimulation } from './groups/group-simulation.ts';
 import { PredictionSimulation } from './groups/prediction-simulation.ts';
+import { operationMutations } from './managed/operation-mutations.ts';
+import { simulateOperations } from './managed/operations-simulation.ts';
 import { mutations } from './mutations.ts';
 import { Simulation } from './simulation.ts';
 import type { SimulationOrder } from './simulation-thread.ts';
@@ -12,6 +14,7 @@ const simulations = {
   cluster: { run: Simulation.run, mutations },
   group: { run: GroupSimulation.run, mutations: [...groupMutations, forgetful] },
   prediction: { run: PredictionSimulation.run, mutations: falsePredictions },
+  operations: { run: simulateOperations, mutations: operationMutations },
 };
 
 parentPort?.on('message', async ({ kind, seed, mutation: name }: SimulationOrder) => {

@@ -1,0 +1,54 @@
+/** The random operations of `test/operations`, on simulated machines. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { SimulationThread } from '../simulation-thread.ts';
+import { operationMutations } from './operation-mutations.ts';
+
+const simulations = new SimulationThread('operations');
+
+/** Together, these seeds have every operation, and need every kind of advice that is not rare. */
+const seeds = Array.from({ length: 20 }, (_, index) => index + 1);
+
+/** Seeds within which a fault that is put in on purpose must be noticed. */
+const seedsPerMutation = 100;
+
+/** Seeds that notice one. They are tried before all others, since a search can take minutes. */
+const knownSeeds: Readonly<Record<string, number>> = {
+  'a removed machine that saves nothing': 12,
+  'a forced removal that changes nothing': 14,
+};
+
+test('status predicts truly, and its advice repairs the cluster', async () => {
+  const seen = new Set<string>();
+  for (const seed of seeds) {
+    const { defects, traceTail, counts } = await simulations.run(seed);
+    assert.deepEqual(defects, [], [`seed ${seed}`, ...traceTail].join('\n'));
+    const named = { ...counts.predictions, ...counts.operations, saved: counts.savedRows };
+    const advised = Object.entries(counts.steps).map(([kind, count]) => [`advice to ${kind}`, count] as const);
+    for (const [name] of [...Object.entries(named), ...advised].filter(([, count]) => count > 0)) {
+      seen.add(name);
+    }
+  }
+  const expected = [
+    ...['join', 'remove', 'move', 'restart', 'stop', 'old image', 'lost disk', 'damaged etcd', 'recover'],
+    ...['writes', 'continues', 'stops', 'nothingLost', 'saved'],
+    ...['start', 'join', 'remove', 'recover', 'rejoin'].map((kind) => `advice to ${kind}`),
+  ];
+  assert.deepEqual(
+    expected.filter((name) => !seen.has(name)),
+    [],
+  );
+});
+
+for (const mutation of operationMutations) {
+  test(`the random operations notice ${mutation.name}`, async (context) => {
+    const others = Array.from({ length: seedsPerMutation }, (_, index) => index + 1);
+    for (const seed of [knownSeeds[mutation.name] ?? [], others].flat()) {
+      const [defect] = (await simulations.run(seed, mutation)).defects;
+      if (defect !== undefined) {
+        return context.diagnostic(`seed ${seed}: ${defect.split('\n')[0]}`);
+      }
+    }
+    assert.fail(`${seedsPerMutation} seeds did not notice it`);
+  });
+}
