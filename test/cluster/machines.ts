@@ -49,6 +49,8 @@ export class Machines {
   readonly #machines: ReadonlyMap<MachineName, Machine>;
   /** Variables of all commands. */
   readonly env: NodeJS.ProcessEnv;
+  /** Gets the warnings and errors of all servers. */
+  onLogLine: ((name: MachineName, line: string) => void) | undefined;
   readonly #httpPort: string;
   readonly #children = new Set<ChildProcess>();
 
@@ -193,6 +195,7 @@ export class Machines {
     let lastError = '';
     createInterface({ input: child.stderr }).on('line', (line) => {
       lastError = line;
+      this.onLogLine?.(name, line);
     });
     return await new Promise((resolve, reject) => {
       createInterface({ input: child.stdout }).on('line', (line) => {

@@ -22,6 +22,7 @@ export class RealMachines implements OperatedCluster {
 
   constructor(machines: Machines) {
     this.#machines = machines;
+    machines.onLogLine = (name, line) => this.trace(`${name} logs ${line}`);
     process.env['XDG_CONFIG_HOME'] = machines.env['XDG_CONFIG_HOME'];
   }
 

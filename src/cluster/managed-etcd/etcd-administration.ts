@@ -150,9 +150,11 @@ export class EtcdAdministration implements Disposable {
     try {
       return await member.send(request, new Metadata(), limitMs);
     } catch (error) {
-      // The next request connects again, with the current certificate.
-      member.disconnect();
-      this.#connections.delete(name);
+      // The next request connects again, with the current certificate. A learner that refuses has a good connection, which others may be using.
+      if (!isForVoters.test(reasonOf(error as EtcdError))) {
+        member.disconnect();
+        this.#connections.delete(name);
+      }
       throw error;
     }
   }
@@ -167,3 +169,5 @@ export class EtcdAdministration implements Disposable {
 
 /** All of it was removed before. */
 const isCompacted = /required revision has been compacted/;
+
+const isForVoters = /not supported for learner/;
