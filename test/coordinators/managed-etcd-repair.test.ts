@@ -210,6 +210,46 @@ describe('repairs of a managed etcd', { skip: etcdMissing }, () => {
     assert.deepEqual(await (await coordinatorOf(t, one)).keys(''), ['own']);
   });
 
+  test('members that join after the recovery of a killed one have the same data as that one', async (t) => {
+    const cluster = new ManagedCluster(t);
+    const killed = await cluster.foundThree();
+    await put(await coordinatorOf(t, killed), 'the last write');
+    // Its store now has a write of which its log does not say that it was committed.
+    const store = path.join((await cluster.options('one')).directory, 'data', 'member', 'snap', 'db');
+    await untilState('the write is in the store', () => readFileSync(store).includes('the last write'));
+    process.kill(killed.processId as number, 'SIGKILL');
+    for (const name of ['one', 'two', 'three']) {
+      await cluster.stop(name);
+    }
+    assert.equal(await cluster.recover('one'), undefined);
+    const one = await cluster.start('one');
+    await cluster.join('four', one);
+    const five = await cluster.join('five', one);
+    await cluster.untilRoles(one, ['leader', 'voter', 'voter']);
+    await cluster.untilRoles(five, ['leader', 'voter', 'voter']);
+
+    // A coordinator asks the member of its own node.
+    const [first, last] = [await coordinatorOf(t, one), await coordinatorOf(t, five)];
+    await put(first, 'after');
+    assert.deepEqual(await last.list(''), await first.list(''));
+  });
+
+  test('a learner that is lost gets no vote when another node joins', async (t) => {
+    const cluster = new ManagedCluster(t);
+    const one = await cluster.start('one', { found: true });
+    await cluster.join('two', one);
+    await cluster.untilRoles(one, ['leader', 'learner']);
+    // etcd promotes a learner that has nine tenths of the log, also if it does not run.
+    const coordinator = await coordinatorOf(t, one);
+    for (let count = 0; count < 100; count += 1) {
+      await put(coordinator, `key ${count}`);
+    }
+    await cluster.stop('two');
+    await cluster.join('three', one);
+    await cluster.untilRoles(one, ['leader', 'learner']);
+    await put(coordinator, 'after');
+  });
+
   test('a node whose data is unusable founds a new cluster, which the old members follow', async (t) => {
     const cluster = new ManagedCluster(t);
     await put(await coordinatorOf(t, await cluster.foundThree()), 'before');

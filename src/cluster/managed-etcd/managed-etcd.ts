@@ -55,6 +55,15 @@ const maxStuckLooks = 15;
 /** Milliseconds before it tries again when its member could not start. */
 const placeRetryMs = 60_000;
 
+/**
+ * Makes a member the only one. After a kill, its store can have writes that its log has not marked as committed, and a forced restart drops
+ * those from the log only. New members that replay this log would differ from it for good. So it takes Raft snapshots meanwhile, after which
+ * they get a copy of its store instead.
+ */
+const forcedRestartFlags = ['--force-new-cluster', '--snapshot-count=1'];
+/** With these flags, a snapshot follows at least every second write, so one has the first of so many. */
+const writesUntilSnapshot = 3;
+
 /** An etcd member that this node starts, watches and looks after. It ends with this process, however that ends. */
 export class ManagedEtcd implements AsyncDisposable {
   readonly #options: ManagedEtcdOptions;
@@ -181,7 +190,7 @@ export class ManagedEtcd implements AsyncDisposable {
       await programOf(options).restoreData(dataFolder(directory), member, runtime);
     }
     file.write({ members: [] });
-    await ManagedEtcd.#runUntilAlone(options, file, runtime, isLearner ? [] : ['--force-new-cluster']);
+    await ManagedEtcd.#runUntilAlone(options, file, runtime, isLearner ? [] : forcedRestartFlags);
   }
 
   /** Runs the member until it is the healthy leader of itself alone. */
@@ -204,7 +213,10 @@ export class ManagedEtcd implements AsyncDisposable {
     const stored = await this.#administration.describe(this.#ownAddress);
     const last = Math.max(stored.generation, this.#file.content?.generation ?? 0);
     const generation = nextGeneration(last, this.#runtime.clock.nowMs());
-    await this.#administration.storeLineage({ generation, owner: this.#options.cluster?.()?.id ?? stored.owner });
+    const owner = this.#options.cluster?.()?.id ?? stored.owner;
+    for (let written = 0; written < writesUntilSnapshot; written += 1) {
+      await this.#administration.storeLineage({ generation, owner });
+    }
     this.#file.noteGeneration(generation);
     return { answer: undefined };
   }
@@ -281,9 +293,11 @@ export class ManagedEtcd implements AsyncDisposable {
         };
       }
       // etcd has only one learner at a time. One that does not run has nothing to lose, and its node can take a free place later.
-      await (isLate() && !(await this.#answers(learner))
-        ? this.#administration.remove(learner.ID)
-        : this.#administration.promote(learner.ID));
+      if (await this.#follows(knownMember(learner))) {
+        await this.#administration.promote(learner.ID);
+      } else if (isLate()) {
+        await this.#administration.remove(learner.ID);
+      }
       return undefined;
     });
   }
@@ -364,6 +378,13 @@ export class ManagedEtcd implements AsyncDisposable {
       const message = `${member.name} is a member of the managed etcd and runs, at ${member.clientUrls[0]}`;
       throw new QuorateError('MEMBER_EXISTS', message);
     }
+  }
+
+  /** etcd also promotes a learner that was lost a moment ago. With one other voter, the majority would be lost with it. */
+  async #follows({ id, clientUrl }: KnownMember): Promise<boolean> {
+    const asked = clientUrl === '' ? undefined : this.#administration.status(this.#addressOf(clientUrl));
+    const status = await asked?.catch(() => undefined);
+    return status?.header?.memberId.toString(16) === id && status.leader !== 0n;
   }
 
   /** Another member can have taken its address. */
@@ -506,7 +527,7 @@ export class ManagedEtcd implements AsyncDisposable {
     const hasPlace = members.length > 0 && members.length < this.#maxVoters && !members.some(({ learner }) => learner);
     // An old copy of the folder lacks the member that this node has had since.
     const isListed = this.#own !== undefined;
-    const mayServe = (hasPlace || isListed) && (await this.#options.mayServe?.()) === true;
+    const mayServe = (hasPlace || isListed) && (await this.#mayServe());
     this.#freeLooks = mayServe ? this.#freeLooks + 1 : 0;
     if (this.#freeLooks < freeLooks || this.#runtime.clock.monotonicMs() < this.#nextPlaceAtMs) {
       return;
@@ -535,6 +556,15 @@ export class ManagedEtcd implements AsyncDisposable {
       }
     } finally {
       this.#isBeginning = false;
+    }
+  }
+
+  /** False while nobody can tell. */
+  async #mayServe(): Promise<boolean> {
+    try {
+      return (await this.#options.mayServe?.()) === true;
+    } catch {
+      return false;
     }
   }
 
@@ -651,7 +681,11 @@ export class ManagedEtcd implements AsyncDisposable {
     const members = this.#file.content?.members ?? [];
     const learner = members.find((member) => member.learner && member.name !== '');
     const voters = members.filter((member) => !member.learner).length;
-    if (learner !== undefined && voters < usefulVoters(members.length, this.#maxVoters)) {
+    if (
+      learner !== undefined &&
+      voters < usefulVoters(members.length, this.#maxVoters) &&
+      (await this.#follows(learner))
+    ) {
       await this.#administration.promote(BigInt(`0x${learner.id}`));
     }
   }

@@ -75,9 +75,10 @@ export class SimulatedAdministration implements Administration {
     return await this.list();
   }
 
+  /** Like etcd, this does not ask whether the learner still runs. */
   promote(id: bigint): Promise<void> {
-    return this.#change(({ members }, connected) => {
-      if (!connected.includes(id)) {
+    return this.#change(({ members }) => {
+      if (leadershipAt(this.#network, this.#addresses)?.matched.has(id) !== true) {
         throw refusal('can only promote a learner member which is in sync with leader');
       }
       return { members: members.map((one) => (one.ID === id ? { ...one, isLearner: false } : one)) };
