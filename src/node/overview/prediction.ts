@@ -98,9 +98,12 @@ function isRemoved({ status, etcd }: ClusterDescription): boolean {
   return etcd.length > 0 && users?.role === 'replica' && users.inGroup === false && users.replicator === undefined;
 }
 
+/** A risk that ends by itself, or never, must not hide one that a person can end now. */
 function adviceOf(findings: readonly Finding[]): string {
-  const firstOf = (level: string) => findings.find((one) => one.level === level && one.hint !== '');
-  return (firstOf('broken') ?? firstOf('at-risk'))?.hint ?? '';
+  const hintsOf = (level: string) =>
+    findings.filter((one) => one.level === level && one.hint !== '').map(({ hint }) => hint);
+  const risks = hintsOf('at-risk');
+  return hintsOf('broken')[0] ?? risks.find((hint) => !hint.startsWith('Wait')) ?? risks[0] ?? '';
 }
 
 interface JudgedGroups {

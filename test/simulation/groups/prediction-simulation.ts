@@ -246,7 +246,7 @@ export class PredictionSimulation {
     }
     if (
       advice !== '' &&
-      !/^(Let a third machine join|Let two more machines join|Add a member with data)/.test(advice)
+      !/^(Let .* join|Add a member with data|Wait until another node has started a member)/.test(advice)
     ) {
       throw new Error(`nobody can follow this advice: ${advice}`);
     }
