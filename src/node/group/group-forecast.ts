@@ -57,6 +57,8 @@ export interface GroupForecast {
   readonly away: readonly string[];
   /** Those among them that can be removed only by force, which may lose acknowledged writes. */
   readonly forcedRemovals: readonly string[];
+  /** Whether the primary may continue without the coordinator because all members confirm it. Its lease then comes and goes. */
+  readonly mayBeFailsafe: boolean;
   /** Whether the members that can be reached are too few for an election. */
   readonly lacksVoters: boolean;
   /** Names of the members that have the data and can be reached; undefined if that is unknown. */
@@ -115,6 +117,7 @@ export function groupForecast(group: Group, surroundings: Surroundings): GroupFo
     spareNodes: survivesAnyOne ? Math.min(spareMembers(situation), spareVoters(surroundings.coordinator.etcd)) : 0,
     away: members.filter(({ state }) => state?.reachable === false).map(({ name }) => name),
     forcedRemovals: forcedRemovals(present),
+    mayBeFailsafe: leader !== '' && present.up.length === members.length && coordinatorObstacle(present) !== '',
     lacksVoters: electionObstacle(present) !== '',
     copies: copies.some(({ state }) => state === undefined)
       ? undefined

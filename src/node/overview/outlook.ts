@@ -48,7 +48,7 @@ export function askHint(node: string): string {
 function writesOf(subject: Subject, scope: Scope): Verdict | 'upstream' {
   const { status, group } = subject;
   if (status !== undefined && writesProblemOf(status, group) !== '') {
-    return 'no';
+    return group?.forecast.mayBeFailsafe ? 'unknown' : 'no';
   }
   if (group !== undefined || status === undefined) {
     return group?.forecast.writes ?? 'unknown';

@@ -248,3 +248,14 @@ test('a node that its cluster has removed is told to keep its folder, and not to
   const { advice } = predict({ ...alone(...left), etcd: etcdOf('leader') });
   assert.match(advice, /^Keep its folder.*with an empty folder: quorate cluster join$/);
 });
+
+test('a primary that has no lease at this moment may still take writes while all members confirm it', () => {
+  const between = cluster([group('shop')]);
+  const groups = between.groups.map((one) => ({
+    ...one,
+    health: one.health && { ...one.health, writesProblem: 'the primary, one, is not reachable' },
+  }));
+  assert.match(sentence({ ...between, groups }), /^writes do not work;/);
+  const survey = { ...between.survey, coordinatorLost: true };
+  assert.match(sentence({ ...between, groups, survey }), /^it is unknown whether the primary accepts writes;/);
+});
