@@ -10,7 +10,6 @@ import {
   EtcdSession,
   reasonOf,
 } from '../etcd-session.ts';
-import type { FoundCluster, Lineage } from './generation.ts';
 
 /** Milliseconds for a change that needs a majority, over all members. */
 const changeMs = 5_000;
@@ -25,6 +24,20 @@ const generationKey = Buffer.from('quorate-generation');
 /** Values of etcd's enums AlarmType and AlarmAction. */
 const noSpace = 1;
 const deactivate = 2;
+
+/** What etcd stores about its origin; see `generation.ts`. */
+export interface Lineage {
+  /** 0 before the first recovery. */
+  readonly generation: number;
+  /** The id of the cluster of nodes, which stays through all recoveries; empty if no node has stored it yet. */
+  readonly owner: string;
+}
+
+/** An etcd cluster, as one of its members describes it. */
+export interface FoundCluster extends Lineage {
+  readonly clusterId: bigint;
+  readonly members: readonly etcd.Member[];
+}
 
 /** Requests of an administrator to the members of a managed etcd. */
 export class EtcdAdministration implements Disposable {

@@ -9,23 +9,9 @@
  * The address of a stopped machine can go to an unrelated cluster with certificates of the same authority. So the generation is stored with
  * the id of its cluster of nodes.
  */
-import type { etcd } from '../../proto/interface.ts';
 import type { EtcdAddress } from '../etcd-session.ts';
+import type { FoundCluster } from './etcd-administration.ts';
 import type { Administration } from './etcd-program.ts';
-
-/** What etcd stores about its origin. */
-export interface Lineage {
-  /** 0 before the first recovery. */
-  readonly generation: number;
-  /** The id of the cluster of nodes, which stays through all recoveries; empty if no node has stored it yet. */
-  readonly owner: string;
-}
-
-/** An etcd cluster, as one of its members describes it. */
-export interface FoundCluster extends Lineage {
-  readonly clusterId: bigint;
-  readonly members: readonly etcd.Member[];
-}
 
 /** The time breaks the tie between two recoveries of the same cluster: the later one counts. */
 export function nextGeneration(last: number, nowMs: number): number {

@@ -3,11 +3,12 @@ import { asQuorateError, QuorateError } from '../../errors/interface.ts';
 import type { etcd } from '../../proto/interface.ts';
 import { type Runtime, Schedule } from '../../runtime/interface.ts';
 import { type EtcdAddress, type EtcdError, reasonOf } from '../etcd-session.ts';
+import type { FoundCluster } from './etcd-administration.ts';
 import { installedEtcd } from './etcd-process.ts';
 import type { Administration, RunningEtcd } from './etcd-program.ts';
 import { EtcdUpkeep } from './etcd-upkeep.ts';
 import { clusterVersionIn, versionProblem } from './etcd-version.ts';
-import { type FoundCluster, findClusters, nextGeneration } from './generation.ts';
+import { findClusters, nextGeneration } from './generation.ts';
 import { LivenessCheck } from './liveness-check.ts';
 import { dataMissing, type EtcdInvitation, type KnownMember, knownMember, MemberFile } from './member-file.ts';
 import {

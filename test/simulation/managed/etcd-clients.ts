@@ -1,7 +1,7 @@
 /** How a node reaches the simulated etcd: as its administrator, and as a client of its store. */
 import type { EtcdAddress } from '../../../src/cluster/etcd-session.ts';
+import type { FoundCluster, Lineage } from '../../../src/cluster/managed-etcd/etcd-administration.ts';
 import type { Administration } from '../../../src/cluster/managed-etcd/etcd-program.ts';
-import type { FoundCluster, Lineage } from '../../../src/cluster/managed-etcd/generation.ts';
 import { QuorateError } from '../../../src/errors/interface.ts';
 import type { etcd } from '../../../src/proto/interface.ts';
 import type { Timers } from '../../../src/runtime/interface.ts';
