@@ -48,14 +48,14 @@ export class RealMachines implements OperatedCluster {
     for (const file of ['admin-password', 'ca.crt'] as const) {
       cpSync(path.join(this.#machines.folder(name), 'cluster', file), this.#sharedFile(file));
     }
-    await this.#run(name, 'database', 'create', 'shop');
-    await this.#run(name, 'query', 'shop', 'CREATE TABLE orders (id INTEGER PRIMARY KEY, text TEXT)');
+    await this.run(name, 'database', 'create', 'shop');
+    await this.run(name, 'query', 'shop', 'CREATE TABLE orders (id INTEGER PRIMARY KEY, text TEXT)');
   }
 
   async admit(name: MachineName, through: MachineName): Promise<void> {
     const machines = this.#machines;
     const tokenFile = path.join(machines.root, 'token');
-    const { token } = await this.#run<{ token: string }>(through, 'cluster', 'token');
+    const { token } = await this.run<{ token: string }>(through, 'cluster', 'token');
     writeFileSync(tokenFile, token);
     machines.loseDisk(name);
     const other = `${machines.address(through)}:${machines.env['QUORATE_HTTP_PORT']}`;
@@ -125,25 +125,25 @@ export class RealMachines implements OperatedCluster {
   }
 
   async status(name: MachineName): Promise<Status> {
-    const { etcd = [], ...status } = await this.#run<Omit<Status, 'etcd'> & Partial<Status>>(name, 'status');
+    const { etcd = [], ...status } = await this.run<Omit<Status, 'etcd'> & Partial<Status>>(name, 'status');
     return { ...status, etcd };
   }
 
   remove(through: MachineName, name: string, { force }: { readonly force: boolean }): Promise<LossReport> {
-    return this.#run(through, 'cluster', 'remove', name, ...(force ? ['--force'] : []));
+    return this.run(through, 'cluster', 'remove', name, ...(force ? ['--force'] : []));
   }
 
   async forceFailover(through: MachineName, database: string, to: string): Promise<void> {
-    await this.#run(through, 'failover', database, '--to', to, '--force', '--yes');
+    await this.run(through, 'failover', database, '--to', to, '--force', '--yes');
   }
 
   async write(name: MachineName, row: number): Promise<void> {
-    await this.#run(name, 'query', 'shop', `INSERT INTO orders VALUES (${row}, '${rowText(row)}')`);
+    await this.run(name, 'query', 'shop', `INSERT INTO orders VALUES (${row}, '${rowText(row)}')`);
   }
 
   async rows(name: MachineName): Promise<readonly number[]> {
     const read = () =>
-      this.#run<{ results: { rows: unknown[][] }[] }>(name, 'query', 'shop', 'SELECT id FROM orders ORDER BY id');
+      this.run<{ results: { rows: unknown[][] }[] }>(name, 'query', 'shop', 'SELECT id FROM orders ORDER BY id');
     const { results } = await eventually(read, Boolean, untilState);
     return results[0]?.rows.map(([id]) => Number(id)) ?? [];
   }
@@ -154,8 +154,8 @@ export class RealMachines implements OperatedCluster {
     return files.map((file) => readFileSync(path.join(folder, file), 'utf8')).join('\n');
   }
 
-  /** Logs in when the server does not know the saved token, because it is a new one. */
-  async #run<Answer>(name: MachineName, ...args: string[]): Promise<Answer> {
+  /** Runs a command. Logs in when the server does not know the saved token, because it is a new one. */
+  async run<Answer>(name: MachineName, ...args: string[]): Promise<Answer> {
     const machines = this.#machines;
     const server = ['--host', machines.address(name), '--port', String(machines.env['QUORATE_PORT'])];
     const connection = [...server, '--tls-ca', this.#sharedFile('ca.crt'), '--json'];

@@ -56,7 +56,7 @@ const maxNames = 3;
 const lateMs = 5_000;
 
 const removedAdvice =
-  'Keep its folder: writes that the cluster lacks are in databases/NAME/saved there. Then stop it, and let it join with an empty folder: quorate cluster join';
+  'Keep its folder: writes that the cluster lacks are in databases/NAME/saved there, unless its log says to export a database. Then stop it, and let it join with an empty folder: quorate cluster join';
 
 /** What works now, and what would happen after a failure. What the description does not show is called unknown. */
 export function predict(description: ClusterDescription): Prediction {

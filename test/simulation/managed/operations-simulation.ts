@@ -1,4 +1,5 @@
 /** Runs the random operations of `test/operations` on simulated machines. */
+import type { OperatedCluster } from '../../operations/operated-cluster.ts';
 import { type OperationCounts, RandomOperations, summarizeCounts } from '../../operations/random-operations.ts';
 import { MemberNode } from '../groups/member-node.ts';
 import { OpenReaders } from '../groups/open-readers.ts';
@@ -12,13 +13,30 @@ export interface OperationsResult extends TestbedResult {
   readonly simulatedMs: number;
 }
 
+interface HistoryResult<History> extends TestbedResult {
+  readonly history: History;
+  readonly simulatedMs: number;
+}
+
 export async function simulateOperations(options: TestbedOptions): Promise<OperationsResult> {
+  const { history, ...result } = await simulateHistory(
+    options,
+    (cluster) => new RandomOperations(cluster, options.seed),
+  );
+  return { ...result, counts: history.counts };
+}
+
+/** What the history throws is a defect in the result. */
+export async function simulateHistory<History extends { run(): Promise<void> }>(
+  options: TestbedOptions,
+  createHistory: (cluster: OperatedCluster) => History,
+): Promise<HistoryResult<History>> {
   using _mutated = (options.mutation ?? faithful).install();
   using readers = new OpenReaders();
   const testbed = new Testbed('operations', options, 1);
   const machines = new SimulatedMachines(testbed, options.seed, readers);
   using _watched = MemberNode.watchDatabases(machines.nodes);
-  const history = new RandomOperations(machines, options.seed);
+  const history = createHistory(machines);
   let isOver = false;
   const run = async () => {
     await history.run().catch((error: unknown) => testbed.defect(String(error)));
@@ -34,7 +52,7 @@ export async function simulateOperations(options: TestbedOptions): Promise<Opera
     if (!isOver && testbed.isFlawless) {
       testbed.defect('the simulation does not end');
     }
-    return { ...testbed.result(), counts: history.counts, simulatedMs: testbed.time.nowMs };
+    return { ...testbed.result(), history, simulatedMs: testbed.time.nowMs };
   } finally {
     await testbed.end(machines.nodes);
   }
