@@ -90,6 +90,12 @@ export class EtcdAdministration implements Disposable {
     return this.#ask(address, statusMs, ({ maintenance }, ...call) => maintenance.status({}, ...call));
   }
 
+  /** The revision of one member, after it has applied all that the cluster has committed. This needs a majority. */
+  async revision(address: EtcdAddress): Promise<bigint> {
+    const { header } = await this.#ask(address, statusMs, range({ key: generationKey, limit: 1n }));
+    return header?.revision ?? 0n;
+  }
+
   /** What one member knows of its cluster. This needs no majority. */
   async describe(address: EtcdAddress): Promise<FoundCluster> {
     const { members } = await this.#ask<etcd.MemberListResponse>(address, statusMs, ({ cluster }, ...call) =>

@@ -10,6 +10,7 @@ import { EtcdUpkeep } from './etcd-upkeep.ts';
 import { clusterVersionIn, versionProblem } from './etcd-version.ts';
 import { findClusters, nextGeneration } from './generation.ts';
 import { LivenessCheck } from './liveness-check.ts';
+import { hasDiverged } from './member-divergence.ts';
 import { dataMissing, type EtcdInvitation, type KnownMember, knownMember, MemberFile } from './member-file.ts';
 import {
   addressOf,
@@ -53,6 +54,8 @@ const freeLooks = 3;
 const maxAbsences = 3;
 /** A member is stuck that runs but serves no client at so many looks in a row, while the others have a leader. */
 const maxStuckLooks = 15;
+/** A member is compared with the others at every look with this number. */
+const looksPerComparison = 3;
 /** Milliseconds before it tries again when its member could not start. */
 const placeRetryMs = 60_000;
 
@@ -84,6 +87,7 @@ export class ManagedEtcd implements AsyncDisposable {
   #absences = 0;
   /** Looks in a row at which its member seemed stuck. Undefined once it has served a client, or was replaced. */
   #stuckLooks: number | undefined = 0;
+  #looks = 0;
   #nextPlaceAtMs = -Infinity;
   #addresses: readonly EtcdAddress[];
 
@@ -448,12 +452,25 @@ export class ManagedEtcd implements AsyncDisposable {
       return;
     }
     await this.#announceAddress();
+    if (leader !== 0n && (await this.#isFoundDiverged())) {
+      return await this.#giveUpMember('its content differs from that of the other members');
+    }
     if (isLeader) {
       await this.#lead(own);
     }
     if (!this.#own?.learner) {
       await this.#upkeep.keepSnapshots(own);
     }
+  }
+
+  /** False also at the looks without a comparison, and if the member does not answer. */
+  async #isFoundDiverged(): Promise<boolean> {
+    this.#looks += 1;
+    if (this.#looks % looksPerComparison !== 0 || this.#own?.learner !== false) {
+      return false;
+    }
+    const voters = this.#others.filter(({ learner }) => !learner).map(({ clientUrl }) => this.#addressOf(clientUrl));
+    return await hasDiverged(this.#administration, this.#ownAddress, voters).catch(() => false);
   }
 
   get #ownAddress(): EtcdAddress {

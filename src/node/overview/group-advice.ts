@@ -29,7 +29,7 @@ export function removalCommand(name: string, { isManaged, forced }: RemovalRules
 /** What to do about nodes that cannot be reached. */
 export function absenceAdvice(names: readonly string[], rules: RemovalRules): string {
   const name = names.find((one) => !rules.forced.includes(one)) ?? names[0] ?? '';
-  const loss = rules.isManaged && rules.forced.includes(name) ? ', with its last writes' : '';
+  const loss = rules.isManaged && rules.forced.includes(name) ? ', which may lose its last writes' : '';
   return `Start ${namesText(names)} again. Only if lost for good${loss}: ${removalCommand(name, rules)}`;
 }
 

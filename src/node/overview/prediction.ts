@@ -55,6 +55,7 @@ const maxNames = 3;
 /** Milliseconds behind the primary from which on a node is a problem. */
 const lateMs = 5_000;
 
+const removedTrouble = { text: 'REMOVED from its cluster: it gets no new data', hint: '' };
 const removedAdvice =
   'Keep its folder: writes that the cluster lacks are in databases/NAME/saved there, unless its log says to export a database. Then stop it, and let it join with an empty folder: quorate cluster join';
 
@@ -64,7 +65,10 @@ export function predict(description: ClusterDescription): Prediction {
   const { judged, removal } = judgedGroups(description);
   const rated = status.databases.map((one): Rated => {
     const group = judged.get(one.database);
-    return { status: one, condition: conditionOf(one, group), group };
+    const condition = conditionOf(one, group);
+    // A removed node must join the cluster again, not single groups.
+    const isLeftOut = isRemoved(description) && one.role === 'replica' && one.replicator === undefined;
+    return { status: one, condition: isLeftOut ? { ...condition, ...removedTrouble } : condition, group };
   });
   rated.sort((a, b) => b.condition.severity - a.condition.severity || (a.status.database < b.status.database ? -1 : 1));
   const nodes = withReports(nodeViews(status, groups), survey);

@@ -145,6 +145,11 @@ export class SimulatedAdministration implements Administration {
     new EtcdEndpoint(this.#network, this.#addresses).commit([], [{ key: lineageKey, value: JSON.stringify(lineage) }]);
   }
 
+  /** All members read the store of their leader, so none diverges. One with a conflicting log serves no client. */
+  async revision(): Promise<bigint> {
+    return 0n;
+  }
+
   /** Its store never fills up. */
   async spaceAlarms(): Promise<readonly bigint[]> {
     return [];

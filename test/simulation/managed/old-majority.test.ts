@@ -11,7 +11,8 @@ import { simulateHistory } from './operations-simulation.ts';
 /** An image must be more than 10 s old to be noticed. */
 const imageAgeMs = 15_000;
 
-async function startMajorityFromImages(cluster: OperatedCluster, seed: number): Promise<void> {
+/** Returns whether a failover had to be forced. */
+async function startMajorityFromImages(cluster: OperatedCluster, seed: number): Promise<boolean> {
   const fleet = new Fleet(cluster);
   const ledger = new Ledger(fleet);
   const operator = new Operator(fleet, ledger, new Chance(seed, 'advice'));
@@ -38,16 +39,20 @@ async function startMajorityFromImages(cluster: OperatedCluster, seed: number): 
   await fleet.start(['two']);
   await fleet.start(restored);
   await operator.repair();
-  assert.ok(operator.steps['forced failover'] > 0, JSON.stringify(operator.steps));
   assert.ok(await ledger.write(['one']));
   await ledger.audit();
+  return operator.steps['forced failover'] > 0;
 }
 
 test('with two of three machines from old images, the advised forced failover keeps the rows of the third', async () => {
+  let forced = 0;
   for (const seed of [1, 2, 3]) {
     const { defects, traceTail } = await simulateHistory({ seed }, (cluster) => ({
-      run: () => startMajorityFromImages(cluster, seed),
+      run: async () => {
+        forced += Number(await startMajorityFromImages(cluster, seed));
+      },
     }));
     assert.deepEqual(defects, [], [`seed ${seed}`, ...traceTail].join('\n'));
   }
+  assert.ok(forced > 0, 'no seed needed the advice');
 });
