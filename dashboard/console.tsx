@@ -1,6 +1,6 @@
 import { useEffect, useRef, useState } from 'preact/hooks';
 import type { SqlEditor } from './editor.ts';
-import { download, type FileFormat, fileOf } from './export.ts';
+import { type FileFormat, formats, saveResult } from './export.ts';
 import { Grid } from './grid.tsx';
 import { rememberStatement, statementHistory } from './history.ts';
 import { Failure } from './parts.tsx';
@@ -195,14 +195,14 @@ function Result({ result, name, note }: { readonly result: SqlResult; readonly n
           {countText(rows.length, 'row')}
           {note}
         </span>
-        {(['csv', 'json'] as const satisfies readonly FileFormat[]).map((format) => (
+        {Object.entries(formats).map(([format, { label }]) => (
           <button
             key={format}
             type="button"
             class="quiet"
-            onClick={() => download(`${name}.${format}`, fileOf(result, format))}
+            onClick={() => saveResult(name, result, format as FileFormat)}
           >
-            {format.toUpperCase()}
+            {label}
           </button>
         ))}
       </p>

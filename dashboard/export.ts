@@ -1,66 +1,80 @@
-import { plainText, type SqlResult, type SqlValue } from './sql.ts';
-
-type Rows = Pick<SqlResult, 'cols' | 'rows'>;
+/** Saves rows as files, with the writer that the shell has. */
+import { affinityOf, type TableFormat, TableWriter } from '../src/formats/interface.ts';
+import type { ServerError } from './server.ts';
+import { cellValueOf, type SqlResult, SqlTransaction, type SqlValue } from './sql.ts';
+import { type Filter, nextRows, type Table } from './tables.ts';
 
 interface Format {
+  readonly label: string;
+  readonly written: TableFormat;
+  readonly extension: string;
   readonly type: string;
-  readonly head: (cols: SqlResult['cols']) => string;
-  /** @param isFirst whether no other rows come before these */
-  readonly rowsOf: (rows: Rows, isFirst: boolean) => string;
-  readonly tail: string;
 }
 
-/** As in RFC 4180. NULL is an empty field, and an empty text is quoted. */
-function csvField(text: string): string {
-  return text === '' || /[",;\t\r\n]/.test(text) ? `"${text.replaceAll('"', '""')}"` : text;
-}
-
-function csvLine(fields: readonly string[]): string {
-  return `${fields.join(',')}\r\n`;
-}
-
-/** Integers that JavaScript cannot hold are texts, and so are blobs. */
-function jsonValue(value: SqlValue): string | number | null {
-  if (value.type === 'null') {
-    return null;
-  }
-  const isSmall = value.type === 'integer' && Number.isSafeInteger(Number(value.value));
-  return isSmall || value.type === 'float' ? Number(value.value) : plainText(value);
-}
-
-function jsonRow(cols: SqlResult['cols'], row: readonly SqlValue[]): string {
-  return JSON.stringify(Object.fromEntries(row.map((value, index) => [cols[index]?.name ?? '', jsonValue(value)])));
-}
-
-/** How rows are written to files, also in parts. */
+/** The kinds of files. Most people open a downloaded CSV file in a spreadsheet, so the plain name is that of the safe kind. */
 export const formats = {
-  csv: {
-    type: 'text/csv',
-    head: (cols) => csvLine(cols.map(({ name }) => csvField(name ?? ''))),
-    rowsOf: ({ rows }) =>
-      rows
-        .map((row) => csvLine(row.map((value) => (value.type === 'null' ? '' : csvField(plainText(value))))))
-        .join(''),
-    tail: '',
-  },
-  json: {
-    type: 'application/json',
-    head: () => '[',
-    rowsOf: ({ cols, rows }, isFirst) =>
-      rows.map((row, index) => `${isFirst && index === 0 ? '\n' : ',\n'}${jsonRow(cols, row)}`).join(''),
-    tail: '\n]\n',
-  },
+  csv: { label: 'CSV', written: 'spreadsheet', extension: 'csv', type: 'text/csv' },
+  exact: { label: 'exact CSV', written: 'csv', extension: 'csv', type: 'text/csv' },
+  json: { label: 'JSON', written: 'json', extension: 'json', type: 'application/json' },
 } as const satisfies Readonly<Record<string, Format>>;
 
 export type FileFormat = keyof typeof formats;
 
-/** A result as a file. */
-export function fileOf(result: Rows, format: FileFormat): Blob {
-  const { head, rowsOf, tail, type } = formats[format];
-  return new Blob([head(result.cols), rowsOf(result, true), tail], { type });
+/** Rows that are read at once. */
+const batchRows = 1_000;
+
+/** Saves all rows that fit as they are at one moment. @param onProgress gets the number of rows so far */
+export async function saveTable(
+  database: string,
+  { table, filters }: { readonly table: Table; readonly filters: readonly Filter[] },
+  format: FileFormat,
+  onProgress: (rows: number) => void,
+): Promise<void> {
+  await using transaction = await SqlTransaction.begin(database, 'DEFERRED');
+  const columns = table.columns.map(({ name, affinity }) => ({ name, isUntyped: affinity === 'BLOB' }));
+  const writer = new TableWriter(formats[format].written, columns);
+  const parts = [writer.head()];
+  let count = 0;
+  let limit = batchRows;
+  let last: readonly SqlValue[] | undefined;
+  for (;;) {
+    const statement = nextRows(table, filters, { after: last, offset: count, limit });
+    const result = await transaction.run(statement).catch((error: ServerError) => {
+      if (error.code !== 'RESULT_TOO_LARGE' || limit === 1) {
+        throw error;
+      }
+      return undefined;
+    });
+    if (result === undefined) {
+      limit = Math.ceil(limit / 10);
+      continue;
+    }
+    parts.push(writer.rows(result.rows.map((row) => row.slice(0, columns.length).map(cellValueOf))));
+    count += result.rows.length;
+    onProgress(count);
+    if (result.rows.length < limit) {
+      return saveParts(table.name, format, [...parts, writer.tail()]);
+    }
+    last = result.rows.at(-1)?.slice(columns.length);
+  }
 }
 
-export function download(name: string, content: Blob): void {
+/** Saves the result of a query. */
+export function saveResult(name: string, { cols, rows }: Pick<SqlResult, 'cols' | 'rows'>, format: FileFormat): void {
+  const columns = cols.map((column) => ({
+    name: column.name ?? '',
+    isUntyped: affinityOf(column.decltype ?? '', true) === 'BLOB',
+  }));
+  const writer = new TableWriter(formats[format].written, columns);
+  saveParts(name, format, [writer.head(), writer.rows(rows.map((row) => row.map(cellValueOf))), writer.tail()]);
+}
+
+function saveParts(name: string, format: FileFormat, parts: string[]): void {
+  const { extension, type } = formats[format];
+  download(`${name}.${extension}`, new Blob(parts, { type }));
+}
+
+function download(name: string, content: Blob): void {
   const url = URL.createObjectURL(content);
   const link = Object.assign(document.createElement('a'), { href: url, download: name });
   link.click();

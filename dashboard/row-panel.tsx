@@ -1,7 +1,8 @@
 import { useEffect, useRef, useState } from 'preact/hooks';
+import { applyEdit, type Draft, type DraftValue, draftOf, valueOfDraft } from './field-edits.ts';
 import { Command, Failure } from './parts.tsx';
 import { ServerError } from './server.ts';
-import { base64Of, hexOf, literal, plainText, query, type SqlStatement, type SqlValue, sameValue } from './sql.ts';
+import { literal, plainText, query, type SqlStatement, type SqlValue } from './sql.ts';
 import {
   type Changes,
   type Column,
@@ -31,7 +32,7 @@ interface PanelProps {
 /** One row as a form. */
 export function RowPanel(props: PanelProps) {
   const { database, table, row, column, canChange, onClose } = props;
-  const { before, changes, change, statement, isDeleting, setDeleting, run, error } = useRow(props);
+  const { before, drafts, edited, change, statement, isDeleting, setDeleting, run, error } = useRow(props);
   const form = useRef<HTMLFormElement>(null);
   const isLoaded = row === undefined || before !== undefined;
   useEffect(() => {
@@ -56,10 +57,14 @@ export function RowPanel(props: PanelProps) {
         table.columns.map((one, index) => (
           <Field
             key={one.name}
-            {...{ database, column: one, canChange }}
-            value={changes.get(one.name) ?? before?.[index]}
+            database={database}
+            column={one}
+            canChange={canChange}
+            before={before?.[index]}
+            draft={drafts.get(one.name)}
+            edited={edited.get(one.name)}
             length={row?.lengths[index]}
-            onChange={(value) => change(one.name, value)}
+            onChange={(draft) => change(one.name, draft)}
           />
         ))}
       {error !== undefined && <Failure error={error} />}
@@ -74,7 +79,7 @@ export function RowPanel(props: PanelProps) {
 /** A row as it is in the database, and what has been typed. */
 function useRow({ database, table, row, onClose, onChanged }: PanelProps) {
   const [before, setBefore] = useState<readonly SqlValue[]>();
-  const [changes, setChanges] = useState<Changes>(new Map());
+  const [drafts, setDrafts] = useState<ReadonlyMap<string, Draft>>(new Map());
   const [isDeleting, setDeleting] = useState(false);
   const [error, setError] = useState<ServerError>();
   useEffect(() => {
@@ -87,17 +92,9 @@ function useRow({ database, table, row, onClose, onChanged }: PanelProps) {
       );
     }
   }, [database, table, row]);
-  const statement = statementOf({ table, row, before, changes, isDeleting });
-  const change = (name: string, value: SqlValue) => {
-    const next = new Map(changes);
-    const old = before?.[table.columns.findIndex((one) => one.name === name)];
-    if (old !== undefined && sameValue(old, value)) {
-      next.delete(name);
-    } else {
-      next.set(name, value);
-    }
-    setChanges(next);
-  };
+  const edited = editedValues(table, before, drafts);
+  const statement = statementOf({ table, row, before, edited, isDeleting });
+  const change = (name: string, draft: Draft) => setDrafts(new Map(drafts).set(name, draft));
   const run = async (event: SubmitEvent) => {
     event.preventDefault();
     if (statement === undefined) {
@@ -114,22 +111,41 @@ function useRow({ database, table, row, onClose, onChanged }: PanelProps) {
       setError(thrown as ServerError);
     }
   };
-  return { before, changes, change, statement, isDeleting, setDeleting, run, error };
+  return { before, drafts, edited, change, statement, isDeleting, setDeleting, run, error };
+}
+
+/** The values of the fields that show something else than before, by column. */
+function editedValues(
+  { columns }: Table,
+  before: readonly SqlValue[] | undefined,
+  drafts: ReadonlyMap<string, Draft>,
+): ReadonlyMap<string, DraftValue> {
+  const entries = columns.flatMap((column, index) => {
+    const draft = drafts.get(column.name);
+    const old = before?.[index];
+    const isUnchanged = draft === undefined || (old !== undefined && draft === draftOf(old));
+    return isUnchanged ? [] : [[column.name, valueOfDraft(draft, column, old)] as const];
+  });
+  return new Map(entries);
 }
 
 interface Edit extends Pick<PanelProps, 'table' | 'row'> {
   readonly before: readonly SqlValue[] | undefined;
-  readonly changes: Changes;
+  readonly edited: ReadonlyMap<string, DraftValue>;
   readonly isDeleting: boolean;
 }
 
-/** What the form would run now; undefined if nothing has changed. */
-function statementOf({ table, row, before, changes, isDeleting }: Edit): Required<SqlStatement> | undefined {
+/** What the form would run now; undefined if nothing has changed, or a value does not fit its column. */
+function statementOf({ table, row, before, edited, isDeleting }: Edit): Required<SqlStatement> | undefined {
+  if (row !== undefined && isDeleting) {
+    return deleteOf(table, row);
+  }
+  const changes: Changes = new Map([...edited].flatMap(([name, one]) => ('value' in one ? [[name, one.value]] : [])));
+  if (changes.size < edited.size) {
+    return undefined;
+  }
   if (row === undefined) {
     return insertOf(table, changes);
-  }
-  if (isDeleting) {
-    return deleteOf(table, row);
   }
   return changes.size === 0 || before === undefined ? undefined : updateOf(table, row, before, changes);
 }
@@ -177,50 +193,75 @@ function rowGone(): ServerError {
 interface FieldProps {
   readonly database: string;
   readonly column: Column;
-  /** Undefined for the default of a new row. */
-  readonly value: SqlValue | undefined;
+  /** Undefined in a new row. */
+  readonly before: SqlValue | undefined;
+  /** Undefined until the field is edited. */
+  readonly draft: Draft | undefined;
+  /** Undefined while the field shows what it did before. */
+  readonly edited: DraftValue | undefined;
   /** Full length of a long value. */
   readonly length: number | undefined;
   readonly canChange: boolean;
-  readonly onChange: (value: SqlValue) => void;
+  readonly onChange: (draft: Draft) => void;
 }
 
-function Field({ database, column, value, length = 0, canChange, onChange }: FieldProps) {
+function Field({ database, column, before, draft, edited, length = 0, canChange, onChange }: FieldProps) {
   const isFixed = !canChange || column.isGenerated || length > editableLength;
-  const text = value?.type === 'blob' ? hexOf(value.base64) : value === undefined ? '' : plainText(value);
-  const placeholder = value === undefined ? omittedText(column) : value.type === 'null' ? 'NULL' : 'empty';
+  const shown = draft === undefined && before !== undefined ? draftOf(before) : draft;
+  const text = shown ?? '';
+  const placeholder = shown === undefined ? omittedText(column) : shown === null ? 'NULL' : 'empty';
   const rows = Math.max(Math.ceil(text.length / 40), text.split('\n').length);
   return (
     <div class="field">
       <label>
         <span>
-          <strong>{column.name}</strong> <small>{notesOf(column, value, length)}</small>
+          <strong>{column.name}</strong> <small>{notesOf(column, before, length)}</small>
         </span>
         <textarea
           rows={Math.min(12, Math.max(1, rows))}
-          value={text}
+          value={text.replace(/\r\n?/g, '\n')}
+          aria-invalid={edited !== undefined && 'problem' in edited}
           readOnly={isFixed}
           spellcheck={false}
           placeholder={placeholder}
-          onInput={(event) => onChange(typedValue(event.currentTarget.value, value))}
+          onInput={(event) => onChange(applyEdit(text, event.currentTarget.value))}
         />
       </label>
+      <Remark edited={edited} />
       <span class="aside">
-        <ReferenceLink {...{ database, column, value }} />
-        {!isFixed && (!column.isRequired || value?.type === 'null') && (
+        <ReferenceLink
+          database={database}
+          column={column}
+          value={edited && 'value' in edited ? edited.value : before}
+        />
+        {!isFixed && (!column.isRequired || shown === null) && (
           <label class="check">
             <input
               type="checkbox"
-              checked={value?.type === 'null'}
-              onChange={(event) =>
-                onChange(event.currentTarget.checked ? { type: 'null' } : { type: 'text', value: '' })
-              }
+              checked={shown === null}
+              onChange={(event) => onChange(event.currentTarget.checked ? null : '')}
             />
             NULL
           </label>
         )}
       </span>
     </div>
+  );
+}
+
+/** Says why a value cannot be stored, or that it will read differently. */
+function Remark({ edited }: Pick<FieldProps, 'edited'>) {
+  if (edited !== undefined && 'problem' in edited) {
+    return (
+      <p class="notice broken" role="alert">
+        {edited.problem}
+      </p>
+    );
+  }
+  return edited?.remark === undefined ? null : (
+    <p class="hint" role="status">
+      {edited.remark}
+    </p>
   );
 }
 
@@ -243,36 +284,18 @@ function notesOf({ type, isKey, isGenerated }: Column, value: SqlValue | undefin
   return notes.filter(Boolean).join(', ');
 }
 
+interface ReferenceProps extends Pick<FieldProps, 'database' | 'column'> {
+  readonly value: SqlValue | undefined;
+}
+
 /** Leads to the row that a value refers to. */
-function ReferenceLink({ database, column: { reference }, value }: Pick<FieldProps, 'database' | 'column' | 'value'>) {
+function ReferenceLink({ database, column: { reference }, value }: ReferenceProps) {
   if (reference === undefined || value === undefined || value.type === 'null') {
     return null;
   }
   const { table, column } = reference;
   const filter = { column: column || 'rowid', operator: '=', value: plainText(value) } as const;
   return <a href={filteredRoute(database, table, [filter])}>Open in {table}</a>;
-}
-
-function isInteger(text: string): boolean {
-  return /^-?\d{1,19}$/.test(text) && BigInt.asIntN(64, BigInt(text)) === BigInt(text);
-}
-
-/** What was typed, as the kind of value that was there. Columns with a type convert texts by themselves. */
-function typedValue(text: string, before: SqlValue | undefined): SqlValue {
-  switch (before?.type) {
-    case 'blob': {
-      const hex = text.replaceAll(/[^\da-f]/gi, '');
-      return { type: 'blob', base64: base64Of(hex.slice(0, hex.length - (hex.length % 2))) };
-    }
-    case 'integer':
-      return isInteger(text) ? { type: 'integer', value: text } : { type: 'text', value: text };
-    case 'float':
-      return text.trim() !== '' && Number.isFinite(Number(text))
-        ? { type: 'float', value: Number(text) }
-        : { type: 'text', value: text };
-    default:
-      return { type: 'text', value: text };
-  }
 }
 
 const tokens = /"(?:[^"]|"")*"|'(?:[^']|'')*'|\?/g;

@@ -1,10 +1,12 @@
+import { base64Of, bytesOfBase64, type CellValue, hexOf as hexOfBytes } from '../src/formats/interface.ts';
 import { request, ServerError } from './server.ts';
 
 /** A value as Hrana sends it: integers have 64 bits, so they are texts. */
 export type SqlValue =
   | { readonly type: 'null' }
   | { readonly type: 'integer'; readonly value: string }
-  | { readonly type: 'float'; readonly value: number }
+  // JSON has no infinite numbers, so `value` is null for them, and `text` has them.
+  | { readonly type: 'float'; readonly value: number; readonly text?: string }
   | { readonly type: 'text'; readonly value: string }
   | { readonly type: 'blob'; readonly base64: string };
 
@@ -19,15 +21,16 @@ export interface SqlStatement {
   readonly args?: readonly SqlValue[];
 }
 
-interface BatchAnswer {
+interface BatchResult {
+  readonly step_results: readonly (SqlResult | null)[];
+  readonly step_errors: readonly ({ readonly code?: string; readonly message: string } | null)[];
+}
+
+interface PipelineAnswer<Result> {
+  readonly baton: string | null;
   readonly results: readonly {
     readonly error?: { readonly code?: string; readonly message: string };
-    readonly response?: {
-      readonly result: {
-        readonly step_results: readonly (SqlResult | null)[];
-        readonly step_errors: readonly ({ readonly code?: string; readonly message: string } | null)[];
-      };
-    };
+    readonly response?: { readonly result?: Result };
   }[];
 }
 
@@ -43,18 +46,28 @@ export async function runScript(
   statements: readonly SqlStatement[],
   signal?: AbortSignal,
 ): Promise<ScriptOutcome> {
+  const requests = [batchOf(statements), { type: 'close' }];
+  const path = `${encodeURIComponent(database)}/v2/pipeline`;
+  return outcomeOf(firstResult((await request(path, { requests }, signal)) as PipelineAnswer<BatchResult>));
+}
+
+/** Each step runs only if the one before it has succeeded. */
+function batchOf(statements: readonly SqlStatement[]): object {
   const steps = statements.map((stmt, index) => ({
     stmt: { ...stmt, want_rows: true },
     ...(index > 0 && { condition: { type: 'ok', step: index - 1 } }),
   }));
-  const requests = [{ type: 'batch', batch: { steps } }, { type: 'close' }];
-  const path = `${encodeURIComponent(database)}/v2/pipeline`;
-  const { results } = (await request(path, { requests }, signal)) as BatchAnswer;
-  const [first] = results;
+  return { type: 'batch', batch: { steps } };
+}
+
+function firstResult<Result>({ results: [first] }: PipelineAnswer<Result>): Result {
   if (first?.error !== undefined) {
     throw errorOf(first.error);
   }
-  const { step_results: done = [], step_errors: errors = [] } = first?.response?.result ?? {};
+  return first?.response?.result as Result;
+}
+
+function outcomeOf({ step_results: done, step_errors: errors }: BatchResult): ScriptOutcome {
   const failed = errors.find((error) => error !== null);
   return { results: done.filter((result) => result !== null), error: failed && errorOf(failed) };
 }
@@ -120,19 +133,20 @@ export class SqlTransaction implements AsyncDisposable {
     return await this.#send({ type: 'execute', stmt: { ...stmt, want_rows: true } });
   }
 
+  /** Runs statements in one request, until one fails. @throws ServerError if none of them could begin */
+  async runAll(statements: readonly SqlStatement[]): Promise<ScriptOutcome> {
+    return outcomeOf(await this.#send<BatchResult>(batchOf(statements)));
+  }
+
   async commit(): Promise<void> {
     await this.run({ sql: 'COMMIT' });
     await this[Symbol.asyncDispose]();
   }
 
-  async #send(action: object): Promise<SqlResult> {
-    const answer = (await request(this.#path, { baton: this.#baton, requests: [action] })) as StreamAnswer;
+  async #send<Result>(action: object): Promise<Result> {
+    const answer = (await request(this.#path, { baton: this.#baton, requests: [action] })) as PipelineAnswer<Result>;
     this.#baton = answer.baton;
-    const [first] = answer.results;
-    if (first?.error !== undefined) {
-      throw errorOf(first.error);
-    }
-    return first?.response?.result as SqlResult;
+    return firstResult(answer);
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
@@ -144,22 +158,11 @@ export class SqlTransaction implements AsyncDisposable {
   }
 }
 
-interface StreamAnswer {
-  readonly baton: string | null;
-  readonly results: readonly {
-    readonly error?: { readonly code?: string; readonly message: string };
-    readonly response?: { readonly result?: SqlResult };
-  }[];
-}
-
 export function textValue(value: string): SqlValue {
   return { type: 'text', value };
 }
 
-/** An identifier in SQL. */
-export function quoted(name: string): string {
-  return `"${name.replaceAll('"', '""')}"`;
-}
+export { quoteIdentifier as quoted } from '../src/formats/interface.ts';
 
 /** A value as a literal in SQL, to show what a button does. */
 export function literal(value: SqlValue): string {
@@ -171,23 +174,48 @@ export function literal(value: SqlValue): string {
     case 'blob':
       return `x'${hexOf(value.base64)}'`;
     default:
-      return String(value.value);
+      return plainText(value).replace('Infinity', '9e999');
   }
 }
 
 export function hexOf(base64: string): string {
-  return Array.from(atob(base64), (byte) => byte.charCodeAt(0).toString(16).padStart(2, '0')).join('');
+  return hexOfBytes(bytesOfBase64(base64));
 }
 
-export function base64Of(hex: string): string {
-  return btoa((hex.match(/../g) ?? []).map((byte) => String.fromCharCode(Number.parseInt(byte, 16))).join(''));
+/** Decodes a value of Hrana. */
+export function cellValueOf(value: SqlValue): CellValue {
+  switch (value.type) {
+    case 'null':
+      return null;
+    case 'integer':
+      return BigInt(value.value);
+    case 'float':
+      return Number(value.text ?? value.value);
+    case 'text':
+      return value.value;
+    case 'blob':
+      return bytesOfBase64(value.base64);
+  }
 }
 
-export function sameValue(a: SqlValue, b: SqlValue): boolean {
-  return a.type === b.type && literal(a) === literal(b);
+/** Encodes a value for Hrana. */
+export function sqlValueOf(value: CellValue): SqlValue {
+  switch (typeof value) {
+    case 'bigint':
+      return { type: 'integer', value: String(value) };
+    case 'number':
+      return Number.isFinite(value) ? { type: 'float', value } : { type: 'float', value, text: String(value) };
+    case 'string':
+      return textValue(value);
+    default:
+      return value === null ? { type: 'null' } : { type: 'blob', base64: base64Of(value) };
+  }
 }
 
 /** A value as a text that people can read; NULL is an empty one. */
 export function plainText(value: SqlValue): string {
-  return value.type === 'null' ? '' : value.type === 'blob' ? `x'${hexOf(value.base64)}'` : String(value.value);
+  if (value.type === 'null' || value.type === 'blob') {
+    return value.type === 'null' ? '' : `x'${hexOf(value.base64)}'`;
+  }
+  return String(value.type === 'float' ? cellValueOf(value) : value.value);
 }

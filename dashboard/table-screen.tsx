@@ -1,6 +1,6 @@
 import { useCallback, useEffect, useRef, useState } from 'preact/hooks';
 import { ChangesPanel } from './changes-panel.tsx';
-import { download, type FileFormat, formats } from './export.ts';
+import { type FileFormat, formats, saveTable } from './export.ts';
 import { Grid, maxRows } from './grid.tsx';
 import { ImportPanel } from './import-panel.tsx';
 import { Failure } from './parts.tsx';
@@ -18,7 +18,6 @@ import {
   type Table,
 } from './tables.ts';
 import { countText, numberText } from './texts.ts';
-import { exportRows } from './transfer.ts';
 
 /** Rows that are read at once, and how many such parts are kept. */
 const partSize = 100;
@@ -167,7 +166,7 @@ function FileMenu({ database, table, filters, onImport }: FileProps) {
     try {
       const show = (count: number) => setProgress(countText(count, 'row'));
       show(0);
-      download(`${table.name}.${format}`, await exportRows(database, { table, filters }, format, show));
+      await saveTable(database, { table, filters }, format, show);
     } catch (thrown) {
       setError(thrown as ServerError);
     }
@@ -186,9 +185,9 @@ function FileMenu({ database, table, filters, onImport }: FileProps) {
         }}
       >
         <option value="">{progress ?? 'File'}</option>
-        {Object.keys(formats).map((format) => (
+        {Object.entries(formats).map(([format, { label }]) => (
           <option key={format} value={format}>
-            Save as {format.toUpperCase()}
+            Save as {label}
           </option>
         ))}
         {onImport !== undefined && <option value="import">Import …</option>}

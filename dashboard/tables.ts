@@ -1,3 +1,4 @@
+import { affinityOf, type ColumnType } from '../src/formats/interface.ts';
 import { routeTo } from './hooks.ts';
 import {
   plainText,
@@ -22,12 +23,8 @@ export interface Reference {
   readonly column: string;
 }
 
-export interface Column {
-  readonly name: string;
-  /** As declared; can be empty. */
-  readonly type: string;
+export interface Column extends ColumnType {
   readonly isKey: boolean;
-  readonly isRequired: boolean;
   readonly isGenerated: boolean;
   readonly defaultSql: string;
   readonly reference: Reference | undefined;
@@ -100,7 +97,7 @@ export async function describeTable(database: string, name: string): Promise<Tab
   const { results, error } = await runScript(database, [
     { sql: 'SELECT name, type, pk, "notnull", dflt_value, hidden FROM pragma_table_xinfo(?)', args },
     { sql: 'SELECT "from", "table", "to" FROM pragma_foreign_key_list(?)', args },
-    { sql: "SELECT type, wr FROM pragma_table_list WHERE schema = 'main' AND name = ?", args },
+    { sql: "SELECT type, wr, strict FROM pragma_table_list WHERE schema = 'main' AND name = ?", args },
   ]);
   if (error !== undefined) {
     throw error;
@@ -109,24 +106,23 @@ export async function describeTable(database: string, name: string): Promise<Tab
   const references = new Map(
     keys.rows.map(([from, table, to]) => [textOf(from), { table: textOf(table), column: textOf(to) }]),
   );
+  const [type = 'table', withoutRowid, strict] = (kind.rows[0] ?? []).map(textOf);
   const columns = info.rows
     // Hidden columns of virtual tables.
     .filter((row) => textOf(row[5]) !== '1')
     .map((row): Column => {
-      const [column, type, key, required, defaultSql, hidden] = row.map(textOf) as [
-        string,
-        string,
-        string,
-        string,
-        string,
-        string,
-      ];
+      const [column = '', declared = '', key, required, defaultSql = '', hidden] = row.map(textOf);
       return {
-        ...{ name: column, type, defaultSql, reference: references.get(column) },
-        ...{ isKey: key !== '0', isRequired: required === '1', isGenerated: hidden !== '0' },
+        name: column,
+        type: declared,
+        affinity: affinityOf(declared, strict === '1'),
+        defaultSql,
+        reference: references.get(column),
+        isKey: key !== '0',
+        isRequired: required === '1',
+        isGenerated: hidden !== '0',
       };
     });
-  const [type = 'table', withoutRowid] = (kind.rows[0] ?? []).map(textOf);
   return { name, kind: type, columns, identity: type === 'view' ? [] : identityOf(columns, withoutRowid === '1') };
 }
 

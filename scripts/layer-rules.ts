@@ -1,7 +1,7 @@
 /** The layers of src/, lowest first. A file may import from its own folder and from lines above its own. */
 export const layers: readonly (readonly string[])[] = [
   ['errors', 'proto'],
-  ['runtime', 'position'],
+  ['runtime', 'position', 'formats'],
   ['api'],
   ['config'],
   ['log', 'sqlite', 'tls', 'tracing', 'client'],

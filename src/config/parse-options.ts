@@ -1,6 +1,7 @@
 import path from 'node:path';
 import { QuorateError } from '../errors/interface.ts';
-import { decodeText, type FileSystem } from '../runtime/interface.ts';
+import { decodeText } from '../formats/interface.ts';
+import type { FileSystem } from '../runtime/interface.ts';
 import {
   formatOptionValue,
   type NamedOption,

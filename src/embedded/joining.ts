@@ -1,8 +1,9 @@
 import path from 'node:path';
 import { configEntries, folderConfigName, parseEntries, storedOptions } from '../config/interface.ts';
 import { isQuorateError, QuorateError } from '../errors/interface.ts';
+import { decodeText } from '../formats/interface.ts';
 import { prepareJoiningNode, requireClusterOf } from '../node/interface.ts';
-import { decodeText, type FileSystem, type Runtime } from '../runtime/interface.ts';
+import type { FileSystem, Runtime } from '../runtime/interface.ts';
 import type { ClusterOptions, HostOptions } from './node-options.ts';
 
 /** How long another process of the application may take to join with the same folder, in milliseconds. */

@@ -57,7 +57,6 @@ export {
   type StoredFormat,
   upgradeStored,
 } from './stored-files.ts';
-export { decodeText, ExactTextDecoder, textOf } from './text-decoder.ts';
 export { answerInTime, type Backoff, createBackoff, holdsInTime, inTime, isoTime, Schedule } from './time.ts';
 export {
   type Clock,

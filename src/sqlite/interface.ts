@@ -162,7 +162,6 @@ export { rowWrites, triggerPause } from './recovery/row-writes.ts';
 export { ReplicaConnection } from './replica-connection.ts';
 export { emptinessSql, suspendedTable } from './schema/internal-schema.ts';
 export { sqliteVersion } from './schema/sqlite-differences.ts';
-export { affinityOf } from './schema/table-shape.ts';
 export { tableSizesSql } from './schema/table-sizes.ts';
 export type { PragmaCall } from './sql/pragmas.ts';
 export { ConnectionSettings, enforcesForeignKeys, isLasting, isOn, pragmaOf } from './sql/pragmas.ts';

@@ -6,7 +6,7 @@ import { receiveFile } from '../databases/database-commands.ts';
 import { detailText, statusText } from '../status/status-text.ts';
 import { storageText } from '../status/storage-text.ts';
 import { renderTable } from '../terminal/text-table.ts';
-import { runImport } from './csv-import.ts';
+import { importUsage, runImport } from './import-command.ts';
 import { type ResultMode, resultModes } from './result-text.ts';
 import { type ShellSession, userTables } from './shell-session.ts';
 
@@ -53,8 +53,8 @@ const commands: Readonly<Record<string, DotCommand>> = {
     },
   },
   '.import': {
-    usage: '[--csv] [--skip N] FILE TABLE',
-    help: 'Import a CSV file. Its first line names the columns; it may be missing if the table exists.',
+    usage: importUsage,
+    help: 'Import a CSV or JSON file into a new or existing table. --dry-run shows what would happen.',
     run: ({ session, signal }, args) => runImport(session, args, signal),
   },
   '.dump': {
@@ -115,7 +115,7 @@ export async function runDotCommand(line: string, context: DotContext): Promise<
   const [maxCount, minCount] = [command.usage, command.usage.replaceAll(/\[.*?\]/g, '')].map(
     (usage) => usage.split(' ').filter((word) => word !== '').length,
   ) as [number, number];
-  if (args.length < minCount || args.length > maxCount) {
+  if (args.length < minCount || (args.length > maxCount && !command.usage.includes('…'))) {
     throw new QuorateError('INVALID_ARGUMENT', `wrong number of arguments for ${name}`, {
       hint: `Usage: ${name} ${command.usage}`.trimEnd(),
     });

@@ -1,11 +1,11 @@
+import { type TableFormat, TableWriter } from '../../formats/interface.ts';
 import type { SqlValue } from '../../sqlite/interface.ts';
-import { toJson } from '../terminal/output.ts';
-import { sqlCell, sqlJson } from '../terminal/sql-values.ts';
+import { sqlCell } from '../terminal/sql-values.ts';
 import { type Cell, displayWidth, renderTable, truncateToWidth } from '../terminal/text-table.ts';
 
-export const resultModes = ['table', 'csv', 'json', 'line', 'list'] as const;
+export const resultModes = ['table', 'csv', 'json', 'line', 'list', 'spreadsheet'] as const;
 
-/** Output as a table, CSV (RFC 4180), a JSON array, one line per value, or values separated by `|`. */
+/** Output as a table, one line per value, values separated by `|`, or in a `TableFormat`. */
 export type ResultMode = (typeof resultModes)[number];
 
 export interface ShownResult {
@@ -25,9 +25,9 @@ export function resultText(result: ShownResult, mode: ResultMode, terminalWidth:
     case 'table':
       return tableText(result, terminalWidth);
     case 'csv':
-      return [result.columns, ...result.rows].map((row) => `${row.map(csvField).join(',')}\n`).join('');
+    case 'spreadsheet':
     case 'json':
-      return `[${result.rows.map((row) => jsonObject(result.columns, row)).join(',\n')}]\n`;
+      return fileText(result, mode);
     case 'line':
       return lineText(result);
     case 'list':
@@ -83,21 +83,14 @@ function lineText({ columns, rows }: ShownResult): string {
   return lines.map((block) => block.join('')).join('\n');
 }
 
-function csvField(value: SqlValue): string {
-  const text = exactText(value);
-  return /[",\r\n]/.test(text) || (text === '' && value !== null) ? `"${text.replaceAll('"', '""')}"` : text;
-}
-
-/** NULL becomes an empty string. Text is not escaped. */
-function exactText(value: SqlValue): string {
-  return value === null ? '' : typeof value === 'string' ? value : sqlCell(value).text;
+function fileText({ columns, rows }: ShownResult, format: TableFormat): string {
+  const writer = new TableWriter(
+    format,
+    columns.map((name) => ({ name })),
+  );
+  return writer.head() + writer.rows(rows) + writer.tail();
 }
 
 function listField(value: SqlValue): string {
   return value === null ? '' : sqlCell(value).text;
-}
-
-/** Not built from an object, because that would drop columns with the same name. */
-function jsonObject(columns: readonly string[], row: readonly SqlValue[]): string {
-  return `{${columns.map((name, i) => `${toJson(name)}:${toJson(sqlJson(row[i] ?? null))}`).join(',')}}`;
 }

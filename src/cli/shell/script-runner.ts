@@ -1,11 +1,11 @@
 import { createReadStream } from 'node:fs';
 import type { Readable } from 'node:stream';
 import { asQuorateError, QuorateError } from '../../errors/interface.ts';
-import { textOf } from '../../runtime/interface.ts';
+import { textOf } from '../../formats/interface.ts';
 import { splitScript, splitStatements } from '../../sqlite/interface.ts';
 import { SentStatements } from './bulk-load.ts';
-import { fileError } from './csv-file.ts';
 import { runDotCommand } from './dot-commands.ts';
+import { fileError } from './file-error.ts';
 import type { ShellSession } from './shell-session.ts';
 
 /** Limit for nested `.read` commands, so that a file that reads itself ends. */

@@ -2,7 +2,7 @@ import process from 'node:process';
 import { createInterface } from 'node:readline/promises';
 import { defineOptions, option } from '../../config/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
-import { textOf } from '../../runtime/interface.ts';
+import { textOf } from '../../formats/interface.ts';
 
 /** Longest password line that is read from a pipe, in bytes. */
 const maxLineBytes = 4_096;

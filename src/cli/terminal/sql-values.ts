@@ -1,4 +1,5 @@
 import { QuorateError } from '../../errors/interface.ts';
+import { valueText } from '../../formats/interface.ts';
 import type { SqlParameters, SqlValue } from '../../sqlite/interface.ts';
 import { type Cell, renderTable, truncateToWidth } from './text-table.ts';
 
@@ -23,7 +24,7 @@ export function parseSqlValue(text: string): SqlValue {
   }
   if (realPattern.test(text)) {
     const value = Number(text);
-    return formatNumber(value) === text ? value : text;
+    return valueText(value) === text ? value : text;
   }
   const blob = blobPattern.exec(text);
   if (blob !== null) {
@@ -60,7 +61,7 @@ export function sqlCell(value: SqlValue): Cell {
   if (value instanceof Uint8Array) {
     return { text: `x'${Buffer.from(value).toString('hex')}'` };
   }
-  return { text: formatNumber(value), align: 'right' };
+  return { text: valueText(value), align: 'right' };
 }
 
 /** Cells of a terminal that a long text takes in a list. */
@@ -75,13 +76,6 @@ export function shortCell(text: string): Cell {
 export function valuesTable(heading: readonly string[], rows: readonly (readonly SqlValue[])[]): string {
   const cells = rows.map((row) => row.map(sqlCell));
   return renderTable(heading, cells);
-}
-
-/** Shows whole REAL values with `.0`, like the sqlite3 shell. */
-function formatNumber(value: number | bigint): string {
-  return typeof value === 'number' && Number.isInteger(value) && Math.abs(value) < 1e15
-    ? `${Object.is(value, -0) ? '-0' : value}.0`
-    : String(value);
 }
 
 /** Escapes control characters, which could move the cursor of a terminal. */

@@ -1,6 +1,7 @@
 import { createHash } from 'node:crypto';
 import { QuorateError } from '../../errors/interface.ts';
-import { type Clock, decodeText, fileState, nodeFileSystem as files } from '../../runtime/interface.ts';
+import { decodeText } from '../../formats/interface.ts';
+import { type Clock, fileState, nodeFileSystem as files } from '../../runtime/interface.ts';
 
 /** The state of a file and of its WAL, without reading them. */
 interface FileState {

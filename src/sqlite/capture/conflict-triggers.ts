@@ -6,10 +6,11 @@
  * afterwards. Where conflicts depend on that, `ReplacedRows` asks SQLite for the deleted rows.
  */
 import type { DatabaseSync } from 'node:sqlite';
+import type { Affinity } from '../../formats/interface.ts';
 import { rowItems } from '../operations/operation-format.ts';
 import { parseDefinition } from '../schema/schema-statements.ts';
 import type { SchemaSnapshot } from '../schema/table-catalogue.ts';
-import { type Affinity, columnNames, type TableShape } from '../schema/table-shape.ts';
+import { columnNames, type TableShape } from '../schema/table-shape.ts';
 import { foldCase, identifierOf, quoteIdentifier, tokenize } from '../sql/tokenizer.ts';
 import { type CapturedRows, type CaptureTrigger, captureSql, replacingFunction } from './capture-triggers.ts';
 

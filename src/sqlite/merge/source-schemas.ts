@@ -1,4 +1,5 @@
 import { isDeepStrictEqual } from 'node:util';
+import type { Affinity } from '../../formats/interface.ts';
 import type { StoredValue } from '../operations/byte-reader.ts';
 import { rowItems } from '../operations/operation-format.ts';
 import type { RecordHistory } from '../operations/row-changes.ts';
@@ -16,7 +17,7 @@ import type { ReadableRow } from '../operations/row-image.ts';
 import { PastSchema, replacesTables, SchemaHistory } from '../schema/schema-history.ts';
 import { type ColumnRename, renamed } from '../schema/schema-statements.ts';
 import type { SchemaSnapshot } from '../schema/table-catalogue.ts';
-import { type Affinity, type ColumnShape, type TableShape, uniqueColumns } from '../schema/table-shape.ts';
+import { type ColumnShape, type TableShape, uniqueColumns } from '../schema/table-shape.ts';
 import { foldCase } from '../sql/tokenizer.ts';
 import { CapturedRows, type MergeConnection } from './captured-rows.ts';
 import { type Conflict, droppedColumns, renumberedRow, unknownTable } from './conflict-log.ts';

@@ -1,13 +1,14 @@
 import type { DatabaseSync } from 'node:sqlite';
 import { isDeepStrictEqual } from 'node:util';
 import { QuorateError } from '../../errors/interface.ts';
+import { affinityOf } from '../../formats/interface.ts';
 import { openDatabaseFile, opened } from '../files/database-file.ts';
 import type { MergeConnection } from '../merge/captured-rows.ts';
 import type { CollectedRelations, HubSnapshot, PublishedRelations } from '../merge/hub-file.ts';
 import { rowId, tableOf } from '../operations/row-changes.ts';
 import { type DefinitionPart, parseDefinition } from '../schema/schema-statements.ts';
 import { type SchemaSnapshot, TableCatalogue } from '../schema/table-catalogue.ts';
-import { affinityOf, type TableShape } from '../schema/table-shape.ts';
+import type { TableShape } from '../schema/table-shape.ts';
 import { foldCase, quoteIdentifier, quoteString, tokenize } from '../sql/tokenizer.ts';
 import type { Statement } from '../types.ts';
 import { type CollectedSource, publicationTable } from './publication.ts';

@@ -4,9 +4,10 @@
  *
  * The types of expressions are inferred from the declared types of columns. A value without a declared type may be a real.
  */
+
+import { affinityOf } from '../../formats/interface.ts';
 import { foldCase, identifierOf, outerTokens, type Token, tokenize } from '../sql/tokenizer.ts';
 import { addedColumn, createdTable, type DefinitionPart, parseDefinition } from './schema-statements.ts';
-import { affinityOf } from './table-shape.ts';
 
 /** What a real is turned into. SQLite formats reals in JSON with separate code. */
 export type RealConversion = 'text' | 'json';

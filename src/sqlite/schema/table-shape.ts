@@ -1,9 +1,7 @@
 import type { DatabaseSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
+import { type Affinity, affinityOf } from '../../formats/interface.ts';
 import { foldCase, quoteIdentifier, rowidNames, tokenize } from '../sql/tokenizer.ts';
-
-/** https://www.sqlite.org/datatype3.html section 3.1; BLOB is also called "no affinity". */
-export type Affinity = 'INTEGER' | 'TEXT' | 'BLOB' | 'REAL' | 'NUMERIC';
 
 export interface ColumnShape {
   readonly name: string;
@@ -73,24 +71,6 @@ interface ColumnRow {
   readonly type: string;
   readonly pk: number;
   readonly hidden: number;
-}
-
-/** In STRICT tables only ANY has no affinity. */
-export function affinityOf(type: string, strict: boolean): Affinity {
-  const upper = type.toUpperCase();
-  if (strict && upper === 'ANY') {
-    return 'BLOB';
-  }
-  if (upper.includes('INT')) {
-    return 'INTEGER';
-  }
-  if (/CHAR|CLOB|TEXT/.test(upper)) {
-    return 'TEXT';
-  }
-  if (upper === '' || upper.includes('BLOB')) {
-    return 'BLOB';
-  }
-  return /REAL|FLOA|DOUB/.test(upper) ? 'REAL' : 'NUMERIC';
 }
 
 function columnShape(row: ColumnRow, strict: boolean): ColumnShape {

@@ -184,10 +184,7 @@ export function outerTokens(tokens: readonly Token[], from = 0, to = tokens.leng
 /** The names of the rowid, unless a column has them. */
 export const rowidNames: readonly string[] = ['rowid', '_rowid_', 'oid'];
 
-/** An identifier in double quotes. */
-export function quoteIdentifier(name: string): string {
-  return `"${name.replaceAll('"', '""')}"`;
-}
+export { quoteIdentifier } from '../../formats/interface.ts';
 
 /** A string literal. */
 export function quoteString(text: string): string {

@@ -1,0 +1,81 @@
+import type { ImportOptions } from '../src/formats/interface.ts';
+
+interface OptionsProps {
+  readonly options: ImportOptions;
+  /** Whether the options unfold, because the file could not be read. */
+  readonly isOpen: boolean;
+  readonly onChange: (changed: ImportOptions) => void;
+}
+
+const encodings = [
+  'utf-8',
+  'windows-1252',
+  'macintosh',
+  'windows-1250',
+  'windows-1251',
+  'utf-16le',
+  'shift_jis',
+  'gbk',
+];
+
+/** What a user can say about a file where it is not detected. */
+export function ReadingOptions({ options, isOpen, onChange }: OptionsProps) {
+  return (
+    <details class="reading" ref={(details) => void (details !== null && isOpen && details.setAttribute('open', ''))}>
+      <summary>How to read it</summary>
+      <div>
+        <TextOption label="Encoding" choices={encodings} onChange={(encoding) => onChange({ encoding })} />
+        <TextOption
+          label="Separator"
+          choices={[',', ';', 'tab', '|']}
+          onChange={(separator) => onChange({ separator })}
+        />
+        <label>
+          Lines to skip
+          <input
+            type="number"
+            min={0}
+            onChange={({ currentTarget: { value } }) => onChange({ skip: value === '' ? undefined : Number(value) })}
+          />
+        </label>
+      </div>
+      <label class="check">
+        <input type="checkbox" onChange={(event) => onChange({ hasDecimalComma: event.currentTarget.checked })} />
+        Decimal comma, as in 1.234,5
+      </label>
+      <label class="check">
+        <input
+          type="checkbox"
+          checked={options.values === 'text'}
+          onChange={(event) => onChange({ values: event.currentTarget.checked ? 'text' : 'typed' })}
+        />
+        Texts as they are: an empty field is an empty text, not NULL
+      </label>
+    </details>
+  );
+}
+
+interface TextOptionProps {
+  readonly label: string;
+  readonly choices: readonly string[];
+  readonly onChange: (text: string | undefined) => void;
+}
+
+function TextOption({ label, choices, onChange }: TextOptionProps) {
+  const listId = `import-${label}`;
+  return (
+    <label>
+      {label}
+      <input
+        list={listId}
+        placeholder="automatic"
+        onChange={(event) => onChange(event.currentTarget.value || undefined)}
+      />
+      <datalist id={listId}>
+        {choices.map((choice) => (
+          <option key={choice} value={choice} />
+        ))}
+      </datalist>
+    </label>
+  );
+}

@@ -1,0 +1,129 @@
+/** Decides which value of a file goes into which column. */
+import { isNumber } from './field-conversion.ts';
+import { type FileRecord, invalidAt, type Place, shown } from './file-record.ts';
+import type { ImportReport } from './import-report.ts';
+import { affinityOf } from './sqlite-rules.ts';
+import type { ImportJob } from './table-file.ts';
+import type { TargetColumn } from './target-table.ts';
+
+/** The column for each field of a record; undefined for a field that is left out. */
+export type Targets = readonly (TargetColumn | undefined)[];
+
+/** See the top of this file. */
+export class ColumnMapping {
+  readonly #job: ImportJob;
+  readonly #report: ImportReport;
+  readonly #isNewTable: boolean;
+  /** The columns that can be written, in the order of the table. Those of a new table are added as the file names them. */
+  readonly columns: TargetColumn[];
+  readonly #byName = new Map<string, TargetColumn>();
+
+  constructor(job: ImportJob, report: ImportReport) {
+    this.#job = job;
+    this.#report = report;
+    this.#isNewTable = job.table.columns.length === 0;
+    this.columns = job.table.columns.filter(({ isGenerated }) => !isGenerated);
+    // An exact name comes last, so that it wins over one that differs in case only.
+    for (const nameOf of [comparable, String]) {
+      for (const column of job.table.columns) {
+        this.#byName.set(nameOf(column.name), column);
+      }
+    }
+  }
+
+  /**
+   * The first row of a new table has the names of its columns. That of an existing table may have them, too; otherwise, the values are in
+   * the order of the columns. `report.firstLine` says which it is.
+   * @throws QuorateError INVALID_ARGUMENT if the names do not fit the table
+   */
+  ofFirstLine(record: FileRecord): Targets {
+    const names = namesOf(record);
+    const isHeader = this.#isNewTable || names.some((name) => this.#find(name) !== undefined);
+    // Columns are rarely named like numbers.
+    const hasNumber = names.some(isNumber);
+    const isUnclear = isHeader ? this.#isNewTable && hasNumber : !hasNumber;
+    this.#report.firstLine = { line: record.line, content: isHeader ? 'names' : 'row', isUnclear };
+    if (isHeader) {
+      return this.ofNames(record, names);
+    }
+    for (const column of this.columns) {
+      this.#report.addColumn(column.name, column);
+    }
+    return this.columns;
+  }
+
+  /** Generated columns are left out, because exported files have them. @throws QuorateError INVALID_ARGUMENT */
+  ofNames(record: FileRecord, names: readonly string[]): Targets {
+    const targets = new Set<TargetColumn>();
+    return names.map((name) => {
+      const column = this.#find(name) ?? this.#unknownColumn(record, name);
+      if (column !== undefined && targets.size === targets.add(column).size) {
+        throw invalidAt(record, `column ${shown(name)} is named twice`, 'Rename or remove one of the two.');
+      }
+      const target = column?.isGenerated === true ? undefined : column;
+      this.#report.addColumn(name, target);
+      return target;
+    });
+  }
+
+  /** Whether a row has only names of columns, as below a title, or where two files were joined. */
+  isHeader(record: FileRecord): boolean {
+    const isName = (name: string) => this.#find(name) !== undefined;
+    if (!isName(record.fields[0]?.text ?? '')) {
+      return false;
+    }
+    const names = namesOf(record);
+    return new Set(names).size > 1 && names.every(isName);
+  }
+
+  #find(name: string): TargetColumn | undefined {
+    return name.length > maxNameLength ? undefined : (this.#byName.get(name) ?? this.#byName.get(comparable(name)));
+  }
+
+  #unknownColumn(record: FileRecord, name: string): TargetColumn | undefined {
+    const { table, options, remedies } = this.#job;
+    if (this.#isNewTable) {
+      return this.#addColumn(record, name.trim());
+    }
+    if (options.ignoresExtraColumns === true) {
+      return undefined;
+    }
+    const forCsv = ` To import the values in the order of the columns, leave the first line out with ${remedies.skip(1)}. If it has values, add a line with the names before it.`;
+    throw invalidAt(
+      record,
+      `table ${table.name} has no column ${shown(name)}`,
+      `Use the names of the columns, or leave other columns out with ${remedies.extraColumns}.${record.keys === undefined ? forCsv : ''}`,
+    );
+  }
+
+  /** CSV has only texts. For JSON, a column without a type keeps numbers and texts as they are. */
+  #addColumn(place: Place, name: string): TargetColumn {
+    if (this.columns.length >= maxColumns) {
+      throw invalidAt(place, `the file has more than ${maxColumns} columns`, 'Split it into several tables.');
+    }
+    const type = this.#report.layout?.format === 'json' ? '' : 'TEXT';
+    const affinity = affinityOf(type, false);
+    const column = { name, type, affinity, isRequired: false, hasDefault: false, isGenerated: false };
+    this.columns.push(column);
+    this.#byName.set(comparable(name), column);
+    return column;
+  }
+}
+
+/** The limit of SQLite. */
+const maxColumns = 2_000;
+
+/** Longer values are not compared with the names of columns. */
+const maxNameLength = 1_000;
+
+/** Files differ from tables in case, in spaces and brackets around a name, and on macOS in how accents are encoded. */
+function comparable(name: string): string {
+  const bare = name.trim().replace(/^\[(.*)\]$|^`(.*)`$/, '$1$2');
+  return bare.normalize().toLowerCase();
+}
+
+/** Some programs end each line with separators. */
+function namesOf({ fields }: FileRecord): readonly string[] {
+  const names = fields.map(({ text }) => text);
+  return names.slice(0, names.findLastIndex((name) => name.trim() !== '') + 1);
+}

@@ -1,0 +1,27 @@
+/** Rules of SQLite that the server and the dashboard both need. */
+
+/** https://www.sqlite.org/datatype3.html section 3.1; BLOB is also called "no affinity". */
+export type Affinity = 'INTEGER' | 'TEXT' | 'BLOB' | 'REAL' | 'NUMERIC';
+
+/** In STRICT tables only ANY has no affinity. */
+export function affinityOf(type: string, strict: boolean): Affinity {
+  const upper = type.toUpperCase();
+  if (strict && upper === 'ANY') {
+    return 'BLOB';
+  }
+  if (upper.includes('INT')) {
+    return 'INTEGER';
+  }
+  if (/CHAR|CLOB|TEXT/.test(upper)) {
+    return 'TEXT';
+  }
+  if (upper === '' || upper.includes('BLOB')) {
+    return 'BLOB';
+  }
+  return /REAL|FLOA|DOUB/.test(upper) ? 'REAL' : 'NUMERIC';
+}
+
+/** An identifier in double quotes. */
+export function quoteIdentifier(name: string): string {
+  return `"${name.replaceAll('"', '""')}"`;
+}

@@ -1,0 +1,341 @@
+/** Imports into a local SQLite. `test/imports` has the table of ordinary files, which runs against the shell and the dashboard. */
+import assert from 'node:assert/strict';
+import { DatabaseSync } from 'node:sqlite';
+import { test } from 'node:test';
+import fc from 'fast-check';
+import { QuorateError } from '../errors/interface.ts';
+import { CsvReader } from './csv-reader.ts';
+import {
+  type CellValue,
+  convertField,
+  describeTarget,
+  type ImportJob,
+  type ImportOptions,
+  ImportReport,
+  previewImport,
+  RowStore,
+  type RunStatements,
+  readBatches,
+  TableWriter,
+  valueText,
+} from './interface.ts';
+import { JsonReader } from './json-reader.ts';
+
+const remedies = {
+  skip: (lines: number) => `skip ${lines}`,
+  encoding: '',
+  separator: '',
+  decimalComma: '',
+  extraColumns: '',
+};
+
+/** A database whose table `t` gets the files. */
+class Local {
+  readonly #sqlite = new DatabaseSync(':memory:', { readBigInts: true, returnArrays: true });
+
+  constructor(schema = '') {
+    this.#sqlite.exec(schema);
+  }
+
+  rows(sql = 'SELECT * FROM t', ...parameters: CellValue[]): CellValue[][] {
+    return this.#sqlite.prepare(sql).all(...parameters) as unknown as CellValue[][];
+  }
+
+  readonly run: RunStatements = async (statements) =>
+    statements.map(({ sql, parameters }) => {
+      try {
+        return { rows: this.rows(sql, ...parameters), changes: this.rows('SELECT changes()')[0]?.[0] as bigint };
+      } catch (error) {
+        const { errcode, message } = error as Error & { errcode: number };
+        throw new QuorateError(errcode % 256 === 19 ? 'CONSTRAINT_VIOLATION' : 'SQL_ERROR', message);
+      }
+    });
+
+  async #job(text: string, options: ImportOptions): Promise<ImportJob> {
+    const open = async function* () {
+      const bytes = Buffer.from(text);
+      for (let at = 0; at < bytes.length; at += 10_000) {
+        yield bytes.subarray(at, at + 10_000);
+      }
+    };
+    return { fileName: 'file', open, table: await describeTarget('t', this.run), options, remedies };
+  }
+
+  async import(text: string, options: ImportOptions = {}) {
+    const job = await this.#job(text, options);
+    const report = new ImportReport();
+    const store = new RowStore(job, this.run);
+    for await (const batch of readBatches(job, report)) {
+      await store.store(batch);
+    }
+    return { report, counts: { ...store.counts } };
+  }
+
+  async preview(text: string, options: ImportOptions = {}, maxRows = Infinity) {
+    const withRollback = async (work: (run: RunStatements) => Promise<void>) => {
+      this.#sqlite.exec('BEGIN');
+      await work(this.run).finally(() => this.#sqlite.isTransaction && this.#sqlite.exec('ROLLBACK'));
+    };
+    return await previewImport(await this.#job(text, options), { maxRows, withRollback });
+  }
+}
+
+/** The rows of a new table, after the names of its columns. */
+async function read(text: string, options: ImportOptions = {}): Promise<unknown[][]> {
+  const local = new Local();
+  await local.import(text, options);
+  return [local.rows("SELECT name FROM pragma_table_info('t')").flat(), ...local.rows()];
+}
+
+test('CSV is read however its text is cut into pieces, with the line of each row', () => {
+  const text = 'a,"b ""c"", d"\r\n,"line\r\nend"\n\n"",\r\nlast,"quoted\r"';
+  const expected = [
+    [1, 'bare a', 'quoted b "c", d'],
+    [2, 'bare ', 'quoted line\r\nend'],
+    [4],
+    [5, 'quoted ', 'bare '],
+    [6, 'bare last', 'quoted quoted\r'],
+  ];
+  for (let at = 0; at <= text.length; at++) {
+    const reader = new CsvReader({ separator: ',', lineEnd: '\n' });
+    const records = [...reader.add(text.slice(0, at)), ...reader.add(text.slice(at)), ...reader.end()];
+    const rows = records.map(({ line, fields }) => [line, ...fields.map((one) => `${one.syntax} ${one.text}`)]);
+    assert.deepEqual(rows, expected, `cut at ${at}`);
+  }
+  const open = new CsvReader({ separator: ',', lineEnd: '\n' });
+  assert.equal([...open.add('a\nb,"b\n')].length, 1);
+  assert.throws(() => [...open.end()], { code: 'INVALID_ARGUMENT', message: /^line 2: / });
+});
+
+test('JSON is read as JSON.parse reads it, however it is indented and cut', () => {
+  const objects = fc.array(fc.dictionary(fc.string(), fc.jsonValue()), { maxLength: 4 });
+  fc.assert(
+    fc.property(objects, fc.nat(2), fc.nat(200), (rows, indent, cut) => {
+      const text = JSON.stringify(rows, null, indent);
+      const reader = new JsonReader('t', []);
+      const records = [...reader.add(text.slice(0, cut)), ...reader.add(text.slice(cut)), ...reader.end()];
+      const found = records.map(({ keys = [], fields }) =>
+        fields.map(({ text, syntax }, i) => [keys[i], syntax === 'string' ? text : JSON.parse(text || 'null')]),
+      );
+      assert.deepEqual(found, JSON.parse(text).map(Object.entries));
+    }),
+  );
+});
+
+test('a file is read with the separators and line ends of any spreadsheet', async () => {
+  const rows = [
+    ['name', 'price, net', 'note'],
+    ['Tea; green', '2,50', ''],
+    ['Müller', '3,20', 'two\nlines'],
+  ];
+  const write = (separator: string, lineEnd: string) =>
+    rows.map((row) => row.map((v) => (/[,;\n]/.test(v) ? `"${v}"` : v)).join(separator) + lineEnd).join('');
+  for (const separator of [',', ';', '\t', '|']) {
+    for (const lineEnd of ['\n', '\r\n', '\r']) {
+      const text = write(separator, lineEnd);
+      const name = JSON.stringify(separator + lineEnd);
+      assert.deepEqual(await read(text), rows, name);
+      assert.deepEqual(await read(`${lineEnd}${text}${lineEnd}${lineEnd}`), rows, `${name} with blank lines`);
+      assert.deepEqual(await read(`sep=${separator}${lineEnd}${text}`), rows, `${name} with its separator`);
+    }
+  }
+  assert.deepEqual(await read('name;price\nTea;2,50\nMilk;1,20\n'), [
+    ['name', 'price'],
+    ['Tea', '2,50'],
+    ['Milk', '1,20'],
+  ]);
+  assert.deepEqual(await read('word\na\n\nb\n""\n\n'), [['word'], ['a'], [''], ['b'], ['']]);
+});
+
+test('rows without values, separators at the end of each line, and spaces behind each separator are no content', async () => {
+  const rows = [
+    ['id', 'name'],
+    ['1', 'a, b'],
+    ['2', ''],
+  ];
+  assert.deepEqual(await read('id;name\n;\n1;a, b\n  \n2;\n;\n'), rows);
+  assert.deepEqual(await read('id, name\n1, "a, b"\n2,\n'), rows);
+  assert.deepEqual(await read('id,name\n1, a\n'), [rows[0], ['1', ' a']]);
+  assert.deepEqual(await read('id;name;;\n1;a;;\n'), [rows[0], ['1', 'a']]);
+  assert.equal((await new Local('CREATE TABLE t (a)').import('\n')).report.rows, 0);
+  await assert.rejects(read('\n'), { code: 'INVALID_ARGUMENT', message: /the file is empty/ });
+  await assert.rejects(read('id;name;\n1;a;b\n'), { message: 'line 2: number of values: 3, of columns: 2' });
+});
+
+test('a separator is not guessed where two are possible', async () => {
+  const text = '1;2,50\n2;3,20\n';
+  await assert.rejects(read(text), { code: 'INVALID_ARGUMENT', message: /^line 1: .*"," or ";"/, hint: /sep=/ });
+  for (const rows of [await read(`sep=;\n${text}`), await read(text, { separator: ';' })]) {
+    assert.deepEqual(rows.at(-1), ['2', '3,20']);
+  }
+  const local = new Local('CREATE TABLE t (x TEXT, y TEXT, z TEXT)');
+  await local.import('1,a;b,c\n2,d;e,f\n');
+  assert.deepEqual(local.rows()[0], ['1', 'a;b', 'c']);
+});
+
+const shop = 'CREATE TABLE t (id INTEGER, Price DECIMAL(10,2), day DATE, name TEXT)';
+
+test('a first line with the names of columns is no row, whatever their order', async () => {
+  const local = new Local(shop);
+  await local.import('name, ID\nAda,1\n');
+  await local.import('1,2,2026-01-02,Ada\n');
+  assert.deepEqual(local.rows(), [
+    [1n, null, null, 'Ada'],
+    [1n, 2n, '2026-01-02', 'Ada'],
+  ]);
+  for (const [header, message] of [
+    ['id,customer', /^line 1: table t has no column "customer"/],
+    ['id,name,ID', /^line 1: column "ID" is named twice/],
+    ['Nummer,Preis,Tag,Kunde', /^line 1: "Nummer" is not a number, but column id is INTEGER/],
+  ] as const) {
+    await assert.rejects(local.import(`${header}\n`), { code: 'INVALID_ARGUMENT', message });
+  }
+});
+
+test('an empty number is NULL, and a number that SQLite would store as text is refused', async () => {
+  const local = new Local(shop);
+  await local.import(',"",,\n', { values: 'text' });
+  await local.import('id,price\n-1,+1.5e3\n 2 ,.5\n');
+  assert.deepEqual(local.rows('SELECT id, price, name FROM t'), [
+    [null, null, ''],
+    [-1n, 1500n, null],
+    [2n, 0.5, null],
+  ]);
+  for (const value of ['"2,50"', '"1,234.5"', '5 EUR', '0x10']) {
+    await assert.rejects(local.import(`id,price\n1,2\n\n2,${value}\n`), { message: /^line 4: .* is not a number/ });
+  }
+});
+
+test('a value is converted as SQLite would convert its text, and marked unless it reads as it was written', async () => {
+  const types = ['INTEGER', 'REAL', 'NUMERIC', 'DATE', 'STRING', 'ANY', 'TEXT', ''];
+  const local = new Local(`CREATE TABLE t (${types.map((type, i) => `c${i} ${type}`)})`);
+  const { columns } = await describeTarget('t', local.run);
+  const texts = fc
+    .stringMatching(/^[+-]?(\d{1,8}|\d{18,20}|0\d)?(\.\d{0,3})?(e[+-]?\d)?$/)
+    .filter((one) => /^[+-]?\.?\d/.test(one));
+  fc.assert(
+    fc.property(texts, (text) => {
+      local.rows(`INSERT INTO t VALUES (${types.map(() => '?')})`, ...types.map(() => text));
+      const [stored = []] = local.rows('DELETE FROM t RETURNING *');
+      for (const [i, column] of columns.entries()) {
+        const conversion = convertField({ text, syntax: 'bare' }, column, { isTyped: false, hasDecimalComma: false });
+        assert.ok('value' in conversion, text);
+        const expected = stored[i] as CellValue;
+        // SQLite reads only the first 19 digits of a number.
+        if (text.replace(/\D/g, '').length < 19) {
+          assert.equal(valueText(conversion.value).replace(/\.0$/, ''), valueText(expected).replace(/\.0$/, ''));
+        }
+        const readsSame = [String(conversion.value), valueText(conversion.value)].includes(text);
+        assert.equal(conversion.altered === undefined, readsSame, `${text} in ${column.type}`);
+      }
+    }),
+    { numRuns: 2_000 },
+  );
+});
+
+test('each format gives its rows back', async () => {
+  const schema = 'CREATE TABLE t (id INTEGER, "=a;b" TEXT, r REAL, b BLOB, u, twice AS (id * 2))';
+  const parts = fc.constantFrom(...'\'= +-@;,"\r\n\t7ü\ufeff', "x'00'", '1.5', 'NULL');
+  const text = fc.array(parts, { maxLength: 4 }).map((some) => some.join(''));
+  const integer = fc.bigInt(-(2n ** 63n), 2n ** 63n - 1n);
+  // Among other values, a whole REAL in JSON, or one from 1e15 on in CSV, becomes an INTEGER of the same value.
+  const fraction = fc.double({ noNaN: true, noInteger: true, noDefaultInfinity: true });
+  const values = [
+    text,
+    fc.double({ noNaN: true }),
+    fc.uint8Array(),
+    fc.oneof(text, integer, fraction, fc.uint8Array()),
+  ];
+  const row = fc.tuple(fc.bigInt(0n, 9n), ...values.map((value) => fc.option<CellValue>(value)));
+  const formats = fc.constantFrom('csv' as const, 'spreadsheet' as const, 'json' as const);
+  await fc.assert(
+    fc.asyncProperty(fc.array(row, { maxLength: 4 }), formats, async (rows, format) => {
+      const source = new Local(schema);
+      for (const one of rows) {
+        source.rows('INSERT INTO t VALUES (?, ?, ?, ?, ?)', ...one);
+      }
+      const { columns } = await describeTarget('t', source.run);
+      const writer = new TableWriter(
+        format,
+        columns.map(({ name, affinity }) => ({ name, isUntyped: affinity === 'BLOB' })),
+      );
+      const copy = new Local(schema);
+      await copy.import(writer.head() + writer.rows(source.rows()) + writer.tail(), { values: 'typed' });
+      assert.deepEqual(copy.rows(), source.rows());
+    }),
+    { numRuns: 1_000 },
+  );
+});
+
+test('no cell of a file for spreadsheets begins like a formula, with commas or semicolons as separators', () => {
+  const writer = new TableWriter('spreadsheet', [{ name: '=name' }, { name: 'n' }]);
+  const rows = ['=1+1', ' @a', '\t=x', "'-x", 'a;+b', 'a=b'].map((text) => [text, -1n]);
+  assert.deepEqual((writer.head() + writer.rows(rows)).split('\r\n'), [
+    `\ufeff"'=name","n"`,
+    ...[`"'=1+1"`, `"' @a"`, `"'\t=x"`, `"''-x"`, `"a;'+b"`, '"a=b"'].map((field) => `${field},-1`),
+    '',
+  ]);
+});
+
+test('JSON makes a table with all keys of its rows, and keeps numbers, texts and nested values as they are written', async () => {
+  const many = Array.from({ length: 6_000 }, (_, i) => `{"id": ${i}}`);
+  const last = '{"id": 9007199254740993, "code": "007", "tags": {"price": 1.50}}';
+  const rows = await read([...many, last].join('\n'));
+  assert.deepEqual(
+    [rows[0], rows[1], rows.at(-1)],
+    [
+      ['id', 'code', 'tags'],
+      [0n, null, null],
+      [9007199254740993n, '007', '{"price": 1.50}'],
+    ],
+  );
+});
+
+const customers = `CREATE TABLE t (id INTEGER PRIMARY KEY, mail TEXT COLLATE NOCASE UNIQUE, name TEXT COLLATE NOCASE NOT NULL,
+    age INTEGER DEFAULT 18 CHECK (age >= 0));
+  INSERT INTO t VALUES (1, 'a@example.com', 'ada', 36), (2, 'b@example.com', 'Bob', 40)`;
+
+test('an update changes only the columns of the file, finds rows by any key, and lets the later of two lines win', async () => {
+  const local = new Local(customers);
+  const update = async (text: string) => Object.values((await local.import(text, { onConflict: 'update' })).counts);
+  assert.deepEqual(await update('id,name\n1,Ada\n2,Bob\n3,Cy\n,Di\n3,Cyd\n'), [2, 2, 1]);
+  assert.deepEqual(await update('mail,age\nB@example.com,41\n'), [0, 1, 0]);
+  assert.deepEqual(await update('{"id": 1, "age": null}\n{"id": 2, "name": "Rob"}\n{"id": 3}'), [0, 2, 1]);
+  assert.deepEqual(local.rows(), [
+    [1n, 'a@example.com', 'Ada', null],
+    [2n, 'b@example.com', 'Rob', 41n],
+    [3n, null, 'Cyd', 18n],
+    [4n, null, 'Di', 18n],
+  ]);
+  await assert.rejects(update('name\nEve\n'), { message: /^line 2: the row has no key/, hint: /Add id, or mail/ });
+  await assert.rejects(update('id,mail,name\n5,a@example.com,Eve\n'), { message: /^line 2: UNIQUE/ });
+});
+
+test('a preview counts all kinds of rows, names each refused one, and changes nothing', async () => {
+  const local = new Local(customers);
+  const before = local.rows();
+  const file = 'id,name,age\n1,Ada,37\n2,Bob,40\n3,Cy,-1\n4,Di,x\n5,Eve,5\n6.5,Fay,5\n';
+  const { counts, reasons, isComplete } = await local.preview(file, { onConflict: 'update' });
+  assert.deepEqual([{ ...counts }, isComplete], [{ inserted: 1, updated: 1, unchanged: 1 }, true]);
+  assert.deepEqual(
+    reasons.map(({ message }) => message.slice(0, 13)),
+    ['line 4: CHECK', 'line 5: "x" i', 'line 7: datat'],
+  );
+  assert.deepEqual(local.rows(), before);
+});
+
+test('a preview ends its trial after some refusals, or rows, and still checks all values', async () => {
+  const local = new Local(customers);
+  const file = (age: number) => ['name,age', ...Array(6_000).fill(`x,${age}`), 'x,old'].join('\n');
+  const refused = await local.preview(file(-1));
+  assert.deepEqual([refused.violations, refused.invalidRows, refused.isComplete], [20, 1, false]);
+  const long = await local.preview(file(1), {}, 100);
+  assert.deepEqual([long.counts.total, long.report.rows, long.invalidRows, long.isComplete], [2_500, 6_000, 1, false]);
+});
+
+test('a trigger that rolls back the transaction does not let a preview store rows', async () => {
+  const trigger = "CREATE TRIGGER veto BEFORE INSERT ON t WHEN new.a = 3 BEGIN SELECT RAISE(ROLLBACK, 'no 3'); END";
+  const local = new Local(`CREATE TABLE t (a INTEGER); ${trigger}`);
+  await assert.rejects(local.preview('a\n1\n2\n3\n4\n'), { message: 'lines 2 to 5: no 3' });
+  assert.deepEqual(local.rows(), []);
+});

@@ -1,0 +1,88 @@
+import { base64Of, type CellValue, literalValue, valueText } from './cell-values.ts';
+import { escapeFormulas } from './formula-escapes.ts';
+
+/**
+ * `csv` has every text exactly (RFC 4180). `spreadsheet` is CSV that spreadsheets open as UTF-8 and without formulas. `json` is an array
+ * of objects. An import reads all three.
+ */
+export type TableFormat = 'csv' | 'spreadsheet' | 'json';
+
+/** A column of a result. */
+export interface WrittenColumn {
+  readonly name: string;
+  /** Whether the column is known to have no affinity. Only quotes then tell the text `7` from the number. */
+  readonly isUntyped?: boolean;
+}
+
+/** Writes rows as a file, in parts: `head()`, any number of `rows()`, and `tail()`. */
+export class TableWriter {
+  readonly #format: TableFormat;
+  readonly #columns: readonly WrittenColumn[];
+  #hasRows = false;
+
+  constructor(format: TableFormat, columns: readonly WrittenColumn[]) {
+    this.#format = format;
+    this.#columns = columns;
+  }
+
+  head(): string {
+    const names = this.#columns.map(({ name }) => name);
+    switch (this.#format) {
+      case 'json':
+        return '[';
+      case 'csv':
+        return `${names.map(csvText).join(',')}\n`;
+      case 'spreadsheet':
+        // An import recognises this format by the byte order mark together with the quotes around all names.
+        return `\ufeff${names.map(escapeFormulas).map(quoted).join(',')}\r\n`;
+    }
+  }
+
+  rows(rows: readonly (readonly CellValue[])[]): string {
+    return rows.map((row) => (this.#format === 'json' ? this.#jsonRow(row) : this.#csvRow(row))).join('');
+  }
+
+  tail(): string {
+    return this.#format === 'json' ? ']\n' : '';
+  }
+
+  #csvRow(row: readonly CellValue[]): string {
+    const fields = row.map((value, i) => {
+      if (typeof value !== 'string') {
+        return valueText(value);
+      }
+      if (this.#format === 'spreadsheet') {
+        return quoted(escapeFormulas(value));
+      }
+      return this.#columns[i]?.isUntyped === true && literalValue(value) !== undefined ? quoted(value) : csvText(value);
+    });
+    return fields.join(',') + (this.#format === 'csv' ? '\n' : '\r\n');
+  }
+
+  /** The row is not built as an object, because that would drop columns with the same name. */
+  #jsonRow(row: readonly CellValue[]): string {
+    const members = this.#columns.map(({ name }, i) => `${JSON.stringify(name)}:${jsonText(row[i] ?? null)}`);
+    const separator = this.#hasRows ? ',\n' : '';
+    this.#hasRows = true;
+    return `${separator}{${members.join(',')}}`;
+  }
+}
+
+/** A blank text has quotes, because NULL is an empty field. */
+function csvText(text: string): string {
+  return /[",\r\n]/.test(text) || text.trim() === '' ? quoted(text) : text;
+}
+
+function quoted(text: string): string {
+  return `"${text.replaceAll('"', '""')}"`;
+}
+
+function jsonText(value: CellValue): string {
+  if (value instanceof Uint8Array) {
+    return `{"base64":"${base64Of(value)}"}`;
+  }
+  if (typeof value === 'number' && !Number.isFinite(value)) {
+    return `{"real":"${value}"}`;
+  }
+  return typeof value === 'bigint' ? String(value) : JSON.stringify(value);
+}
