@@ -24,9 +24,15 @@ export function ReadingOptions({ options, isOpen, onChange }: OptionsProps) {
     <details class="reading" ref={(details) => void (details !== null && isOpen && details.setAttribute('open', ''))}>
       <summary>How to read it</summary>
       <div>
-        <TextOption label="Encoding" choices={encodings} onChange={(encoding) => onChange({ encoding })} />
+        <TextOption
+          label="Encoding"
+          text={options.encoding}
+          choices={encodings}
+          onChange={(encoding) => onChange({ encoding })}
+        />
         <TextOption
           label="Separator"
+          text={options.separator}
           choices={[',', ';', 'tab', '|']}
           onChange={(separator) => onChange({ separator })}
         />
@@ -35,12 +41,17 @@ export function ReadingOptions({ options, isOpen, onChange }: OptionsProps) {
           <input
             type="number"
             min={0}
+            defaultValue={options.skip}
             onChange={({ currentTarget: { value } }) => onChange({ skip: value === '' ? undefined : Number(value) })}
           />
         </label>
       </div>
       <label class="check">
-        <input type="checkbox" onChange={(event) => onChange({ hasDecimalComma: event.currentTarget.checked })} />
+        <input
+          type="checkbox"
+          checked={options.hasDecimalComma === true}
+          onChange={(event) => onChange({ hasDecimalComma: event.currentTarget.checked })}
+        />
         Decimal comma, as in 1.234,5
       </label>
       <label class="check">
@@ -57,17 +68,19 @@ export function ReadingOptions({ options, isOpen, onChange }: OptionsProps) {
 
 interface TextOptionProps {
   readonly label: string;
+  readonly text: string | undefined;
   readonly choices: readonly string[];
   readonly onChange: (text: string | undefined) => void;
 }
 
-function TextOption({ label, choices, onChange }: TextOptionProps) {
+function TextOption({ label, text, choices, onChange }: TextOptionProps) {
   const listId = `import-${label}`;
   return (
     <label>
       {label}
       <input
         list={listId}
+        defaultValue={text}
         placeholder="automatic"
         onChange={(event) => onChange(event.currentTarget.value || undefined)}
       />

@@ -35,7 +35,7 @@ export function ImportPanel({ database, table, onClose, onChanged }: ImportProps
     setFile(undefined);
     onChanged();
   });
-  const rows = preview?.report.rows ?? 0;
+  const rows = preview?.invalidRows === 0 ? preview.report.rows : 0;
   const change = (changed: ImportOptions) => {
     reset();
     setOptions({ ...options, ...changed });
@@ -73,7 +73,7 @@ export function ImportPanel({ database, table, onClose, onChanged }: ImportProps
       {file !== undefined && preview === undefined && fileError === undefined && <p class="hint">Reading the file …</p>}
       {preview !== undefined && <Preview preview={preview} onTryAll={tryAll} />}
       <footer>
-        <button type="submit" class="main" disabled={isRunning || rows === 0 || preview?.invalidRows !== 0}>
+        <button type="submit" class="main" disabled={isRunning || rows === 0}>
           {rows === 0 ? verb : `${verb} ${countText(rows, 'row')}`}
         </button>
       </footer>

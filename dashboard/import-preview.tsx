@@ -61,14 +61,16 @@ function Refusals({ reasons }: Pick<ImportPreview, 'reasons'>) {
   const hints = new Set(reasons.flatMap(({ hint }) => hint || []));
   return reasons.length === 0 ? null : (
     <div class="notice broken" role="status">
-      Nothing is imported while a row is refused:
+      <strong>Nothing is imported while a row is refused:</strong>
       <ul>
         {reasons.map(({ message }) => (
           <li key={message}>{message}</li>
         ))}
       </ul>
       {[...hints].slice(0, 2).map((hint) => (
-        <p key={hint}>{hint}</p>
+        <p key={hint} class="hint">
+          {hint}
+        </p>
       ))}
     </div>
   );
