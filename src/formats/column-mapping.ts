@@ -16,6 +16,8 @@ export class ColumnMapping {
   readonly #isNewTable: boolean;
   /** The columns that can be written, in the order of the table. Those of a new table are added as the file names them. */
   readonly columns: TargetColumn[];
+  /** The lengths of the names in the table and in the first line; 0 is that of a field after the last name. */
+  readonly #nameLengths = new Set([0]);
   readonly #byName = new Map<string, TargetColumn>();
 
   constructor(job: ImportJob, report: ImportReport) {
@@ -38,6 +40,9 @@ export class ColumnMapping {
    */
   ofFirstLine(record: FileRecord): Targets {
     const names = namesOf(record);
+    for (const name of [...names, ...this.#byName.keys()]) {
+      this.#nameLengths.add(name.trim().length);
+    }
     const isHeader = this.#isNewTable || names.some((name) => this.#find(name) !== undefined);
     // Columns are rarely named like numbers.
     const hasNumber = names.some(isNumber);
@@ -68,16 +73,16 @@ export class ColumnMapping {
 
   /** Whether a row has only names of columns, as below a title, or where two files were joined. */
   isHeader(record: FileRecord): boolean {
-    const isName = (name: string) => this.#find(name) !== undefined;
-    if (!isName(record.fields[0]?.text ?? '')) {
+    // This runs for every row, and comparing lengths is much cheaper than comparing names.
+    if (record.fields.some(({ text }) => !this.#nameLengths.has(text.trim().length))) {
       return false;
     }
     const names = namesOf(record);
-    return new Set(names).size > 1 && names.every(isName);
+    return new Set(names).size > 1 && names.every((name) => this.#find(name) !== undefined);
   }
 
   #find(name: string): TargetColumn | undefined {
-    return name.length > maxNameLength ? undefined : (this.#byName.get(name) ?? this.#byName.get(comparable(name)));
+    return this.#byName.get(name) ?? this.#byName.get(comparable(name));
   }
 
   #unknownColumn(record: FileRecord, name: string): TargetColumn | undefined {
@@ -112,9 +117,6 @@ export class ColumnMapping {
 
 /** The limit of SQLite. */
 const maxColumns = 2_000;
-
-/** Longer values are not compared with the names of columns. */
-const maxNameLength = 1_000;
 
 /** Files differ from tables in case, in spaces and brackets around a name, and on macOS in how accents are encoded. */
 function comparable(name: string): string {

@@ -5,6 +5,7 @@
  * fails if the file lacks a NOT NULL column, even for rows that exist. So an update is an UPDATE of the rows that differ, and an INSERT
  * of those that are missing. Likewise, `INSERT OR IGNORE` would hide rows that fail a CHECK, which `ON CONFLICT DO NOTHING` does not.
  */
+import type { CellValue } from './cell-values.ts';
 import { invalidAt } from './file-record.ts';
 import type { ImportRow } from './import-report.ts';
 import { quoteIdentifier } from './sqlite-rules.ts';
@@ -94,6 +95,10 @@ function valuesSql(run: Run): string {
   return `VALUES ${run.map(() => marks).join(', ')}`;
 }
 
+function parametersOf(run: Run): CellValue[] {
+  return ([] as CellValue[]).concat(...run.map(({ values }) => values));
+}
+
 function insertInto(table: TargetTable, { columns }: ImportRow): string {
   return `INSERT INTO ${quoteIdentifier(table.name)} (${columns.map(({ name }) => quoteIdentifier(name)).join(', ')})`;
 }
@@ -101,7 +106,7 @@ function insertInto(table: TargetTable, { columns }: ImportRow): string {
 function insertStatement({ table, options }: Target, run: Run): RowStatement {
   const conflict = options.onConflict === 'keep' ? ' ON CONFLICT DO NOTHING' : '';
   const sql = `${insertInto(table, run[0])} ${valuesSql(run)}${conflict}`;
-  return { sql, parameters: run.flatMap(({ values }) => values), counts: 'inserted' };
+  return { sql, parameters: parametersOf(run), counts: 'inserted' };
 }
 
 function updateStatements(table: TargetTable, run: Run): RowStatement[] {
@@ -118,7 +123,7 @@ function updateStatements(table: TargetTable, run: Run): RowStatement[] {
   const assignments = others.map((name) => `${quoteIdentifier(name)} = ${givenValue(name)}`).join(', ');
   const oldValues = others.map((name) => `existing.${quoteIdentifier(name)} COLLATE BINARY`).join(', ');
   const differs = `(${oldValues}) IS NOT (${others.map(givenValue).join(', ')})`;
-  const parameters = run.flatMap(({ values }) => values);
+  const parameters = parametersOf(run);
   const update = `UPDATE ${existing} SET ${assignments} FROM ${given} WHERE ${isSameRow} AND ${differs}`;
   const insert = `${insertInto(table, first)} SELECT * FROM ${given} WHERE NOT EXISTS (SELECT 1 FROM ${existing} WHERE ${isSameRow})`;
   const insertion: RowStatement = { sql: insert, parameters, counts: 'inserted' };

@@ -139,7 +139,9 @@ class RecordFilter {
       } else if (record.fields.length === 0 && record.keys === undefined) {
         this.#blankLines += 1;
       } else {
-        yield* this.#blankValuesBefore(record);
+        if (this.#blankLines > 0) {
+          yield* this.#blankValuesBefore(record);
+        }
         this.#width = record.fields.length;
         yield record;
       }
