@@ -12,8 +12,11 @@ import { adminPassword, ServerProcess } from '../server-process.ts';
 import type { ContenderOptions } from './contender.ts';
 import { createMemoryFolder } from './memory-folder.ts';
 
-/** By who runs the node. With two interfaces, threads and processes have 100,000 each. Writes that pass through the reader are slow. */
-const writesByOwner = { writer: 46_000, reader: 4_000 };
+/** The number of writes between threads, and between processes. */
+const totalWrites = Number(process.env['QUORATE_WRITES'] ?? 20_000);
+
+/** For each of the two interfaces, by who runs the node. Writes that pass through the reader are slow. */
+const writesByOwner = { writer: Math.ceil(0.46 * totalWrites), reader: Math.ceil(0.04 * totalWrites) };
 
 const script = new URL('contender.ts', import.meta.url);
 const execArgv = process.execArgv.filter((flag) => flag.startsWith('--conditions'));

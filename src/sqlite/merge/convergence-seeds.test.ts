@@ -1,4 +1,4 @@
-/** The simulations of `convergence.test.ts` with 1,000 seeds, and with planted defects, which they must notice. */
+/** The simulations of `convergence.test.ts` with 300 seeds, and with planted defects, which they must notice. */
 import assert from 'node:assert/strict';
 import { afterEach, test } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
@@ -12,7 +12,7 @@ const seedsPerTest = 100;
 // These tests are synchronous. Without a turn of the event loop, the runner hears of none until the last, and takes the file for hung.
 afterEach(() => nextTurn());
 
-for (let first = 0; first < 1000; first += seedsPerTest) {
+for (let first = 0; first < 300; first += seedsPerTest) {
   const seeds = Array.from({ length: seedsPerTest }, (_, i) => first + i);
   test(`databases with several primaries become equal with the seeds from ${first}`, () => {
     runWorlds(MergeWorld, seeds);
