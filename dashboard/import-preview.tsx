@@ -31,8 +31,8 @@ export function Preview({ preview, onTryAll }: PreviewProps) {
       </dl>
       {!isComplete && (
         <p class="hint">
-          Only the first {numberText(counts.total + violations)} of {countText(report.rows, 'row')} were tried against
-          keys and constraints.{' '}
+          Only {numberText(counts.total + violations)} of {countText(report.rows, 'row')} were tried against keys and
+          constraints.{' '}
           {violations === 0 && (
             <button type="button" onClick={onTryAll}>
               Try all, while other writes wait

@@ -18,6 +18,8 @@ export class ColumnMapping {
   readonly columns: TargetColumn[];
   /** The lengths of the names in the table and in the first line; 0 is that of a field after the last name. */
   readonly #nameLengths = new Set([0]);
+  /** The names in the first line; undefined if it has values. */
+  #header: readonly string[] | undefined;
   readonly #byName = new Map<string, TargetColumn>();
 
   constructor(job: ImportJob, report: ImportReport) {
@@ -49,6 +51,7 @@ export class ColumnMapping {
     const isUnclear = isHeader ? this.#isNewTable && hasNumber : !hasNumber;
     this.#report.firstLine = { line: record.line, content: isHeader ? 'names' : 'row', isUnclear };
     if (isHeader) {
+      this.#header = names;
       return this.ofNames(record, names);
     }
     for (const column of this.columns) {
@@ -78,11 +81,16 @@ export class ColumnMapping {
       return false;
     }
     const names = namesOf(record);
-    return new Set(names).size > 1 && names.every((name) => this.#find(name) !== undefined);
+    const header = this.#header?.map(comparable);
+    const isName = (name: string, i: number) =>
+      header === undefined ? this.#find(name) !== undefined : comparable(name) === header[i];
+    return new Set(names).size > 1 && names.every(isName);
   }
 
   #find(name: string): TargetColumn | undefined {
-    return this.#byName.get(name) ?? this.#byName.get(comparable(name));
+    return this.#isNewTable
+      ? this.#byName.get(sqlName(name))
+      : (this.#byName.get(name) ?? this.#byName.get(comparable(name)));
   }
 
   #unknownColumn(record: FileRecord, name: string): TargetColumn | undefined {
@@ -110,7 +118,7 @@ export class ColumnMapping {
     const affinity = affinityOf(type, false);
     const column = { name, type, affinity, isRequired: false, hasDefault: false, isGenerated: false };
     this.columns.push(column);
-    this.#byName.set(comparable(name), column);
+    this.#byName.set(sqlName(name), column);
     return column;
   }
 }
@@ -122,6 +130,11 @@ const maxColumns = 2_000;
 function comparable(name: string): string {
   const bare = name.trim().replace(/^\[(.*)\]$|^`(.*)`$/, '$1$2');
   return bare.normalize().toLowerCase();
+}
+
+/** SQLite ignores the case of ASCII letters only. */
+function sqlName(name: string): string {
+  return name.trim().replace(/[A-Z]/g, (letter) => letter.toLowerCase());
 }
 
 /** Some programs end each line with separators. */

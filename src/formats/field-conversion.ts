@@ -87,14 +87,18 @@ function convertUntyped({ text, syntax }: Field, { type }: ColumnType, { isTyped
   return { value: isLiteral ? (literal ?? text) : text };
 }
 
-function convertNumeric({ text, syntax }: Field, column: ColumnType, { hasDecimalComma }: ValueRules): Conversion {
+function convertNumeric(
+  { text, syntax }: Field,
+  column: ColumnType,
+  { hasDecimalComma, isTyped }: ValueRules,
+): Conversion {
   const { name, type, affinity } = column;
   const trimmed = text.trim();
-  if (trimmed === '') {
-    return { value: null };
-  }
   // Dates and truth values have the affinity of numbers, but are often text.
   const isForNumbers = affinity !== 'NUMERIC' || /^(?:NUM|DEC|MONEY)/i.test(type);
+  if (trimmed === '') {
+    return { value: isTyped && syntax !== 'bare' && !isForNumbers ? text : null };
+  }
   const expectsComma = hasDecimalComma && isForNumbers && syntax !== 'number';
   if (expectsComma && commaNumberPattern.test(trimmed)) {
     return storedNumber(trimmed.replace(/[.\s]/g, '').replace(',', '.'), affinity);
@@ -121,7 +125,7 @@ function storedNumber(text: string, affinity: ColumnType['affinity']): Conversio
   if (readsAs(value, text)) {
     return { value };
   }
-  const withoutZeros = /^-?\d+\.\d*$/.test(text) ? text.replace(/\.?0*$/, '') : text;
+  const withoutZeros = /^-?\d{1,20}\.\d{0,20}$/.test(text) ? text.replace(/\.?0*$/, '') : text;
   return { value, altered: readsAs(value, withoutZeros) ? 'zeros' : 'spelling' };
 }
 

@@ -17,7 +17,8 @@ export interface ImportOptions {
   readonly skip?: number | undefined;
   /**
    * How CSV values without quotes are read. `text`: as texts, like `sqlite3` does. `typed`: an empty one is NULL, and a number is a
-   * number also in a column without a type. Without it, a file is `typed` if its beginning tells NULL and empty texts apart.
+   * number also in a column without a type. Without it, a file is `typed` if its beginning tells NULL and empty texts
+   * apart, or if rows are kept or updated.
    */
   readonly values?: (typeof valueModes)[number] | undefined;
   /** Whether numbers are written like 1.234,5. */

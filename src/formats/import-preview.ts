@@ -20,7 +20,7 @@ export interface ImportPreview {
   readonly violations: number;
   /** The first reasons of both kinds, by line. */
   readonly reasons: readonly QuorateError[];
-  /** Whether all rows were tried. */
+  /** Whether each row was tried, and is in the counts. */
   readonly isComplete: boolean;
 }
 
@@ -49,7 +49,6 @@ export async function previewImport(job: ImportJob, { maxRows, withRollback }: T
   }
   const violations = new Refusals();
   let counts = new RowCounts();
-  let isComplete = keptRows === report.rows;
   await withRollback(async (run) => {
     const store = new RowStore(job, run, (reason) => violations.addOrThrow(reason));
     counts = store.counts;
@@ -61,9 +60,9 @@ export async function previewImport(job: ImportJob, { maxRows, withRollback }: T
       if (error !== violations.reasons.at(-1)) {
         throw error;
       }
-      isComplete = false;
     }
   });
+  const isComplete = counts.total + violations.count === report.rows;
   const lineOf = ({ details }: QuorateError) => Number(details?.['line'] ?? 0);
   const reasons = [...invalid.reasons, ...violations.reasons].sort((a, b) => lineOf(a) - lineOf(b));
   return { report, counts, invalidRows: invalid.count, violations: violations.count, reasons, isComplete };

@@ -9,6 +9,8 @@ import { type Field, type FileRecord, invalidAt, shown } from './file-record.ts'
 /** Maximum length of a row, and of an object that wraps all rows. */
 const maxValueLength = 100_000_000;
 
+const usualRowKeys = /^(?:data|rows|results?|records|items|value)$/i;
+
 const rowHint = 'Write an array of objects, or one object on each line, such as: {"id": 1, "name": "Tea"}';
 
 /** A JSON object or array, and the line on which it begins. */
@@ -156,7 +158,7 @@ export class JsonReader {
   #wrappedArray(object: Source): Member | undefined {
     const members = membersOf(object);
     const isColumn = ({ key = '' }: Member) => this.#columns.has(key.toLowerCase());
-    const arrays = members.filter(({ text }) => /^\[\s*[{\]]/.test(text));
+    const arrays = members.filter((member) => this.#mayHaveRows(member, members.length));
     const withColumns = arrays.filter((array) => {
       const [row] = new RowSplitter(array.line).add(array.text);
       return row !== undefined && membersOf(row).some(isColumn);
@@ -167,12 +169,22 @@ export class JsonReader {
     const candidates = withColumns.length > 0 ? withColumns : arrays;
     const named = candidates.filter(({ key }) => key?.toLowerCase() === this.#table);
     const [chosen, ...others] = named.length > 0 ? named : candidates;
-    if (chosen !== undefined && (others.length > 0 || isColumn(chosen))) {
+    const mayBeRow = members.some(isColumn);
+    if (chosen !== undefined && (others.length > 0 || mayBeRow)) {
       const keys = [chosen, ...others].map(({ key = '' }) => shown(key)).join(' or ');
-      const problem = `the rows may be in ${keys}${isColumn(chosen) ? ', or the whole object may be one row' : ''}`;
+      const problem = `the rows may be in ${keys}${mayBeRow ? ', or the whole object may be one row' : ''}`;
       throw invalidAt(object, problem, 'Save only the rows, as an array: [{…}, {…}]');
     }
     return chosen;
+  }
+
+  /** Without columns to compare, only the key tells the rows from a list inside one row. */
+  #mayHaveRows({ key = '', text }: Member, members: number): boolean {
+    if (members === 1) {
+      return /^\[\s*[[{\]]/.test(text);
+    }
+    const isForRows = this.#columns.size > 0 || usualRowKeys.test(key) || key.toLowerCase() === this.#table;
+    return isForRows && /^\[\s*[{\]]/.test(text);
   }
 
   #recordOf(source: Source): FileRecord {

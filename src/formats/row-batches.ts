@@ -7,9 +7,11 @@ import { RowConverter } from './row-converter.ts';
 import { type RowStatement, rowStatements, schemaStatements } from './row-statements.ts';
 import { type ImportJob, readRecords } from './table-file.ts';
 
-/** Maximum numbers of values and of rows in a batch. SQLite allows 32,766 parameters, and each row may need two statements. */
+/** Maximum number of values in a batch. SQLite allows 32,766 parameters. */
 const maxValues = 10_000;
-const maxRows = 2_500;
+
+/** Maximum number of rows in a batch if each may need statements of its own: in JSON, and in an update. */
+const maxVaryingRows = 2_500;
 
 /** The `length` from which on a batch is full. */
 const maxLength = 1024 * 1024;
@@ -41,7 +43,7 @@ export async function* readBatches(
   onRefusal: OnRefusal = throwRefusal,
 ): AsyncGenerator<RowBatch> {
   const converter = new RowConverter(job, report);
-  const builder = new BatchBuilder(job, converter);
+  const builder = new BatchBuilder(job, converter, report);
   const chunks = readRecords(job, (layout) => {
     report.layout = layout;
   });
@@ -68,13 +70,15 @@ export async function* readBatches(
 class BatchBuilder {
   readonly #job: ImportJob;
   readonly #converter: RowConverter;
+  readonly #report: ImportReport;
   /** The number of columns that the table has after the earlier batches. */
   #createdColumns: number;
   #rows: ImportRow[] = [];
   #values = 0;
   #length = 0;
 
-  constructor(job: ImportJob, converter: RowConverter) {
+  constructor(job: ImportJob, converter: RowConverter, report: ImportReport) {
+    this.#report = report;
     this.#job = job;
     this.#converter = converter;
     this.#createdColumns = converter.columns.length;
@@ -82,12 +86,14 @@ class BatchBuilder {
 
   /** Returns whether the batch is full. */
   add(row: ImportRow): boolean {
+    this.#report.addRow(row);
     this.#rows.push(row);
     this.#values += row.values.length;
     for (const value of row.values) {
       this.#length += lengthOf(value);
     }
-    return this.#values >= maxValues || this.#rows.length >= maxRows || this.#length >= maxLength;
+    const mayVary = this.#report.layout?.format === 'json' || this.#job.options.onConflict === 'update';
+    return this.#values >= maxValues || this.#length >= maxLength || (mayVary && this.#rows.length >= maxVaryingRows);
   }
 
   take(): RowBatch {

@@ -5,6 +5,7 @@ import { convertField } from './field-conversion.ts';
 import { type Field, type FileRecord, invalidAt, shown } from './file-record.ts';
 import { unescapeFormulas } from './formula-escapes.ts';
 import type { ImportReport, ImportRow } from './import-report.ts';
+import { KeyCheck } from './row-keys.ts';
 import type { ImportJob } from './table-file.ts';
 import type { TargetColumn } from './target-table.ts';
 
@@ -21,6 +22,7 @@ export class RowConverter {
   readonly #job: ImportJob;
   readonly #report: ImportReport;
   readonly #mapping: ColumnMapping;
+  readonly #keys: KeyCheck;
   /** The shape of all records without keys. */
   #positional: RowShape | undefined;
   /** Most JSON objects have the keys of the one before them. */
@@ -30,6 +32,7 @@ export class RowConverter {
     this.#job = job;
     this.#report = report;
     this.#mapping = new ColumnMapping(job, report);
+    this.#keys = new KeyCheck(job);
   }
 
   /** The columns of the table. Those of a new table grow as the file names them. */
@@ -112,8 +115,7 @@ export class RowConverter {
       values.push(value);
     }
     const row = { line: record.line, ordinal: record.ordinal, columns, values };
-    this.#report.addRow(row);
-    return row;
+    return this.#keys.refusalOf(row) ?? row;
   }
 
   #valueOf(place: FileRecord, written: Field, column: TargetColumn): CellValue | QuorateError {

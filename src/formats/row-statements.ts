@@ -6,15 +6,17 @@
  * of those that are missing. Likewise, `INSERT OR IGNORE` would hide rows that fail a CHECK, which `ON CONFLICT DO NOTHING` does not.
  */
 import type { CellValue } from './cell-values.ts';
-import { invalidAt } from './file-record.ts';
 import type { ImportRow } from './import-report.ts';
+import { keyOf, positionOf, valueIn } from './row-keys.ts';
 import { quoteIdentifier } from './sqlite-rules.ts';
 import type { ImportJob } from './table-file.ts';
-import type { SqlStatement, TargetColumn, TargetTable, UniqueKey } from './target-table.ts';
+import type { SqlStatement, TargetColumn, UniqueKey } from './target-table.ts';
 
 /** A statement, and what the rows that it changes count as. */
 export interface RowStatement extends SqlStatement {
   readonly counts: 'inserted' | 'updated' | 'nothing';
+  /** The number of rows that it stores, if SQLite does not count them, as in a view. */
+  readonly changes?: number | undefined;
 }
 
 type Target = Pick<ImportJob, 'table' | 'options'>;
@@ -34,7 +36,7 @@ export function schemaStatements(table: string, columns: readonly TargetColumn[]
 export function rowStatements(target: Target, rows: readonly ImportRow[]): RowStatement[] {
   const isUpdate = target.options.onConflict === 'update' && target.table.columns.length > 0;
   return runsOf(rows, isUpdate ? (row) => keyText(keyOf(target.table, row), row) : undefined).flatMap((run) =>
-    isUpdate ? updateStatements(target.table, run) : [insertStatement(target, run)],
+    isUpdate ? updateStatements(target, run) : [insertStatement(target, run)],
   );
 }
 
@@ -64,29 +66,9 @@ function hasSameColumns({ columns }: ImportRow, { columns: others }: ImportRow):
   return columns === others || (columns.length === others.length && columns.every((one, i) => one === others[i]));
 }
 
-/** The first key whose columns the row sets. */
-function keyOf({ name, keys }: TargetTable, row: ImportRow): UniqueKey {
-  const key = keys.find((parts) => parts.every((part) => positionOf(row, part.name) >= 0));
-  if (key === undefined) {
-    const names = keys.map((parts) => parts.map((part) => part.name).join(' and ')).join(', or ');
-    throw invalidAt(
-      row,
-      `the row has no key by which to find the old row in ${name}`,
-      names === ''
-        ? 'Give the table a primary key or a unique index.'
-        : `Add ${names} to the file. Leave it empty for new rows.`,
-    );
-  }
-  return key;
-}
-
-function positionOf({ columns }: ImportRow, name: string): number {
-  return columns.findIndex((column) => column.name === name);
-}
-
 /** Keys that are equal under any collation of SQLite give the same text. It is empty for a key with NULL, which equals none. */
 function keyText(key: UniqueKey, row: ImportRow): string {
-  const values = key.map(({ name }) => row.values[positionOf(row, name)]);
+  const values = key.map(({ name }) => valueIn(row, name));
   return values.includes(null) ? '' : JSON.stringify(values.map((value) => String(value).trimEnd().toLowerCase()));
 }
 
@@ -99,17 +81,30 @@ function parametersOf(run: Run): CellValue[] {
   return ([] as CellValue[]).concat(...run.map(({ values }) => values));
 }
 
-function insertInto(table: TargetTable, { columns }: ImportRow): string {
-  return `INSERT INTO ${quoteIdentifier(table.name)} (${columns.map(({ name }) => quoteIdentifier(name)).join(', ')})`;
+/**
+ * The choice of the user must win against a clause such as ON CONFLICT REPLACE in the table. OR ABORT is not always added, because it also
+ * overrides the clauses in triggers.
+ */
+function conflictOverride({ table, options }: Target): string {
+  return table.hasConflictClause && options.onConflict !== undefined ? ' OR ABORT' : '';
 }
 
-function insertStatement({ table, options }: Target, run: Run): RowStatement {
-  const conflict = options.onConflict === 'keep' ? ' ON CONFLICT DO NOTHING' : '';
-  const sql = `${insertInto(table, run[0])} ${valuesSql(run)}${conflict}`;
-  return { sql, parameters: parametersOf(run), counts: 'inserted' };
+function insertInto(target: Target, { columns }: ImportRow): string {
+  const names = columns.map(({ name }) => quoteIdentifier(name)).join(', ');
+  return `INSERT${conflictOverride(target)} INTO ${quoteIdentifier(target.table.name)} (${names})`;
 }
 
-function updateStatements(table: TargetTable, run: Run): RowStatement[] {
+function insertStatement(target: Target, run: Run): RowStatement {
+  const { table, options } = target;
+  // Views and virtual tables have no keys, and refuse this clause.
+  const conflict = options.onConflict === 'keep' && table.kind === 'table' ? ' ON CONFLICT DO NOTHING' : '';
+  const sql = `${insertInto(target, run[0])} ${valuesSql(run)}${conflict}`;
+  const changes = table.kind === 'view' ? run.length : undefined;
+  return { sql, parameters: parametersOf(run), counts: 'inserted', changes };
+}
+
+function updateStatements(target: Target, run: Run): RowStatement[] {
+  const { table } = target;
   const [first] = run;
   const key = keyOf(table, first);
   const existing = `${quoteIdentifier(table.name)} AS existing`;
@@ -124,8 +119,10 @@ function updateStatements(table: TargetTable, run: Run): RowStatement[] {
   const oldValues = others.map((name) => `existing.${quoteIdentifier(name)} COLLATE BINARY`).join(', ');
   const differs = `(${oldValues}) IS NOT (${others.map(givenValue).join(', ')})`;
   const parameters = parametersOf(run);
-  const update = `UPDATE ${existing} SET ${assignments} FROM ${given} WHERE ${isSameRow} AND ${differs}`;
-  const insert = `${insertInto(table, first)} SELECT * FROM ${given} WHERE NOT EXISTS (SELECT 1 FROM ${existing} WHERE ${isSameRow})`;
+  const update = `UPDATE${conflictOverride(target)} ${existing} SET ${assignments} FROM ${given} WHERE ${isSameRow} AND ${differs}`;
+  const insert = `${insertInto(target, first)} SELECT * FROM ${given} WHERE NOT EXISTS (SELECT 1 FROM ${existing} WHERE ${isSameRow})`;
   const insertion: RowStatement = { sql: insert, parameters, counts: 'inserted' };
-  return others.length === 0 ? [insertion] : [{ sql: update, parameters, counts: 'updated' }, insertion];
+  const updates: RowStatement[] = others.length === 0 ? [] : [{ sql: update, parameters, counts: 'updated' }];
+  // An updated row may give up a unique value that a new one takes, or refer to a new one.
+  return table.refersToItself ? [insertion, ...updates] : [...updates, insertion];
 }

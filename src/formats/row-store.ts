@@ -20,9 +20,9 @@ export class RowCounts {
   /** Counts rows that were stored by these statements. */
   add(rows: number, statements: readonly RowStatement[], results: readonly SqlResult[]): void {
     this.unchanged += rows;
-    for (const [i, { counts }] of statements.entries()) {
+    for (const [i, { counts, changes: known }] of statements.entries()) {
       if (counts !== 'nothing') {
-        const changes = Number(results[i]?.changes ?? 0);
+        const changes = known ?? Number(results[i]?.changes ?? 0);
         this[counts] += changes;
         this.unchanged -= changes;
       }

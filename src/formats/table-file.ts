@@ -88,7 +88,10 @@ function openReader(job: ImportJob, sample: string, { encoding, hasUtf8Mark }: E
   const dialect = detectDialect(sample, { separator: separatorOf(options) ?? named?.[1], columns, remedies });
   const escapesFormulas =
     hasUtf8Mark && /^(?:"[^"]*")+(?:,(?:"[^"]*")+)*\r\n/.test(sample) && options.values !== 'text';
-  const isTyped = options.values === undefined ? tellsNullApart(sample, dialect) : options.values === 'typed';
+  // Keys are compared with those in the table, so they must have the same types.
+  const comparesKeys = (options.onConflict ?? 'fail') !== 'fail';
+  const isTyped =
+    options.values === undefined ? comparesKeys || tellsNullApart(sample, dialect) : options.values === 'typed';
   return {
     reader: new CsvReader(dialect, named === null ? 1 : 2),
     layout: { format: 'csv', encoding, separator: dialect.separator, isTyped, escapesFormulas },
@@ -111,7 +114,7 @@ function separatorOf({ separator }: ImportOptions): string | undefined {
 /** A bracket alone proves nothing: SQL Server writes headers such as `[id],[name]`. */
 function isJson(fileName: string, sample: string): boolean {
   const isNamedJson = /\.(?:json|jsonl|ndjson)$/i.test(fileName);
-  return isNamedJson ? /^\s*[[{/]/.test(sample) : /^\s*(?:\{\s*["}]|\[\s*[[{\]])/.test(sample);
+  return isNamedJson ? /^\s*[[{/]/.test(sample) : /^\s*(?:\{\s*["}]|\[\s*(?:[[{]|\]\s*$))/.test(sample);
 }
 
 function withEncodingRemedy(error: unknown, remedies: Remedies): unknown {

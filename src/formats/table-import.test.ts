@@ -330,7 +330,7 @@ test('a preview ends its trial after some refusals, or rows, and still checks al
   const refused = await local.preview(file(-1));
   assert.deepEqual([refused.violations, refused.invalidRows, refused.isComplete], [20, 1, false]);
   const long = await local.preview(file(1), {}, 100);
-  assert.deepEqual([long.counts.total, long.report.rows, long.invalidRows, long.isComplete], [2_500, 6_000, 1, false]);
+  assert.deepEqual([long.counts.total, long.report.rows, long.invalidRows, long.isComplete], [5_000, 6_000, 1, false]);
 });
 
 test('a trigger that rolls back the transaction does not let a preview store rows', async () => {
@@ -338,4 +338,55 @@ test('a trigger that rolls back the transaction does not let a preview store row
   const local = new Local(`CREATE TABLE t (a INTEGER); ${trigger}`);
   await assert.rejects(local.preview('a\n1\n2\n3\n4\n'), { message: 'lines 2 to 5: no 3' });
   assert.deepEqual(local.rows(), []);
+});
+
+test('new rows of a file never overwrite or hide each other', async () => {
+  const texts = new Local('CREATE TABLE t (id TEXT PRIMARY KEY NOT NULL DEFAULT (hex(randomblob(4))), name TEXT)');
+  await assert.rejects(texts.import('id,name\n,Ann\n,Bob\n', { onConflict: 'update' }), {
+    message: 'line 2: id is empty',
+  });
+  const mails = new Local('CREATE TABLE t (mail TEXT UNIQUE, name TEXT)');
+  assert.equal((await mails.import('mail,name\n,Ann\n,Bob\n', { onConflict: 'update' })).counts.inserted, 2);
+  for (const onConflict of ['keep', 'update'] as const) {
+    await assert.rejects(new Local(customers).import('id,name\n,fresh\n2,Bob\n3,other\n', { onConflict }), {
+      message: 'line 4: id 3 is new, and line 2, which has none, may get the same',
+    });
+  }
+});
+
+test("the user's choice wins against the ON CONFLICT clause of a table, which decides without one", async () => {
+  const local =
+    new Local(`CREATE TABLE t (id INTEGER PRIMARY KEY ON CONFLICT REPLACE, mail TEXT UNIQUE ON CONFLICT REPLACE);
+    INSERT INTO t VALUES (1, 'a'), (2, 'b')`);
+  await assert.rejects(local.import('id,mail\n1,z\n', { onConflict: 'fail' }), { message: /^line 2: UNIQUE/ });
+  await assert.rejects(local.import('id,mail\n1,b\n', { onConflict: 'update' }), { message: /^line 2: UNIQUE/ });
+  await local.import('id,mail\n1,b\n', { onConflict: 'keep' });
+  await local.import('id,mail\n2,z\n');
+  assert.deepEqual(local.rows('SELECT mail FROM t ORDER BY id').flat(), ['a', 'z']);
+});
+
+test('a list inside one JSON row is not taken for the rows', async () => {
+  const ann = '{"id": 1, "name": "Ann", "pets": [{"id": 7, "name": "Rex"}]}';
+  await assert.rejects(new Local(customers).import(ann, { ignoresExtraColumns: true }), { message: /may be one row/ });
+  assert.deepEqual((await read(ann))[1]?.slice(0, 2), [1n, 'Ann']);
+  assert.deepEqual(await read('{"data": [["a"], [1]]}'), [['a'], [1n]]);
+  assert.deepEqual(await read('{"next": null, "data": [{"a": 1}]}'), [['a'], [1n]]);
+});
+
+test('views, full-text tables, keys without a type and tables that refer to themselves take rows', async () => {
+  const view = `CREATE TABLE stored (a); CREATE VIEW t AS SELECT a FROM stored;
+    CREATE TRIGGER store INSTEAD OF INSERT ON t BEGIN INSERT INTO stored VALUES (new.a); END`;
+  for (const schema of [view, 'CREATE VIRTUAL TABLE t USING fts5(a)']) {
+    assert.equal((await new Local(schema).import('a\nx\ny\n', { onConflict: 'keep' })).counts.inserted, 2);
+  }
+  for (const columns of ['id PRIMARY KEY, boss', 'id INTEGER PRIMARY KEY, boss INTEGER REFERENCES t']) {
+    const local = new Local(`CREATE TABLE t (${columns}); INSERT INTO t VALUES (1, NULL)`);
+    const { counts } = await local.import('id,boss\n2,\n1,2\n', { onConflict: 'update' });
+    assert.deepEqual(counts, { inserted: 1, updated: 1, unchanged: 0 });
+  }
+});
+
+test('names and values that only resemble each other stay apart', async () => {
+  assert.deepEqual(await read('Ä,ä,[id],id\n1,2,3,4\n').then(([names]) => names), ['Ä', 'ä', '[id]', 'id']);
+  assert.deepEqual((await read('name,type\ntype,name\n'))[1], ['type', 'name']);
 });

@@ -1,5 +1,5 @@
 import type { CellValue } from './cell-values.ts';
-import { type Affinity, affinityOf } from './sqlite-rules.ts';
+import { type Affinity, affinityOf, quoteIdentifier } from './sqlite-rules.ts';
 
 /** A statement with positional parameters. */
 export interface SqlStatement {
@@ -37,10 +37,16 @@ export type UniqueKey = readonly { readonly name: string; readonly collation: st
 /** The table into which a file is imported. */
 export interface TargetTable {
   readonly name: string;
+  /** `table`, `view` or `virtual`. */
+  readonly kind: string;
   /** None if the table does not exist yet. */
   readonly columns: readonly TargetColumn[];
   /** The primary key comes first. Indexes of expressions, or of some rows only, are left out. */
   readonly keys: readonly UniqueKey[];
+  /** Its INTEGER PRIMARY KEY, whose values SQLite chooses for rows without one. */
+  readonly rowid: { readonly column: string; readonly largest: bigint } | undefined;
+  /** Whether its definition may say ON CONFLICT. */
+  readonly hasConflictClause: boolean;
   /** Whether it has a foreign key to its own rows. */
   readonly refersToItself: boolean;
 }
@@ -54,10 +60,15 @@ const keysSql = `SELECT list.name, part.name, part.coll, list.origin
 
 const selfReferencesSql = 'SELECT 1 FROM pragma_foreign_key_list(?1) WHERE "table" = ?1 COLLATE NOCASE';
 
+const kindSql = `SELECT list.type, (SELECT sql LIKE '%ON%CONFLICT%' FROM sqlite_schema WHERE name = list.name AND type = 'table')
+  FROM pragma_table_list(?1) AS list`;
+
 /** Reads what an import must know about a table. */
 export async function describeTarget(name: string, run: RunStatements): Promise<TargetTable> {
-  const results = await run([columnsSql, keysSql, selfReferencesSql].map((sql) => ({ sql, parameters: [name] })));
-  const [columnRows = [], keyRows = [], selfReferences = []] = results.map(({ rows }) => rows);
+  const queries = [columnsSql, keysSql, selfReferencesSql, kindSql];
+  const results = await run(queries.map((sql) => ({ sql, parameters: [name] })));
+  const [columnRows = [], keyRows = [], selfReferences = [], kindRows = []] = results.map(({ rows }) => rows);
+  const [kind = 'table', hasConflictClause] = kindRows[0] ?? [];
   const isSet = (value: CellValue | undefined) => Number(value) > 0;
   const columns = columnRows.map(([column, type, notNull, hasDefault, hidden, _key, isStrict]) => ({
     name: String(column),
@@ -72,7 +83,21 @@ export async function describeTarget(name: string, run: RunStatements): Promise<
     .map((parts) => parts.map(([, column, collation]) => ({ name: String(column), collation: String(collation) })));
   // An INTEGER PRIMARY KEY is the rowid, so it has no index.
   const hasKeyIndex = keyRows.some(([, , , origin]) => origin === 'pk');
-  const rowid = columnRows.filter((row) => !hasKeyIndex && isSet(row[5]));
-  const rowidKeys = rowid.map(([column]) => [{ name: String(column), collation: 'BINARY' }]);
-  return { name, columns, keys: [...rowidKeys, ...indexes], refersToItself: selfReferences.length > 0 };
+  const rowidColumn = hasKeyIndex || kind !== 'table' ? undefined : columnRows.find((row) => isSet(row[5]))?.[0];
+  const rowid = rowidColumn === undefined ? undefined : await describeRowid(name, String(rowidColumn), run);
+  return {
+    name,
+    kind: String(kind),
+    columns,
+    keys: rowid === undefined ? indexes : [[{ name: rowid.column, collation: 'BINARY' }], ...indexes],
+    rowid,
+    hasConflictClause: isSet(hasConflictClause),
+    refersToItself: selfReferences.length > 0,
+  };
+}
+
+async function describeRowid(table: string, column: string, run: RunStatements): Promise<TargetTable['rowid']> {
+  const sql = `SELECT coalesce(max(${quoteIdentifier(column)}), 0) FROM ${quoteIdentifier(table)}`;
+  const [result] = await run([{ sql, parameters: [] }]);
+  return { column, largest: BigInt(String(result?.rows[0]?.[0])) };
 }

@@ -154,6 +154,12 @@ describe('imports', () => {
     assert.deepEqual(await people(), [oldRow]);
   });
 
+  test('the shell imports JSON rows that need more statements than a request may have', async () => {
+    const rows = Array.from({ length: 5_100 }, (_, i) => ({ id: 10 + i, name: 'a', [i % 2 ? 'city' : 'code']: 'b' }));
+    const file = await save('sparse.json', JSON.stringify(rows));
+    assert.match((await shell(`.import ${file} people --on-conflict update`)).stderr, /^5100 rows imported/);
+  });
+
   test('what the shell writes, it imports again', async () => {
     await save('unused', '');
     await server.execute('defaultdb', `INSERT INTO people VALUES (1, '=1+1', NULL, 9e999, 'a;b'), (2, '', '', 0.1, 7)`);

@@ -174,8 +174,11 @@ async function showPreview(task: ShellImport): Promise<void> {
       rows.map((row) => row.map((value) => (value === undefined ? '(not set)' : value))),
     ).trimEnd(),
     `${counts.inserted} new, ${counts.updated} changed, ${counts.unchanged} as before, ${invalidRows + violations} refused`,
-    ...(isComplete ? [] : [`only the first ${counts.total + violations} rows were tried against the constraints`]),
+    ...(isComplete
+      ? []
+      : [`only ${counts.total + violations} of ${report.rows} rows were tried against the constraints`]),
     ...reasons.map(({ message }) => `refused: ${message}`),
+    ...(report.firstLine?.content === 'row' ? [`line ${report.firstLine.line} names no column, so it is a row`] : []),
     ...report.alterationTexts().map((text) => `warning: ${text}`),
   ];
   task.session.print(`${lines.join('\n')}\n`);

@@ -17,6 +17,9 @@ import type { ShellSession } from './shell-session.ts';
 /** Maximum length of the statements that are committed together. In bytes, they stay below the default limit of a message. */
 const maxRequestLength = 4 * 1024 * 1024;
 
+/** Maximum number of statements that are committed together, which is the default limit of a request. */
+const maxRequestStatements = 10_000;
+
 /** An import in a shell. */
 export interface ShellImport {
   readonly session: ShellSession;
@@ -124,14 +127,19 @@ interface ImportRequest {
 async function* requests(allBatches: AsyncIterable<RowBatch>): AsyncGenerator<ImportRequest> {
   let batches: RowBatch[] = [];
   let length = 0;
+  let statements = 0;
   for await (const batch of allBatches) {
-    if (batches.length > 0 && length + batch.length > maxRequestLength) {
+    const fits =
+      length + batch.length <= maxRequestLength && statements + batch.statements.length <= maxRequestStatements;
+    if (batches.length > 0 && !fits) {
       yield { batches, isLast: false };
       batches = [];
       length = 0;
+      statements = 0;
     }
     batches.push(batch);
     length += batch.length;
+    statements += batch.statements.length;
   }
   if (batches.length > 0) {
     yield { batches, isLast: true };

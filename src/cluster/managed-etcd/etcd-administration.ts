@@ -91,9 +91,9 @@ export class EtcdAdministration implements Disposable {
   }
 
   /** The revision of one member, after it has applied all that the cluster has committed. This needs a majority. */
-  async revision(address: EtcdAddress): Promise<bigint> {
+  async revision(address: EtcdAddress): Promise<Pick<etcd.ResponseHeader, 'clusterId' | 'revision'>> {
     const { header } = await this.#ask(address, statusMs, range({ key: generationKey, limit: 1n }));
-    return header?.revision ?? 0n;
+    return { clusterId: header?.clusterId ?? 0n, revision: header?.revision ?? 0n };
   }
 
   /** What one member knows of its cluster. This needs no majority. */

@@ -12,7 +12,7 @@ import type { EtcdAddress } from '../etcd-session.ts';
 import type { Administration } from './etcd-program.ts';
 
 /**
- * A member that does not answer counts as equal.
+ * A member that does not answer, or belongs to another cluster, counts as equal.
  * @param others the other members with a vote
  * @throws errors of etcd if `own` does not answer
  */
@@ -24,8 +24,11 @@ export async function hasDiverged(
   const before = await administration.revision(own);
   const answers = await Promise.allSettled(others.map((address) => administration.revision(address)));
   const after = await administration.revision(own);
-  const differing = answers.filter(
-    (answer) => answer.status === 'fulfilled' && (answer.value < before || answer.value > after),
-  );
+  const differing = answers.filter((answer) => {
+    const other = answer.status === 'fulfilled' ? answer.value : before;
+    return (
+      other.clusterId === before.clusterId && (other.revision < before.revision || other.revision > after.revision)
+    );
+  });
   return 2 * differing.length > others.length + 1;
 }

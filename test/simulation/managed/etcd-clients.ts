@@ -146,8 +146,8 @@ export class SimulatedAdministration implements Administration {
   }
 
   /** All members read the store of their leader, so none diverges. One with a conflicting log serves no client. */
-  async revision(): Promise<bigint> {
-    return 0n;
+  async revision(): ReturnType<Administration['revision']> {
+    return { clusterId: 0n, revision: 0n };
   }
 
   /** Its store never fills up. */
