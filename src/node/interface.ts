@@ -5,7 +5,7 @@ export { admissionRequest } from './admission/admission.ts';
 export { recoverCluster } from './admission/cluster-etcd.ts';
 export { type NewNode, prepareFirstNode, prepareJoiningNode, requireClusterOf } from './admission/node-folder.ts';
 export { advertisedAddress } from './advertised-address.ts';
-export type { Identity } from './auth/authenticator.ts';
+export type { Identity, RequestOrigin } from './auth/authenticator.ts';
 export { maxLimiterKeys } from './auth/login-limiter.ts';
 export { maxConcurrentLogins } from './auth/password-authenticator.ts';
 export { checkGrant, everyDatabase, type Permission, systemDatabaseName } from './auth/permissions.ts';

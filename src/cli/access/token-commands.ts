@@ -9,6 +9,7 @@ import { parsePermissions, warnOfMissing } from './user-commands.ts';
 
 const createOptions = defineOptions('Token', {
   user: option.string({ placeholder: 'USER' }, 'User of the token (default: you).'),
+  name: option.string({ placeholder: 'TEXT' }, 'What the token is for; lists of tokens show it.'),
   scope: option.string(
     { placeholder: 'LIST' },
     'Limit the token to these permissions, such as read:shop,write:stock (default: all permissions of its user).',
@@ -38,11 +39,11 @@ export function addTokenCommands(program: Command, context: CommandContext): voi
 function addCreate(group: Command, context: CommandContext): void {
   const command = group.command('create').description('Create a token and print it. It cannot be shown again.');
   onServer(context, command, createOptions, [
-    'token create --scope read:shop --ttl 30d',
+    'token create --name reports --scope read:shop --ttl 30d',
     'token create --user metrics --ttl 365d --json',
-  ]).run(async ({ client, user = '', scope = '', ttlMs = 0, json }) => {
+  ]).run(async ({ client, user = '', name, scope = '', ttlMs = 0, json }) => {
     const permissions = parsePermissions(scope);
-    const created = await client.users.createToken({ user, scope: permissions, ttlMs });
+    const created = await client.users.createToken({ user, scope: permissions, ttlMs, name });
     await warnOfMissing(context, client, permissions);
     const expiresAt = isoTime(created.expiresAtMs);
     // Standard output gets only the token, so that it can be piped.
@@ -59,12 +60,14 @@ function addList(group: Command, context: CommandContext): void {
     const tokens = await client.users.listTokens();
     context.print(json, tokens, () =>
       renderTable(
-        ['user', 'last used', 'expires', 'permissions', 'id'],
-        tokens.map(({ user, lastUsedAtMs, expiresAtMs, scope, id }) => [
+        ['user', 'last used', 'expires', 'permissions', 'name', 'used from', 'id'],
+        tokens.map(({ user, lastUsedAtMs, expiresAtMs, scope, name, address, id }) => [
           user,
           lastUsedAtMs === 0 ? 'never' : isoTime(lastUsedAtMs),
           isoTime(expiresAtMs),
           scope.length === 0 ? 'all' : scope.map(({ permission, database }) => `${permission}:${database}`).join(','),
+          name,
+          address,
           id,
         ]),
       ),

@@ -36,6 +36,12 @@ export interface Login {
   readonly expiresAtMs: number;
 }
 
+/** Where a request comes from. It helps people to tell logins apart, and proves nothing. */
+export interface RequestOrigin {
+  readonly address: string | undefined;
+  readonly userAgent?: string | undefined;
+}
+
 /** Authenticates requests. The rest of the server knows users only through this interface. */
 export interface Authenticator {
   /**
@@ -48,5 +54,5 @@ export interface Authenticator {
    * @param forwardedUser the user whose write a node forwards, as that node says
    * @throws QuorateError UNAUTHENTICATED; UNAVAILABLE while this node has not loaded its users
    */
-  authenticate(authorization: string | undefined, forwardedUser?: string): Identity;
+  authenticate(authorization: string | undefined, forwardedUser?: string, origin?: RequestOrigin): Identity;
 }

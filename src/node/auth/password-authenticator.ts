@@ -1,7 +1,7 @@
 import { createHmac } from 'node:crypto';
 import { isQuorateError, QuorateError } from '../../errors/interface.ts';
 import type { Runtime } from '../../runtime/interface.ts';
-import type { Authenticator, Identity, Login } from './authenticator.ts';
+import type { Authenticator, Identity, Login, RequestOrigin } from './authenticator.ts';
 import { LoginLimiter, networkOf } from './login-limiter.ts';
 import { decoyHash, type KnownPasswords, maxPasswordLength, verifyPassword } from './passwords.ts';
 import { TokenIdentity, type TokenRegistry } from './token-registry.ts';
@@ -60,10 +60,10 @@ export class PasswordAuthenticator implements Authenticator {
 
   async login(user: string, password: string, address: string): Promise<Login> {
     const stored = await this.checkPassword(user, password, address);
-    return this.#options.tokens.issue(stored, this.#options.tokenTtlMs);
+    return this.#options.tokens.issue(stored, this.#options.tokenTtlMs, undefined, 'password login');
   }
 
-  authenticate(authorization: string | undefined, forwardedUser?: string): Identity {
+  authenticate(authorization: string | undefined, forwardedUser?: string, origin?: RequestOrigin): Identity {
     const [, token] = /^Bearer +([^ ]+)$/i.exec(authorization ?? '') ?? [];
     if (token === undefined) {
       throw new QuorateError('UNAUTHENTICATED', 'the request has no token', {
@@ -71,7 +71,7 @@ export class PasswordAuthenticator implements Authenticator {
       });
     }
     const { tokens } = this.#options;
-    const claims = tokens.verify(token, () => this.#requireAllUsers());
+    const claims = tokens.verify(token, () => this.#requireAllUsers(), origin);
     try {
       tokens.holder(claims);
     } catch (error) {

@@ -26,6 +26,9 @@ const maxListedTokens = 1_000;
 /** Maximum number of permissions in the scope of a token, which is sent with each request. */
 const maxScope = 32;
 
+/** The name of a token is sent with each request, too, and is printed in terminals. */
+const tokenNamePattern = /^\P{Cc}{0,100}$/u;
+
 export type SecurityLimits = OptionValues<typeof securityOptions>;
 
 interface SecurityOptions {
@@ -193,7 +196,7 @@ export class Security implements Disposable {
    * Creates a token for a user. @param ttlMs 0 for the lifetime of a login's token
    * @throws QuorateError USER_NOT_FOUND, INVALID_ARGUMENT
    */
-  createToken(user: string, ttlMs: number, scope: readonly Grant[]): Login {
+  createToken(user: string, ttlMs: number, scope: readonly Grant[], name = ''): Login {
     const { tokenTtlMs, maxTokenTtlMs } = this.limits;
     if (ttlMs > maxTokenTtlMs || (ttlMs > 0 && ttlMs < minTokenTtlMs)) {
       throw new QuorateError(
@@ -207,11 +210,17 @@ export class Security implements Disposable {
     if (scope.length > maxScope) {
       throw new QuorateError('INVALID_ARGUMENT', `the scope of a token can have at most ${maxScope} permissions`);
     }
+    if (!tokenNamePattern.test(name)) {
+      throw new QuorateError('INVALID_ARGUMENT', 'the name of the token is too long or has control characters', {
+        hint: 'Use one line of at most 100 characters.',
+      });
+    }
     const holder = this.users.require(user);
     return this.#tokens.issue(
       holder,
       ttlMs || Math.min(tokenTtlMs, maxTokenTtlMs),
       scope.length === 0 ? undefined : scope,
+      name || undefined,
     );
   }
 
@@ -221,11 +230,17 @@ export class Security implements Disposable {
       .list()
       .filter(({ claims }) => isSysadmin || (isUnscoped && claims.user === user))
       .slice(0, maxListedTokens)
-      .map(({ claims, usedAtMs }) => {
-        const { id, user: owner, scope = [], issuedAtMs, expiresAtMs } = claims;
-        const lastUsedAtMs = Math.round(usedAtMs);
-        return { id, user: owner, scope: scope.map((grant) => ({ ...grant })), lastUsedAtMs, issuedAtMs, expiresAtMs };
-      });
+      .map(({ claims, usedAtMs, address = '', userAgent = '' }) => ({
+        id: claims.id,
+        user: claims.user,
+        scope: (claims.scope ?? []).map((grant) => ({ ...grant })),
+        lastUsedAtMs: Math.round(usedAtMs),
+        issuedAtMs: claims.issuedAtMs,
+        expiresAtMs: claims.expiresAtMs,
+        name: claims.name ?? '',
+        address,
+        userAgent,
+      }));
   }
 
   /** How another node recognises a user of this one. @throws QuorateError PERMISSION_DENIED for tokens with a scope */

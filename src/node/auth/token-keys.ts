@@ -175,6 +175,8 @@ export interface TokenClaims {
   readonly expiresAtMs: number;
   /** Limits the token to these permissions; undefined for all permissions of its user. */
   readonly scope: readonly Grant[] | undefined;
+  /** What the token is for; only people read it. */
+  readonly name?: string | undefined;
 }
 
 interface SigningKey {
@@ -191,6 +193,7 @@ const payloadSchema = v.object({
   jti: v.string(),
   iat: v.number(),
   exp: v.number(),
+  name: v.optional(v.string()),
   scope: v.optional(
     v.array(v.object({ database: v.string(), permission: v.picklist(['read', 'write', 'admin', 'replication']) })),
   ),
@@ -206,7 +209,7 @@ function decode<Schema extends v.GenericSchema>(schema: Schema, part: string): v
 
 /**
  * Creates a JSON Web Token (RFC 7519) signed with Ed25519 (RFC 8037). Times are in seconds with a fraction, which NumericDate
- * allows; `gen` and `scope` are Quorate's own claims.
+ * allows; `gen`, `scope` and `name` are Quorate's own claims.
  */
 export function signToken(claims: TokenClaims, key: SigningKey): string {
   const payload = {
@@ -217,6 +220,7 @@ export function signToken(claims: TokenClaims, key: SigningKey): string {
     iat: claims.issuedAtMs / millisecondsPerSecond,
     exp: claims.expiresAtMs / millisecondsPerSecond,
     scope: claims.scope,
+    name: claims.name,
   };
   const signed = `${encode({ alg: 'EdDSA', typ: 'JWT', kid: key.id })}.${encode(payload)}`;
   return `${signed}.${sign(null, Buffer.from(signed), key.privateKey).toString('base64url')}`;
@@ -250,7 +254,7 @@ export function readToken(
   }
 }
 
-function claimsOf({ iss, sub, gen, jti, iat, exp, scope }: v.InferOutput<typeof payloadSchema>): TokenClaims {
+function claimsOf({ iss, sub, gen, jti, iat, exp, scope, name }: v.InferOutput<typeof payloadSchema>): TokenClaims {
   return {
     user: sub,
     generation: gen,
@@ -259,6 +263,7 @@ function claimsOf({ iss, sub, gen, jti, iat, exp, scope }: v.InferOutput<typeof 
     issuedAtMs: Math.round(iat * millisecondsPerSecond),
     expiresAtMs: Math.round(exp * millisecondsPerSecond),
     scope: scope?.map(({ database, permission }) => ({ database, permission: permission as Permission })),
+    name,
   };
 }
 

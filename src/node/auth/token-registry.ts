@@ -1,7 +1,7 @@
 import { type KeyObject, randomUUID } from 'node:crypto';
 import { isQuorateError, QuorateError } from '../../errors/interface.ts';
 import type { Clock } from '../../runtime/interface.ts';
-import type { Identity, Login } from './authenticator.ts';
+import type { Identity, Login, RequestOrigin } from './authenticator.ts';
 import { allows, everyDatabase, type Grant, type Permission } from './permissions.ts';
 import { invalidToken, readToken, signToken, type TokenClaims, type TokenKeys } from './token-keys.ts';
 import { isUserName } from './user-administration.ts';
@@ -103,6 +103,9 @@ function passes(check: () => void): boolean {
 /** Size of the cache of tokens with a verified signature; the oldest are dropped. */
 const maxVerifiedTokens = 10_000;
 
+/** Characters of the longest `user-agent` header that is kept. */
+const maxUserAgentLength = 200;
+
 interface TokenRegistryOptions {
   readonly keys: TokenKeys;
   readonly users: UserSource;
@@ -117,6 +120,9 @@ interface KnownToken {
   readonly keyId: string;
   /** Milliseconds since 1970; 0 if it has not been used. */
   usedAtMs: number;
+  /** Of its last use. */
+  address?: string | undefined;
+  userAgent?: string | undefined;
 }
 
 /**
@@ -131,7 +137,7 @@ export class TokenRegistry {
     this.#options = options;
   }
 
-  issue(user: StoredUser, ttlMs: number, scope?: readonly Grant[]): Login {
+  issue(user: StoredUser, ttlMs: number, scope?: readonly Grant[], name?: string): Login {
     const { keys, clock, nodeId } = this.#options;
     const issuedAtMs = Math.floor(clock.nowMs());
     const claims: TokenClaims = {
@@ -142,6 +148,7 @@ export class TokenRegistry {
       issuedAtMs,
       expiresAtMs: issuedAtMs + ttlMs,
       scope,
+      name,
     };
     const token = signToken(claims, keys.signing);
     this.#remember(token, { claims, keyId: keys.signing.id, usedAtMs: 0 });
@@ -149,7 +156,7 @@ export class TokenRegistry {
   }
 
   /** Valid tokens of users that were issued or used here since the start, the latest use first. */
-  list(): readonly Pick<KnownToken, 'claims' | 'usedAtMs'>[] {
+  list(): readonly Readonly<KnownToken>[] {
     const isValid = ({ claims }: KnownToken) => {
       try {
         this.holder(claims);
@@ -166,13 +173,18 @@ export class TokenRegistry {
    * @param onUnknownKey called for a token that may be valid although its key is unknown here; may throw
    * @throws QuorateError UNAUTHENTICATED, UNAVAILABLE
    */
-  verify(token: string, onUnknownKey: () => void = () => {}): TokenClaims {
+  verify(token: string, onUnknownKey: () => void = () => {}, origin?: RequestOrigin): TokenClaims {
     const known = this.#signed(token, onUnknownKey);
     const { claims } = known;
     if (this.#hasExpired(claims)) {
       throw invalidToken('the token has expired');
     }
     known.usedAtMs = this.#options.clock.nowMs();
+    if (origin !== undefined) {
+      known.address = origin.address;
+      // A slice would keep the whole header in memory, so a long one is left out.
+      known.userAgent = (origin.userAgent?.length ?? 0) > maxUserAgentLength ? undefined : origin.userAgent;
+    }
     return claims;
   }
 

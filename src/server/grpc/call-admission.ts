@@ -51,7 +51,8 @@ export function admitCalls(context: RpcContext, grpc: Server): void {
         limitLogin(context, stream, logins);
       } else {
         const { authorization, [forwardedUserHeader]: forwardedUser } = headers;
-        const { user } = context.node.authenticator.authenticate(authorization, forwardedUser?.toString());
+        const origin = { address: stream.session?.socket.remoteAddress, userAgent: headers['user-agent'] };
+        const { user } = context.node.authenticator.authenticate(authorization, forwardedUser?.toString(), origin);
         acceptPeer(context, stream.session, user);
         countReceived(stream, {
           received: context.received.begin(user),

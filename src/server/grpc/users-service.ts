@@ -96,9 +96,9 @@ function tokenMethods(node: Node): TokenMethods {
   const { security } = node;
   const { users, streams } = security;
   const createToken = async (request: CreateTokenRequest, identity: Identity): Promise<CreateTokenResponse> => {
-    const { scope, ttlMs } = request;
+    const { scope, ttlMs, name } = request;
     const user = request.user || identity.user;
-    const here = async () => security.createToken(user, ttlMs, scope.map(checkGrant));
+    const here = async () => security.createToken(user, ttlMs, scope.map(checkGrant), name);
     // Only a token of the primary is valid on all members. Without one, and on a server that follows another, it is valid here.
     return isMemberWithPrimary(node)
       ? await changeUsers(node, { identity, here, there: (primary) => primary.createToken({ ...request, user }) })
@@ -114,7 +114,7 @@ function tokenMethods(node: Node): TokenMethods {
       may: ofCallerOrSysadmin,
       audit: 'token.create-code',
       async run({ user }, { identity }) {
-        const login = await createToken({ user, scope: [], ttlMs: 0 }, identity);
+        const login = await createToken({ user, scope: [], ttlMs: 0, name: 'login link' }, identity);
         return { ...security.loginCodes.create(user || identity.user, login), httpUrl: node.httpUrl ?? '' };
       },
     },

@@ -393,7 +393,8 @@ export class SocketConnection {
   /** @throws QuorateError UNAUTHENTICATED, UNAVAILABLE */
   #authenticate(): Identity {
     const header = this.#token === undefined ? undefined : `Bearer ${this.#token}`;
-    this.#identity = this.#context.node.authenticator.authenticate(header);
+    const origin = { address: this.#socket.remoteAddress, userAgent: 'WebSocket' };
+    this.#identity = this.#context.node.authenticator.authenticate(header, undefined, origin);
     this.#checkedAtMs = this.#context.node.runtime.clock.monotonicMs();
     return this.#identity;
   }

@@ -8,7 +8,7 @@ import { type ChangeSubscription, openChanges, unauthenticatedTimeMs } from '../
 import { inTime } from '../../runtime/interface.ts';
 import { noteFailure, type RpcContext } from '../grpc/rpc.ts';
 import { changeQuery, cloudEvent } from './change-events.ts';
-import { objectOf, parseJson, textOf } from './http-messages.ts';
+import { objectOf, originOf, parseJson, textOf } from './http-messages.ts';
 
 /** Maximum size of a message from a client in bytes: a token of a row with a long key is the largest. */
 const maxMessageBytes = 64 * 1024;
@@ -51,7 +51,8 @@ export class ChangeSockets {
   async #serve(client: WebSocket, request: IncomingMessage): Promise<void> {
     const { node, peers, unread } = this.#context;
     const { database, request: wanted, isCloudEvents } = changeQuery(request);
-    const identity = node.authenticator.authenticate(request.headers.authorization ?? (await this.#token(client)));
+    const authorization = request.headers.authorization ?? (await this.#token(client));
+    const identity = node.authenticator.authenticate(authorization, undefined, originOf(request));
     peers.accept(request.socket);
     unread.admit(identity.user);
     await using subscription = await openChanges(node, database, identity, wanted);

@@ -1,6 +1,6 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { QuorateError } from '../../errors/interface.ts';
-import type { Identity, Peer, UnreadAnswers } from '../../node/interface.ts';
+import type { Identity, Peer, RequestOrigin, UnreadAnswers } from '../../node/interface.ts';
 import type { RpcContext } from '../grpc/rpc.ts';
 
 /** Node.js sends a short text together with the headers. A long one would be copied for that. */
@@ -19,11 +19,16 @@ export const anyOrigin = {
 
 /** Authenticates a request and its connection. @throws QuorateError UNAUTHENTICATED, UNAVAILABLE */
 export function authenticateRequest({ node, peers, unread }: RpcContext, request: IncomingMessage): Identity {
-  const identity = node.authenticator.authenticate(request.headers.authorization);
+  const identity = node.authenticator.authenticate(request.headers.authorization, undefined, originOf(request));
   peers.accept(request.socket);
   unread.setOwner(request, identity.user);
   unread.connections.use(request.socket, identity.user);
   return identity;
+}
+
+/** Where a request comes from, for the list of tokens. */
+export function originOf({ socket, headers }: IncomingMessage): RequestOrigin {
+  return { address: socket.remoteAddress, userAgent: headers['user-agent'] };
 }
 
 /**

@@ -88,6 +88,8 @@ export interface CreateTokenRequest {
   scope: DatabasePermission[];
   /** Milliseconds; 0 for the server's token-ttl. */
   ttlMs: number;
+  /** What the token is for, to recognize it in lists: at most 100 characters. It is part of the token. */
+  name?: string | undefined;
 }
 
 export interface CreateTokenResponse {
@@ -128,6 +130,11 @@ export interface TokenUse {
   lastUsedAtMs: number;
   issuedAtMs: number;
   expiresAtMs: number;
+  /** The name that it was created with, "password login" or "login link"; can be empty. */
+  name: string;
+  /** IP address and `user-agent` header of its last use here; "WebSocket" for SQL over one. Empty if unknown. */
+  address: string;
+  userAgent: string;
 }
 
 export interface RevokeTokenRequest {
@@ -846,7 +853,7 @@ export const GrantRequest: MessageFns<GrantRequest> = {
 };
 
 function createBaseCreateTokenRequest(): CreateTokenRequest {
-  return { user: "", scope: [], ttlMs: 0 };
+  return { user: "", scope: [], ttlMs: 0, name: undefined };
 }
 
 export const CreateTokenRequest: MessageFns<CreateTokenRequest> = {
@@ -859,6 +866,9 @@ export const CreateTokenRequest: MessageFns<CreateTokenRequest> = {
     }
     if (message.ttlMs !== 0) {
       writer.uint32(24).uint64(message.ttlMs);
+    }
+    if (message.name !== undefined) {
+      writer.uint32(34).string(message.name);
     }
     return writer;
   },
@@ -900,6 +910,14 @@ export const CreateTokenRequest: MessageFns<CreateTokenRequest> = {
             message.ttlMs = longToNumber(reader.uint64());
             continue;
           }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.name = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -923,6 +941,7 @@ export const CreateTokenRequest: MessageFns<CreateTokenRequest> = {
         : isSet(object.ttl_ms)
         ? globalThis.Number(object.ttl_ms)
         : 0,
+      name: isSet(object.name) ? globalThis.String(object.name) : undefined,
     };
   },
 };
@@ -1233,7 +1252,17 @@ export const ListTokensResponse: MessageFns<ListTokensResponse> = {
 };
 
 function createBaseTokenUse(): TokenUse {
-  return { id: "", user: "", scope: [], lastUsedAtMs: 0, issuedAtMs: 0, expiresAtMs: 0 };
+  return {
+    id: "",
+    user: "",
+    scope: [],
+    lastUsedAtMs: 0,
+    issuedAtMs: 0,
+    expiresAtMs: 0,
+    name: "",
+    address: "",
+    userAgent: "",
+  };
 }
 
 export const TokenUse: MessageFns<TokenUse> = {
@@ -1255,6 +1284,15 @@ export const TokenUse: MessageFns<TokenUse> = {
     }
     if (message.expiresAtMs !== 0) {
       writer.uint32(48).uint64(message.expiresAtMs);
+    }
+    if (message.name !== "") {
+      writer.uint32(58).string(message.name);
+    }
+    if (message.address !== "") {
+      writer.uint32(66).string(message.address);
+    }
+    if (message.userAgent !== "") {
+      writer.uint32(74).string(message.userAgent);
     }
     return writer;
   },
@@ -1320,6 +1358,30 @@ export const TokenUse: MessageFns<TokenUse> = {
             message.expiresAtMs = longToNumber(reader.uint64());
             continue;
           }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.name = reader.string();
+            continue;
+          }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.address = reader.string();
+            continue;
+          }
+          case 9: {
+            if (tag !== 74) {
+              break;
+            }
+
+            message.userAgent = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1354,6 +1416,13 @@ export const TokenUse: MessageFns<TokenUse> = {
         : isSet(object.expires_at_ms)
         ? globalThis.Number(object.expires_at_ms)
         : 0,
+      name: isSet(object.name) ? globalThis.String(object.name) : "",
+      address: isSet(object.address) ? globalThis.String(object.address) : "",
+      userAgent: isSet(object.userAgent)
+        ? globalThis.String(object.userAgent)
+        : isSet(object.user_agent)
+        ? globalThis.String(object.user_agent)
+        : "",
     };
   },
 };
