@@ -1,3 +1,4 @@
+import { withDashboardComment } from '../src/sqlite/sql/dashboard-comment.ts';
 import { request, ServerError } from './server.ts';
 
 /** A value as Hrana sends it: integers have 64 bits, so they are texts. */
@@ -63,9 +64,9 @@ function errorOf({ code = '', message }: { readonly code?: string; readonly mess
   return new ServerError(code, message);
 }
 
-/** Runs one statement. @throws ServerError */
+/** Runs one statement of the dashboard itself. @throws ServerError */
 export async function query(database: string, sql: string, args: readonly SqlValue[] = []): Promise<SqlResult> {
-  const { results, error } = await runScript(database, [{ sql, args }]);
+  const { results, error } = await runScript(database, [{ sql: withDashboardComment(sql), args }]);
   if (error !== undefined || results[0] === undefined) {
     throw error ?? new ServerError('INTERNAL', 'the statement has no result');
   }

@@ -1,3 +1,4 @@
+import { withDashboardComment } from '../src/sqlite/sql/dashboard-comment.ts';
 import { routeTo } from './hooks.ts';
 import {
   plainText,
@@ -97,11 +98,13 @@ export async function listTables(database: string): Promise<readonly ListedTable
 /** @throws ServerError if there is no such table */
 export async function describeTable(database: string, name: string): Promise<Table> {
   const args = [textValue(name)];
-  const { results, error } = await runScript(database, [
+  const queries = [
     { sql: 'SELECT name, type, pk, "notnull", dflt_value, hidden FROM pragma_table_xinfo(?)', args },
     { sql: 'SELECT "from", "table", "to" FROM pragma_foreign_key_list(?)', args },
     { sql: "SELECT type, wr FROM pragma_table_list WHERE schema = 'main' AND name = ?", args },
-  ]);
+  ];
+  const statements = queries.map((one) => ({ ...one, sql: withDashboardComment(one.sql) }));
+  const { results, error } = await runScript(database, statements);
   if (error !== undefined) {
     throw error;
   }

@@ -23,9 +23,10 @@ export class RemoteActivity {
     return unary((callback) => this.#client.list({ database }, this.#metadata, callback));
   }
 
-  /** Statements that took the most time. @param database empty for all */
+  /** Statements that took the most time, without the dashboard's own. @param database empty for all */
   statements(database: string, limit: number): Promise<StatementsResponse> {
-    return unary((callback) => this.#client.statements({ database, limit }, this.#metadata, callback));
+    const request = { database, limit, withoutDashboard: true };
+    return unary((callback) => this.#client.statements(request, this.#metadata, callback));
   }
 
   /** What happened on all nodes of the cluster, newest first. @param database empty for everything */

@@ -164,6 +164,7 @@ export { emptinessSql, suspendedTable } from './schema/internal-schema.ts';
 export { sqliteVersion } from './schema/sqlite-differences.ts';
 export { affinityOf } from './schema/table-shape.ts';
 export { tableSizesSql } from './schema/table-sizes.ts';
+export { hasDashboardComment, withDashboardComment } from './sql/dashboard-comment.ts';
 export type { PragmaCall } from './sql/pragmas.ts';
 export { ConnectionSettings, enforcesForeignKeys, isLasting, isOn, pragmaOf } from './sql/pragmas.ts';
 export { sqlWithValues } from './sql/sql-with-values.ts';

@@ -1,6 +1,12 @@
 import type { StatementCost } from '../../proto/interface.ts';
 import type { Clock } from '../../runtime/interface.ts';
-import { type Statement, type StatementResult, sqlWithoutValues } from '../../sqlite/interface.ts';
+import {
+  hasDashboardComment,
+  type Statement,
+  type StatementResult,
+  sqlWithoutValues,
+  withDashboardComment,
+} from '../../sqlite/interface.ts';
 import type { RunningSql, SqlSource } from './running-sql.ts';
 
 /** Maximum number of entries; those that took the least time make room. */
@@ -165,7 +171,8 @@ export class StatementStatistics {
     const key = text.replace(literal, '?');
     let shape = this.#shapes.get(key);
     if (shape === undefined) {
-      const normalized = sqlWithoutValues(sql);
+      const plain = sqlWithoutValues(sql);
+      const normalized = hasDashboardComment(sql) ? withDashboardComment(plain) : plain;
       shape = this.#known.get(normalized) ?? { sql: normalized, entries: new Map(), last: undefined };
       this.#known.set(normalized, shape);
       this.#remember(key, shape);

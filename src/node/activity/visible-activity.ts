@@ -5,9 +5,10 @@ import type {
   RunningStatement,
   RunningTransaction,
   StatementCost,
+  StatementsRequest,
   StatementsResponse,
 } from '../../proto/interface.ts';
-import { sqlWithoutValues } from '../../sqlite/interface.ts';
+import { hasDashboardComment, sqlWithoutValues } from '../../sqlite/interface.ts';
 import type { Identity } from '../auth/authenticator.ts';
 import { addressText, type Connection, type Connections } from '../connections.ts';
 import type { Node } from '../node.ts';
@@ -73,12 +74,13 @@ export class VisibleActivity {
     };
   }
 
-  /** Statements that took the most time. @param limit 0 for the default */
-  statements(database: string, limit: number): StatementsResponse {
+  /** Statements that took the most time. */
+  statements({ database, limit, withoutDashboard }: StatementsRequest): StatementsResponse {
     const { statistics } = this.#node.activity;
     const listed = statistics
       .list()
       .filter((one) => (database === '' || one.database === database) && this.#maySee(one.database, one.user))
+      .filter(({ sql }) => !(withoutDashboard && hasDashboardComment(sql)))
       .slice(0, limit || defaultStatements);
     return { durationMs: Math.round(statistics.durationMs), statements: listed.map(costOf) };
   }

@@ -14,7 +14,7 @@ export function activityService(context: RpcContext): Methods<ActivityServer> {
     },
     statements: {
       may: anyUser,
-      run: ({ database, limit }, { identity }) => visibleTo(identity).statements(database, limit),
+      run: (request, { identity }) => visibleTo(identity).statements(request),
     },
     series: {
       // As for metrics of databases.

@@ -94,6 +94,8 @@ export interface StatementsRequest {
   database: string;
   /** Maximum number of entries; 0 for 100. */
   limit: number;
+  /** Leaves out the queries with which the dashboard fills its screens. Their `sql` has a comment that says so. */
+  withoutDashboard?: boolean | undefined;
 }
 
 export interface StatementsResponse {
@@ -829,7 +831,7 @@ export const ClientConnection: MessageFns<ClientConnection> = {
 };
 
 function createBaseStatementsRequest(): StatementsRequest {
-  return { database: "", limit: 0 };
+  return { database: "", limit: 0, withoutDashboard: undefined };
 }
 
 export const StatementsRequest: MessageFns<StatementsRequest> = {
@@ -839,6 +841,9 @@ export const StatementsRequest: MessageFns<StatementsRequest> = {
     }
     if (message.limit !== 0) {
       writer.uint32(16).uint32(message.limit);
+    }
+    if (message.withoutDashboard !== undefined) {
+      writer.uint32(24).bool(message.withoutDashboard);
     }
     return writer;
   },
@@ -872,6 +877,14 @@ export const StatementsRequest: MessageFns<StatementsRequest> = {
             message.limit = reader.uint32();
             continue;
           }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.withoutDashboard = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -888,6 +901,11 @@ export const StatementsRequest: MessageFns<StatementsRequest> = {
     return {
       database: isSet(object.database) ? globalThis.String(object.database) : "",
       limit: isSet(object.limit) ? globalThis.Number(object.limit) : 0,
+      withoutDashboard: isSet(object.withoutDashboard)
+        ? globalThis.Boolean(object.withoutDashboard)
+        : isSet(object.without_dashboard)
+        ? globalThis.Boolean(object.without_dashboard)
+        : undefined,
     };
   },
 };
