@@ -395,6 +395,20 @@ describe('every method and path', () => {
     }
   });
 
+  test('uploading a database over HTTP needs admin permission on it', async () => {
+    for (const name of [...invalid, ...callers]) {
+      const token = tokens.get(name);
+      const headers = token === undefined ? undefined : { authorization: `Bearer ${token}` };
+      const { status } = await fetch(`${server.httpUrl}/v1/databases/${database}`, {
+        method: 'PUT',
+        body: '',
+        ...(headers && { headers }),
+      });
+      const isInvalid = (invalid as readonly string[]).includes(name);
+      assert.equal(status, owners.includes(name) ? 400 : isInvalid ? 401 : 403, name);
+    }
+  });
+
   test('who has a database is told to those who may read it', async () => {
     for (const name of [...invalid, ...callers]) {
       const token = tokens.get(name);

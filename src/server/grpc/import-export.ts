@@ -1,4 +1,3 @@
-import type { ServerReadableStream } from '@grpc/grpc-js';
 import { QuorateError } from '../../errors/interface.ts';
 import { type Node, SerialQueue } from '../../node/interface.ts';
 import type {
@@ -14,6 +13,7 @@ import { createInGroup, followRequestOf } from './grouped-databases.ts';
 import {
   type Access,
   authenticate,
+  type Caller,
   callerGone,
   failure,
   type Methods,
@@ -23,12 +23,17 @@ import {
   runAs,
 } from './rpc.ts';
 
-type ImportCall = ServerReadableStream<ImportDatabaseRequest, DatabaseStatus>;
+/** The request to create a database, followed by the parts of its file. */
+type Upload = AsyncIterable<ImportDatabaseRequest>;
 
 /** Receives a SQLite file and creates a database from it. */
 export function importDatabase(context: RpcContext): AdminServer['importDatabase'] {
   return (call, callback) => {
-    runImport(context, call).then(
+    const run = async () => {
+      const caller = { identity: authenticate(context, call.metadata), address: peerAddress(call) };
+      return await runImport(context, call, caller);
+    };
+    run().then(
       (response) => callback(null, response),
       (error: unknown) => callback(failure(context, error)),
     );
@@ -37,14 +42,18 @@ export function importDatabase(context: RpcContext): AdminServer['importDatabase
 
 const importAccess: Access<CreateDatabaseRequest> = { may: onDatabase('admin'), audit: 'database.import' };
 
-async function runImport(context: RpcContext, call: ImportCall): Promise<DatabaseStatus> {
-  const identity = authenticate(context, call.metadata);
+/** Creates a database from a file that arrives over gRPC or HTTP. @throws QuorateError PERMISSION_DENIED, DATABASE_EXISTS, DISK_FULL … */
+export async function runImport(
+  context: RpcContext,
+  upload: Upload,
+  { identity, address }: Pick<Caller, 'identity' | 'address'>,
+): Promise<DatabaseStatus> {
   const { node } = context;
   const workPath = node.newWorkPath();
   try {
     const check = (request: CreateDatabaseRequest) => importAccess.may(identity, request);
-    const request = await receive(context, call, { workPath, check });
-    return await runAs(context, importAccess, { identity, address: peerAddress(call), request }, async () => {
+    const request = await receive(context, upload, { workPath, check });
+    return await runAs(context, importAccess, { identity, address, request }, async () => {
       const { database } = request;
       const fill = async () => void (await node.databases.import(database, followRequestOf(request), workPath));
       await (node.databases.has(database) ? fill() : createInGroup(context, database, fill));
@@ -60,9 +69,9 @@ async function runImport(context: RpcContext, call: ImportCall): Promise<Databas
  * incomplete file.
  * @throws QuorateError CANCELLED
  */
-async function* messagesOf(call: ImportCall): AsyncGenerator<ImportDatabaseRequest> {
+async function* messagesOf(upload: Upload): AsyncGenerator<ImportDatabaseRequest> {
   try {
-    yield* call as AsyncIterable<ImportDatabaseRequest>;
+    yield* upload;
   } catch (cause) {
     throw callerGone(cause);
   }
@@ -70,14 +79,14 @@ async function* messagesOf(call: ImportCall): AsyncGenerator<ImportDatabaseReque
 
 async function receive(
   context: RpcContext,
-  call: ImportCall,
+  upload: Upload,
   { workPath, check }: { readonly workPath: string; readonly check: (request: CreateDatabaseRequest) => void },
 ): Promise<CreateDatabaseRequest> {
   let create: CreateDatabaseRequest | undefined;
   let file: FileHandle | undefined;
   let sizeBytes = 0;
   try {
-    for await (const { message } of messagesOf(call)) {
+    for await (const { message } of messagesOf(upload)) {
       if (message?.$case === 'create' && create === undefined) {
         check(message.value);
         await context.node.databases.checkImport(message.value.database);

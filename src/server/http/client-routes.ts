@@ -7,6 +7,8 @@ import {
   refuseSystemDatabase,
   unauthenticatedTimeMs,
 } from '../../node/interface.ts';
+import type { ImportDatabaseRequest } from '../../proto/interface.ts';
+import { runImport } from '../grpc/import-export.ts';
 import { type Caller, perform } from '../grpc/rpc.ts';
 import { type Answer, json } from './answer.ts';
 import type { HttpContext } from './http-context.ts';
@@ -40,7 +42,8 @@ export function managedDatabase(path: string): string | undefined {
 }
 
 /**
- * Creates a database, optionally from a template, or deletes it, so that an application can manage one for each of its customers.
+ * Creates a database, optionally from a template or an uploaded SQLite file, or deletes it, so that an application can manage one for
+ * each of its customers.
  * @throws QuorateError PERMISSION_DENIED, DATABASE_EXISTS, DATABASE_NOT_FOUND, PROTOCOL_ERROR …
  */
 export async function manageAnswer(
@@ -55,10 +58,22 @@ export async function manageAnswer(
     const { pending } = await perform(context, deleteDatabase, { database }, caller);
     return json(200, { database, ...(pending.length > 0 && { pending }) });
   }
+  if (request.method === 'PUT') {
+    await runImport(context, uploadOf(request, database), caller);
+    return json(200, { database });
+  }
   const { template } = objectOf(await readJson(request, maxBodyBytes), 'the body');
   const creation = { database, role: '', template: isAbsent(template) ? undefined : textOf(template, 'template') };
   await perform(context, createDatabase, creation, caller);
   return json(200, { database });
+}
+
+async function* uploadOf(request: IncomingMessage, database: string): AsyncGenerator<ImportDatabaseRequest> {
+  yield { message: { $case: 'create', value: { database, role: '' } } };
+  // The connection must outlive a refusal, or the caller would not learn its reason.
+  for await (const content of request.iterator({ destroyOnReturn: false })) {
+    yield { message: { $case: 'chunk', value: { content } } };
+  }
 }
 
 /** Authenticates the caller of a method. @throws QuorateError UNAUTHENTICATED, UNAVAILABLE */

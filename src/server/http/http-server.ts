@@ -38,6 +38,9 @@ import { renderNodeMetrics } from './node-metrics.ts';
 /** Milliseconds that an idle connection stays open; longer than the timeouts of common clients and load balancers. */
 const keepAliveTimeoutMs = 75_000;
 
+/** Milliseconds in which a request must arrive, including an uploaded file. */
+const requestTimeoutMs = 300_000;
+
 /** Milliseconds between checks for timed-out connections. */
 const connectionsCheckingIntervalMs = 1_000;
 
@@ -117,6 +120,7 @@ export class HttpServer {
 function newServer({ certificate, options }: Node, listener: RequestListener): Server {
   const times = {
     keepAliveTimeout: keepAliveTimeoutMs,
+    requestTimeout: requestTimeoutMs,
     headersTimeout: unauthenticatedTimeMs,
     connectionsCheckingInterval: connectionsCheckingIntervalMs,
   };
@@ -247,7 +251,7 @@ function methodsOf(path: string): readonly string[] {
     return ['POST'];
   }
   if (managedDatabase(path) !== undefined) {
-    return ['POST', 'DELETE'];
+    return ['POST', 'PUT', 'DELETE'];
   }
   return healthChecks.has(path) ? [...readMethods, 'OPTIONS'] : readMethods;
 }
