@@ -1,7 +1,8 @@
 /** `npm start`: a three-node demo cluster with live orders. */
-import { mkdtempSync, rmSync } from 'node:fs';
+import { cpSync, mkdtempSync, rmSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
+import { fileURLToPath } from 'node:url';
 import { Command, CommanderError } from 'commander';
 import { useProgram } from '../scripts/program.ts';
 import { addFlags, type OptionValues, parseOptions, readFlags } from '../src/config/interface.ts';
@@ -46,6 +47,12 @@ function stopOnSignal(): AbortSignal {
   return abort.signal;
 }
 
+/** The commands that the demo prints run the sources with `bin/quorate`, and such a server takes its dashboard from `dist`. */
+function shareDashboard(builtProgram: string): void {
+  const target = fileURLToPath(new URL('../dist/dashboard', import.meta.url));
+  cpSync(path.resolve(builtProgram, '../../dist/dashboard'), target, { recursive: true });
+}
+
 async function run(values: Values, runtime: Runtime): Promise<void> {
   const temporary = values.dir === undefined ? mkdtempSync(path.join(os.tmpdir(), 'quorate-demo-')) : undefined;
   const removeTemporary = () => {
@@ -60,7 +67,7 @@ async function run(values: Values, runtime: Runtime): Promise<void> {
   const importFile = values.import === undefined ? undefined : path.resolve(values.import);
   const options = { directory, port, httpPort, runtime, display };
   await using demo = values.multi ? new MultiDemo(options) : new Demo({ ...options, importFile, ordersPerSecond });
-  await useProgram();
+  shareDashboard(await useProgram());
   await demo.run(stopOnSignal());
 }
 

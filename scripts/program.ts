@@ -12,10 +12,11 @@ const keptProgramMs = 60 * 60_000;
 
 /**
  * Makes this process and its children run a built program as `quorate`: it takes a third of the processor time of the sources to start.
- * If a parent process has built one, that is used.
+ * If a parent process has built one, that is used. Returns its path.
  */
-export async function useProgram(): Promise<void> {
+export async function useProgram(): Promise<string> {
   process.env['QUORATE_BUILT_PROGRAM'] ??= await buildProgram();
+  return process.env['QUORATE_BUILT_PROGRAM'];
 }
 
 /**

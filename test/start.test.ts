@@ -98,6 +98,14 @@ async function commandBelow(demo: Demo, remark: RegExp): Promise<string> {
   return demo.lines[index + 1] ?? '';
 }
 
+/** Identifies the script of the dashboard that a node serves. */
+async function dashboardOf(demo: Demo, node: string): Promise<string | null> {
+  const [, url] = await demo.line(new RegExp(`${node} .* HTTP (\\S+)`));
+  const { status, headers } = await fetch(`${url}/dashboard/app.js`, { method: 'HEAD' });
+  assert.equal(status, 200, `${node} has no dashboard`);
+  return headers.get('etag');
+}
+
 async function logIn(demo: Demo): Promise<void> {
   await demo.line(/Ctrl-C stops everything/);
   const commands = demo.lines.filter((line) => /bin\/quorate login/.test(line));
@@ -128,6 +136,7 @@ test('npm start shows a store on three nodes, and what it invites to try works',
   const ended = once(restarted, 'exit');
   try {
     await demo.line(/^node-1 +replica +streaming +[\d,]+ +[01] /, demo.lines.length);
+    assert.equal(await dashboardOf(demo, 'node-1'), await dashboardOf(demo, 'node-2'));
     const back = await runPrinted(await commandBelow(demo, /make it primary again/));
     assert.equal(back.code, 0, back.stderr);
     await demo.line(/^node-1 +primary +open/, demo.lines.length);
