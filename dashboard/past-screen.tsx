@@ -1,4 +1,4 @@
-import { useEffect, useState } from 'preact/hooks';
+import { useEffect, useLayoutEffect, useState } from 'preact/hooks';
 import type { PastRowsResponse, TableDifferences } from '../src/proto/interface.ts';
 import { routeTo } from './hooks.ts';
 import { Command, Failure, List, Notice } from './parts.tsx';
@@ -42,6 +42,10 @@ function titleOf({ kind, value }: PastState): string {
       : `Differences from before transaction ${value}`;
 }
 
+function verbOf({ kind }: PastState): string {
+  return kind === 'undo' ? 'Undo' : 'Bring back';
+}
+
 interface PastProps {
   readonly database: string;
   readonly state: PastState;
@@ -52,6 +56,8 @@ export function PastScreen({ database, state }: PastProps) {
   const [restored, setRestored] = useState<Answer>();
   const { answer, error, progress } = usePast({ database, ...fieldsOf(state) }, String(restored?.restoredTxId));
   const [table, setTable] = useState<string>();
+  // The result is at the top, and the button can be pressed anywhere on a long page.
+  useLayoutEffect(() => void scrollTo(0, 0), [restored]);
   const shown = table ?? answer?.tables.find(differs)?.table;
   return (
     <section>
@@ -258,8 +264,10 @@ function BringBack(props: BringBackProps) {
   };
   const what = isWhole ? 'the whole transaction' : `all of ${table}`;
   return (
-    <fieldset class="bring-back">
-      <legend>Bring back {rows.length === 0 ? what : countText(rows.length, 'chosen row')}</legend>
+    <fieldset class="bring-back pinned">
+      <legend>
+        {verbOf(state)} {rows.length === 0 ? what : countText(rows.length, 'chosen row')}
+      </legend>
       {offered.map((kind) => (
         <label key={kind} class="check">
           <input
@@ -330,7 +338,7 @@ function Confirmation({ database, state, choice, overwrites, liveTxId, onRestore
             disabled={isBusy || choice.kinds.length === 0}
             onClick={() => void run('recovery/compareRows', ({ tables }) => setPlan(tables))}
           >
-            Bring back …
+            {verbOf(state)} …
           </button>
         ) : (
           <>
@@ -340,7 +348,7 @@ function Confirmation({ database, state, choice, overwrites, liveTxId, onRestore
               disabled={isBusy}
               onClick={() => void run('recovery/restoreRows', onRestored)}
             >
-              Bring back
+              {verbOf(state)}
             </button>
             <button type="button" onClick={() => setPlan(undefined)}>
               Cancel

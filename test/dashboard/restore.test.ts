@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import path from 'node:path';
 import { after, test } from 'node:test';
+import type { Locator } from 'playwright-core';
 import { ServerFixture } from '../server-process.ts';
 import { assertAccessible, skip, TestBrowser } from './browser.ts';
 
@@ -18,6 +19,8 @@ test('an UPDATE is undone from a backup, and a deleted row comes back with its c
     "INSERT INTO customer VALUES (1, 'Ada'), (2, 'Grace'), (3, 'Edsger')",
     'INSERT INTO orders VALUES (1, 2), (2, 2)',
   );
+  // A first snapshot that is taken after the mistake cannot undo it.
+  await server.until('defaultdb', ({ backups }) => backups[0]?.restorable !== undefined);
   await server.execute('defaultdb', "UPDATE customer SET name = 'oops'");
   const later = await server.execute('defaultdb', "UPDATE customer SET name = 'Ada L.' WHERE id = 1");
   // The log cannot undo a change of the schema.
@@ -32,9 +35,9 @@ test('an UPDATE is undone from a backup, and a deleted row comes back with its c
   await mistake.getByRole('link', { name: 'Undo …' }).click();
   await page.getByText(`changed again by transaction ${later}`).waitFor();
   await assertAccessible(page);
-  await page.getByRole('button', { name: 'Bring back …' }).click();
+  await page.getByRole('button', { name: 'Undo …' }).click();
   await page.getByText('2 rows of customer get old values.').waitFor();
-  await page.getByRole('button', { name: 'Bring back', exact: true }).click();
+  await page.getByRole('button', { name: 'Undo', exact: true }).click();
   await page.getByText('1 row stayed as they are').waitFor();
   assert.deepEqual(await server.query('defaultdb', contentSql), [['Ada L.,Grace,Edsger', 2n]]);
 
@@ -53,5 +56,29 @@ test('an UPDATE is undone from a backup, and a deleted row comes back with its c
   await page.getByRole('button', { name: 'Bring back', exact: true }).click();
   await page.getByText('Done, in transaction').waitFor();
   assert.deepEqual(await server.query('defaultdb', contentSql), [['Ada L.,Grace', 2n]]);
+  assert.deepEqual(faults, []);
+});
+
+test('the button that undoes a transaction of many rows, and its result, are in the window', { skip }, async (t) => {
+  const server = await new ServerFixture(t).start('one');
+  await server.execute(
+    'defaultdb',
+    'CREATE TABLE item (id INTEGER PRIMARY KEY, name TEXT)',
+    "WITH RECURSIVE n (id) AS (SELECT 1 UNION ALL SELECT id + 1 FROM n LIMIT 200) INSERT INTO item SELECT id, 'x' FROM n",
+  );
+  const mistake = await server.execute('defaultdb', "UPDATE item SET name = 'oops'");
+  const viewport = { width: 390, height: 700 };
+  const { page, faults } = await browser.logIn(t, server, { viewport });
+  const assertInWindow = async (part: Locator) => {
+    const box = await part.boundingBox();
+    assert.ok(box !== null && box.y >= 0 && box.y + box.height <= viewport.height, JSON.stringify(box));
+  };
+  await page.goto(`${server.httpUrl}/#/restore/defaultdb/undo/${mistake}`);
+  await assertInWindow(page.getByRole('button', { name: 'Undo …' }));
+  await page.getByRole('checkbox', { name: 'Choose id 40' }).check();
+  await page.getByRole('button', { name: 'Undo …' }).click();
+  await assertInWindow(page.getByText('1 row of item gets old values.'));
+  await page.getByRole('button', { name: 'Undo', exact: true }).click();
+  await assertInWindow(page.getByText('Done, in transaction'));
   assert.deepEqual(faults, []);
 });
