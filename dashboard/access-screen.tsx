@@ -1,20 +1,16 @@
 import { useState } from 'preact/hooks';
-import type { ListTokensResponse, NodeSummary, TokenUse } from '../src/proto/interface.ts';
-import { askable, usePolled, usePolledNodes } from './hooks.ts';
+import type { DatabasePermission, ListDatabasesResponse, NodeSummary } from '../src/proto/interface.ts';
+import { fieldText, takeFocus } from './forms.ts';
+import { useAnswer, usePolled } from './hooks.ts';
 import { ConfirmedButton, Failure, Level, List } from './parts.tsx';
-import { call, ownTokenId, type ServerError } from './server.ts';
-import { byName, countText, durationText, momentText, shellQuoted } from './texts.ts';
+import { isMissing, PermissionFields, usePermissionForm } from './permission-form.tsx';
+import { call } from './server.ts';
+import { byName, countText, momentText, shellQuoted } from './texts.ts';
+import { NewTokenForm, TokenList } from './tokens.tsx';
 import { endsSoon, useVitals } from './vitals.ts';
 
 /** Milliseconds between two looks. */
 const lookMs = 5_000;
-
-const permissions = ['read', 'write', 'admin', 'replication'] as const;
-
-interface Permission {
-  readonly permission: string;
-  readonly database: string;
-}
 
 /** As `quorate user list --json` has it. */
 interface ListedUser {
@@ -22,50 +18,61 @@ interface ListedUser {
   readonly sysadmin: boolean;
   readonly active: boolean;
   readonly createdAt: string;
-  readonly permissions: readonly Permission[];
+  readonly permissions: readonly DatabasePermission[];
 }
 
 /** Who may do what, and with which tokens and certificates. Only for super-admins. */
 export function AccessScreen({ nodes, self }: { readonly nodes: readonly NodeSummary[]; readonly self: string }) {
   const { answer, error, refresh } = usePolled<{ users: readonly ListedUser[] }>('users/listUsers', {}, lookMs);
-  const [isAdding, setAdding] = useState(false);
+  const listed = useAnswer(() => call<ListDatabasesResponse>('admin/listDatabases'), []);
+  const databases = listed.answer?.databases.map(({ database }) => database);
+  const [adding, setAdding] = useState<'user' | 'token'>();
+  const toggle = (what: 'user' | 'token') => setAdding(adding === what ? undefined : what);
   const done = () => {
-    setAdding(false);
+    setAdding(undefined);
     refresh();
   };
+  const others = (answer?.users ?? []).filter(({ user, active }) => active && user !== self).map(({ user }) => user);
   return (
     <>
       <section>
         <div class="toolbar">
           <h1>Access</h1>
           <span class="hint">{answer !== undefined && countText(answer.users.length, 'user')}</span>
-          <button type="button" onClick={() => setAdding(!isAdding)} aria-expanded={isAdding}>
+          <button type="button" onClick={() => toggle('user')} aria-expanded={adding === 'user'}>
             New user
           </button>
+          <button type="button" onClick={() => toggle('token')} aria-expanded={adding === 'token'}>
+            New token
+          </button>
         </div>
-        {isAdding && <NewUser onDone={done} />}
+        {adding === 'user' && <NewUser databases={databases} onDone={done} />}
+        {adding === 'token' && <NewTokenForm users={[self, ...others]} databases={databases} />}
         {error !== undefined && <Failure error={error} />}
         <List heading={['User', 'Permissions', 'Created', '']} label="Users">
           {answer?.users.map((user) => (
-            <UserRow key={user.user} user={user} isSelf={user.user === self} onChange={refresh} />
+            <UserRow key={user.user} user={user} isSelf={user.user === self} databases={databases} onChange={refresh} />
           ))}
         </List>
       </section>
-      <Tokens nodes={nodes} />
+      <TokenList nodes={nodes} />
       <Certificates nodes={nodes} />
     </>
   );
 }
 
-function UserRow({
-  user: { user, sysadmin, active, createdAt, permissions: granted },
-  isSelf,
-  onChange,
-}: {
+interface UserRowProps {
   readonly user: ListedUser;
   readonly isSelf: boolean;
+  /** Names of all databases; undefined while they are unknown. */
+  readonly databases: readonly string[] | undefined;
   readonly onChange: () => void;
-}) {
+}
+
+function UserRow({ user: listed, isSelf, databases, onChange }: UserRowProps) {
+  const { user, sysadmin, active, createdAt, permissions: granted } = listed;
+  const placeText = (database: string) =>
+    database === '*' ? 'all databases' : isMissing(database, databases) ? `${database} (no such database)` : database;
   return (
     <tr>
       <th scope="row">
@@ -76,7 +83,7 @@ function UserRow({
         {granted.map(({ permission, database }) => (
           <ConfirmedButton
             key={`${permission} ${database}`}
-            label={`${permission} ${database === '*' ? 'all databases' : database} ×`}
+            label={`${permission} ${placeText(database)} ×`}
             text="Take away"
             question={`${permission} on ${database}?`}
             command={`quorate user revoke ${shellQuoted(user)} ${permission} ${shellQuoted(database)}`}
@@ -84,7 +91,7 @@ function UserRow({
             onDone={onChange}
           />
         ))}
-        {!sysadmin && <Grant user={user} onDone={onChange} />}
+        {!sysadmin && <Grant user={user} databases={databases} onDone={onChange} />}
       </td>
       <td>{momentText(Date.parse(createdAt))}</td>
       <td class="permissions">
@@ -112,64 +119,27 @@ function UserRow({
   );
 }
 
-/** The two fields that say what is allowed. */
-function PermissionFields() {
-  return (
-    <>
-      <select name="permission" aria-label="Permission">
-        {permissions.map((name) => (
-          <option key={name}>{name}</option>
-        ))}
-      </select>
-      <input name="database" aria-label="Database" placeholder="database or *" required />
-    </>
-  );
+interface FormProps extends Pick<UserRowProps, 'databases'> {
+  readonly onDone: () => void;
 }
 
-/** Sends a form to the server. */
-function useForm(method: string, requestOf: (fields: FormData) => object, onDone: () => void) {
-  const [error, setError] = useState<ServerError>();
-  const submit = async (event: SubmitEvent) => {
-    event.preventDefault();
-    const form = event.currentTarget as HTMLFormElement;
-    try {
-      await call(method, requestOf(new FormData(form)));
-      form.reset();
-      setError(undefined);
-      onDone();
-    } catch (thrown) {
-      setError(thrown as ServerError);
-    }
-  };
-  return { submit, error };
-}
-
-const textOf = (fields: FormData, name: string) => String(fields.get(name) ?? '').trim();
-
-function permissionOf(fields: FormData): Permission {
-  return { permission: textOf(fields, 'permission'), database: textOf(fields, 'database') };
-}
-
-function Grant({ user, onDone }: { readonly user: string; readonly onDone: () => void }) {
+function Grant({ user, databases, onDone }: FormProps & { readonly user: string }) {
   const [isOpen, setOpen] = useState(false);
-  const { submit, error } = useForm(
-    'users/grant',
-    (fields) => ({ user, ...permissionOf(fields) }),
-    () => {
-      setOpen(false);
-      onDone();
-    },
-  );
+  const { submit, isBusy, anyway, messages } = usePermissionForm(databases, async (permission) => {
+    await call('users/grant', { user, ...permission });
+    setOpen(false);
+    onDone();
+  });
   return isOpen ? (
-    <form class="filter" onSubmit={submit}>
-      <PermissionFields />
-      <button type="submit" class="main">
-        Allow
+    <form class="fields" onSubmit={submit}>
+      <PermissionFields databases={databases} />
+      <button type="submit" class="main" disabled={isBusy}>
+        Allow{anyway}
       </button>
       <button type="button" onClick={() => setOpen(false)}>
         Cancel
       </button>
-      {error !== undefined && <Failure error={error} />}
+      {messages}
     </form>
   ) : (
     <button type="button" class="quiet" onClick={() => setOpen(true)} title={`Allow ${user} more`}>
@@ -178,85 +148,28 @@ function Grant({ user, onDone }: { readonly user: string; readonly onDone: () =>
   );
 }
 
-function NewUser({ onDone }: { readonly onDone: () => void }) {
-  const { submit, error } = useForm(
-    'users/createUser',
-    (fields) => ({
-      user: textOf(fields, 'user'),
-      password: String(fields.get('password')),
-      permissions: [permissionOf(fields)],
-    }),
-    onDone,
-  );
+function NewUser({ databases, onDone }: FormProps) {
+  const { submit, isBusy, anyway, messages } = usePermissionForm(databases, async (permission, fields) => {
+    const password = String(fields.get('password'));
+    await call('users/createUser', { user: fieldText(fields, 'user'), password, permissions: [permission] });
+    onDone();
+  });
   return (
-    <form class="toolbar" aria-label="New user" onSubmit={submit}>
-      <input name="user" aria-label="Name" placeholder="name" required autofocus autocomplete="off" />
-      <input
-        name="password"
-        type="password"
-        aria-label="Password"
-        placeholder="password"
-        required
-        autocomplete="new-password"
-      />
-      <PermissionFields />
-      <button type="submit" class="main">
-        Create
+    <form class="fields" aria-label="New user" onSubmit={submit}>
+      <label>
+        Name
+        <input name="user" required ref={takeFocus} autocomplete="off" />
+      </label>
+      <label>
+        Password
+        <input name="password" type="password" required autocomplete="new-password" />
+      </label>
+      <PermissionFields databases={databases} />
+      <button type="submit" class="main" disabled={isBusy}>
+        Create{anyway}
       </button>
-      {error !== undefined && <Failure error={error} />}
+      {messages}
     </form>
-  );
-}
-
-/** A token as all nodes together know it. */
-function merged(uses: readonly TokenUse[]): readonly TokenUse[] {
-  const latest = new Map<string, TokenUse>();
-  for (const use of uses) {
-    if ((latest.get(use.id)?.lastUsedAtMs ?? -1) < use.lastUsedAtMs) {
-      latest.set(use.id, use);
-    }
-  }
-  return [...latest.values()].sort((a, b) => b.lastUsedAtMs - a.lastUsedAtMs);
-}
-
-/** A page that is open uses its token all the time. */
-function agoText(agoMs: number, lastUsedAtMs: number): string {
-  return lastUsedAtMs === 0 ? 'never' : agoMs < 2 * lookMs ? 'now' : `${durationText(agoMs)} ago`;
-}
-
-function Tokens({ nodes }: { readonly nodes: readonly NodeSummary[] }) {
-  const { answer, refresh } = usePolledNodes<ListTokensResponse>(askable(nodes), 'users/listTokens', {}, lookMs);
-  const tokens = merged((answer ?? []).flatMap((one) => one.answer?.tokens ?? []));
-  return (
-    <section aria-labelledby="tokens">
-      <h2 id="tokens">Logins and tokens</h2>
-      <p class="hint">Those that were used since the nodes were started</p>
-      <List heading={['User', 'May use', 'Last used', 'Expires', '']}>
-        {tokens.map(({ id, user, scope, lastUsedAtMs, expiresAtMs }) => (
-          <tr key={id}>
-            <th scope="row" title={id}>
-              {user} {id === ownTokenId() && <small>this page</small>}
-            </th>
-            <td>
-              {scope.length === 0
-                ? 'all permissions'
-                : scope.map(({ permission, database }) => `${permission} ${database}`).join(', ')}
-            </td>
-            <td class="short">{agoText(Date.now() - lastUsedAtMs, lastUsedAtMs)}</td>
-            <td class="short">{momentText(expiresAtMs)}</td>
-            <td>
-              <ConfirmedButton
-                text="Revoke"
-                question="Whoever uses it has to log in again."
-                command={`quorate token revoke ${id}`}
-                run={() => call('users/revokeToken', { id })}
-                onDone={refresh}
-              />
-            </td>
-          </tr>
-        ))}
-      </List>
-    </section>
   );
 }
 

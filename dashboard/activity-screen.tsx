@@ -6,12 +6,13 @@ import type {
   NodeSummary,
   RunningStatement,
   RunningTransaction,
+  StatementsRequest,
   StatementsResponse,
 } from '../src/proto/interface.ts';
 import { type AskedNode, askable, type NodeAnswer, usePolledNodes } from './hooks.ts';
-import { ConfirmedButton, DatabaseName, Failure, Level, List, NodeLink } from './parts.tsx';
+import { ConfirmedButton, DatabaseName, Failure, Level, List, OtherNodes } from './parts.tsx';
 import { call } from './server.ts';
-import { byName, countText, durationText, numberText } from './texts.ts';
+import { countText, durationText, numberText } from './texts.ts';
 
 /** Milliseconds between two looks. */
 const lookMs = 1_000;
@@ -23,7 +24,6 @@ type On<Kind> = Kind & { readonly node: AskedNode };
 /** What runs on all nodes now, who waits for whom, and what can be ended. */
 export function ActivityScreen({ nodes }: { readonly nodes: readonly NodeSummary[] }) {
   const asked = askable(nodes);
-  const others = byName(nodes).filter((node) => node.reachable !== false && !node.sharesUsers);
   const { answer, refresh } = usePolledNodes<ListActivityResponse>(asked, 'activity/list', {}, lookMs);
   if (answer === undefined) {
     return <p class="hint">Loading …</p>;
@@ -38,7 +38,7 @@ export function ActivityScreen({ nodes }: { readonly nodes: readonly NodeSummary
   return (
     <>
       <Blockers statements={statements} transactions={transactions} onEnd={refresh}>
-        <Places answers={answer} others={others} />
+        <Places answers={answer} nodes={nodes} />
       </Blockers>
       <section aria-labelledby="transactions">
         <h2 id="transactions">Open transactions</h2>
@@ -60,23 +60,16 @@ export function ActivityScreen({ nodes }: { readonly nodes: readonly NodeSummary
 /** Which nodes this is about, and why others are missing. */
 function Places({
   answers,
-  others,
+  nodes,
 }: {
   readonly answers: readonly NodeAnswer<unknown>[];
-  readonly others: readonly NodeSummary[];
+  readonly nodes: readonly NodeSummary[];
 }) {
   const known = answers.filter(({ error }) => error === undefined).map(({ node }) => node.name);
   return (
     <>
-      <p class="hint">
-        On {known.join(', ')}
-        {others.length > 0 && '. Other nodes have users of their own, so look there: '}
-        {others.map((node) => (
-          <span key={node.nodeId}>
-            <NodeLink node={node} />{' '}
-          </span>
-        ))}
-      </p>
+      <p class="hint">On {known.join(', ')}</p>
+      <OtherNodes nodes={nodes} />
       {answers.map(({ node, error }) => error && <Failure key={node.nodeId} error={error} />)}
     </>
   );
@@ -268,7 +261,9 @@ const listedCosts = 30;
 
 /** Which statements take the most time. */
 function Costs({ nodes }: { readonly nodes: readonly AskedNode[] }) {
-  const { answer } = usePolledNodes<StatementsResponse>(nodes, 'activity/statements', { limit: listedCosts }, costsMs);
+  const [withoutDashboard, setWithoutDashboard] = useState(true);
+  const request: StatementsRequest = { database: '', limit: listedCosts, withoutDashboard };
+  const { answer } = usePolledNodes<StatementsResponse>(nodes, 'activity/statements', request, costsMs);
   if (answer === undefined) {
     return null;
   }
@@ -281,6 +276,10 @@ function Costs({ nodes }: { readonly nodes: readonly AskedNode[] }) {
   return (
     <section aria-labelledby="costs">
       <h2 id="costs">What takes the most time</h2>
+      <label class="check">
+        <input type="checkbox" checked={!withoutDashboard} onChange={() => setWithoutDashboard(!withoutDashboard)} />
+        Include the dashboard's own queries
+      </label>
       <List
         heading={[
           ...['Statement', 'Time in total', { number: 'Slowest 1 %' }, { number: 'Times' }, { number: 'Rows' }],

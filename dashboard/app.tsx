@@ -2,11 +2,13 @@ import { useEffect, useState } from 'preact/hooks';
 import type { SummaryResponse } from '../src/proto/interface.ts';
 import { AccessScreen } from './access-screen.tsx';
 import { ActivityScreen } from './activity-screen.tsx';
+import { ConnectScreen } from './connect-screen.tsx';
 import { DatabaseScreen } from './database-screen.tsx';
 import { DatabasesScreen } from './databases-screen.tsx';
 import { EventsScreen } from './events-screen.tsx';
-import { type Polled, routeTo, usePolled, useRoute } from './hooks.ts';
+import { mayCreateDatabases, type Polled, routeTo, usePolled, useRoute } from './hooks.ts';
 import { LoginScreen } from './login.tsx';
+import { NewDatabaseScreen } from './new-database-screen.tsx';
 import { OverviewScreen } from './overview.tsx';
 import { Notice } from './parts.tsx';
 import { RestoreScreen } from './restore-screen.tsx';
@@ -21,14 +23,29 @@ interface Screen {
   readonly name: string;
   readonly title: string;
   readonly isForSysadmins?: boolean;
+  /** A screen without a link of its own in the header belongs to this one. */
+  readonly parent?: string;
   readonly show: (summary: SummaryResponse, route: readonly string[]) => preact.JSX.Element;
 }
 
 const screens: readonly [Screen, ...Screen[]] = [
   { name: 'overview', title: 'Overview', show: (summary) => <OverviewScreen summary={summary} /> },
   { name: 'activity', title: 'Activity', show: ({ nodes }) => <ActivityScreen nodes={nodes} /> },
-  { name: 'events', title: 'What happened', show: () => <EventsScreen /> },
-  { name: 'data', title: 'Databases', show: (_, route) => <DataScreen route={route} /> },
+  { name: 'events', title: 'What happened', show: ({ nodes }) => <EventsScreen nodes={nodes} /> },
+  { name: 'data', title: 'Databases', show: (summary, route) => <DataScreen summary={summary} route={route} /> },
+  {
+    name: 'new-database',
+    title: 'New database',
+    parent: 'data',
+    show: (summary) => <NewDatabaseScreen summary={summary} />,
+  },
+  {
+    name: 'new-table',
+    title: 'New table',
+    parent: 'data',
+    show: (_, [database = '']) => <DatabaseScreen key={database} database={database} route={[]} isAddingTable />,
+  },
+  { name: 'connect', title: 'Connect', show: (summary, route) => <ConnectScreen summary={summary} route={route} /> },
   { name: 'restore', title: 'Restore', show: (_, route) => <RestoreScreen route={route} /> },
   { name: 'streams', title: 'Conflicts and streams', show: (_, route) => <StreamsScreen route={route} /> },
   {
@@ -40,7 +57,7 @@ const screens: readonly [Screen, ...Screen[]] = [
 ];
 
 /** Screens about one database. The links between them keep it. */
-const ofDatabase = ['data', 'restore', 'streams'];
+const ofDatabase = ['data', 'new-table', 'connect', 'restore', 'streams'];
 
 /** @param reason why a link did not log in; empty if there is nothing to say */
 export function App({ reason: first }: { readonly reason: string }) {
@@ -58,8 +75,18 @@ export function App({ reason: first }: { readonly reason: string }) {
 }
 
 /** All databases, or the data of one. */
-function DataScreen({ route: [database = '', ...rest] }: { readonly route: readonly string[] }) {
-  return database === '' ? <DatabasesScreen /> : <DatabaseScreen key={database} database={database} route={rest} />;
+function DataScreen({
+  summary,
+  route: [database = '', ...rest],
+}: {
+  readonly summary: SummaryResponse;
+  readonly route: readonly string[];
+}) {
+  return database === '' ? (
+    <DatabasesScreen mayCreate={mayCreateDatabases(summary)} />
+  ) : (
+    <DatabaseScreen key={database} database={database} route={rest} />
+  );
 }
 
 function Shell() {
@@ -85,9 +112,13 @@ function Shell() {
         </a>
         <nav aria-label="Screens">
           {screens
-            .filter(({ isForSysadmins }) => !isForSysadmins || answer?.sysadmin)
+            .filter(({ isForSysadmins, parent }) => parent === undefined && (!isForSysadmins || answer?.sysadmin))
             .map(({ name, title }) => (
-              <a key={name} href={linkTo(name)} aria-current={name === screen.name ? 'page' : undefined}>
+              <a
+                key={name}
+                href={linkTo(name)}
+                aria-current={name === (screen.parent ?? screen.name) ? 'page' : undefined}
+              >
                 {title}
               </a>
             ))}

@@ -1,6 +1,6 @@
 import { useState } from 'preact/hooks';
 import type { DatabaseSummary, SummaryResponse } from '../src/proto/interface.ts';
-import { usePolled } from './hooks.ts';
+import { routeTo, usePolled } from './hooks.ts';
 import { DatabaseName, Failure, Hint, Level, List } from './parts.tsx';
 import { countText, durationText, numberText, sentence, sizeText } from './texts.ts';
 
@@ -22,7 +22,7 @@ const heading = [
   'Condition',
 ];
 
-export function DatabasesScreen() {
+export function DatabasesScreen({ mayCreate }: { readonly mayCreate: boolean }) {
   const [search, setSearch] = useState('');
   const [sort, setSort] = useState('condition');
   const { answer, error } = usePolled<SummaryResponse>('admin/summary', { search, sort, limit: listed }, lookMs);
@@ -48,6 +48,11 @@ export function DatabasesScreen() {
           {answer !== undefined && countText(answer.found, 'database')}
           {(answer?.found ?? 0) > listed && `, the first ${listed} are shown`}
         </span>
+        {mayCreate && (
+          <a class="action main" href={routeTo('new-database')}>
+            New database
+          </a>
+        )}
       </div>
       {error !== undefined && error.code !== 'UNREACHABLE' && <Failure error={error} />}
       <List heading={heading}>

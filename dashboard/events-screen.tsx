@@ -1,6 +1,6 @@
-import type { Event, EventsResponse } from '../src/proto/interface.ts';
+import type { Event, EventsResponse, NodeSummary } from '../src/proto/interface.ts';
 import { usePolled } from './hooks.ts';
-import { Command, Concerned, Failure, Hint, Level, Notice } from './parts.tsx';
+import { Command, Concerned, Failure, Hint, Level, Notice, OtherNodes } from './parts.tsx';
 import { countText, momentText, numberText } from './texts.ts';
 
 /** Milliseconds between two looks. */
@@ -13,7 +13,7 @@ interface Entry {
 }
 
 /** What happened on all nodes, newest first. */
-export function EventsScreen() {
+export function EventsScreen({ nodes }: { readonly nodes: readonly NodeSummary[] }) {
   const { answer, error } = usePolled<EventsResponse>('activity/events', { everywhere: true }, lookMs);
   if (answer === undefined) {
     return error === undefined ? <p class="hint">Loading …</p> : <Failure error={error} />;
@@ -30,6 +30,7 @@ export function EventsScreen() {
       {missing.map((text) => (
         <Notice key={text}>Without the events of {text}</Notice>
       ))}
+      <OtherNodes nodes={nodes.filter(({ name }) => !missing.some((text) => text.startsWith(`${name}:`)))} />
       {events.length === 0 ? (
         <p class="hint">Nothing so far</p>
       ) : (

@@ -156,14 +156,28 @@ export function largest(databases: readonly DatabaseSummary[] | undefined): Data
   return databases?.toSorted((a, b) => b.sizeBytes - a.sizeBytes)[0];
 }
 
+/** Milliseconds between two looks for a database that a summary lacks. */
+const missingMs = 500;
+
+/** Undefined until the node lists the database: its summary can be older than a new database. */
+export function useDatabaseSummary(database: string): DatabaseSummary | undefined {
+  const find = (summary: SummaryResponse | undefined) => summary?.databases.find((one) => one.database === database);
+  const { answer } = usePolling(
+    (signal) => call<SummaryResponse>('admin/summary', { search: database, sort: 'name', limit: 1_000 }, { signal }),
+    [database],
+    retryMs,
+    (summary) => (find(summary) === undefined ? Math.max(missingMs, summary.freshMs) : Number.POSITIVE_INFINITY),
+  );
+  return find(answer);
+}
+
 /** The server refuses what the user may not do; this only decides what is offered. */
 export function useSummary(database: string): Pick<DatabaseSummary, 'permission' | 'grouped'> {
-  const [summary, setSummary] = useState({ permission: 'read', grouped: false });
-  useEffect(() => {
-    call<SummaryResponse>('admin/summary', { search: database, sort: 'name', limit: 1_000 }).then(
-      ({ databases }) => setSummary((before) => databases.find((one) => one.database === database) ?? before),
-      () => {},
-    );
-  }, [database]);
-  return summary;
+  return useDatabaseSummary(database) ?? { permission: 'read', grouped: false };
+}
+
+/** Whether to offer a new database. That takes `admin` on all databases, of which `defaultdb` is always one; a long list can lack it. */
+export function mayCreateDatabases({ sysadmin, databases, found }: SummaryResponse): boolean {
+  const seesAll = found > databases.length || databases.some(({ database }) => database === 'defaultdb');
+  return sysadmin || (seesAll && databases.every(({ permission }) => permission === 'admin'));
 }

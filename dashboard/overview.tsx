@@ -7,7 +7,9 @@ import type {
   SummaryResponse,
 } from '../src/proto/interface.ts';
 import { LastHour } from './charts.tsx';
+import { routeTo, useAnswer } from './hooks.ts';
 import { Concerned, DatabaseName, Hint, Level, NodeLink } from './parts.tsx';
+import { listTables } from './tables.ts';
 import { byName, countText, durationText, lagText, momentText, numberText, sentence, sizeText } from './texts.ts';
 import { endsSoon, useVitals } from './vitals.ts';
 
@@ -17,6 +19,9 @@ const wideNodes = 7;
 /** Databases in the drawing; the screen for databases has all. */
 const drawnDatabases = 12;
 
+/** Every server has `systemdb` and `defaultdb`. */
+const builtInDatabases = 2;
+
 export function OverviewScreen({ summary }: { readonly summary: SummaryResponse }) {
   const { outlook, problems, databases, counts } = summary;
   // Their order must not depend on the node that is asked.
@@ -24,6 +29,7 @@ export function OverviewScreen({ summary }: { readonly summary: SummaryResponse 
   return (
     <>
       <Outlook outlook={outlook} />
+      {summary.sysadmin && counts?.all === builtInDatabases && <FirstDatabase />}
       {problems.length > 0 && (
         <section aria-labelledby="problems">
           <h2 id="problems">What needs you</h2>
@@ -42,7 +48,7 @@ export function OverviewScreen({ summary }: { readonly summary: SummaryResponse 
           {counts !== undefined && counts.idle > 0 && `, ${numberText(counts.idle)} idle`}
         </p>
       </section>
-      {summary.sysadmin && <LastHour node={summary.nodeName} />}
+      {summary.sysadmin && <LastHour nodes={nodes} />}
     </>
   );
 }
@@ -64,6 +70,19 @@ function Outlook({ outlook }: { readonly outlook: readonly Finding[] }) {
         <Hint key={text} text={hint} />
       ))}
     </section>
+  );
+}
+
+/** Where to begin on a server without any tables. */
+function FirstDatabase() {
+  const { answer: tables } = useAnswer(() => listTables('defaultdb'), []);
+  return tables?.length !== 0 ? null : (
+    <div class="next-step">
+      <p>This server has no data yet. Create a database or upload a SQLite file, then connect your program.</p>
+      <a class="action main" href={routeTo('new-database')}>
+        Create a database
+      </a>
+    </div>
   );
 }
 

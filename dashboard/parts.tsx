@@ -1,29 +1,48 @@
 import type { ComponentChildren } from 'preact';
-import { useState } from 'preact/hooks';
+import { useId, useState } from 'preact/hooks';
 import type { CreateLoginCodeResponse, Finding, NodeSummary } from '../src/proto/interface.ts';
 import { routeTo } from './hooks.ts';
 import { call, type ServerError } from './server.ts';
-import { numberText, sentence } from './texts.ts';
+import { byName, numberText, sentence } from './texts.ts';
 
-/** A command to run in a terminal, with a button that copies it. */
-export function Command({ text }: { readonly text: string }) {
-  const [isCopied, setCopied] = useState(false);
+/** The clipboard only exists on pages with TLS and on this machine. @param what names the text for screen readers */
+function CopyButton({ text, what }: { readonly text: string; readonly what: string }) {
+  const [copied, setCopied] = useState<string>();
   const copy = () => {
-    // Only exists on pages with TLS and on this machine.
-    navigator.clipboard?.writeText(text).then(
-      () => setCopied(true),
+    navigator.clipboard.writeText(text).then(
+      () => setCopied(text),
       () => {},
     );
   };
+  const label = copied === text ? 'Copied' : 'Copy';
+  return navigator.clipboard === undefined ? null : (
+    <button type="button" class="quiet" onClick={copy} aria-label={`${label}: ${what}`}>
+      {label}
+    </button>
+  );
+}
+
+/** A command to run in a terminal, with a button that copies it. */
+export function Command({ text }: { readonly text: string }) {
   return (
     <span class="command">
       <code>{text}</code>
-      {navigator.clipboard !== undefined && (
-        <button type="button" class="quiet" onClick={copy} aria-label={`Copy: ${text}`}>
-          {isCopied ? 'Copied' : 'Copy'}
-        </button>
-      )}
+      <CopyButton text={text} what={text} />
     </span>
+  );
+}
+
+/** A file or another long text, with a button that copies it. */
+export function CodeBlock({ title, text }: { readonly title: string; readonly text: string }) {
+  return (
+    <figure class="code" aria-label={title}>
+      <figcaption>
+        {title} <CopyButton text={text} what={title} />
+      </figcaption>
+      <pre>
+        <code>{text}</code>
+      </pre>
+    </figure>
   );
 }
 
@@ -96,7 +115,7 @@ export function Concerned({ databases, count }: Pick<Finding, 'databases' | 'cou
   );
 }
 
-/** A link to the dashboard of another node, which logs in there if both nodes have the same users. */
+/** A link to the dashboard of another node, which logs in there if both nodes are in the group of `systemdb`. */
 export function NodeLink({ node: { nodeId, name, httpUrl, sharesUsers } }: { readonly node: NodeSummary }) {
   const open = async (event: MouseEvent) => {
     if (!sharesUsers) {
@@ -115,6 +134,24 @@ export function NodeLink({ node: { nodeId, name, httpUrl, sharesUsers } }: { rea
     </a>
   ) : (
     <>{name}</>
+  );
+}
+
+/** Names the nodes that a screen leaves out. They can have the same users, as a replica of a whole server does. */
+export function OtherNodes({ nodes }: { readonly nodes: readonly NodeSummary[] }) {
+  const others = byName(nodes).filter(({ reachable, sharesUsers }) => reachable !== false && !sharesUsers);
+  return others.length === 0 ? null : (
+    <p class="hint others">
+      Not included:{' '}
+      {others.map((node, index) => (
+        <span key={node.nodeId}>
+          {index > 0 && ', '}
+          <NodeLink node={node} />
+        </span>
+      ))}
+      . A node shows only those that are in a failover group of {usersDatabase} with it; open the dashboards of the
+      others.
+    </p>
   );
 }
 
@@ -188,6 +225,34 @@ export function DatabaseChoice({ screen, database, databases }: ChoiceProps) {
         <option key={name}>{name}</option>
       ))}
     </select>
+  );
+}
+
+/** Names that a field suggests; others can be typed. */
+const maxSuggestions = 200;
+
+interface DatabaseInputProps {
+  readonly name: string;
+  readonly label: string;
+  readonly placeholder?: string;
+  readonly databases: readonly string[];
+}
+
+/** A field of a form for the name of a database. */
+export function DatabaseInput({ name, label, placeholder, databases }: DatabaseInputProps) {
+  const id = useId();
+  return (
+    <>
+      <label>
+        {label}
+        <input name={name} list={id} placeholder={placeholder} required autocomplete="off" autocapitalize="none" />
+      </label>
+      <datalist id={id}>
+        {databases.slice(0, maxSuggestions).map((database) => (
+          <option key={database} value={database} />
+        ))}
+      </datalist>
+    </>
   );
 }
 

@@ -23,8 +23,8 @@ interface Login {
 
 const loginKey = 'quorate-login';
 
-/** Below a path if a proxy serves the page there. */
-const base = new URL('.', document.baseURI);
+/** The address of the server; below a path if a proxy serves the page there. */
+export const base = new URL('.', document.baseURI);
 
 /** Called when the server no longer accepts the token. */
 let onLoggedOut: (reason: string) => void = () => {};
@@ -78,9 +78,51 @@ export async function call<Answer>(method: string, fields: object = {}, place: C
 
 /** Sends a request with the token. @throws ServerError */
 export async function request(path: string, body: object, signal?: AbortSignal): Promise<unknown> {
+  return await withToken((authorization) => send(path, body, { authorization }, signal));
+}
+
+/** Milliseconds for an upload and for what the server does with the file. */
+const uploadTimeoutMs = 30 * 60_000;
+
+/** Sends a file with the token. `fetch` cannot report progress. @param onProgress gets a fraction from 0 to 1 @throws ServerError */
+export async function upload(
+  path: string,
+  file: Blob,
+  onProgress: (fraction: number) => void,
+  signal: AbortSignal,
+): Promise<void> {
+  await withToken(async (authorization) => {
+    const put = new XMLHttpRequest();
+    put.open('PUT', new URL(path, base));
+    put.setRequestHeader('authorization', authorization);
+    put.responseType = 'json';
+    put.timeout = uploadTimeoutMs;
+    put.upload.onprogress = ({ loaded, total }) => onProgress(loaded / total);
+    signal.addEventListener('abort', () => put.abort());
+    await new Promise((resolve) => {
+      put.onloadend = resolve;
+      put.send(file);
+    });
+    if (put.status !== 200) {
+      throw put.response === null ? interruptedUpload(put.status) : errorOf(put.response as ErrorBody, put.status);
+    }
+  });
+}
+
+/** @param status 0 without an answer */
+function interruptedUpload(status: number): ServerError {
+  return new ServerError(
+    'UNREACHABLE',
+    status === 0 ? 'the upload was interrupted' : `the upload ended with the HTTP status ${status}`,
+    'An upload can take five minutes, and a proxy can limit its size. Try again, or use: quorate database import NAME FILE',
+  );
+}
+
+/** Ends the login of this page if the server refuses its token. */
+async function withToken<Answer>(action: (authorization: string) => Promise<Answer>): Promise<Answer> {
   const { token = '' } = savedLogin() ?? {};
   try {
-    return await send(path, body, { authorization: `Bearer ${token}` }, signal);
+    return await action(`Bearer ${token}`);
   } catch (error) {
     if (error instanceof ServerError && error.code === 'UNAUTHENTICATED') {
       sessionStorage.removeItem(loginKey);

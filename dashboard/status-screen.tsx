@@ -1,3 +1,4 @@
+import type { ComponentChildren } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import type { BackupStatus, DatabaseStatus, Group, GroupMember } from '../src/proto/interface.ts';
 import { usePolled } from './hooks.ts';
@@ -9,6 +10,9 @@ import { countText, durationText, lagText, momentText, numberText, sentence, she
 
 /** Milliseconds between two looks. */
 const lookMs = 2_000;
+
+/** Changes of the primary that are shown at first; more would push the buttons below them far down. */
+const shownElections = 3;
 
 /** An election, as in `quorate explain failover --json`. */
 interface Decision {
@@ -33,10 +37,12 @@ interface StatusProps {
   readonly database: string;
   readonly hasGroup: boolean;
   readonly mayManage: boolean;
+  /** Shown below the title. */
+  readonly children?: ComponentChildren;
 }
 
 /** One database on this node: its size, its backup, the members of its group, and how these have elected primaries. */
-export function StatusScreen({ database, hasGroup, mayManage }: StatusProps) {
+export function StatusScreen({ database, hasGroup, mayManage, children }: StatusProps) {
   const { answer, error } = usePolled<{ databases: readonly DatabaseStatus[] }>('admin/status', { database }, lookMs);
   const status = answer?.databases[0];
   return (
@@ -44,6 +50,7 @@ export function StatusScreen({ database, hasGroup, mayManage }: StatusProps) {
       <div class="toolbar">
         <h1>{database}</h1>
       </div>
+      {children}
       {error !== undefined && <Failure error={error} />}
       {status?.lastError !== undefined && (
         <div class="notice broken">
@@ -103,7 +110,7 @@ function Maintenance({ database, hasBackup }: { readonly database: string; reado
   );
 }
 
-function GroupPart({ database, mayManage }: Omit<StatusProps, 'hasGroup'>) {
+function GroupPart({ database, mayManage }: Pick<StatusProps, 'database' | 'mayManage'>) {
   const { answer, refresh } = usePolled<{ groups: readonly Group[] }>(
     'groups/list',
     { database, health: true },
@@ -120,12 +127,15 @@ function GroupPart({ database, mayManage }: Omit<StatusProps, 'hasGroup'>) {
 
 function Facts({ status }: { readonly status: DatabaseStatus }) {
   const { role, state, storage, logSizeBytes, tipTxId, loss, backups, replicator, lastError } = status;
+  const range = `transactions ${numberText(storage?.firstTxId ?? 0)} to ${numberText(tipTxId)}`;
+  const isAlone = role === 'primary' && !status.inGroup && status.replicas.length + (storage?.holds.length ?? 0) === 0;
   const facts: readonly (readonly [string, string])[] = [
     ['This node', state === 'open' || lastError !== undefined ? role : `${role}, ${state}`],
+    ['Replicas', isAlone && state === 'open' ? 'none: only this node has the database' : ''],
     ['Follows', replicator === undefined ? '' : `${replicator.upstream}, ${replicator.state}`],
     ['Behind', replicator?.lagTransactions ? countText(replicator.lagTransactions, 'transaction') : ''],
     ['Size', sizeText(storage?.databaseSizeBytes ?? 0)],
-    ['Log', `${sizeText(logSizeBytes)}, transactions ${numberText(storage?.firstTxId ?? 0)} to ${numberText(tipTxId)}`],
+    ['Log', `${sizeText(logSizeBytes)}, ${tipTxId === 0 ? 'no transactions yet' : range}`],
     [
       'Log is kept for',
       (storage?.holds ?? [])
@@ -251,7 +261,13 @@ function Elections({ database, term }: { readonly database: string; readonly ter
   return decisions.length === 0 ? null : (
     <section aria-labelledby="elections">
       <h2 id="elections">Changes of the primary</h2>
-      {elected.length === 0 ? <p class="hint">None</p> : list(elected)}
+      {elected.length === 0 ? <p class="hint">None</p> : list(elected.slice(0, shownElections))}
+      {elected.length > shownElections && (
+        <details>
+          <summary>{countText(elected.length - shownElections, 'more change')}</summary>
+          {list(elected.slice(shownElections))}
+        </details>
+      )}
       {refused.length > 0 && (
         <details>
           <summary>{countText(refused.length, 'refused attempt')}</summary>

@@ -9,7 +9,7 @@ import { adminPassword, ServerProcess } from './server-process.ts';
 const manifest = JSON.parse(readFileSync(path.join(repository, 'package.json'), 'utf8'));
 const temporary = mkdtempSync(path.join(os.tmpdir(), 'quorate-package-'));
 
-/** More than the package has; reached, somebody looks at what has come into it. The dashboard takes 145 KiB, most of it its editor for SQL. */
+/** More than the package has; reached, somebody looks at what has come into it. The dashboard takes 155 KiB, most of it its editor for SQL. */
 const maxArchiveBytes = 2.25 * 1024 * 1024;
 
 let archive = '';

@@ -22,6 +22,10 @@ describe('the dashboard', { skip }, () => {
     await page.reload();
     await page.getByRole('navigation').waitFor();
 
+    // The nodes below do not exist, so this one answers for their charts.
+    await page.route('**/v1/activity/series?*', (route) =>
+      route.continue({ url: `${server.httpUrl}/v1/activity/series` }),
+    );
     // Servers answer with few of their databases.
     await page.route('**/v1/admin/summary', async (route) => {
       const summary = (await (await route.fetch()).json()) as SummaryResponse;

@@ -388,7 +388,7 @@ describe('the data in the dashboard', { skip }, () => {
     const login = await post('login', { user: 'cleo', password: 'a long password' });
     const { token } = (await login.json()) as { token: string };
     assert.equal((await post('admin/summary', {}, token)).status, 200);
-    const use = page.getByRole('row', { name: /^cleo all permissions/ });
+    const use = page.getByRole('row', { name: / cleo all permissions/ });
     await use.getByRole('button', { name: 'Revoke …' }).click();
     await use.getByRole('button', { name: 'Revoke', exact: true }).click();
     await use.waitFor({ state: 'detached' });
