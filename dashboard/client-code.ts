@@ -62,7 +62,7 @@ await db.close();
 }
 
 function libsqlOptions(url: string): string {
-  return `{\n  url: ${stringOf(url)},\n  authToken: ${token},\n}`;
+  return `{\n  url: ${stringOf(url)},\n  authToken: ${token},\n  // For integers beyond 2^53, add intMode: 'bigint'.\n}`;
 }
 
 export function libsqlProgram({ url, table }: ConnectionTarget): ExampleProgram {

@@ -19,12 +19,17 @@ export function draftOf(value: SqlValue): Draft {
   return value.type === 'blob' ? hexOf(value.base64) : plainText(value);
 }
 
+/** Whether a field has the bytes of a blob as hexadecimal digits. */
+export function isHexField({ type }: ColumnType, before: SqlValue | undefined): boolean {
+  return before === undefined || before.type === 'null' ? /^blob$/i.test(type) : before.type === 'blob';
+}
+
 /** Converts a draft by the rules of an import. In a column without a type, a text stays a text, and a blob a blob. */
 export function valueOfDraft(draft: Draft, column: ColumnType, before: SqlValue | undefined): DraftValue {
   if (draft === null) {
     return { value: { type: 'null' } };
   }
-  if (before?.type === 'blob') {
+  if (isHexField(column, before)) {
     const bytes = bytesOfHex(draft.replace(/\s/g, ''));
     return bytes === undefined
       ? { problem: 'Write two hexadecimal digits for each byte.' }

@@ -1,6 +1,6 @@
 import type { ComponentChildren } from 'preact';
 import { useEffect, useLayoutEffect, useRef, useState } from 'preact/hooks';
-import { hexOf, type SqlValue } from './sql.ts';
+import { hexOf, plainText, type SqlValue } from './sql.ts';
 import { numberText, sizeText } from './texts.ts';
 
 /** Height of a row in pixels; style.css has the same. */
@@ -174,7 +174,7 @@ export function Shown({
       );
     }
     default:
-      return String(value.value);
+      return plainText(value);
   }
 }
 

@@ -22,10 +22,12 @@ const conflictChoices: readonly { readonly value: string; readonly rule: Conflic
   { value: 'REPLACE', rule: 'update', text: 'update the old row' },
 ];
 
+const defaultOptions: ImportOptions = { values: 'typed', onConflict: 'fail' };
+
 /** Imports the rows of a CSV or JSON file, after a preview. */
 export function ImportPanel({ database, table, onClose, onChanged }: ImportProps) {
   const [file, setFile] = useState<File>();
-  const [options, setOptions] = useState<ImportOptions>({ values: 'typed', onConflict: 'fail' });
+  const [options, setOptions] = useState(defaultOptions);
   const chosen = useMemo(
     () => file && { database, table: table.name, file, options },
     [database, table.name, file, options],
@@ -43,12 +45,14 @@ export function ImportPanel({ database, table, onClose, onChanged }: ImportProps
   const choose = (next: File | undefined) => {
     reset();
     setFile(next);
+    // The encoding or the lines to skip of one file would damage the next.
+    setOptions(defaultOptions);
   };
   const submit = (event: SubmitEvent) => {
     event.preventDefault();
     void (chosen && start(chosen, rows));
   };
-  const verb = options.onConflict === 'update' ? 'Import' : 'Insert';
+  const verb = options.onConflict === 'fail' ? 'Insert' : 'Import';
   return (
     <form
       class="panel import"
@@ -65,7 +69,9 @@ export function ImportPanel({ database, table, onClose, onChanged }: ImportProps
       <fieldset disabled={isRunning}>
         <FileChoice onChoose={choose} />
         {file !== undefined && <ConflictChoice rule={options.onConflict} onChange={change} />}
-        {file !== undefined && <ReadingOptions options={options} isOpen={fileError !== undefined} onChange={change} />}
+        {file !== undefined && (
+          <ReadingOptions key={file} options={options} isOpen={fileError !== undefined} onChange={change} />
+        )}
       </fieldset>
       {progress !== undefined && <p role="status">{progress}</p>}
       {error !== undefined && <Failure error={error} />}
@@ -161,7 +167,7 @@ function useImport(onDone: () => void) {
   const start = async (chosen: FileImport, rows: number) => {
     reset();
     setRunning(true);
-    setProgress('Waiting for other writes …');
+    setProgress('Importing …');
     try {
       const counts = await importFile(chosen, (done) =>
         setProgress(`${numberText(done)} of ${countText(rows, 'row')}`),

@@ -1,5 +1,5 @@
 import { useEffect, useRef, useState } from 'preact/hooks';
-import { applyEdit, type Draft, type DraftValue, draftOf, valueOfDraft } from './field-edits.ts';
+import { applyEdit, type Draft, type DraftValue, draftOf, isHexField, valueOfDraft } from './field-edits.ts';
 import { Command, Failure } from './parts.tsx';
 import { ServerError } from './server.ts';
 import { literal, plainText, query, type SqlStatement, type SqlValue } from './sql.ts';
@@ -273,12 +273,13 @@ function omittedText({ defaultSql, isGenerated, isKey, isRequired, type }: Colum
   return defaultSql || (isRequired ? 'required' : 'NULL');
 }
 
-function notesOf({ type, isKey, isGenerated }: Column, value: SqlValue | undefined, length: number): string {
+function notesOf(column: Column, value: SqlValue | undefined, length: number): string {
+  const { type, isKey, isGenerated } = column;
   const notes = [
     type.toLowerCase(),
     isKey && 'key',
     isGenerated && 'generated',
-    value?.type === 'blob' && 'hexadecimal',
+    isHexField(column, value) && 'hexadecimal',
     length > editableLength && `the start of ${countText(length, 'character')}`,
   ];
   return notes.filter(Boolean).join(', ');

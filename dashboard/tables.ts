@@ -211,7 +211,8 @@ export async function readWhole(database: string, table: Table, row: Row): Promi
   const { sql, args } = isRow(table, row);
   const selected = table.columns.map(({ name }) => {
     const column = quoted(name);
-    return `CASE WHEN typeof(${column}) IN ('text', 'blob') THEN substr(${column}, 1, ${editableLength}) ELSE ${column} END`;
+    // substr() returns NULL for an empty blob, and ends a text at a NUL character.
+    return `CASE WHEN length(${column}) > ${editableLength} THEN substr(${column}, 1, ${editableLength}) ELSE ${column} END`;
   });
   const { rows } = await query(database, `SELECT ${selected.join(', ')} FROM ${quoted(table.name)} WHERE ${sql}`, args);
   return rows[0];

@@ -31,6 +31,7 @@ const remedies: Remedies = {
   encoding: 'the option "Encoding"',
   separator: 'the option "Separator"',
   decimalComma: 'the option "Decimal comma"',
+  onConflict: 'the option "If a row exists already"',
   // The page always leaves such columns out, and its preview lists them.
   extraColumns: '',
 };

@@ -107,13 +107,19 @@ function convertNumeric(
     return storedNumber(trimmed, affinity);
   }
   if (!isForNumbers) {
-    return { value: text };
+    return (isTyped && truthValue(trimmed, type)) || { value: text };
   }
   const sign = infinityPattern.exec(trimmed)?.[1];
   const expected = expectsComma ? 'a number with a decimal comma' : 'a number';
   return sign === undefined
     ? { problem: `${shown(text)} is not ${expected}, but column ${name} is ${type}` }
     : { value: Number(`${sign}Infinity`) };
+}
+
+/** Spreadsheets write TRUE, which as a text would count as false in SQL. */
+function truthValue(text: string, type: string): Conversion | undefined {
+  const isTruthValue = /^BOOL/i.test(type) && /^(?:true|false)$/i.test(text);
+  return isTruthValue ? { value: /^t/i.test(text) ? 1n : 0n, altered: 'spelling' } : undefined;
 }
 
 function storedNumber(text: string, affinity: ColumnType['affinity']): Conversion {

@@ -35,6 +35,7 @@ export interface Remedies {
   readonly separator: string;
   readonly decimalComma: string;
   readonly extraColumns: string;
+  readonly onConflict: string;
 }
 
 /** What the first line of a CSV file was taken for. */

@@ -81,13 +81,15 @@ export class RowConverter {
     const { options, remedies } = this.#job;
     const { fields, line } = record;
     if (options.skip === undefined && this.#mapping.isHeader(record)) {
-      return this.#report.firstLine?.content === 'row'
-        ? invalidAt(
-            record,
-            'it names the columns, but is not the first line',
-            `Leave out the lines above it with ${remedies.skip(line - 1)}.`,
-          )
-        : invalidAt(record, 'it names the columns again', `Remove it, or import it as a row with ${remedies.skip(0)}.`);
+      if (this.#report.firstLine?.content === 'row') {
+        const hint = `Leave out the lines above it with ${remedies.skip(line - 1)}.`;
+        throw invalidAt(record, 'it names the columns, but is not the first line', hint);
+      }
+      return invalidAt(
+        record,
+        'it names the columns again',
+        `Remove it, or import it as a row with ${remedies.skip(0)}.`,
+      );
     }
     if (fields.length < width || fields.some(({ text }, i) => i >= width && text !== '')) {
       return invalidAt(
@@ -131,12 +133,21 @@ export class RowConverter {
       );
     }
     const { value, altered = field.text === written.text ? undefined : 'apostrophe' } = conversion;
-    if (altered !== undefined) {
+    if (typeof value !== 'string' && this.#mayHaveThousands(field)) {
+      const stored = `${valueText(value)} (if the dot separates thousands, use ${remedies.decimalComma})`;
+      this.#report.addAltered({ place, column: column.name, kind: 'thousands', written: written.text, stored });
+    } else if (altered !== undefined) {
       const stored = typeof value === 'string' ? shown(value) : valueText(value);
       this.#report.addAltered({ place, column: column.name, kind: altered, written: written.text, stored });
     }
     this.#report.hasEmptyTexts ||= value === '' && field.syntax === 'bare' && !column.isRequired;
     return value;
+  }
+
+  /** Spreadsheets write semicolons in the countries where a dot separates thousands. */
+  #mayHaveThousands({ text }: Field): boolean {
+    const isUnclear = this.#report.layout?.separator === ';' && this.#job.options.hasDecimalComma !== true;
+    return isUnclear && /^-?[1-9]\d{0,2}\.\d{3}$/.test(text);
   }
 
   #unescaped(field: Field): Field {

@@ -62,12 +62,22 @@ export class RowStore {
     // A row that refers to a later one of the same statement would be refused without it.
     const mayNeedLaterRows = this.#job.table.refersToItself && refusal.message.includes('FOREIGN KEY');
     if (rows.length === 1 || mayNeedLaterRows) {
-      return this.#onRefusal(withPlaces(refusal, rows));
+      return this.#onRefusal(withPlaces(this.#withRemedy(refusal), rows));
     }
     const middle = rows.length >> 1;
     for (const half of [rows.slice(0, middle), rows.slice(middle)]) {
       await this.#storeRows(half, rowStatements(this.#job, half));
     }
+  }
+
+  #withRemedy(refusal: QuorateError): QuorateError {
+    const { code, message, details } = refusal;
+    const { options, remedies } = this.#job;
+    if (!message.includes('UNIQUE') || (options.onConflict ?? 'fail') !== 'fail') {
+      return refusal;
+    }
+    const hint = `Keep or update rows that exist with ${remedies.onConflict}.`;
+    return new QuorateError(code, message, { cause: refusal, details, hint });
   }
 
   /** Stores all rows, or none and returns why SQLite refuses one. */

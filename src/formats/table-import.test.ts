@@ -27,6 +27,7 @@ const remedies = {
   separator: '',
   decimalComma: '',
   extraColumns: '',
+  onConflict: '',
 };
 
 /** A database whose table `t` gets the files. */
@@ -389,4 +390,11 @@ test('views, full-text tables, keys without a type and tables that refer to them
 test('names and values that only resemble each other stay apart', async () => {
   assert.deepEqual(await read('Ä,ä,[id],id\n1,2,3,4\n').then(([names]) => names), ['Ä', 'ä', '[id]', 'id']);
   assert.deepEqual((await read('name,type\ntype,name\n'))[1], ['type', 'name']);
+});
+
+test('truth values become 1 and 0, and a dot that may separate thousands gets a warning', async () => {
+  const local = new Local('CREATE TABLE t (paid BOOLEAN, amount REAL)');
+  const { report } = await local.import('paid;amount\nTRUE;1.234\nfalse;2.5\n', { values: 'typed' });
+  assert.deepEqual(local.rows('SELECT paid FROM t').flat(), [1n, 0n]);
+  assert.match(report.alterationTexts()[1] ?? '', /^line 2, column amount: "1.234" is stored as 1.234 \(if the dot/);
 });

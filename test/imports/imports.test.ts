@@ -110,6 +110,28 @@ describe('imports', () => {
     assert.deepEqual(faults, []);
   });
 
+  test('the options of one file do not apply to the next', { skip }, async (t) => {
+    const { page } = await browser.logIn(t, server);
+    await choose(page, await save('titled.csv', 'Title\nid,name\n1,a\n'));
+    await setOptions(page, { skip: 1, encoding: 'windows-1252' });
+    await page.getByLabel('CSV or JSON file').setInputFiles(await save('plain.csv', 'name,id\nü,1\nb,2\n'));
+    await page.getByRole('button', { name: 'Insert 2 rows' }).click();
+    await page.getByText('2 rows inserted.').waitFor();
+    assert.equal((await people())[0]?.[1], 'ü');
+  });
+
+  test('the row editor takes hexadecimal digits for a blob that is empty or NULL', { skip }, async (t) => {
+    await server.execute('defaultdb', 'CREATE TABLE blobs (b BLOB, c BLOB)', "INSERT INTO blobs VALUES (x'', NULL)");
+    const { page } = await browser.logIn(t, server);
+    await page.goto(`${server.httpUrl}/#/data/defaultdb/blobs`);
+    await page.locator('[data-place="0/0"]').click();
+    await page.locator('textarea').first().fill('00ff');
+    await page.locator('textarea').last().fill('01');
+    await page.getByRole('button', { name: 'Save' }).click();
+    await page.locator('[data-place="0/0"]').getByText('00ff').waitFor();
+    assert.deepEqual(await server.query('defaultdb', 'SELECT quote(b), quote(c) FROM blobs'), [["X'00FF'", "X'01'"]]);
+  });
+
   const mixed = 'ID;name;price;age\n9;New;1;50\n1;Ada;02;36\n2;Bob;-1;40\n3;Cy;x;1\n';
 
   test('the dashboard shows what an import would do, and changes nothing meanwhile', { skip }, async (t) => {

@@ -33,6 +33,7 @@ const remedies: Remedies = {
   separator: '.import --separator',
   decimalComma: '.import --decimal-comma',
   extraColumns: '.import --ignore-extra',
+  onConflict: '.import --on-conflict',
 };
 
 interface ImportArguments {
