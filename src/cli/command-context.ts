@@ -15,7 +15,7 @@ import { NodeClient } from '../grpc-client/interface.ts';
 import { createNodeRuntime, type Runtime } from '../runtime/interface.ts';
 import type { ConnectionSecurity } from '../tls/interface.ts';
 import { clientOptions, type SecurityValues, securityOf } from './client-options.ts';
-import { type Streams, toJson } from './terminal/output.ts';
+import { type Streams, toJson, writeProblems } from './terminal/output.ts';
 
 type ClientValues = OptionValues<typeof clientOptions>;
 
@@ -31,8 +31,15 @@ export class CommandContext {
     this.env = process.env;
   }
 
-  /** Parses the options of a command. Options that all commands have may also precede its name. */
+  /** Parses the options of a command, and prints their warnings. Options that all commands have may also precede its name. */
   parse<const D extends OptionDeclarations>(command: Command, declarations: D): ParsedOptions<D> {
+    const parsed = this.parseQuietly(command, declarations);
+    writeProblems(this.streams, parsed.warnings);
+    return parsed;
+  }
+
+  /** Parses the options of a command that writes their warnings to its log. */
+  parseQuietly<const D extends OptionDeclarations>(command: Command, declarations: D): ParsedOptions<D> {
     const root = rootOf(command);
     const flags = new Map([...readFlags(root, clientOptions), ...readFlags(command, declarations)]);
     return parseOptions(declarations, { flags, env: this.env, files: this.runtime.files });

@@ -23,7 +23,7 @@ export function addServerCommand(program: Command, context: CommandContext): voi
     'server --dir ./data',
     'server --dir ./data --admin-password-file ./password.txt --port 3322 --http-port 3380',
     'server --dir ./replica --port 3323 --http-port 3381 --replication-enabled --replication-primary-host 127.0.0.1 --replication-primary-username admin --replication-primary-password-file ./password.txt',
-  ]).action(() => runServer(context, context.parse(command, options)));
+  ]).action(() => runServer(context, context.parseQuietly(command, options)));
 }
 
 /** Runs the server of a folder with a config file, as `quorate server --dir` does. @param onReady see `runServer` */
@@ -60,6 +60,9 @@ async function runServer(
   using folding = new FoldingLogger(logger, context.runtime.timers);
   const runtime = createNodeRuntime(logLevel === 'debug' ? logger : folding);
   using _warnings = logProcessWarnings(runtime.logger);
+  for (const warning of parsed.warnings) {
+    runtime.logger.warn({}, warning);
+  }
   let server: Server | undefined;
   using stop = stopSignal(() => reloadCertificate(server));
   server = await started(serverOptionsOf(parsed), runtime, stop.signal);

@@ -32,6 +32,8 @@ interface NumberDeclaration extends CommonDeclaration {
   /** Inclusive range. Default: 0 to 2^53 - 1, for durations 0 to 24 days. */
   readonly min?: number;
   readonly max?: number;
+  /** For a duration after which data is deleted for good: `6M` is refused, and `6m` causes a warning. */
+  readonly isRetention?: true;
 }
 
 interface FractionDeclaration extends CommonDeclaration {

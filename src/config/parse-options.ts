@@ -1,6 +1,7 @@
 import path from 'node:path';
 import { QuorateError } from '../errors/interface.ts';
 import { decodeText, type FileSystem } from '../runtime/interface.ts';
+import { ambiguityWarning } from './ambiguous-values.ts';
 import {
   formatOptionValue,
   type NamedOption,
@@ -34,11 +35,14 @@ export interface ParsedOptions<D extends OptionDeclarations> {
   readonly report: readonly OptionReport[];
   /** Options that were set explicitly. An update command sends only these. */
   readonly given: ReadonlySet<keyof D>;
+  /** About values that are valid, but easily meant otherwise. The caller shows them. */
+  readonly warnings: readonly string[];
 }
 
 interface Found {
   readonly value: OptionValue;
   readonly source: string;
+  readonly warning?: string | undefined;
 }
 
 interface Layer {
@@ -60,16 +64,20 @@ export function parseOptions<D extends OptionDeclarations>(declarations: D, sour
   const values: Record<string, OptionValue | undefined> = {};
   const report: OptionReport[] = [];
   const given = new Set<string>();
+  const warnings: string[] = [];
   for (const option of options.filter(({ secretKey }) => secretKey === undefined)) {
     const found = findValue(option, companions.get(option.key), layers, sources.files);
     values[option.key] = found?.value ?? option.declaration.default;
     if (found !== undefined) {
       given.add(option.key);
     }
+    if (found?.warning !== undefined) {
+      warnings.push(found.warning);
+    }
     report.push(reportOf(option, values[option.key], found?.source ?? 'default'));
   }
   // The loop above set each key from its own declaration, which the compiler cannot infer.
-  return { values: values as OptionValues<D>, report, given };
+  return { values: values as OptionValues<D>, report, given, warnings };
 }
 
 function reportOf(option: NamedOption, value: OptionValue | undefined, source: string): OptionReport {
@@ -168,7 +176,9 @@ function findValue(
       });
     }
     if (direct !== undefined) {
-      return { value: parseOptionValue(option, direct.raw, direct.origin), source: layer.source(direct.origin) };
+      const { raw, origin } = direct;
+      const value = parseOptionValue(option, raw, origin);
+      return { value, source: layer.source(origin), warning: ambiguityWarning(option, raw, origin) };
     }
     if (companion !== undefined && viaFile !== undefined) {
       const filePath = String(parseOptionValue(companion, viaFile.raw, viaFile.origin));

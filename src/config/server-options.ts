@@ -208,7 +208,7 @@ export const backupOptions = defineOptions('Backups', {
     'How often a changed database is copied as a whole, at least. Many transactions lead to a copy earlier, so that restores stay fast.',
   ),
   backupRetentionMs: option.duration(
-    { default: 30 * day, min: second, max: 10 * 365 * day },
+    { default: 30 * day, min: second, max: 10 * 365 * day, isRetention: true },
     'How far back every transaction can be restored.',
   ),
   backupTestSchedule: option.string(

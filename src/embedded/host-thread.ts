@@ -132,6 +132,9 @@ function memberOptions({ directory, replacedOptions }: HostOptions): ServerOptio
       },
     );
   }
+  for (const warning of parsed.warnings) {
+    runtime.logger.warn({}, warning);
+  }
   return serverOptionsOf(parsed);
 }
 

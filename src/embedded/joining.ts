@@ -53,5 +53,8 @@ async function join(directory: string, cluster: ClusterOptions, runtime: Runtime
     });
   }
   const parsed = parseEntries(nodeOptions, options, { origin: 'cluster.options', files });
+  for (const warning of parsed.warnings) {
+    runtime.logger.warn({}, warning);
+  }
   await prepareJoiningNode({ directory, ...configEntries(nodeOptions, parsed), runtime }, address, token);
 }

@@ -40,7 +40,7 @@ import { databaseStatus } from './databases/database-status.ts';
 import type { ManagedDatabase } from './databases/managed-database.ts';
 import { WriterWatch } from './databases/writer-watch.ts';
 import { type NodeAddress, resolveUpstream } from './following/follow-settings.ts';
-import { checkReplicationFlags, ensureBuiltIn } from './following/replication-flags.ts';
+import { checkReplicationFlags, ensureBuiltIn, warnOfUnusedFlags } from './following/replication-flags.ts';
 import { ServerFollower, stopFollowing } from './following/server-follower.ts';
 import { UpstreamClients } from './following/upstream-clients.ts';
 import { joinCluster, mustJoin, wasRemoved } from './group/cluster-joining.ts';
@@ -327,7 +327,9 @@ export class Node implements AsyncDisposable {
     await this.backups.check();
     const systemPath = this.#directory.databasePath(systemDatabaseName);
     const settings = this.databases.find(systemDatabaseName)?.settings;
-    await checkReplicationFlags({ options, runtime, systemPath, settings, address });
+    const flagged = { options, runtime, systemPath, settings, address };
+    await checkReplicationFlags(flagged);
+    warnOfUnusedFlags(flagged);
     this.#isJoining = mustJoin(options, settings);
     if (!this.#isJoining && wasRemoved(options, settings)) {
       runtime.logger.warn(

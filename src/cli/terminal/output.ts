@@ -41,7 +41,7 @@ export function writeError(streams: Streams, error: QuorateError, json: boolean)
   }
 }
 
-/** Writes why a part of the answer may be missing. */
+/** Writes warnings, such as why a part of the answer may be missing. */
 export function writeProblems(streams: Streams, problems: readonly string[]): void {
   for (const problem of problems) {
     streams.err(`warning: ${problem}\n`);

@@ -100,7 +100,8 @@ function connect({ host, database, adopted, ownWriter }: FileNode, options: File
 }
 
 function startNode(file: string, folder: string, timeoutMs: number): FileNode {
-  const { host: hostOptions, upstream } = readNodeSettings(folder, `${folder}.json`, timeoutMs);
+  const { host: hostOptions, upstream, warnings } = readNodeSettings(folder, `${folder}.json`, timeoutMs);
+  warn(warnings);
   const host = patiently(clock, timeoutMs, () => BlockingHost.open(hostOptions, clock));
   try {
     const database = databaseName(file);
@@ -124,6 +125,12 @@ function startNode(file: string, folder: string, timeoutMs: number): FileNode {
   } catch (error) {
     host.close();
     throw error;
+  }
+}
+
+function warn(messages: readonly string[]): void {
+  for (const message of messages) {
+    process.emitWarning(message);
   }
 }
 

@@ -5,6 +5,7 @@ import {
   delayOptions,
   nodeLimitOptions,
   nodeOptions,
+  type OptionReport,
   parseOptions,
   replicationLimitOptions,
   replicationOptions,
@@ -27,7 +28,8 @@ const options = {
   ...limitOptions,
 };
 
-type Values = ReturnType<typeof read>['values'];
+type Parsed = ReturnType<typeof read>;
+type Values = Parsed['values'];
 
 /** These variables tell the command line which server to use. */
 const ofCommands = { QUORATE_ADDRESS: undefined, QUORATE_PORT: undefined, QUORATE_CONFIG: undefined };
@@ -50,6 +52,8 @@ export interface NodeSettings {
   readonly host: HostOptions;
   /** Undefined for a primary. */
   readonly upstream: UpstreamOptions | undefined;
+  /** About settings that have no effect, or another one than it seems. */
+  readonly warnings: readonly string[];
 }
 
 /**
@@ -59,7 +63,9 @@ export interface NodeSettings {
  * @throws QuorateError INVALID_ARGUMENT
  */
 export function readNodeSettings(directory: string, configFile: string, timeoutMs: number): NodeSettings {
-  const { values, given } = read(configFile);
+  const parsed = read(configFile);
+  const { values, given } = parsed;
+  requireHost(parsed, configFile);
   const limits = Object.fromEntries(
     Object.keys(limitOptions).flatMap((name) =>
       given.has(name as keyof typeof options) ? [[name, values[name as keyof Values]]] : [],
@@ -75,7 +81,51 @@ export function readNodeSettings(directory: string, configFile: string, timeoutM
     backup: backupOf(values),
     limits: { ...patientLimits, groupWriteWaitMs, ...limits },
   });
-  return { host, upstream: upstreamOf(values) };
+  return { host, upstream: upstreamOf(values), warnings: [...parsed.warnings, ...unusedSettings(parsed)] };
+}
+
+/** The settings that were given, of those whose names begin with a prefix. */
+function givenWith({ report }: Parsed, prefix: string): OptionReport[] {
+  return report.filter(({ flag, source }) => flag.startsWith(prefix) && source !== 'default');
+}
+
+/**
+ * Refuses the settings of a replica without its primary, which would make a second primary. Variables alone do not say that a replica is
+ * meant, because all machines may get the same user and password.
+ * @throws QuorateError INVALID_ARGUMENT
+ */
+function requireHost(parsed: Parsed, configFile: string): void {
+  const { replicationEnabled, replicationPrimaryHost } = parsed.values;
+  if (replicationPrimaryHost !== undefined || replicationEnabled === false) {
+    return;
+  }
+  const inFile = givenWith(parsed, 'replication-primary-').filter(({ source }) => source === configFile);
+  const [setting] = [...givenWith(parsed, 'replication-enabled'), ...inFile];
+  if (setting !== undefined) {
+    const message = `${setting.source} sets ${setting.flag} for a replica, but replication-primary-host is missing`;
+    throw new QuorateError('INVALID_ARGUMENT', message, {
+      hint: 'Set replication-primary-host. For a primary, remove the settings of a replica.',
+      details: { option: 'replication-primary-host' },
+    });
+  }
+}
+
+/** Warnings about settings that are ignored because of another one. */
+function unusedSettings(parsed: Parsed): string[] {
+  const { replicationEnabled, replicationPrimaryHost, backupTo, seedFrom } = parsed.values;
+  const warnings: string[] = [];
+  const [ofReplica] = [...givenWith(parsed, 'replication-primary-'), ...givenWith(parsed, 'replication-forward-')];
+  if (ofReplica !== undefined && replicationPrimaryHost === undefined && replicationEnabled === undefined) {
+    warnings.push(`${ofReplica.source}: ${ofReplica.flag} has no effect. For a replica, set replication-primary-host.`);
+  }
+  if (replicationEnabled === false && replicationPrimaryHost !== undefined) {
+    warnings.push('"replication-enabled": false has no effect: with replication-primary-host, the file is a replica.');
+  }
+  const [ofBackup] = givenWith(parsed, 'backup-');
+  if (ofBackup !== undefined && backupTo === undefined && seedFrom === undefined) {
+    warnings.push(`${ofBackup.source}: ${ofBackup.flag} has no effect. For a backup, set backup-to.`);
+  }
+  return warnings;
 }
 
 function tlsOf(values: Values): TlsOptions {

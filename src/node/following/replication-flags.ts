@@ -61,6 +61,25 @@ export async function checkReplicationFlags(node: FlaggedNode): Promise<void> {
   }
 }
 
+/** Warns if a server is a primary although its options name another one, or a coordinator that it does not use. */
+export function warnOfUnusedFlags({ options, runtime, settings }: FlaggedNode): void {
+  const { enabled, host, port, database, username, password } = options.replication;
+  const namesPrimary = [host, port, database, username, password].some((value) => value !== undefined);
+  if (namesPrimary && enabled === undefined && settings?.role !== 'replica') {
+    runtime.logger.warn(
+      { hint: 'For a replica, add --replication-enabled and start with an empty --dir. Otherwise remove these options.' },
+      'this server is a primary and accepts writes: --replication-primary-* has no effect without --replication-enabled',
+    );
+  }
+  const { coordinator, coordinatorDir, etcdEndpoints } = options.cluster ?? {};
+  if (coordinator === 'none' && (coordinatorDir ?? etcdEndpoints) !== undefined) {
+    runtime.logger.warn(
+      { hint: 'Add --coordinator etcd or --coordinator local.' },
+      'this server has no failover: --etcd-endpoints and --coordinator-dir have no effect without --coordinator',
+    );
+  }
+}
+
 /** Whether two names or addresses resolve to the same machine. */
 async function isSameHost(one: string, other: string): Promise<boolean> {
   if (one === other) {

@@ -1,0 +1,79 @@
+import { QuorateError } from '../errors/interface.ts';
+import type { NamedOption } from './option.ts';
+
+/** A spelling that has a meaning here, and another one in other programs or countries. */
+interface Ambiguity {
+  /** Such as "minutes, not months". */
+  readonly meaning: string;
+  /** How to write either meaning. */
+  readonly remedy: string;
+}
+
+/** After hours or before seconds, as in `1H30M`, the letter can only mean minutes. */
+const onlyMinutes = /^(?:every\s+)?(\d+(?:\.\d+)?)\s*(m)(?:\s+ago)?$/i;
+const bitUnit = /^(\d+(?:\.\d+)?)\s*([KMG]i?)b$/;
+/** Nobody means a thousandth of the smallest unit. */
+const groupedDigits = /^([1-9]\d{0,2})\.(\d{3})\s*(b|ms|milliseconds?)?$/i;
+
+const daysPerMonth = 30;
+
+/**
+ * The warning for a valid value that is easily meant otherwise; undefined for all others.
+ * @param origin where it came from, such as `--port`
+ * @throws QuorateError INVALID_ARGUMENT for a retention with `M`, because the wrong meaning deletes data
+ */
+export function ambiguityWarning(option: NamedOption, raw: unknown, origin: string): string | undefined {
+  const text = String(raw).trim();
+  const ambiguity = ambiguityOf(option, text);
+  if (ambiguity === undefined) {
+    return undefined;
+  }
+  if (isRetention(option) && text.endsWith('M')) {
+    const message = `invalid value for ${origin}: ${JSON.stringify(raw)} can mean minutes or months`;
+    throw new QuorateError('INVALID_ARGUMENT', message, { hint: ambiguity.remedy, details: { option: option.flag } });
+  }
+  return `${origin}: ${JSON.stringify(raw)} means ${ambiguity.meaning}. ${ambiguity.remedy}`;
+}
+
+function ambiguityOf(option: NamedOption, text: string): Ambiguity | undefined {
+  const { type, placeholder } = option.declaration;
+  if (type === 'bytes') {
+    return bitsOrBytes(text) ?? fractionOrThousands(text);
+  }
+  // Schedules and points in time can contain a duration.
+  if (type === 'duration' || placeholder === 'SCHEDULE' || placeholder === 'TIME') {
+    return minutesOrMonths(text, isRetention(option)) ?? fractionOrThousands(text);
+  }
+  return undefined;
+}
+
+function isRetention({ declaration }: NamedOption): boolean {
+  return declaration.type === 'duration' && declaration.isRetention === true;
+}
+
+/** @param isUsuallyLong whether months are more likely than minutes, so that a small `m` is ambiguous, too */
+function minutesOrMonths(text: string, isUsuallyLong: boolean): Ambiguity | undefined {
+  const [, amount, unit] = onlyMinutes.exec(text) ?? [];
+  if (amount === undefined || Number(amount) === 0 || (unit === 'm' && !isUsuallyLong)) {
+    return undefined;
+  }
+  const days = Math.round(Number(amount) * daysPerMonth);
+  return { meaning: 'minutes, not months', remedy: `Write ${amount}min for minutes, or ${days}d for months.` };
+}
+
+function bitsOrBytes(text: string): Ambiguity | undefined {
+  const [, amount, prefix] = bitUnit.exec(text) ?? [];
+  return amount === undefined ? undefined : { meaning: 'bytes, not bits', remedy: `Write ${amount}${prefix}B.` };
+}
+
+function fractionOrThousands(text: string): Ambiguity | undefined {
+  const [, whole, fraction, unit = ''] = groupedDigits.exec(text) ?? [];
+  if (whole === undefined) {
+    return undefined;
+  }
+  const rounded = Math.round(Number(`${whole}.${fraction}`));
+  return {
+    meaning: `${rounded}${unit}, because the dot is a decimal point`,
+    remedy: `Write ${rounded}${unit} or ${whole}${fraction}${unit}.`,
+  };
+}
