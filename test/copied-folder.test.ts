@@ -5,6 +5,7 @@ import path from 'node:path';
 import { test } from 'node:test';
 import { update } from './replica-commands.ts';
 import { follow, ServerFixture, shows, streams } from './server-process.ts';
+import { until } from './until.ts';
 
 test('a copy of a primary does not start as its replica, says what to do, and that works', async (t) => {
   const fixture = new ServerFixture(t);
@@ -59,4 +60,14 @@ test('a replica follows on when it is started without flags, and another address
   const third = await fixture.start('replica', ...follow(moved));
   await third.until('defaultdb', streams);
   await assert.rejects(third.execute('defaultdb', 'DELETE FROM t'), { code: 'READ_ONLY_REPLICA' });
+});
+
+test('a server that names a primary, but lacks --replication-enabled, says that it is a primary itself', async (t) => {
+  const fixture = new ServerFixture(t);
+  const server = await fixture.start(
+    'server',
+    '--replication-primary-host=127.0.0.1',
+    `--coordinator-dir=${fixture.root}`,
+  );
+  await until('both warnings', () => /is a primary and accepts writes.*has no failover/s.test(server.log));
 });

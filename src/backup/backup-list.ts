@@ -13,6 +13,8 @@ export interface StoredBackup {
   readonly restorable: readonly RestorableRange[];
   /** See `BackupUploaderOptions`; undefined if an earlier version has written the backup. */
   readonly serverId: string | undefined;
+  /** The highest term of its transactions. */
+  readonly latestTerm: number;
 }
 
 /** The place can also contain other folders. */
@@ -47,7 +49,7 @@ function joined(copies: readonly StoredBackup[]): StoredBackup {
       restorable.push(range);
     }
   }
-  return { ...largest, restorable };
+  return { ...largest, restorable, latestTerm: Math.max(...copies.map(({ latestTerm }) => latestTerm)) };
 }
 
 async function* backupsIn(
@@ -62,7 +64,8 @@ async function* backupsIn(
       for await (const object of store.list(reader.folder.path, options)) {
         sizeBytes += object.sizeBytes;
       }
-      yield { database, databaseId, sizeBytes, restorable: reader.restorable(), serverId: reader.serverId };
+      const { serverId, latestTerm } = reader;
+      yield { database, databaseId, sizeBytes, restorable: reader.restorable(), serverId, latestTerm };
     }
   }
 }
@@ -94,19 +97,29 @@ async function readPlaces<Found>(
   return { found: results.flatMap((result) => (result.status === 'fulfilled' ? result.value : [])), failures };
 }
 
+interface OpenedBackup {
+  readonly backup: BackupReader;
+  /** Those from which it was chosen, in all places. */
+  readonly candidates: readonly BackupReader[];
+  readonly failures: readonly QuorateError[];
+}
+
 /** Opens the backup of a database that fits best, from several places. @throws QuorateError as `BackupReader.openAll` does */
 export async function openBackup(
   stores: readonly ObjectStore[],
   database: string,
   { point, serverId, ...options }: BackupWish,
-): Promise<{ readonly backup: BackupReader; readonly failures: readonly QuorateError[] }> {
+): Promise<OpenedBackup> {
   const { found, failures } = await readPlaces(stores, (store) => BackupReader.openAll(store, database, options));
   const newestFirst = found.toSorted((a, b) => b.newestMs - a.newestMs);
   const isForeign = (reader: BackupReader) => (reader.serverId ?? serverId) !== (serverId ?? reader.serverId);
-  const ownFirst = [...newestFirst.filter((reader) => !isForeign(reader)), ...newestFirst];
+  // The id of a server is that of its users' database, which also finds that one in backups that name no server.
+  const ownUsers = newestFirst.filter(({ databaseId }) => Buffer.from(databaseId).toString('hex') === serverId);
+  const ownFirst = [...ownUsers, ...newestFirst.filter((reader) => !isForeign(reader)), ...newestFirst];
   // A time can belong to a former database of this name, but the number of a transaction cannot tell which one is meant.
   const existed = point.kind === 'time' ? ownFirst.find((reader) => reader.reaches(point)) : undefined;
   const chosen = (existed ?? ownFirst[0]) as BackupReader;
   const isSame = ({ databaseId }: BackupReader) => Buffer.compare(databaseId, chosen.databaseId) === 0;
-  return { backup: newestFirst.find((reader) => isSame(reader) && reader.reaches(point)) ?? chosen, failures };
+  const backup = newestFirst.find((reader) => isSame(reader) && reader.reaches(point)) ?? chosen;
+  return { backup, candidates: found, failures };
 }

@@ -28,3 +28,4 @@ export type {
   SealOptions,
   StoredObject,
 } from './types.ts';
+export { type BackupDoubt, type BackupSpan, findUnrelated } from './unrelated-backups.ts';

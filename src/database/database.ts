@@ -464,6 +464,11 @@ export class Database implements AsyncDisposable {
     return { port: port2, signals };
   }
 
+  /** Tells readers on other threads that this is about to be closed, and opened with other content. */
+  markReplaced(): void {
+    this.#positions.set('replaced', 1);
+  }
+
   /** Resolves when this is closed, for example because the database was deleted. */
   get ended(): Promise<void> {
     return this.#ended.promise;

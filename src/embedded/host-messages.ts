@@ -55,6 +55,8 @@ export interface HostCalls {
     readonly request: { readonly name: string; readonly template?: string | undefined };
     readonly answer: undefined;
   };
+  /** Warnings for a database that is about to be created, if the backups have an earlier one with its name. */
+  unrestored: { readonly request: { readonly name: string }; readonly answer: readonly string[] };
   /** Creates an empty primary unless the database exists. */
   ensure: { readonly request: { readonly name: string }; readonly answer: undefined };
   /** Creates a replica of `upstream`, or makes the existing replica follow it. */

@@ -27,6 +27,7 @@ import {
   type SubscriptionRequest,
   sourceDatabaseOf,
   standalonePrimary,
+  unrestoredDatabaseWarnings,
   writerOf,
 } from '../node/interface.ts';
 import { holdsInTime } from '../runtime/interface.ts';
@@ -96,6 +97,7 @@ export class NodeHost {
         return undefined;
       },
       create: ({ name, template }) => (template === undefined ? this.#create(name) : this.#copy(name, template)),
+      unrestored: ({ name }) => unrestoredDatabaseWarnings(node.backups, name, node.options.directory),
       ensure: ({ name }) => this.#ensure(name),
       follow: ({ name, upstream }) => this.#follow(name, upstream),
       update: (request) => this.#update(request),

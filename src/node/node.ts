@@ -30,6 +30,7 @@ import { Security } from './auth/security.ts';
 import { BackupPeers } from './backup/backup-peers.ts';
 import { BackupTester } from './backup/backup-tester.ts';
 import { NodeBackups } from './backup/node-backups.ts';
+import { unrestoredNodeWarnings } from './backup/unrestored-backups.ts';
 import { ChangeSubscriptions } from './changes/change-subscriptions.ts';
 import type { ClusterView } from './cluster-view.ts';
 import { GroupView, StandaloneView } from './cluster-view.ts';
@@ -337,6 +338,8 @@ export class Node implements AsyncDisposable {
         'this node was removed from its cluster',
       );
     }
+    const isNew = !this.databases.has(systemDatabaseName) && options.replication.enabled === undefined;
+    let unrestored = isNew ? await unrestoredNodeWarnings(this.backups, this.databases) : [];
     await this.databases.openAll();
     const builtIn = { options, runtime, databases: this.databases, isWanted: this.#isWanted };
     await ensureBuiltIn(builtIn, systemDatabaseName, systemDatabaseName);
@@ -348,7 +351,12 @@ export class Node implements AsyncDisposable {
     if (this.#isJoining) {
       const isFirst = await joinCluster(this, this.#signal);
       this.#generatedPassword = isFirst ? this.#generatedPassword : undefined;
+      // The backups are those of the cluster, whose data this node gets.
+      unrestored = isFirst ? unrestored : [];
       this.#isJoining = false;
+    }
+    for (const warning of unrestored) {
+      runtime.logger.warn({}, warning);
     }
     this.backupTester.start();
     this.#isReady = true;

@@ -72,6 +72,39 @@ test('a server whose machine is gone is restored on an empty one, with its users
   );
 });
 
+test('a server that was started empty on a new machine does not hide the backups of the old one', async (t) => {
+  const fixture = new ServerFixture(t);
+  const { url, flags } = backupPlace(fixture.root);
+  const fill = async (name: string, id: number) => {
+    const server = await fixture.start(name, ...flags);
+    await createItems(server);
+    await insert(server, id);
+    await command(server, 'backup', 'status', '--wait');
+    return server;
+  };
+  const old = await fill('old', 1);
+  assert.doesNotMatch(old.log, /new data folder/);
+  await old.stop();
+  const moved = await fill('moved', 2);
+  await until('a warning', () => /starts with a new data folder, but .* has backups of shop\./.test(moved.log));
+  const planned = await attempt(moved, 'restore', database, '--dry-run');
+  const [, oldId = ''] = /^warning: .* does not continue .* add --database-id (\w+)/.exec(planned.stderr) ?? [];
+  await moved.stop();
+
+  const all = await quorate(['restore', '--all', '--from', url, '--data-dir', path.join(fixture.root, 'third')]);
+  assert.match(all.stderr, /several servers have their backups/);
+  const replace = ['restore', database, '--from', url, '--data-dir', moved.directory, '--as', database, '--yes'];
+  assert.match((await quorate(replace)).stderr, new RegExp(`unrelated databases.*--database-id ${oldId}`, 's'));
+  const replaced = await quorate([...replace, '--database-id', oldId]);
+  assert.deepEqual([replaced.exitCode, replaced.stderr], [0, '']);
+
+  const again = await fixture.start('moved', ...flags);
+  assert.equal(await idsIn(again), '1');
+  await untilBackedUp(again, await insert(again, 3));
+  assert.equal((await attempt(again, 'restore', database)).stderr, '', 'its backup continues the old one');
+  assert.equal(await idsIn(again, 'shop-restored'), '1,3');
+});
+
 test('the state before a mistaken DELETE is restored beside the live database, or replaces it', async (t) => {
   const fixture = new ServerFixture(t);
   const { flags } = backupPlace(fixture.root);

@@ -38,6 +38,31 @@ test('a server is restored from backups of the released version, and again after
   }
 });
 
+test('a group that 17e947ba has made with --join is restored with its users, not with those of a joining node', {
+  skip: releaseMissing,
+}, async (t) => {
+  let release: readonly string[] = [];
+  const fixture = new GroupFixture(t, undefined, () => ({ command: release }));
+  release = unpackRelease(path.join(fixture.root, 'release'), releases[1]);
+  const url = pathToFileURL(path.join(fixture.root, 'backups')).href;
+  const args = [`--backup-to=${url}`, '--backup-interval=20ms', '--join'];
+  const first = await fixture.start('one', ...args);
+  await createItems(first);
+  await command(first, 'user', 'create', 'ada', '--new-password=a password of hers');
+  await command(first, 'backup', 'status', '--wait');
+  // It becomes a server of its own first, so that its users are certainly in the backup.
+  const alone = await fixture.start('two', ...args.slice(0, -1));
+  await command(alone, 'backup', 'status', '--wait');
+  await alone.stop();
+  await fixture.start('two', ...args);
+
+  const directory = path.join(fixture.root, 'restored');
+  const { exitCode, stderr } = await quorate(['restore', '--all', '--from', url, '--data-dir', directory]);
+  assert.deepEqual([exitCode, stderr], [0, '']);
+  using users = new DatabaseSync(sqliteFile(directory, 'systemdb'), { readOnly: true });
+  assert.equal(users.prepare("SELECT count(*) AS count FROM users WHERE name = 'ada'").get()?.['count'], 1);
+});
+
 /** Makes e90763ca acknowledge the rows 2 and 3 without logging them, after a failed insert into a table with a column named `fail`. */
 async function loseRows({ httpUrl = '' }: ServerProcess): Promise<void> {
   await using shop = await connect({ nodes: [httpUrl], database, user: 'admin', password: adminPassword });

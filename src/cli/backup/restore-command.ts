@@ -14,21 +14,8 @@ import {
 } from '../../config/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import type { BackupRestorer } from '../../grpc-client/interface.ts';
-import {
-  bytesText,
-  LocalArchive,
-  LocalRestorer,
-  Node,
-  noReplication,
-  systemDatabaseName,
-} from '../../node/interface.ts';
-import type {
-  ListedBackup,
-  RestoredDatabase,
-  RestorePlan,
-  RestoreProgress,
-  RestoreRequest,
-} from '../../proto/interface.ts';
+import { bytesText, LocalArchive, LocalRestorer, Node, noReplication } from '../../node/interface.ts';
+import type { RestoredDatabase, RestorePlan, RestoreProgress, RestoreRequest } from '../../proto/interface.ts';
 import { isoTime } from '../../runtime/interface.ts';
 import { clientOptions } from '../client-options.ts';
 import { type CommandContext, describe } from '../command-context.ts';
@@ -39,6 +26,7 @@ import { ProgressLine } from '../terminal/progress-line.ts';
 import { stopSignal } from '../terminal/stop-signal.ts';
 import { databaseIdOption } from './backup-commands.ts';
 import { restoreRows } from './restore-rows-command.ts';
+import { chooseServer, refuseOtherServers } from './server-choice.ts';
 
 const restoreOptions = {
   ...defineOptions('Backup', {
@@ -142,9 +130,12 @@ async function restoreOffline(
     const restorer = new LocalRestorer({ archive: new LocalArchive(node.backups), node });
     return await restore(context, values, restorer, request);
   }
-  const { backups } = await new LocalArchive(node.backups).list(request);
+  const { backups } = await new LocalArchive(node.backups).listWithTerms(request);
   const { serverId, databases } = chooseServer(backups, request.databaseId);
   const archive = new LocalArchive(node.backups, { serverId });
+  if (request.databaseId === '' && serverId !== '') {
+    refuseOtherServers(backups, await archive.unrelatedServers(request));
+  }
   const restorer = new LocalRestorer({ archive, node, isWholeServer: true });
   for (const database of databases) {
     if (!node.databases.has(database)) {
@@ -221,65 +212,6 @@ function restoredText({ database }: RestoreRequest, restored: RestoredDatabase):
 
 function progressText({ phase, fraction, bytes, bytesPerSecond }: RestoreProgress): string {
   return `${phase.padEnd(12)} ${barText(fraction)}  ${bytesText(bytes)}, ${bytesText(bytesPerSecond)}/s`;
-}
-
-interface RestoredServer {
-  /** Empty if the place has no users, which are what tells servers apart. */
-  readonly serverId: string;
-  readonly databases: readonly string[];
-}
-
-interface Server {
-  readonly serverId: string;
-  /** Times of its oldest and its newest backup. */
-  readonly fromMs: number;
-  readonly toMs: number;
-}
-
-/**
- * Chooses the databases that are restored together. A place can have the backups of several servers: of one that was restored before,
- * which continues the others, or of different ones, whose databases must not be combined with the users of another.
- * @param wantedId id of the users' database of a server; empty for the newest server
- * @throws QuorateError INVALID_ARGUMENT when it is uncertain which server is meant; BACKUP_NOT_FOUND
- */
-export function chooseServer(backups: readonly ListedBackup[], wantedId: string): RestoredServer {
-  const servers = serversOf(backups);
-  const newest = servers.at(-1);
-  const chosen = wantedId === '' ? newest : servers.find(({ serverId }) => serverId === wantedId);
-  if (wantedId !== '' && chosen === undefined) {
-    throw new QuorateError('BACKUP_NOT_FOUND', `there is no server with the id ${wantedId}`, {
-      hint: choices(servers),
-    });
-  }
-  const names = new Set(backups.map(({ database }) => database));
-  const isOwn = ({ serverId }: ListedBackup) => chosen === undefined || ['', chosen.serverId].includes(serverId);
-  const databases = new Set(backups.filter(isOwn).map(({ database }) => database));
-  const isAlone = servers.every((server) => server === newest || server.toMs < (newest?.fromMs ?? 0));
-  if (wantedId === '' && (!isAlone || databases.size < names.size)) {
-    throw new QuorateError('INVALID_ARGUMENT', 'several servers have their backups in this place', {
-      hint: choices(servers),
-    });
-  }
-  return { serverId: chosen?.serverId ?? '', databases: [...databases] };
-}
-
-/** Those whose users can be restored, the newest one last. */
-function serversOf(backups: readonly ListedBackup[]): readonly Server[] {
-  return backups
-    .filter(({ database, restorable }) => database === systemDatabaseName && restorable.length > 0)
-    .map(({ serverId }) => {
-      const ranges = backups.filter((backup) => backup.serverId === serverId).flatMap(({ restorable }) => restorable);
-      const [fromMs, toMs] = [ranges.map((range) => range.fromMs), ranges.map((range) => range.toMs)];
-      return { serverId, fromMs: Math.min(...fromMs), toMs: Math.max(...toMs) };
-    })
-    .sort((a, b) => a.toMs - b.toMs);
-}
-
-function choices(servers: readonly Server[]): string {
-  const listed = servers.map(({ serverId, fromMs, toMs }) => {
-    return `--database-id ${serverId} (${isoTime(fromMs)} to ${isoTime(toMs)})`;
-  });
-  return `Choose one by the id of its ${systemDatabaseName}: ${listed.join(', ')}`;
 }
 
 const options = {

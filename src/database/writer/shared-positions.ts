@@ -173,6 +173,8 @@ const slot = {
   watched: 27,
   /** Size of the SQLite file with the pages in its WAL, as of a few transactions ago; 0 if it is unknown. */
   fileBytes: 28,
+  /** 1 once other content takes the place of this database, as after a restore. It has other positions, so readers must attach again. */
+  replaced: 29,
 } as const;
 type Slot = keyof typeof slot;
 type Sum =

@@ -41,6 +41,10 @@ export class AdoptedFile {
     this.#clock = clock;
   }
 
+  get isNoted(): boolean {
+    return files.existsSync(this.#record);
+  }
+
   /** Notes the present content as adopted. Creates the file if it does not exist, since programs look for it. */
   note(): void {
     const [file = ''] = this.#files;

@@ -10,7 +10,7 @@ import { ConnectionPragmas } from './connection-pragmas.ts';
 import type { Engine } from './engine.ts';
 import { readNodeSettings } from './node-settings.ts';
 import { OwnWriter } from './own-writer.ts';
-import { ReplicatedEngine } from './replicated-engine.ts';
+import { type EngineAttachment, ReplicatedEngine } from './replicated-engine.ts';
 
 /** How often it is tried to open a folder that a server has open, in milliseconds. */
 const retryMs = 50;
@@ -67,36 +67,32 @@ export function openFile(given: string, options: FileOptions): Engine {
   }
 }
 
-function connect({ host, database, adopted, ownWriter }: FileNode, options: FileOptions, release: () => void): Engine {
-  const signals = new ThreadSignals();
-  const {
-    directory,
-    port,
-    positions: memory,
-    isJoined = false,
-  } = host.request('attach', {
-    name: database,
-    signals: signals.buffer,
-    isMovable: true,
-  });
-  const positions = new SharedPositions(memory);
+function connect(node: FileNode, options: FileOptions, release: () => void): Engine {
+  const { host, database, adopted } = node;
   return new ReplicatedEngine({
-    directory,
-    positions,
-    hasCurrentPositions: !isJoined,
     pragmas: new ConnectionPragmas(new ConnectionSettings((message) => process.emitWarning(message)), options),
-    writing: { channel: new BlockingPort(port, signals), ownWriter, positions, clock },
+    attach: () => attach(node),
     beforeWrite: () => adopted.beforeWrite(),
     afterWrite: () => adopted.afterWrite(),
     exportTo: async (target) => {
       await host.client.request('export', { name: database, path: target });
     },
     exportNow: (target) => void host.request('export', { name: database, path: target }),
-    onClose: () => {
-      host.request('detach', { name: database });
-      release();
-    },
+    onClose: release,
   });
+}
+
+function attach({ host, database, ownWriter }: FileNode): EngineAttachment {
+  const signals = new ThreadSignals();
+  const attachment = host.request('attach', { name: database, signals: signals.buffer, isMovable: true });
+  const positions = new SharedPositions(attachment.positions);
+  return {
+    directory: attachment.directory,
+    positions,
+    hasCurrentPositions: attachment.isJoined !== true,
+    writing: { channel: new BlockingPort(attachment.port, signals), ownWriter, positions, clock },
+    detach: () => void host.request('detach', { name: database }),
+  };
 }
 
 function startNode(file: string, folder: string, timeoutMs: number): FileNode {
@@ -108,14 +104,18 @@ function startNode(file: string, folder: string, timeoutMs: number): FileNode {
     const adopted = new AdoptedFile(file, path.join(folder, 'adopted.json'), clock);
     const isKnown = () => host.request('status', {}).some(({ name }) => name === database);
     if (!isKnown()) {
+      const unrestored = upstream === undefined ? host.request('unrestored', { name: database }) : [];
       // Other processes may start at the same time.
       using _lock = patiently(clock, timeoutMs, () => FileLock.acquire(path.join(folder, 'adopting')));
       if (!isKnown() && upstream === undefined) {
+        warn(unrestored);
         adopt(host, database, file, adopted);
       } else if (!isKnown()) {
         requireEmpty(file);
         adopted.note();
       }
+    } else if (!adopted.isNoted) {
+      noteRestored(file, adopted);
     }
     if (upstream !== undefined) {
       host.request('follow', { name: database, upstream });
@@ -148,6 +148,14 @@ function adopt(host: BlockingHost, name: string, file: string, adopted: AdoptedF
   } else {
     host.request('create', { name });
   }
+}
+
+/** Completes a folder that `quorate restore` has made before the first start. */
+function noteRestored(file: string, adopted: AdoptedFile): void {
+  if (hasContent(file)) {
+    warn([`the content of ${file} is not used, because ${file}-quorate has a restored database`]);
+  }
+  adopted.note();
 }
 
 function hasContent(file: string): boolean {

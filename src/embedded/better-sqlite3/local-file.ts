@@ -105,6 +105,11 @@ export class LocalFile {
     this.#isPinned = false;
   }
 
+  /** Whether the database has been replaced, and nothing reads this file any more. */
+  get isObsolete(): boolean {
+    return this.#options.positions.get('replaced') === 1 && this.#holds === 0;
+  }
+
   /** Keeps the connection open. Returns a function that ends this. */
   hold(): () => void {
     this.endSharing();

@@ -40,9 +40,22 @@ interface OpenTransaction {
   hasChangedSchema: boolean;
 }
 
-export interface ReplicatedEngineOptions extends Omit<LocalFileOptions, 'functions'> {
-  readonly pragmas: ConnectionPragmas;
+/** How a connection reads and writes one content of its database. */
+export interface EngineAttachment extends Omit<LocalFileOptions, 'functions'> {
   readonly writing: Omit<ConnectionWriterOptions, 'functionsOf' | 'timeoutMs'>;
+  readonly detach: () => void;
+}
+
+interface Attached {
+  readonly file: LocalFile;
+  readonly writer: ConnectionWriter;
+  readonly detach: () => void;
+}
+
+export interface ReplicatedEngineOptions {
+  readonly pragmas: ConnectionPragmas;
+  /** Called at the start, and again after the database was replaced. */
+  readonly attach: () => EngineAttachment;
   /** Called before each transaction that writes. @throws when it must not */
   readonly beforeWrite: () => void;
   /** Called when one has committed. */
@@ -62,8 +75,9 @@ export class ReplicatedEngine implements Engine, StatementOwner, SettingOwner, C
   readonly pragmas: ConnectionPragmas;
   readonly #options: ReplicatedEngineOptions;
   readonly #functions: ProgramFunction[];
-  readonly #writer: ConnectionWriter;
-  readonly #file: LocalFile;
+  /** Those of the functions that the program has defined. */
+  readonly #defined: ProgramFunction[] = [];
+  #attached: Attached;
   #transaction: OpenTransaction | undefined;
   readonly #counted = new CountedConnection();
   /** Made when it is needed, until the schema may have changed again. */
@@ -73,12 +87,38 @@ export class ReplicatedEngine implements Engine, StatementOwner, SettingOwner, C
     this.#options = options;
     this.pragmas = options.pragmas;
     this.#functions = [...this.#counted.functions];
-    this.#file = new LocalFile({ ...options, functions: this.#functions });
-    this.#writer = new ConnectionWriter({
-      ...options.writing,
+    this.#attached = this.#attach();
+  }
+
+  #attach(): Attached {
+    const { writing, detach, ...reading } = this.#options.attach();
+    const file = new LocalFile({ ...reading, functions: this.#functions });
+    const writer = new ConnectionWriter({
+      ...writing,
       timeoutMs: () => this.pragmas.timeoutMs,
-      functionsOf: (sql) => this.preparer.functionsOf(sql),
+      functionsOf: (sql) => file.connection.functionsOf(sql),
     });
+    for (const defined of this.#defined) {
+      writer.define(defined);
+    }
+    return { file, writer, detach };
+  }
+
+  /** Between two transactions, changes to the content that has replaced the database, such as a restored one. */
+  #followReplacement(): void {
+    if (this.#transaction === undefined && this.#file.isObsolete) {
+      const obsolete = this.#attached;
+      this.#attached = this.#attach();
+      closeAttached(obsolete);
+    }
+  }
+
+  get #file(): LocalFile {
+    return this.#attached.file;
+  }
+
+  get #writer(): ConnectionWriter {
+    return this.#attached.writer;
   }
 
   get inTransaction(): boolean {
@@ -98,6 +138,7 @@ export class ReplicatedEngine implements Engine, StatementOwner, SettingOwner, C
   }
 
   get reader(): ReadConnection {
+    this.#followReplacement();
     const transaction = this.#transaction;
     if (transaction === undefined) {
       return this.#file.reader;
@@ -109,6 +150,7 @@ export class ReplicatedEngine implements Engine, StatementOwner, SettingOwner, C
   }
 
   get preparer(): ReadConnection {
+    this.#followReplacement();
     return this.#file.connection;
   }
 
@@ -150,6 +192,7 @@ export class ReplicatedEngine implements Engine, StatementOwner, SettingOwner, C
     if (transaction !== undefined) {
       return this.#inside(transaction, (writing) => this.#writer.run(writing, statement));
     }
+    this.#followReplacement();
     beforeWrite();
     const { pragmas } = this.pragmas.ofTransactions;
     this.pragmas.ofTransactions.transactionEnded();
@@ -236,6 +279,7 @@ export class ReplicatedEngine implements Engine, StatementOwner, SettingOwner, C
   }
 
   control(command: TransactionCommand, sql: string): void {
+    this.#followReplacement();
     switch (command.action) {
       case 'begin':
         return this.#begin(command.mode === 'immediate');
@@ -316,7 +360,9 @@ export class ReplicatedEngine implements Engine, StatementOwner, SettingOwner, C
   }
 
   define(defined: ProgramFunction): void {
+    this.#followReplacement();
     this.#functions.push(defined);
+    this.#defined.push(defined);
     this.#file.connection.define([defined]);
     this.#writer.define(defined);
   }
@@ -342,10 +388,15 @@ export class ReplicatedEngine implements Engine, StatementOwner, SettingOwner, C
     if (this.#transaction !== undefined) {
       this.#rollBack();
     }
-    this.#file.close();
-    this.#writer.close();
+    closeAttached(this.#attached);
     this.#options.onClose();
   }
+}
+
+function closeAttached({ file, writer, detach }: Attached): void {
+  file.close();
+  writer.close();
+  detach();
 }
 
 function newTransaction(isSavepoint: boolean): OpenTransaction {

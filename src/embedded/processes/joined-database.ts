@@ -104,7 +104,10 @@ export class JoinedDatabase {
     const name = this.#name;
     const database = await session.attach(name, {
       onPositions: (news) => this.#note(news),
-      onEnd: () => this.#channel.port1.close(),
+      onEnd: (isReplaced) => {
+        this.#positions.set('replaced', Number(isReplaced));
+        this.#channel.port1.close();
+      },
     });
     const writer = attachWriter({ name, port: database.port, limits: database.limits });
     return {

@@ -24,8 +24,8 @@ export interface DatabaseEnd extends OwnedDatabase {
 
 export interface DatabaseEvents {
   readonly onPositions: (news: PositionsNews) => void;
-  /** The database was closed or deleted. */
-  readonly onEnd: () => void;
+  /** The database was closed, deleted or replaced. */
+  readonly onEnd: (isReplaced: boolean) => void;
 }
 
 interface OpenChannel extends DatabaseEvents {
@@ -151,7 +151,7 @@ export class OwnerSession {
       case 'replies':
         return this.#channels.get(message[1])?.receive(message[2]);
       case 'ended':
-        return this.#channels.get(message[1])?.onEnd();
+        return this.#channels.get(message[1])?.onEnd(message[2]);
       case 'role':
         return this.#onRole(message[1]);
     }

@@ -19,8 +19,8 @@ export type FromOwner =
   /** Sent before the replies to the writes that have changed them. */
   | readonly [kind: 'positions', database: number, positions: PositionsNews]
   | readonly [kind: 'replies', database: number, replies: readonly unknown[]]
-  /** The database was closed or deleted. */
-  | readonly [kind: 'ended', database: number]
+  /** The database was closed, deleted or replaced. */
+  | readonly [kind: 'ended', database: number, isReplaced: boolean]
   | readonly [kind: 'role', event: RoleEvent];
 
 /** The positions that clients of a database use. */

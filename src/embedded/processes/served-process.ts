@@ -132,7 +132,7 @@ export class ServedProcess {
     this.#databases.set(id, new ServedDatabase({ shared, runtime: this.#runtime, send }));
     void ended.then(() => {
       if (this.#databases.has(id)) {
-        this.#send(['ended', id]);
+        this.#send(['ended', id, shared.positions.get('replaced') === 1]);
       }
     });
     return { directory, limits };

@@ -1,5 +1,7 @@
 import {
+  type BackupDoubt,
   type BackupTransaction,
+  findUnrelated,
   listBackups,
   type ObjectStore,
   openBackup,
@@ -17,6 +19,7 @@ import type {
   DamagedObject,
   ListBackupsRequest,
   ListBackupsResponse,
+  ListedBackup,
   RestoreRequest,
   RestoreResponse,
   VerifyBackupRequest,
@@ -27,6 +30,7 @@ import { systemDatabaseName } from '../auth/permissions.ts';
 import { forgetTokens } from '../auth/user-administration.ts';
 import { type NewContent, replaceInGroup } from '../group/group-replacement.ts';
 import type { Node } from '../node.ts';
+import { doubtWarning, requireOneServer } from './backup-choice.ts';
 import type { NodeBackups } from './node-backups.ts';
 
 interface LocalRestorerOptions {
@@ -63,9 +67,10 @@ export class LocalRestorer implements BackupRestorer {
       databases.checkNew(name);
     }
     const point = pointOf(request);
-    const { backup, failures } = await archive.open(request, { signal, point });
+    const { backup, candidates, failures } = await archive.open(request, { signal, point });
+    const warnings = this.#warningsFor(request, await findUnrelated(backup, candidates, point));
     const { end, endMs: atMs, sizeBytes } = await backup.plan(point);
-    const problems = failures.map(({ message }) => message);
+    const problems = [...failures.map(({ message }) => message), ...warnings];
     const plan = { newName: name, replaces, txId: end.txId, atMs, sizeBytes, problems };
     await receive({ message: { $case: 'plan', value: plan } });
     if (request.dryRun) {
@@ -88,6 +93,21 @@ export class LocalRestorer implements BackupRestorer {
   }
 
   /**
+   * A running node prefers its own backup, and a whole server has been chosen. Otherwise, nothing says which server is meant.
+   * @throws QuorateError INVALID_ARGUMENT in that case
+   */
+  #warningsFor({ database }: RestoreRequest, doubt: BackupDoubt | undefined): string[] {
+    const { node, isWholeServer = false } = this.#options;
+    if (doubt === undefined || (isWholeServer && database === systemDatabaseName)) {
+      return [];
+    }
+    if (!isWholeServer && node.backups.serverId === undefined) {
+      requireOneServer(database, doubt);
+    }
+    return [doubtWarning(database, doubt)];
+  }
+
+  /**
    * A copy is an ordinary database. With the name of the original, it takes its place. But another server can have an unrelated database with
    * the name of a publication's source.
    */
@@ -97,7 +117,9 @@ export class LocalRestorer implements BackupRestorer {
     if (part?.kind !== 'publication' || !isOriginal || isWholeServer) {
       return part === undefined || isOriginal;
     }
-    const sourceId = await node.databases.find(part.source)?.use(async ({ databaseId }) => databaseId);
+    const source = node.databases.find(part.source);
+    await source?.openIfPending();
+    const sourceId = await source?.use(async ({ databaseId }) => databaseId);
     return sourceId !== undefined && mergedTransaction(filePath, sourceId).txId > 0;
   }
 
@@ -131,6 +153,11 @@ interface BackupName {
   readonly target: string;
   readonly database: string;
   readonly databaseId: string;
+}
+
+/** A listed backup with the highest term of its transactions. */
+export interface BackupWithTerm extends ListedBackup {
+  readonly latestTerm: number;
 }
 
 /** Transactions in one message. */
@@ -178,7 +205,21 @@ export class LocalArchive implements BackupArchive {
     return Promise.all(chosen.map((place) => this.#backups.targets.open(place)));
   }
 
-  async list({ target }: ListBackupsRequest): Promise<ListBackupsResponse> {
+  /** The ids of other servers whose users may be meant instead of those that a request would restore. */
+  async unrelatedServers(request: RestoreRequest): Promise<string[]> {
+    const point = pointOf(request);
+    const { backup, candidates } = await this.open({ ...request, database: systemDatabaseName }, { point });
+    const doubt = await findUnrelated(backup, candidates, point);
+    return doubt?.unrelated.map(({ databaseId }) => databaseId) ?? [];
+  }
+
+  async list(request: ListBackupsRequest): Promise<ListBackupsResponse> {
+    const { backups, problems } = await this.listWithTerms(request);
+    return { backups: backups.map(({ latestTerm: _, ...backup }) => backup), problems };
+  }
+
+  /** @throws QuorateError BACKUP_NOT_FOUND if the target has no backups; BACKUP_UNAVAILABLE, BACKUP_REFUSED … */
+  async listWithTerms({ target }: ListBackupsRequest): Promise<{ backups: BackupWithTerm[]; problems: string[] }> {
     const { found, failures } = await listBackups(await this.#stores(target, ''), this.#backups.seal);
     if (target !== '' && found.length === 0) {
       throw new QuorateError('BACKUP_NOT_FOUND', `${target} does not exist or has no backups`, {

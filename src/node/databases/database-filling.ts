@@ -67,10 +67,12 @@ export async function replaceDatabase(
       });
     }
   };
+  // A replica is refused before it is opened, because it would connect to its upstream.
+  requireReplaceable();
+  await database.openIfPending();
   if (database.state !== 'failed') {
     await database.wake();
   }
-  requireReplaceable();
   const workPath = services.directory.newWorkPath();
   try {
     await fill({ ...databaseContext(services, name), directory: workPath });

@@ -555,8 +555,9 @@ export class ManagedDatabase {
     });
   }
 
-  /** Within a turn: closes the database, and opens it again after an action. */
+  /** Within a turn: closes the database, and opens it again after an action that replaces its content. */
   async #openAfter(state: DatabaseState, action: () => Promise<void> | void): Promise<void> {
+    this.opened?.markReplaced();
     await this.#end(state);
     try {
       await action();
@@ -571,6 +572,11 @@ export class ManagedDatabase {
       first();
       return this.#open();
     });
+  }
+
+  /** Opens the database if it waits for that, as all do in a node that is not started. */
+  async openIfPending(): Promise<void> {
+    await this.#turns.run(async () => (this.#state === 'opening' ? await this.#open() : undefined));
   }
 
   async #open(): Promise<void> {

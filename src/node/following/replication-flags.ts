@@ -67,7 +67,9 @@ export function warnOfUnusedFlags({ options, runtime, settings }: FlaggedNode): 
   const namesPrimary = [host, port, database, username, password].some((value) => value !== undefined);
   if (namesPrimary && enabled === undefined && settings?.role !== 'replica') {
     runtime.logger.warn(
-      { hint: 'For a replica, add --replication-enabled and start with an empty --dir. Otherwise remove these options.' },
+      {
+        hint: 'For a replica, add --replication-enabled and start with an empty --dir. Otherwise remove these options.',
+      },
       'this server is a primary and accepts writes: --replication-primary-* has no effect without --replication-enabled',
     );
   }

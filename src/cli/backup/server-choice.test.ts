@@ -1,12 +1,17 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { ListedBackup } from '../../proto/interface.ts';
-import { chooseServer } from './restore-command.ts';
+import type { BackupWithTerm } from '../../node/interface.ts';
+import { chooseServer } from './server-choice.ts';
 
 /** A backup with transactions between two times. */
-function backup(database: string, serverId: string, [fromMs, toMs]: readonly [number, number]): ListedBackup {
+function backup(
+  database: string,
+  serverId: string,
+  [fromMs, toMs]: readonly [number, number],
+  latestTerm = 1,
+): BackupWithTerm {
   const restorable = [{ fromMs, toMs, firstTxId: 1, lastTxId: 2 }];
-  return { database, databaseId: serverId, serverId, sizeBytes: 1, restorable };
+  return { database, databaseId: serverId, serverId, sizeBytes: 1, restorable, latestTerm };
 }
 
 test('the databases of a server are not combined with the users of another one', () => {
@@ -42,4 +47,19 @@ test('a server that was restored before is restored without a question, also fro
   }
   const withoutUsers = [backup('shop', '', [10, 20])];
   assert.deepEqual(chooseServer(withoutUsers, ''), { serverId: '', databases: ['shop'] });
+});
+
+test('the users that nodes had before they joined a group are not taken for a server', () => {
+  for (const owner of ['group', '']) {
+    const backups = [
+      backup('shop', owner, [40, 90], 21),
+      backup('systemdb', 'at the same time', [10, 15]),
+      backup('systemdb', 'group', [11, 20], 4),
+      backup('systemdb', 'later', [30, 31]),
+    ];
+    assert.deepEqual(chooseServer(backups, ''), { serverId: 'group', databases: ['shop', 'systemdb'] });
+    const withOwnData = [...backups, backup('crm', owner && 'at the same time', [12, 50])];
+    const overlapping = withOwnData.filter(({ serverId }) => serverId !== 'later');
+    assert.throws(() => chooseServer(overlapping, ''), { code: 'INVALID_ARGUMENT' });
+  }
 });

@@ -1,0 +1,113 @@
+/*
+ * A place can have several backups of one name. A restored database continues the history of the original under a new id, so its backup
+ * supersedes the original's. A database that was created anew, for example on a new machine, continues nothing, however new its backup is.
+ */
+import { isQuorateError } from '../errors/interface.ts';
+import type { LogPosition } from '../log/interface.ts';
+import type { BackupReader } from './backup-reader.ts';
+import type { RestorableRange, RestorePoint } from './types.ts';
+
+/** A backup, with the span from its oldest to its newest state. */
+export interface BackupSpan extends RestorableRange {
+  /** 32 hexadecimal digits. */
+  readonly databaseId: string;
+  /** See `BackupUploaderOptions`; undefined if an earlier version has written the backup. */
+  readonly serverId: string | undefined;
+}
+
+interface History {
+  readonly reader: BackupReader;
+  readonly span: BackupSpan;
+  /** Position of the oldest snapshot. */
+  readonly first: LogPosition;
+}
+
+/** A backup that was chosen by its name, and those that may have been meant instead. */
+export interface BackupDoubt {
+  readonly chosen: BackupSpan;
+  /** The newest first; at least one. */
+  readonly unrelated: readonly BackupSpan[];
+}
+
+/**
+ * Finds the backups that the chosen one does not continue, although they began before its history or were written at the same time.
+ * @param all the backups of this name in all places
+ * @returns undefined if there are none
+ */
+export async function findUnrelated(
+  backup: BackupReader,
+  all: readonly BackupReader[],
+  point: RestorePoint,
+): Promise<BackupDoubt | undefined> {
+  const histories = historiesOf(all);
+  const chosen = histories.find(({ span }) => span.databaseId === idOf(backup));
+  if (chosen === undefined) {
+    return undefined;
+  }
+  const lineage = await lineageOf(chosen, histories);
+  const beganMs = Math.min(...[...lineage].map(({ span }) => span.fromMs));
+  const overlaps = ({ fromMs, toMs }: BackupSpan) => fromMs < chosen.span.toMs && toMs > chosen.span.fromMs;
+  const unrelated = histories
+    .filter((other) => !lineage.has(other) && (point.kind !== 'time' || other.reader.reaches(point)))
+    .map(({ span }) => span)
+    .filter((span) => span.fromMs < beganMs || overlaps(span))
+    .sort((a, b) => b.toMs - a.toMs);
+  return unrelated.length === 0 ? undefined : { chosen: chosen.span, unrelated };
+}
+
+function idOf({ databaseId }: BackupReader): string {
+  return Buffer.from(databaseId).toString('hex');
+}
+
+/** One for each database, from the place where it goes back furthest. */
+function historiesOf(readers: readonly BackupReader[]): History[] {
+  const histories = readers.flatMap((reader) => historyOf(reader) ?? []);
+  const latestFirst = histories.sort((a, b) => b.span.fromMs - a.span.fromMs);
+  return [...new Map(latestFirst.map((history) => [history.span.databaseId, history])).values()];
+}
+
+function historyOf(reader: BackupReader): History | undefined {
+  const ranges = reader.restorable();
+  const oldest = ranges[0];
+  const newest = ranges.at(-1);
+  const first = reader.content.snapshots[0]?.position;
+  if (oldest === undefined || newest === undefined || first === undefined) {
+    return undefined;
+  }
+  const { toMs, lastTxId } = newest;
+  return { reader, first, span: { ...oldest, toMs, lastTxId, databaseId: idOf(reader), serverId: reader.serverId } };
+}
+
+/** A history, the one from which it was restored, and so on. */
+async function lineageOf(history: History, all: readonly History[]): Promise<ReadonlySet<History>> {
+  const lineage = new Set([history]);
+  // The loop also visits what it adds.
+  for (const later of lineage) {
+    for (const earlier of all) {
+      if (!lineage.has(earlier) && earlier.span.fromMs <= later.span.fromMs && (await continues(later, earlier))) {
+        lineage.add(earlier);
+      }
+    }
+  }
+  return lineage;
+}
+
+/**
+ * Whether a database was restored from a backup. No backup records this, but a restore keeps the numbers and hashes of the transactions,
+ * and begins the term after the last one of the backup. A new database starts with transaction 1.
+ */
+async function continues({ first }: History, { reader, span }: History): Promise<boolean> {
+  if (first.term > reader.latestTerm) {
+    // After an election, the term says less, so the numbers must show that the whole backup was continued.
+    return first.txId > (first.term === reader.latestTerm + 1 ? span.firstTxId : span.lastTxId);
+  }
+  try {
+    return await reader.leadsTo(first, first);
+  } catch (error) {
+    // Damage in another backup must not prevent a restore.
+    if (isQuorateError(error) && error.code === 'BACKUP_CORRUPT') {
+      return false;
+    }
+    throw error;
+  }
+}

@@ -1,0 +1,37 @@
+/** What users are told when a name alone does not say which backup they want. */
+import type { BackupDoubt, BackupSpan } from '../../backup/interface.ts';
+import { QuorateError } from '../../errors/interface.ts';
+import { isoTime } from '../../runtime/interface.ts';
+
+/** Number of other backups that a message names. */
+const maxNamed = 3;
+
+/** The warning for a restore that goes on with the chosen backup. */
+export function doubtWarning(database: string, { chosen, unrelated }: BackupDoubt): string {
+  const used = `this backup of ${database} (${spanText(chosen)}) does not continue another one with that name`;
+  return `${used}. If you want the other database, add ${choices(unrelated)}`;
+}
+
+/**
+ * Refuses to choose between the databases of different servers.
+ * @throws QuorateError INVALID_ARGUMENT
+ */
+export function requireOneServer(database: string, { chosen, unrelated }: BackupDoubt): void {
+  const isForeign = ({ serverId }: BackupSpan) => serverId !== undefined && serverId !== chosen.serverId;
+  if (chosen.serverId !== undefined && unrelated.some(isForeign)) {
+    const message = `this place has backups of unrelated databases with the name ${database}`;
+    throw new QuorateError('INVALID_ARGUMENT', message, {
+      hint: `A server or application that starts with an empty folder begins a new backup. Choose one: ${choices([chosen])}, or ${choices(unrelated)}`,
+    });
+  }
+}
+
+function choices(spans: readonly BackupSpan[]): string {
+  const named = spans.slice(0, maxNamed).map((span) => `--database-id ${span.databaseId} (${spanText(span)})`);
+  const others = spans.length > maxNamed ? ['an id from: quorate backup list'] : [];
+  return [...named, ...others].join(', or ');
+}
+
+function spanText({ fromMs, toMs, lastTxId }: BackupSpan): string {
+  return `${isoTime(fromMs)} to ${isoTime(toMs)}, up to transaction ${lastTxId}`;
+}

@@ -1,0 +1,108 @@
+/** An application gets its data back from a backup, also after it has started without it. */
+import assert from 'node:assert/strict';
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import os from 'node:os';
+import path from 'node:path';
+import { createInterface } from 'node:readline';
+import { after, before, test } from 'node:test';
+import { pathToFileURL } from 'node:url';
+import Database from 'quorate/better-sqlite3';
+import { findFreePorts } from '../../demo/free-port.ts';
+import { loggedIn, quorate } from '../command-line.ts';
+import { adminPassword } from '../server-process.ts';
+import { until } from '../until.ts';
+
+const folder = mkdtempSync(path.join(os.tmpdir(), 'quorate-restores-'));
+after(() => rmSync(folder, { recursive: true }));
+
+const url = pathToFileURL(path.join(folder, 'backups')).href;
+let oldId = '';
+
+/** The path of `app.db` on a machine that has only its settings. */
+function machine(name: string, settings: object = {}): string {
+  const file = path.join(folder, name, 'app.db');
+  mkdirSync(path.dirname(file));
+  writeFileSync(`${file}-quorate.json`, JSON.stringify({ 'backup-to': url, ...settings }));
+  return file;
+}
+
+/** Runs the application once: it adds a product, and returns all. */
+function addProduct(file: string, name: string): unknown {
+  const db = new Database(file);
+  db.exec('CREATE TABLE IF NOT EXISTS product (name TEXT)');
+  db.prepare('INSERT INTO product VALUES (?)').run(name);
+  const names = db.prepare('SELECT group_concat(name) FROM product').pluck().get();
+  db.close();
+  return names;
+}
+
+before(() => {
+  addProduct(machine('old'), 'Teapot');
+  oldId = readdirSync(path.join(folder, 'backups', 'app')).join();
+});
+
+test('a start without the data warns, and its command restores the stopped application', async (t) => {
+  const warning = t.mock.method(process, 'emitWarning', () => {});
+  const file = machine('moved');
+  assert.equal(addProduct(file, 'Mistake'), 'Mistake');
+  const [, command = ''] = /has a backup .* run: quorate (.*)$/.exec(String(warning.mock.calls[0]?.arguments[0])) ?? [];
+  const { exitCode, stderr } = await quorate(command.replace('URL', url).split(' '));
+  assert.equal(exitCode, 0, stderr);
+  assert.equal(addProduct(file, 'Cup'), 'Teapot,Cup');
+  assert.equal(warning.mock.callCount(), 1);
+});
+
+test('an application can write to a folder that was restored before its first start', async () => {
+  const file = machine('prepared');
+  const place = ['--from', url, '--database-id', oldId, '--data-dir', `${file}-quorate`];
+  const { exitCode, stderr } = await quorate(['restore', 'app', ...place]);
+  assert.equal(exitCode, 0, stderr);
+  assert.equal(addProduct(file, 'Spoon'), 'Teapot,Spoon');
+});
+
+/** Runs each line of its input as a statement, and prints the products. */
+const secondProcess = `
+  import { createInterface } from 'node:readline';
+  import Database from 'quorate/better-sqlite3';
+  const db = new Database(process.argv[1]);
+  for await (const sql of createInterface({ input: process.stdin })) {
+    db.exec(sql);
+    console.log(db.prepare('SELECT group_concat(name) FROM product').pluck().get());
+  }
+  db.close();`;
+
+test('the connections of a running application continue with the restored database, in all processes', async (t) => {
+  t.mock.method(process, 'emitWarning', () => {});
+  const [port = 0] = await findFreePorts('127.0.0.1', [0]);
+  const file = machine('running', { port, 'admin-password': adminPassword });
+  const db = new Database(file);
+  db.function('polite', (text: string) => `${text}!`);
+  db.exec("CREATE TABLE product (name TEXT); INSERT INTO product VALUES ('Mistake')");
+  const names = db.prepare('SELECT group_concat(name) FROM product').pluck();
+  const insert = db.prepare('INSERT INTO product VALUES (polite(?))');
+  const conditions = process.execArgv.filter((arg) => arg.startsWith('--conditions'));
+  const args = [...conditions, '--input-type=module', '-e', secondProcess, file];
+  const child = spawn(process.execPath, args, { cwd: import.meta.dirname, stdio: ['pipe', 'pipe', 'inherit'] });
+  t.after(async () => {
+    child.stdin.end();
+    await (child.exitCode ?? once(child, 'exit'));
+    db.close();
+  });
+  const answers = createInterface({ input: child.stdout })[Symbol.asyncIterator]();
+  const inChild = async (sql: string) => {
+    child.stdin.write(`${sql}\n`);
+    return (await answers.next()).value;
+  };
+  assert.deepEqual([names.get(), await inChild('SELECT 1')], ['Mistake', 'Mistake']);
+
+  const { run } = await loggedIn(folder, port, adminPassword);
+  const { exitCode, stderr } = await run(['restore', 'app', '--database-id', oldId, '--as', 'app', '--yes']);
+  assert.equal(exitCode, 0, stderr);
+  assert.equal(names.get(), 'Teapot');
+  insert.run('Cup');
+  await until('the other process has changed over', async () => (await inChild('SELECT 1')) === 'Teapot,Cup!');
+  assert.equal(await inChild("INSERT INTO product VALUES ('Fork')"), 'Teapot,Cup!,Fork');
+  assert.equal(names.get(), 'Teapot,Cup!,Fork');
+});
