@@ -1,11 +1,11 @@
 import process from 'node:process';
 import type { Command } from 'commander';
 import { defineOptions, option } from '../config/interface.ts';
-import { QuorateError } from '../errors/interface.ts';
+import { asQuorateError, QuorateError } from '../errors/interface.ts';
 import type { NodeClient, QueryResult } from '../grpc-client/interface.ts';
 import { decodePosition, encodePosition, type Position } from '../position/interface.ts';
 import type { AckLevel } from '../proto/interface.ts';
-import { splitStatements } from '../sqlite/interface.ts';
+import { DumpWatch, splitStatements } from '../sqlite/interface.ts';
 import { type CommandContext, collect, onServer } from './command-context.ts';
 import { LoadProgress, loadScript } from './shell/script-load.ts';
 import { linesOf } from './shell/script-runner.ts';
@@ -48,17 +48,23 @@ export function addQueryCommand(program: Command, context: CommandContext): void
       flags: { param: string[] },
     ) => {
       const input = sql === '-' ? await readSqlInput() : { text: sql };
+      const requestOptions = { '--param': flags.param[0], '--wait-for': waitFor, '--acks': acks, '--key': key };
       if ('lines' in input) {
-        requireNoOptions({ '--param': flags.param[0], '--wait-for': waitFor, '--acks': acks, '--key': key });
+        requireNoOptions(requestOptions);
         return await load(context, client, { database, lines: input.lines, json });
       }
       const statements = [{ sql: input.text, parameters: parseParameters(flags.param), exactNumbers: true }];
-      const answer = await client.execute(database, statements, {
+      const request = client.execute(database, statements, {
         waitFor: waitFor === undefined ? undefined : parsePosition(waitFor),
         timeoutMs,
         key,
         acks: acks === undefined ? undefined : parseAckLevel(acks),
       });
+      const mayLoad = sql === '-' && Object.values(requestOptions).every((value) => value === undefined);
+      const answer = await (mayLoad ? unlessDump(input.text, request) : request);
+      if (answer === undefined) {
+        return await load(context, client, { database, lines: input.text.split('\n'), json });
+      }
       const { results, txId, term, acks: held } = answer;
       const position = encodePosition({ txId, term });
       context.print(json, { results: results.map(resultJson), txId, term, position, acks: held }, () =>
@@ -68,9 +74,24 @@ export function addQueryCommand(program: Command, context: CommandContext): void
   );
 }
 
+/** The answer to a script; undefined if the server has refused it without any effect, and it is a dump without BEGIN that `load` may accept. */
+async function unlessDump<Answer>(script: string, request: Promise<Answer>): Promise<Answer | undefined> {
+  try {
+    return await request;
+  } catch (thrown) {
+    const error = asQuorateError(thrown);
+    const dump = new DumpWatch();
+    const statements = splitStatements(script);
+    if (statements.every((sql) => dump.note(sql)) && statements.some((sql) => dump.needsFile(sql, error))) {
+      return undefined;
+    }
+    throw dump.explain(error);
+  }
+}
+
 interface Load {
   readonly database: string;
-  readonly lines: AsyncIterable<string>;
+  readonly lines: AsyncIterable<string> | Iterable<string>;
   readonly json: boolean;
 }
 

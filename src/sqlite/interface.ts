@@ -52,6 +52,7 @@ export {
   splitKey,
 } from './idempotency-keys.ts';
 export { batched, dumpStatements, importContent, LoadFile, rowStatements } from './import/dump.ts';
+export { DumpWatch } from './import/dump-statements.ts';
 export {
   type AdoptedFile,
   adoptFile,

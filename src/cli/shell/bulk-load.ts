@@ -2,6 +2,7 @@ import { asQuorateError, QuorateError } from '../../errors/interface.ts';
 import { type NodeClient, type RemoteBeginOptions, RemoteTransaction } from '../../grpc-client/interface.ts';
 import {
   classify,
+  DumpWatch,
   emptinessSql,
   firstKeyword,
   LoadFile,
@@ -26,7 +27,7 @@ const frame = /^(?:PRAGMA foreign_keys|BEGIN|COMMIT)\b/;
 /**
  * The transaction of a script. It starts on the server like any other. If it is a dump or long, and the database is empty, it
  * continues in a local SQLite file, which COMMIT imports as one transaction. So time limits do not apply, and other clients can
- * write in the meantime.
+ * write in the meantime. The dumps of most programs have no mark, so they change to the file when the server refuses what is typical of them.
  */
 export class BulkLoad implements Disposable {
   readonly #client: NodeClient;
@@ -37,6 +38,11 @@ export class BulkLoad implements Disposable {
   #ran: Statement[] | undefined = [];
   #ranLength = 0;
   #file: LoadFile | undefined;
+  readonly #dump = new DumpWatch();
+  /** Settled when the server has answered all statements that were sent. */
+  #answered: Promise<unknown> = Promise.resolve();
+  /** The change to a file after the server has refused a statement. */
+  #retry: Promise<void> | undefined;
   #isDisposed = false;
 
   private constructor(
@@ -61,7 +67,8 @@ export class BulkLoad implements Disposable {
   sendsAhead(sql: string): boolean {
     const kind = classify(sql);
     const returnsRows = kind !== 'schema' && (kind !== 'write' || /\breturning\b/i.test(sql));
-    const moves = this.#file !== undefined || (this.#ran !== undefined && this.#isBulk(this.#ran, { sql }));
+    const hasMoved = this.#file !== undefined || this.#retry !== undefined;
+    const moves = hasMoved || (this.#ran !== undefined && this.#isBulk(this.#ran, { sql }));
     return !returnsRows && !moves && sql.length <= maxAheadLength;
   }
 
@@ -72,18 +79,40 @@ export class BulkLoad implements Disposable {
     if (this.#file !== undefined) {
       return this.#file.run(statement);
     }
-    this.#ran?.push(statement);
-    this.#ranLength += lengthOf(statement);
-    const result = await this.#transaction.run(statement).catch((error: unknown) => {
-      // In a file, it would fail again.
-      this.#ran = undefined;
-      throw error;
-    });
+    const result = await this.#send(statement);
     if (result.columns.length > 0 && firstKeyword(statement.sql) !== 'PRAGMA') {
       // The result is already printed, and the statement might return another one when it is repeated.
       this.#ran = undefined;
     }
     return result;
+  }
+
+  /** Runs a statement on the server. If it or one before it makes the transaction change to a file, it is repeated there. */
+  async #send(statement: Statement): Promise<StatementResult> {
+    const canBeDump = this.#dump.note(statement.sql);
+    const earlier = this.#ran?.length;
+    this.#ran?.push(statement);
+    this.#ranLength += lengthOf(statement);
+    const answer = Promise.allSettled([this.#transaction.run(statement)]);
+    this.#answered = answer;
+    const [outcome] = await answer;
+    if (outcome.status === 'rejected') {
+      const ran = this.#ran?.slice(0, earlier);
+      // With other errors, the statement would fail in a file, too.
+      this.#ran = undefined;
+      if (ran !== undefined && canBeDump && this.#dump.needsFile(statement.sql, asQuorateError(outcome.reason))) {
+        this.#retry = this.#answered.then(() => this.#move(ran));
+      }
+    }
+    // The statements that were sent ahead continue here in their order.
+    await this.#retry;
+    if (this.#file !== undefined) {
+      return this.#file.run(statement);
+    }
+    if (outcome.status === 'rejected') {
+      throw outcome.reason;
+    }
+    return outcome.value;
   }
 
   #isBulk(ran: readonly Statement[], { sql }: Statement): boolean {

@@ -1,7 +1,13 @@
 import { asQuorateError, QuorateError } from '../../errors/interface.ts';
 import type { NodeClient } from '../../grpc-client/interface.ts';
 import type { Clock } from '../../runtime/interface.ts';
-import { ConnectionSettings, ForeignKeysWatch, firstKeyword, readStatements } from '../../sqlite/interface.ts';
+import {
+  ConnectionSettings,
+  DumpWatch,
+  ForeignKeysWatch,
+  firstKeyword,
+  readStatements,
+} from '../../sqlite/interface.ts';
 import type { Streams } from '../terminal/output.ts';
 import { ProgressLine } from '../terminal/progress-line.ts';
 import { SentStatements } from './bulk-load.ts';
@@ -41,11 +47,12 @@ export async function loadScript(lines: AsyncIterable<string>, options: ScriptLo
     return await load.commit();
   } catch (thrown) {
     load.abandon();
-    throw atLine(asQuorateError(thrown), load.failedLine ?? buffer.firstLine);
+    throw atLine(load.dump.explain(asQuorateError(thrown)), load.failedLine ?? buffer.firstLine);
   }
 }
 
 class ScriptLoad {
+  readonly dump = new DumpWatch();
   readonly #options: ScriptLoadOptions;
   readonly #transaction = new ShellTransaction();
   readonly #sent = new SentStatements();
@@ -79,6 +86,7 @@ class ScriptLoad {
       );
     }
     if (action === undefined) {
+      this.dump.note(sql);
       this.#foreignKeys.check(sql);
     }
     const setting = firstKeyword(sql) === 'PRAGMA' ? readStatements(sql)[0]?.setting : undefined;
@@ -154,7 +162,7 @@ export class LoadProgress implements Disposable {
   }
 
   /** Passes the lines through and counts them. */
-  async *count(lines: AsyncIterable<string>): AsyncGenerator<string> {
+  async *count(lines: AsyncIterable<string> | Iterable<string>): AsyncGenerator<string> {
     for await (const line of lines) {
       this.#lines += 1;
       if (this.#line !== undefined && this.#lines % linesPerUpdate === 0) {

@@ -2,11 +2,12 @@ import { createReadStream } from 'node:fs';
 import type { Readable } from 'node:stream';
 import { asQuorateError, QuorateError } from '../../errors/interface.ts';
 import { textOf } from '../../runtime/interface.ts';
-import { splitScript, splitStatements } from '../../sqlite/interface.ts';
+import { DumpWatch, splitScript, splitStatements } from '../../sqlite/interface.ts';
 import { SentStatements } from './bulk-load.ts';
 import { fileError } from './csv-file.ts';
 import { runDotCommand } from './dot-commands.ts';
 import type { ShellSession } from './shell-session.ts';
+import { shellCommand } from './shell-transaction.ts';
 
 /** Limit for nested `.read` commands, so that a file that reads itself ends. */
 const maxDepth = 8;
@@ -17,6 +18,7 @@ export class ScriptRunner {
   readonly #depth: number;
   readonly #buffer = new StatementBuffer();
   readonly #sent = new SentStatements();
+  readonly #dump = new DumpWatch();
   #hasQuit = false;
 
   constructor(session: ShellSession, depth = 0) {
@@ -61,12 +63,15 @@ export class ScriptRunner {
       await this.#runStatements(this.#buffer.takeRest(), signal);
       await this.#sent.settle();
     } catch (thrown) {
-      throw atLine(asQuorateError(thrown), this.#sent.failedLine ?? this.#buffer.firstLine);
+      throw atLine(this.#dump.explain(asQuorateError(thrown)), this.#sent.failedLine ?? this.#buffer.firstLine);
     }
   }
 
   async #runStatements(statements: readonly string[], signal: AbortSignal): Promise<void> {
     for (const sql of statements) {
+      if (shellCommand(sql) === undefined) {
+        this.#dump.note(sql);
+      }
       const isAhead = this.#session.transaction.sendsAhead(sql);
       await this.#sent.run(isAhead, () => this.#session.run(sql, signal), this.#buffer.firstLine);
     }

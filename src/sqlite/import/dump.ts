@@ -14,6 +14,7 @@ import { descriptionOf } from '../statements/sqlite-statement.ts';
 import { bindParameters, listParameters } from '../statements/value-binding.ts';
 import type { SqlValue, Statement, StatementResult, TransactionPragmas } from '../types.ts';
 import { translated } from '../writing-connection.ts';
+import { DumpAdapter, rebuildIfDamaged } from './dump-adapter.ts';
 import { ImportSource, moduleOf } from './import-source.ts';
 
 /** Length in characters after which a new statement for rows starts. */
@@ -185,14 +186,17 @@ function* sequencesAndVersions(source: ImportSource): Generator<string> {
   }
 }
 
+const noResult: StatementResult = { columns: [], columnTypes: [], rows: [], changes: 0, lastInsertRowid: 0n };
+
 /**
  * Builds the content for an empty database by running SQL in a temporary SQLite file. SQLite itself runs everything that dumps
- * contain: `PRAGMA writable_schema`, rows of shadow tables, functions of newer versions.
+ * contain: `PRAGMA writable_schema`, rows of shadow tables, functions of newer versions. `DumpAdapter` makes up for what it would refuse.
  */
 export class LoadFile implements Disposable {
   readonly #scratch: ScratchFolder;
   readonly #path: string;
   readonly #db: DatabaseSync;
+  readonly #adapter: DumpAdapter;
 
   private constructor(scratch: ScratchFolder, pragmas: TransactionPragmas) {
     this.#scratch = scratch;
@@ -205,6 +209,7 @@ export class LoadFile implements Disposable {
       // A foreign dump must not access other files.
       limits: { attach: 0 },
     });
+    this.#adapter = new DumpAdapter(this.#db);
     // The file is not needed after a crash. The second pragma creates a valid SQLite file even if nothing is written.
     this.#db.exec('PRAGMA synchronous = OFF; PRAGMA user_version = 0');
     for (const { sql } of pragmaStatements(pragmas)) {
@@ -228,7 +233,10 @@ export class LoadFile implements Disposable {
     return translated(() => {
       // Some dumps start with pragmas that SQLite refuses inside a transaction.
       if (!this.#db.isTransaction && firstKeyword(sql) !== 'PRAGMA') {
-        this.#db.exec('BEGIN');
+        this.#adapter.begin();
+      }
+      if (!this.#adapter.prepare(sql)) {
+        return noResult;
       }
       const statement = this.#db.prepare(withLimitAsSubquery(this.#db, withCopiedColumns(this.#db, sql)));
       const bound = bindParameters(listParameters(sql), parameters) as SqlValue[];
@@ -246,9 +254,13 @@ export class LoadFile implements Disposable {
   commit(): void {
     translated(() => {
       if (this.#db.isTransaction) {
-        this.#db.exec('COMMIT');
+        this.#adapter.commit();
       }
       this.#db.close();
+      for (const table of this.#adapter.duplicatedTables) {
+        using db = openDatabaseFile(this.#path);
+        rebuildIfDamaged(db, table);
+      }
     });
   }
 

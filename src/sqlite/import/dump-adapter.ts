@@ -1,0 +1,244 @@
+import type { DatabaseSync } from 'node:sqlite';
+import { QuorateError } from '../../errors/interface.ts';
+import { hasTable } from '../schema/internal-schema.ts';
+import { foldCase, identifierOf, quoteIdentifier, tokenize } from '../sql/tokenizer.ts';
+import { mapSqliteError, violatedForeignKey } from '../sqlite-errors.ts';
+import { type DumpStatement, dumpStatementOf, isSqliteTable, ownerOfShadow } from './dump-statements.ts';
+
+/** Virtual tables that only show the index of another one. */
+const readOnlyModule = /\bUSING\s+["'`[]?(?:fts5vocab|fts4aux)\b/i;
+
+/** Only a table with AUTOINCREMENT creates sqlite_sequence, which then stays. */
+const createSequences = 'CREATE TABLE _quorate_load (id INTEGER PRIMARY KEY AUTOINCREMENT); DROP TABLE _quorate_load';
+
+const withoutForeignKeys = 'To load the rows as they are, begin the script with: PRAGMA foreign_keys=OFF;';
+
+/** A row without a parent, as `PRAGMA foreign_key_check` returns it. */
+type Orphan = { readonly rowid: bigint | null; readonly parent: string };
+
+/**
+ * Runs the transaction of a `LoadFile` so that the dumps of other programs load, which SQLite itself often refuses:
+ *
+ * - They list tables by name, so rows come before their parents. Foreign keys are checked at the end.
+ * - They have the rows of a virtual table twice: as a query shows them, and in its shadow tables. Only the second form keeps rowids and
+ *   the index of a table without content, so it replaces the first.
+ * - They create or fill SQLite's own tables before those exist.
+ */
+export class DumpAdapter {
+  readonly #db: DatabaseSync;
+  /** `suspended` while only rows are added, which no action of a foreign key can notice. */
+  #foreignKeys: 'unchanged' | 'suspended' | 'resumed' = 'unchanged';
+  readonly #filledTables = new Set<string>();
+  #hasTriggers = false;
+  readonly #virtualTables = new Set<string>();
+  /** The virtual table whose rows are left out if they follow directly. */
+  #declaredTable: string | undefined;
+  /** Shadow tables whose rows are collected in a temporary table with the same name, which SQLite finds first. */
+  readonly #stagedTables = new Set<string>();
+  /** Virtual tables that have such rows. */
+  readonly #replacedTables = new Set<string>();
+  /** Virtual tables of which rows were left out. */
+  readonly #skippedTables = new Set<string>();
+
+  constructor(db: DatabaseSync) {
+    this.#db = db;
+  }
+
+  /** The virtual tables whose rows the dump has twice. */
+  get duplicatedTables(): readonly string[] {
+    return [...this.#skippedTables, ...this.#replacedTables];
+  }
+
+  begin(): void {
+    if (this.#foreignKeys === 'unchanged' && this.#isOn('foreign_keys')) {
+      this.#foreignKeys = 'suspended';
+      this.#db.exec('PRAGMA foreign_keys = OFF');
+    }
+    this.#db.exec('BEGIN');
+  }
+
+  /**
+   * Call this before each statement. Returns whether it must still be run.
+   * @throws QuorateError UNSUPPORTED_STATEMENT if its effect on a virtual table would be lost
+   */
+  prepare(sql: string): boolean {
+    const statement = dumpStatementOf(sql);
+    if (statement?.kind === 'insert' && statement.table === this.#declaredTable) {
+      this.#skippedTables.add(statement.table);
+      return false;
+    }
+    this.#declaredTable = undefined;
+    if (statement === undefined || this.#mayChangeRows(statement)) {
+      this.#refuseAfterShadowRows();
+      this.#resumeForeignKeys();
+    }
+    if (statement === undefined) {
+      return true;
+    }
+    return isSqliteTable(statement.table) ? this.#prepareOwn(statement, sql) : this.#prepareTable(statement);
+  }
+
+  /** Whether a statement can do more than add its own rows. */
+  #mayChangeRows({ kind, table }: DumpStatement): boolean {
+    if (kind === 'insert') {
+      return this.#replacedTables.has(table) || (this.#hasTriggers && !isSqliteTable(table));
+    }
+    return kind === 'drop' && this.#filledTables.has(table);
+  }
+
+  #refuseAfterShadowRows(): void {
+    const [table] = this.#replacedTables;
+    if (table !== undefined) {
+      const message = `this statement cannot follow the rows of the shadow tables of ${table} in one transaction`;
+      throw new QuorateError('UNSUPPORTED_STATEMENT', message, {
+        hint: 'Run it after the COMMIT of the dump, or import the SQLite file: quorate database import DATABASE FILE',
+      });
+    }
+  }
+
+  #resumeForeignKeys(): void {
+    if (this.#foreignKeys === 'suspended') {
+      this.#foreignKeys = 'resumed';
+      // The pragma works only between transactions. Nobody else sees this file, and a savepoint cannot be open yet.
+      const isDeferred = this.#isOn('defer_foreign_keys');
+      this.#db.exec(`COMMIT; PRAGMA foreign_keys = ON; BEGIN; PRAGMA defer_foreign_keys = ${isDeferred}`);
+    }
+  }
+
+  #isOn(pragma: string): boolean {
+    const row = this.#db.prepare(`PRAGMA ${pragma}`, { returnArrays: false }).get();
+    return Number(row?.[pragma]) === 1;
+  }
+
+  #prepareTable({ kind, table }: DumpStatement): boolean {
+    switch (kind) {
+      case 'insert':
+        this.#filledTables.add(table);
+        if (this.#stagedTables.has(table)) {
+          this.#replacedTables.add(ownerOfShadow(table));
+        }
+        return !this.#virtualTables.has(table) || !this.#isReadOnly(table);
+      case 'create virtual table':
+        this.#virtualTables.add(table);
+        return true;
+      case 'create table':
+        return !this.#stage(table);
+      case 'drop':
+        return !this.#isShadow(table);
+      default:
+        this.#hasTriggers ||= kind === 'create trigger';
+        return true;
+    }
+  }
+
+  #isReadOnly(table: string): boolean {
+    const select = 'SELECT sql FROM main.sqlite_schema WHERE name = ? COLLATE NOCASE';
+    return readOnlyModule.test(String(this.#db.prepare(select, { returnArrays: false }).get(table)?.['sql']));
+  }
+
+  #isShadow(table: string): boolean {
+    const select = "SELECT 1 FROM pragma_table_list(?) WHERE schema = 'main' AND type = 'shadow'";
+    return this.#virtualTables.has(ownerOfShadow(table)) && this.#db.prepare(select).get(table) !== undefined;
+  }
+
+  /** Returns false if the table is not a shadow table that its virtual table has created already. */
+  #stage(table: string): boolean {
+    if (!this.#isShadow(table)) {
+      return false;
+    }
+    const name = quoteIdentifier(table);
+    this.#db.exec(`CREATE TEMP TABLE IF NOT EXISTS ${name} AS SELECT * FROM main.${name} WHERE 0`);
+    this.#stagedTables.add(table);
+    return true;
+  }
+
+  /** For a statement about one of SQLite's own tables. */
+  #prepareOwn({ kind, table }: DumpStatement, sql: string): boolean {
+    if (table === 'sqlite_master' || table === 'sqlite_schema') {
+      // This connection does not see a virtual table that is added so. The rows of its shadow tables follow its own.
+      this.#declaredTable = kind === 'insert' ? declaredTable(sql) : undefined;
+      return true;
+    }
+    const isStatistics = /^sqlite_stat\d$/.test(table);
+    if (table !== 'sqlite_sequence' && !isStatistics) {
+      return true;
+    }
+    if (!hasTable(this.#db, isStatistics ? 'sqlite_stat1' : table)) {
+      this.#db.exec(isStatistics ? 'ANALYZE sqlite_schema' : createSequences);
+    }
+    // Other builds of SQLite have more kinds of statistics.
+    return hasTable(this.#db, table) && (kind === 'insert' || kind === 'delete');
+  }
+
+  /** @throws QuorateError CONSTRAINT_VIOLATION for a row without a parent */
+  commit(): void {
+    if (this.#foreignKeys !== 'unchanged') {
+      this.#checkForeignKeys();
+    }
+    // Full-text tables write what they have in memory now, which must not end up in the rows of the dump.
+    this.#db.exec('COMMIT');
+    for (const table of this.#stagedTables) {
+      if (this.#replacedTables.has(ownerOfShadow(table))) {
+        const name = quoteIdentifier(table);
+        this.#db.exec(`DELETE FROM main.${name}; INSERT INTO main.${name} SELECT * FROM temp.${name}`);
+      }
+    }
+  }
+
+  #checkForeignKeys(): void {
+    const select =
+      "SELECT name FROM main.sqlite_schema WHERE type = 'table' AND sql LIKE '%REFERENCES%' AND rootpage > 0";
+    for (const { name } of this.#db.prepare(select, { returnArrays: false }).all()) {
+      const orphan = this.#firstOrphan(String(name));
+      if (orphan !== undefined) {
+        const { code, message, details } = violatedForeignKey();
+        const row = orphan.rowid === null ? 'a row' : `row ${orphan.rowid}`;
+        throw new QuorateError(code, `${message}: ${row} of ${name} has no parent in ${orphan.parent}`, {
+          hint: withoutForeignKeys,
+          details,
+        });
+      }
+    }
+  }
+
+  #firstOrphan(table: string): Orphan | undefined {
+    // SQLite accepts an invalid foreign key for as long as its table is not written to.
+    if (this.#db.prepare(`SELECT 1 FROM main.${quoteIdentifier(table)}`).get() === undefined) {
+      return undefined;
+    }
+    try {
+      const check = this.#db.prepare("SELECT rowid, parent FROM pragma_foreign_key_check(?, 'main')", {
+        returnArrays: false,
+      });
+      return check.get(table) as Orphan | undefined;
+    } catch (cause) {
+      const { code, message, hint = withoutForeignKeys, details } = mapSqliteError(cause);
+      throw new QuorateError(code, message, { cause, hint, details });
+    }
+  }
+}
+
+/**
+ * Builds a full-text index again from its text if the two differ. A program that dumps its own open transaction writes the text, but
+ * not the part of the index that is still in memory. Damage that remains is reported by the import.
+ * @param db a connection that was opened after the shadow tables were filled
+ */
+export function rebuildIfDamaged(db: DatabaseSync, table: string): void {
+  const name = quoteIdentifier(table);
+  try {
+    if (db.prepare(`PRAGMA integrity_check(${name})`).get()?.['integrity_check'] !== 'ok') {
+      db.exec(`INSERT INTO ${name} (${name}) VALUES ('rebuild')`);
+    }
+  } catch (error) {
+    const { code } = mapSqliteError(error);
+    if (code !== 'SQL_ERROR' && code !== 'DATABASE_CORRUPT') {
+      throw error;
+    }
+  }
+}
+
+/** The name in `INSERT INTO sqlite_schema(type,name,…) VALUES('table','NAME',…)`, in lower case. */
+function declaredTable(sql: string): string | undefined {
+  const [type, name] = tokenize(sql).filter(({ kind }) => kind === 'string');
+  return type?.text === "'table'" && name !== undefined ? foldCase(identifierOf(sql, name)) : undefined;
+}

@@ -1,0 +1,137 @@
+/** Recognizes SQL dumps by their statements, because most programs that write them leave no mark. */
+import { QuorateError } from '../../errors/interface.ts';
+import { parsePragma } from '../sql/pragmas.ts';
+import { foldCase, identifierOf, keywordsOf, nextToken, type Token } from '../sql/tokenizer.ts';
+
+/** A statement of a kind that dumps consist of. */
+export interface DumpStatement {
+  readonly kind: 'create table' | 'create virtual table' | 'create trigger' | 'drop' | 'insert' | 'delete' | 'other';
+  /** The name after its first keywords, in lower case; empty if that is no table. */
+  readonly table: string;
+}
+
+/** The first words of each kind, up to the name of the table. */
+const beginnings: readonly (readonly [RegExp, DumpStatement['kind']])[] = [
+  [/^INSERT INTO /, 'insert'],
+  [/^CREATE TABLE (?:IF NOT EXISTS )?/, 'create table'],
+  [/^CREATE VIRTUAL TABLE (?:IF NOT EXISTS )?/, 'create virtual table'],
+  [/^DROP TABLE IF EXISTS /, 'drop'],
+  [/^DELETE FROM /, 'delete'],
+];
+
+const withoutTable = /^(?:CREATE (?:UNIQUE )?INDEX|CREATE VIEW|DROP (?:INDEX|VIEW|TRIGGER) IF EXISTS|ANALYZE) /;
+
+/** Enough for `CREATE VIRTUAL TABLE IF NOT EXISTS name`, and a token after it. */
+const headLength = 8;
+
+/** Undefined for a statement that dumps do not have, such as a query or an update. */
+export function dumpStatementOf(sql: string): DumpStatement | undefined {
+  const head = headOf(sql);
+  const words = `${head.map(({ kind, text }) => (kind === 'word' ? text : '?')).join(' ')} `;
+  for (const [beginning, kind] of beginnings) {
+    const keywords = beginning.exec(words)?.[0];
+    const name = keywords === undefined ? undefined : head[keywords.split(' ').length - 1];
+    if (name !== undefined) {
+      const table = foldCase(identifierOf(sql, name));
+      const changesRows = kind === 'delete' ? !isSqliteTable(table) : kind === 'insert' && isUpsert(sql);
+      return changesRows ? undefined : { kind, table };
+    }
+  }
+  if (words.startsWith('CREATE TRIGGER ')) {
+    return { kind: 'create trigger', table: '' };
+  }
+  const isSetting = words.startsWith('PRAGMA ') && typeof parsePragma(sql)?.argument === 'string';
+  return isSetting || withoutTable.test(words) ? { kind: 'other', table: '' } : undefined;
+}
+
+function headOf(sql: string): Token[] {
+  const head: Token[] = [];
+  for (let token = nextToken(sql, 0); token !== undefined; token = nextToken(sql, token.end)) {
+    if (head.push(token) === headLength) {
+      break;
+    }
+  }
+  return head;
+}
+
+function isUpsert(sql: string): boolean {
+  // The first test spares most rows the tokenizer.
+  return /\bDO\s+UPDATE\b/i.test(sql) && keywordsOf(sql).has('UPDATE');
+}
+
+/** Whether a name in lower case is that of one of SQLite's own tables. */
+export function isSqliteTable(table: string): boolean {
+  return table.startsWith('sqlite_');
+}
+
+/** Errors that a statement causes itself, unlike those of the server or the connection. */
+const statementErrors: ReadonlySet<string> = new Set(['SQL_ERROR', 'UNSUPPORTED_STATEMENT', 'CONSTRAINT_VIOLATION']);
+
+const dumpHint =
+  'If this is a dump, load it into an empty database: quorate query DATABASE - < FILE. If that fails, use the SQLite file instead of its dump: quorate database import DATABASE FILE';
+
+/** Follows the statements of a script for as long as it can be a dump. BEGIN and COMMIT are left out. */
+export class DumpWatch {
+  readonly #virtualTables = new Set<string>();
+  #canBeDump = true;
+  #hasTables = false;
+  #hasInternalTables = false;
+
+  /** Takes the next statement. Returns whether the script can be a dump up to here. */
+  note(sql: string): boolean {
+    const statement = this.#canBeDump ? dumpStatementOf(sql) : undefined;
+    if (statement === undefined) {
+      this.#canBeDump = false;
+      return false;
+    }
+    const { kind, table } = statement;
+    if (kind === 'create virtual table') {
+      this.#virtualTables.add(table);
+    }
+    this.#hasTables ||= kind === 'create table' || kind === 'create virtual table';
+    this.#hasInternalTables ||= this.#isInternal(table);
+    return true;
+  }
+
+  /** Whether a `LoadFile` may accept the script although a server has refused this statement of it. */
+  needsFile(sql: string, error: QuorateError): boolean {
+    const statement = dumpStatementOf(sql);
+    if (statement === undefined || !statementErrors.has(error.code)) {
+      return false;
+    }
+    const { kind, table } = statement;
+    const isRefusedRow = kind === 'insert' && (lacksParent(error) || this.#virtualTables.has(table));
+    return isRefusedRow || this.#isInternal(table);
+  }
+
+  /** Whether a table belongs to SQLite, or may be a shadow table. */
+  #isInternal(table: string): boolean {
+    return isSqliteTable(table) || this.#virtualTables.has(ownerOfShadow(table));
+  }
+
+  /** Adds what to use instead to the error of a script that looks like a dump, unless the error has a better hint. */
+  explain(error: QuorateError): QuorateError {
+    const { code, message, hint, details } = error;
+    // A damaged full-text index shows only when the loaded file is checked.
+    const lacksRemedy = code === 'DATABASE_CORRUPT' || (statementErrors.has(code) && hint === undefined);
+    const isAboutInternals = code === 'UNSUPPORTED_STATEMENT' && this.#hasInternalTables;
+    if (!this.#canBeDump || !(this.#hasTables || this.#hasInternalTables) || !(lacksRemedy || isAboutInternals)) {
+      return error;
+    }
+    return new QuorateError(code, message, {
+      cause: error,
+      hint: lacksRemedy ? dumpHint : `${hint} ${dumpHint}`,
+      details,
+    });
+  }
+}
+
+/** The virtual table to which a shadow table with this name would belong: https://www.sqlite.org/vtab.html#xshadowname */
+export function ownerOfShadow(table: string): string {
+  return table.slice(0, Math.max(0, table.lastIndexOf('_')));
+}
+
+/** Whether a row was refused because its parent row, or the table of that, does not exist yet. */
+function lacksParent({ message }: QuorateError): boolean {
+  return /FOREIGN KEY constraint failed|foreign key mismatch|no such table: main\./.test(message);
+}
