@@ -53,6 +53,15 @@ test('libsql (native driver, remote): statements, values, transactions', async (
     assert.deepEqual(db.prepare('SELECT count(*) FROM item').raw().get(), [2]);
   });
 
+  await t.test('it has the limits that docs/migrate.md lists', () => {
+    assert.throws(() => db.prepare('SELECT :name').all({ name: 'one' }), /the request has 0 values/);
+    assert.throws(() => db.prepare('SELECT ?').bind(1), /bind is not a function/);
+    assert.throws(() => db.pragma('journal_mode = WAL'), /UnsupportedStatement/);
+    assert.equal(typeof db.pragma('user_version', { simple: true }), 'object');
+    assert.equal(typeof db.prepare('SELECT 1').pluck().get(), 'object');
+    assert.throws(() => db.function('one', () => 1), /not implemented/);
+  });
+
   await t.test('a transaction commits as a whole or not at all', () => {
     const insertAll = db.transaction((names: readonly string[]) => {
       for (const name of names) {

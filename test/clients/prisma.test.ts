@@ -85,3 +85,20 @@ for (const transport of transports) {
     assert.equal(Number(n), 1);
   });
 }
+
+test('Prisma finds the dates of a file from its built-in driver only with timestampFormat', async (t) => {
+  const url = hrana.url('http', await createDatabase(hrana, 'prisma-dates'));
+  const client = createClient({ url, authToken: hrana.token });
+  await client.executeMultiple(`${migration}
+    INSERT INTO "User" VALUES (1, 'ada@example.com');
+    INSERT INTO "Post" VALUES (1, 'Notes', 0, 1700000000000, 1);`);
+  client.close();
+  const { PrismaClient } = (await import(pathToFileURL(path.join(folder, 'generated', 'client.ts')).href)) as Generated;
+  const counts = [];
+  for (const options of [{}, { timestampFormat: 'unixepoch-ms' }] as const) {
+    const prisma: Generated = new PrismaClient({ adapter: new PrismaLibSql({ url, authToken: hrana.token }, options) });
+    t.after(() => prisma.$disconnect());
+    counts.push(await prisma.post.count({ where: { createdAt: { gt: new Date(1_600_000_000_000) } } }));
+  }
+  assert.deepEqual(counts, [0, 1]);
+});
