@@ -88,7 +88,8 @@ test('a server that was started empty on a new machine does not hide the backups
   const moved = await fill('moved', 2);
   await until('a warning', () => /starts with a new data folder, but .* has backups of shop\./.test(moved.log));
   const planned = await attempt(moved, 'restore', database, '--dry-run');
-  const [, oldId = ''] = /^warning: .* does not continue .* add --database-id (\w+)/.exec(planned.stderr) ?? [];
+  const [, oldId = ''] =
+    /^warning: .* does not continue .* quorate restore shop --database-id (\w+)/.exec(planned.stderr) ?? [];
   await moved.stop();
 
   const all = await quorate(['restore', '--all', '--from', url, '--data-dir', path.join(fixture.root, 'third')]);

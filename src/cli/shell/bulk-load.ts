@@ -27,7 +27,8 @@ const frame = /^(?:PRAGMA foreign_keys|BEGIN|COMMIT)\b/;
 /**
  * The transaction of a script. It starts on the server like any other. If it is a dump or long, and the database is empty, it
  * continues in a local SQLite file, which COMMIT imports as one transaction. So time limits do not apply, and other clients can
- * write in the meantime. The dumps of most programs have no mark, so they change to the file when the server refuses what is typical of them.
+ * write in the meantime. Most dumps have no mark, so a transaction also changes to the file when the server refuses a statement that is
+ * typical of them.
  */
 export class BulkLoad implements Disposable {
   readonly #client: NodeClient;

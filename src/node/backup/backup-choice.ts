@@ -9,7 +9,7 @@ const maxNamed = 3;
 /** The warning for a restore that goes on with the chosen backup. */
 export function doubtWarning(database: string, { chosen, unrelated }: BackupDoubt): string {
   const used = `this backup of ${database} (${spanText(chosen)}) does not continue another one with that name`;
-  return `${used}. If you want the other database, add ${choices(unrelated)}`;
+  return `${used}. To get the other database: quorate restore ${database} ${choices(unrelated)}`;
 }
 
 /**
