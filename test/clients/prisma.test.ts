@@ -94,7 +94,7 @@ test('Prisma finds the dates of a file from its built-in driver only with timest
     INSERT INTO "Post" VALUES (1, 'Notes', 0, 1700000000000, 1);`);
   client.close();
   const { PrismaClient } = (await import(pathToFileURL(path.join(folder, 'generated', 'client.ts')).href)) as Generated;
-  const counts = [];
+  const counts: number[] = [];
   for (const options of [{}, { timestampFormat: 'unixepoch-ms' }] as const) {
     const prisma: Generated = new PrismaClient({ adapter: new PrismaLibSql({ url, authToken: hrana.token }, options) });
     t.after(() => prisma.$disconnect());

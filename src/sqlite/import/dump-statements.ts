@@ -32,9 +32,8 @@ export function dumpStatementOf(sql: string): DumpStatement | undefined {
     const keywords = beginning.exec(words)?.[0];
     const name = keywords === undefined ? undefined : head[keywords.split(' ').length - 1];
     if (name !== undefined) {
-      const table = foldCase(identifierOf(sql, name));
-      const changesRows = kind === 'delete' ? !isSqliteTable(table) : kind === 'insert' && isUpsert(sql);
-      return changesRows ? undefined : { kind, table };
+      const statement = { kind, table: foldCase(identifierOf(sql, name)) };
+      return changesRows(statement, sql) ? undefined : statement;
     }
   }
   if (words.startsWith('CREATE TRIGGER ')) {
@@ -52,6 +51,11 @@ function headOf(sql: string): Token[] {
     }
   }
   return head;
+}
+
+/** Whether a statement changes or deletes rows of the application, which dumps only add. */
+function changesRows({ kind, table }: DumpStatement, sql: string): boolean {
+  return kind === 'delete' ? !isSqliteTable(table) : kind === 'insert' && isUpsert(sql);
 }
 
 function isUpsert(sql: string): boolean {
