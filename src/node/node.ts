@@ -30,6 +30,7 @@ import { Security } from './auth/security.ts';
 import { BackupPeers } from './backup/backup-peers.ts';
 import { BackupTester } from './backup/backup-tester.ts';
 import { NodeBackups } from './backup/node-backups.ts';
+import { unrestoredNodeWarnings } from './backup/unrestored-backups.ts';
 import { ChangeSubscriptions } from './changes/change-subscriptions.ts';
 import type { ClusterView } from './cluster-view.ts';
 import { GroupView, StandaloneView } from './cluster-view.ts';
@@ -40,7 +41,7 @@ import { databaseStatus } from './databases/database-status.ts';
 import type { ManagedDatabase } from './databases/managed-database.ts';
 import { WriterWatch } from './databases/writer-watch.ts';
 import { type NodeAddress, resolveUpstream } from './following/follow-settings.ts';
-import { checkReplicationFlags, ensureBuiltIn } from './following/replication-flags.ts';
+import { checkReplicationFlags, ensureBuiltIn, warnOfUnusedFlags } from './following/replication-flags.ts';
 import { ServerFollower, stopFollowing } from './following/server-follower.ts';
 import { UpstreamClients } from './following/upstream-clients.ts';
 import { joinCluster, mustJoin, wasRemoved } from './group/cluster-joining.ts';
@@ -327,7 +328,9 @@ export class Node implements AsyncDisposable {
     await this.backups.check();
     const systemPath = this.#directory.databasePath(systemDatabaseName);
     const settings = this.databases.find(systemDatabaseName)?.settings;
-    await checkReplicationFlags({ options, runtime, systemPath, settings, address });
+    const flagged = { options, runtime, systemPath, settings, address };
+    await checkReplicationFlags(flagged);
+    warnOfUnusedFlags(flagged);
     this.#isJoining = mustJoin(options, settings);
     if (!this.#isJoining && wasRemoved(options, settings)) {
       runtime.logger.warn(
@@ -335,6 +338,8 @@ export class Node implements AsyncDisposable {
         'this node was removed from its cluster',
       );
     }
+    const isNew = !this.databases.has(systemDatabaseName) && options.replication.enabled === undefined;
+    let unrestored = isNew ? await unrestoredNodeWarnings(this.backups, this.databases) : [];
     await this.databases.openAll();
     const builtIn = { options, runtime, databases: this.databases, isWanted: this.#isWanted };
     await ensureBuiltIn(builtIn, systemDatabaseName, systemDatabaseName);
@@ -346,7 +351,12 @@ export class Node implements AsyncDisposable {
     if (this.#isJoining) {
       const isFirst = await joinCluster(this, this.#signal);
       this.#generatedPassword = isFirst ? this.#generatedPassword : undefined;
+      // The backups are those of the cluster, whose data this node gets.
+      unrestored = isFirst ? unrestored : [];
       this.#isJoining = false;
+    }
+    for (const warning of unrestored) {
+      runtime.logger.warn({}, warning);
     }
     this.backupTester.start();
     this.#isReady = true;
