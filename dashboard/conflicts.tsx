@@ -47,7 +47,10 @@ export function Conflicts({ database, version, mayWrite, onWrite }: PartProps) {
         {byTransaction(conflicts).map((found) => (
           <Transaction
             key={found[0]?.id}
-            {...{ database, mayWrite, onWrite, conflicts: found.toReversed() }}
+            database={database}
+            mayWrite={mayWrite}
+            onWrite={onWrite}
+            conflicts={found.toReversed()}
             isCut={conflicts.length === listed && found.at(-1) === conflicts.at(-1)}
           />
         ))}
@@ -118,7 +121,9 @@ function Transaction({ database, mayWrite, conflicts, isCut, onWrite }: Transact
         {chosen !== undefined && (
           <Application
             key={chosen.map(({ id }) => id).join()}
-            {...{ database, conflicts: chosen, onWrite }}
+            database={database}
+            conflicts={chosen}
+            onWrite={onWrite}
             onEnd={() => setChosen(undefined)}
           />
         )}

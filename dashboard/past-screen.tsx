@@ -72,7 +72,14 @@ export function PastScreen({ database, state }: PastProps) {
         <>
           <Tables tables={answer.tables} chosen={shown} onChoose={setTable} />
           {shown !== undefined && (
-            <Rows key={shown} {...{ database, state, table: shown, tables: answer.tables }} onRestored={setRestored} />
+            <Rows
+              key={shown}
+              database={database}
+              state={state}
+              table={shown}
+              tables={answer.tables}
+              onRestored={setRestored}
+            />
           )}
         </>
       )}
@@ -228,7 +235,11 @@ function Rows({ database, state, table, tables, onRestored }: RowsProps) {
         </p>
       )}
       <BringBack
-        {...{ database, state, table, tables, onRestored }}
+        database={database}
+        state={state}
+        table={table}
+        tables={tables}
+        onRestored={onRestored}
         rows={[...chosen.values()]}
         liveTxId={answer.liveTxId}
       />

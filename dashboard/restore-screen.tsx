@@ -53,7 +53,7 @@ function TimeLine({ database, databases }: TimeLineProps) {
     <section>
       <div class="toolbar">
         <h1>Restore</h1>
-        <DatabaseChoice screen="restore" {...{ database, databases }} />
+        <DatabaseChoice screen="restore" database={database} databases={databases} />
         <select aria-label="Table" value={table} onChange={(event) => setTable(event.currentTarget.value)}>
           <option value="">All tables</option>
           {tables
@@ -121,7 +121,8 @@ function useTransactions(database: string, until: string, { table, deletions }: 
     // A time with seconds includes all of this second.
     const untilMs = until === '' ? 0 : new Date(until).getTime() + 999;
     const fields = { database, table, deletions, untilMs };
-    let [all, beforeTxId] = [before, fromTxId];
+    let all = before;
+    let beforeTxId = fromTxId;
     setNext(undefined);
     setError(undefined);
     try {

@@ -70,7 +70,12 @@ export function RowPanel(props: PanelProps) {
       {error !== undefined && <Failure error={error} />}
       {canChange && statement !== undefined && <Sql database={database} statement={statement} />}
       {canChange && (
-        <Buttons isNew={row === undefined} isReady={statement !== undefined} {...{ isDeleting, setDeleting }} />
+        <Buttons
+          isNew={row === undefined}
+          isReady={statement !== undefined}
+          isDeleting={isDeleting}
+          setDeleting={setDeleting}
+        />
       )}
     </form>
   );

@@ -193,7 +193,9 @@ function Members({ group, mayManage, onChange }: MembersProps) {
         {members.map((member) => (
           <Member
             key={member.nodeId}
-            {...{ group, member, onChange }}
+            group={group}
+            member={member}
+            onChange={onChange}
             mayLead={mayManage && member.nodeId !== leader}
           />
         ))}

@@ -183,7 +183,7 @@ function Refused({ database, version, mayWrite, onWrite }: PartProps) {
             <td class="short">{momentText(Date.parse(String(at)))}</td>
             <td class="answer">{error || 'Waits to be sent again'}</td>
             <td class="permissions">
-              {mayWrite && <LetterButtons {...{ database, number: Number(number), onDone: onWrite }} />}
+              {mayWrite && <LetterButtons database={database} number={Number(number)} onDone={onWrite} />}
             </td>
           </tr>
         ))}

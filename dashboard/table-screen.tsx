@@ -87,7 +87,12 @@ function Rows({ database, table, mayWrite, filters }: RowsProps) {
             Watch
           </button>
         )}
-        <FileMenu {...{ database, table, filters }} onImport={canChange ? () => setOpened('import') : undefined} />
+        <FileMenu
+          database={database}
+          table={table}
+          filters={filters}
+          onImport={canChange ? () => setOpened('import') : undefined}
+        />
         {canChange && (
           <button type="button" onClick={() => setOpened('new')}>
             New row
@@ -99,7 +104,8 @@ function Rows({ database, table, mayWrite, filters }: RowsProps) {
         <Grid
           label={`Rows of ${table.name}`}
           columns={table.columns.map(({ name, type }) => ({
-            ...{ name, note: type.toLowerCase() },
+            name,
+            note: type.toLowerCase(),
             sorted: order?.column === name ? (order.isDescending ? 'descending' : 'ascending') : undefined,
           }))}
           count={rows.count ?? 0}
@@ -111,7 +117,11 @@ function Rows({ database, table, mayWrite, filters }: RowsProps) {
           opened={typeof opened === 'object' ? opened.index : undefined}
         />
         <SidePanel
-          {...{ database, table, opened, row, canChange }}
+          database={database}
+          table={table}
+          opened={opened}
+          row={row}
+          canChange={canChange}
           onClose={() => setOpened(undefined)}
           onChanged={rows.reload}
         />
@@ -262,7 +272,10 @@ function useRows(database: string, table: Table, filters: readonly Filter[], ord
     countRows(database, table, filters).then(setCount, setError);
   }, [show]);
   return {
-    ...{ count, error, show, isLate: isLate && error === undefined },
+    count,
+    error,
+    show,
+    isLate: isLate && error === undefined,
     at(index) {
       const part = Math.floor(index / partSize);
       return (parts.current.get(part) ?? replaced.current.get(part))?.[index % partSize];

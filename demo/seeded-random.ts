@@ -14,7 +14,10 @@ export interface SeededRandom {
  * one counter. A seed and a stream give independent sequences.
  */
 export function createSeededRandom(seed: number, stream = 0): SeededRandom {
-  let [a, b, c, counter] = [seed | 0, stream | 0, 0x9e3779b9 | 0, 1];
+  let a = seed | 0;
+  let b = stream | 0;
+  let c = 0x9e3779b9 | 0;
+  let counter = 1;
   const nextWord = (): number => {
     const word = (a + b + counter) | 0;
     counter = (counter + 1) | 0;

@@ -191,7 +191,10 @@ function buildVersionCheck(folder: string) {
     absWorkingDir: root,
     stdin: { contents: versionCheck, resolveDir: root },
     outfile: path.join(folder, 'needed-node.js'),
-    ...{ bundle: true, format: 'esm', platform: 'node', metafile: true },
+    bundle: true,
+    format: 'esm',
+    platform: 'node',
+    metafile: true,
   });
 }
 

@@ -14,8 +14,16 @@ export async function buildDashboard(folder: string): Promise<void> {
     entryPoints: { app: 'main.tsx', style: 'style.css' },
     outdir: 'dist',
     chunkNames: '[name]',
-    ...{ bundle: true, splitting: true, minify: true, write: false, metafile: true, logLevel: 'warning' },
-    ...{ format: 'esm', target: 'es2022', jsx: 'automatic', jsxImportSource: 'preact' },
+    bundle: true,
+    splitting: true,
+    minify: true,
+    write: false,
+    metafile: true,
+    logLevel: 'warning',
+    format: 'esm',
+    target: 'es2022',
+    jsx: 'automatic',
+    jsxImportSource: 'preact',
     define: { 'process.env.NODE_ENV': '"production"' },
   });
   const files: (readonly [string, string | Uint8Array])[] = [

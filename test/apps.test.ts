@@ -79,7 +79,8 @@ for (const [name, args] of Object.entries({
     const [port = 0] = await findFreePorts('127.0.0.1', [0]);
     const env = { DATABASE: path.join(folder, 'guestbook.db'), DIRECTORY: folder, NODE_PORT: String(port) };
     const start = () => startApp(t, apps, [...conditions, ...args], env);
-    const [first, second] = [await start(), await start()];
+    const first = await start();
+    const second = await start();
     await use(first, second);
     assert.deepEqual(await texts(second, 'three'), ['three', 'two', 'one']);
   });

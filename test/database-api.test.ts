@@ -266,7 +266,8 @@ function testDatabase(open: () => Promise<QuorateDatabase>): void {
 
   test('a key makes a repeated write harmless', async () => {
     const insert = () => db.run("INSERT INTO item (name) VALUES ('once')", [], { key: 'once' });
-    const [first, second] = [await insert(), await insert()];
+    const first = await insert();
+    const second = await insert();
     assert.deepEqual([first.repeated, second.repeated], [false, true]);
     assert.equal(second.position, first.position);
     const again = db.transaction((tx) => add(tx, 'twice'), { key: 'once' });

@@ -55,8 +55,13 @@ test('the commands of the page find a difference, repair it, and let a replica r
   const client = await replica.client();
   const unchanged = {
     database: 'defaultdb',
-    ...{ role: undefined, replicationEnabled: undefined, primaryHost: undefined, primaryPort: undefined },
-    ...{ primaryDatabase: undefined, primaryUsername: undefined, primaryPassword: undefined },
+    role: undefined,
+    replicationEnabled: undefined,
+    primaryHost: undefined,
+    primaryPort: undefined,
+    primaryDatabase: undefined,
+    primaryUsername: undefined,
+    primaryPassword: undefined,
   };
   for (const { args, exitCode } of documented(primary, replica)) {
     if (args.includes('rejoin') && !args.includes('--snapshot')) {
@@ -88,8 +93,12 @@ async function promoteAgain(primary: ServerProcess, other: ServerProcess): Promi
   const { term } = await other.database('defaultdb');
   const change = {
     database: 'defaultdb',
-    ...{ primaryHost: undefined, primaryPort: undefined, primaryDatabase: undefined },
-    ...{ primaryUsername: undefined, primaryPassword: undefined, replicationEnabled: undefined },
+    primaryHost: undefined,
+    primaryPort: undefined,
+    primaryDatabase: undefined,
+    primaryUsername: undefined,
+    primaryPassword: undefined,
+    replicationEnabled: undefined,
   };
   for (let own = 0; own <= term; own = (await primary.database('defaultdb')).term) {
     await client.updateDatabase({ ...change, role: 'replica' });

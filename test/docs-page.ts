@@ -110,7 +110,8 @@ export class Sandbox implements AsyncDisposable {
       // Otherwise `node --test` runs nothing.
       NODE_TEST_CONTEXT: undefined,
       // Prisma would fetch an engine that is not used, and look for news.
-      ...{ PRISMA_SCHEMA_ENGINE_BINARY: '/bin/true', CHECKPOINT_DISABLE: '1' },
+      PRISMA_SCHEMA_ENGINE_BINARY: '/bin/true',
+      CHECKPOINT_DISABLE: '1',
       ...more,
     };
   }

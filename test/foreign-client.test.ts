@@ -86,8 +86,15 @@ function readRecords(bytes: Buffer, databaseId: Buffer): ForeignRecord[] {
 async function exportRecords(stream: ClientDuplexStream<Fields, ExportMessage>, throughTxId: number) {
   const nothing = { tx_id: 0, term: 0, hash: Buffer.alloc(32) };
   const start = {
-    ...{ protocol_min: 1, protocol_max: 1, database: 'defaultdb', database_id: Buffer.alloc(0) },
-    ...{ durable: nothing, committed: nothing, replica_id: 'foreign', replica_name: 'foreign', promised_term: 0 },
+    protocol_min: 1,
+    protocol_max: 1,
+    database: 'defaultdb',
+    database_id: Buffer.alloc(0),
+    durable: nothing,
+    committed: nothing,
+    replica_id: 'foreign',
+    replica_name: 'foreign',
+    promised_term: 0,
   };
   stream.write({ start });
   const parts: Buffer[] = [];

@@ -101,10 +101,15 @@ test('outside of a group, the id and the name of a replica are only good for the
   const eve = await userOf(t, primary, 'eve', 'replication:defaultdb');
   const replica = await fixture.start('replica', '--node-name=berlin');
   await (await replica.client()).createDatabase({
-    ...{ database: 'copy', role: '' },
+    database: 'copy',
+    role: '',
     replication: {
-      ...{ enabled: true, primaryHost: '127.0.0.1', primaryPort: primary.port, primaryDatabase: 'defaultdb' },
-      ...{ primaryUsername: 'follower', primaryPassword: password },
+      enabled: true,
+      primaryHost: '127.0.0.1',
+      primaryPort: primary.port,
+      primaryDatabase: 'defaultdb',
+      primaryUsername: 'follower',
+      primaryPassword: password,
     },
   });
   await replica.until('copy', streams);

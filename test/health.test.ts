@@ -30,7 +30,9 @@ test('health checks tell roles, acknowledgements and databases', async (t) => {
   const onPrimary = { '/primary': 200, '/read-only': 200, '/replica': 503 };
   assert.deepEqual(await statuses(primary, ...all), {
     ...onPrimary,
-    ...{ '/replica?lag=1MB': 503, '/replica?lag=30s': 503, '/sync': 503 },
+    '/replica?lag=1MB': 503,
+    '/replica?lag=30s': 503,
+    '/sync': 503,
   });
   const onReplica = { '/primary': 503, '/read-only': 200, '/replica': 200, '/replica?lag=1MB': 200 };
   assert.deepEqual(await statuses(replica, ...all), { ...onReplica, '/replica?lag=30s': 200, '/sync': 503 });

@@ -18,8 +18,12 @@ async function publish(server: ServerProcess): Promise<void> {
 
 async function subscribe(server: ServerProcess, database: string, publisher: ServerProcess): Promise<void> {
   const replication = {
-    ...{ enabled: true, primaryHost: '127.0.0.1', primaryPort: publisher.port, primaryDatabase: 'shop-part' },
-    ...{ primaryUsername: 'admin', primaryPassword: adminPassword },
+    enabled: true,
+    primaryHost: '127.0.0.1',
+    primaryPort: publisher.port,
+    primaryDatabase: 'shop-part',
+    primaryUsername: 'admin',
+    primaryPassword: adminPassword,
   };
   await (await server.client()).createDatabase({ database, role: '', replication });
   await server.until(database, (status) => streams(status) && status.publication !== undefined);

@@ -132,7 +132,9 @@ class Cluster {
   #environment({ name, address, folder }: Machine): NodeJS.ProcessEnv {
     return this.#sandbox.environment({
       ...this.#ports,
-      ...{ NAME: name, IP: address, QUORATE_NODE_NAME: name },
+      NAME: name,
+      IP: address,
+      QUORATE_NODE_NAME: name,
       // Commands of a machine find its server on 127.0.0.1.
       QUORATE_HOST: address,
       QUORATE_ADDRESS: address,

@@ -118,7 +118,8 @@ test('a publication whose column was renamed says how to change it, and then con
   using client = new NodeClient({ host: '127.0.0.1', port });
   await client.login('admin', adminPassword);
   const publish = (where: string) => ({
-    ...{ database: 'shop-eu', source: 'shop' },
+    database: 'shop-eu',
+    source: 'shop',
     tables: [{ name: 'customer', columns: [], where }],
   });
   const problem = async () => (await client.status('shop-eu')).databases[0]?.publication?.lastError;

@@ -108,8 +108,12 @@ test('readers see only complete states while the log, changed pages or the whole
   const txId = await primary.execute('defaultdb', 'DELETE FROM archive WHERE rowid > 100');
   const reference = (await primary.client()).verification.database('defaultdb');
   const comparison = await compareNodes({
-    ...{ here: client.verification.database('copy'), reference, writer: reference },
-    ...{ marker: randomBytes(16).toString('hex'), maxDifferences: 1, content: false },
+    here: client.verification.database('copy'),
+    reference,
+    writer: reference,
+    marker: randomBytes(16).toString('hex'),
+    maxDifferences: 1,
+    content: false,
   });
   assert.deepEqual([comparison.differences, comparison.rows], [[], 103]);
   assert.ok(comparison.txId > txId);

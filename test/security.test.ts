@@ -67,7 +67,8 @@ test('who may only read is refused every write, and sees no other database', asy
   await makeDatabase(server, 'stock');
   await makeUser(server, 'reader', 'read:shop');
   await makeUser(server, 'writer', 'write:shop');
-  const [reader, writer] = [await loggedIn(t, server, 'reader'), await loggedIn(t, server, 'writer')];
+  const reader = await loggedIn(t, server, 'reader');
+  const writer = await loggedIn(t, server, 'writer');
   const { results } = await run(reader, 'shop', 'SELECT a FROM t');
   assert.deepEqual(results[0]?.rows, [[1n]]);
   const writes = [
@@ -219,7 +220,8 @@ test('a token of the primary is good on its whole-server replica, and its end co
     scope: [{ permission: 'read', database: 'shop' }],
     ttlMs: 3_600_000,
   });
-  const [here, there] = [withToken(t, server, made.token), withToken(t, replica, made.token)];
+  const here = withToken(t, server, made.token);
+  const there = withToken(t, replica, made.token);
   const answers = async (client: NodeClient) =>
     await run(client, 'shop', 'SELECT a FROM t').then(
       () => 'ok',
@@ -291,8 +293,14 @@ test('a server is followed as a whole by a user who may only follow; once promot
   const onLeaf = withToken(t, leaf, token);
   await assert.rejects(run(onLeaf, 'shop', 'SELECT 1'), { code: 'UNAUTHENTICATED' });
   await (await replica.client()).updateDatabase({
-    ...{ database: 'systemdb', role: 'primary', replicationEnabled: undefined, primaryHost: undefined },
-    ...{ primaryPort: undefined, primaryDatabase: undefined, primaryUsername: undefined, primaryPassword: undefined },
+    database: 'systemdb',
+    role: 'primary',
+    replicationEnabled: undefined,
+    primaryHost: undefined,
+    primaryPort: undefined,
+    primaryDatabase: undefined,
+    primaryUsername: undefined,
+    primaryPassword: undefined,
   });
   const isGood = () =>
     run(onLeaf, 'shop', 'SELECT 1').then(
@@ -363,8 +371,14 @@ test('the stored password of an upstream is not sent to another one by somebody 
   const replication = { ...upstream, enabled: true, primaryUsername: 'someone', primaryPassword: 'of the upstream' };
   await owner.createDatabase({ database: 'copy', role: '', replication });
   const unchanged = {
-    ...{ database: 'copy', role: undefined, replicationEnabled: undefined, primaryHost: undefined },
-    ...{ primaryPort: undefined, primaryDatabase: undefined, primaryUsername: undefined, primaryPassword: undefined },
+    database: 'copy',
+    role: undefined,
+    replicationEnabled: undefined,
+    primaryHost: undefined,
+    primaryPort: undefined,
+    primaryDatabase: undefined,
+    primaryUsername: undefined,
+    primaryPassword: undefined,
   };
   const others = [{ primaryHost: '127.0.0.2' }, { primaryPort: 2 }, { primaryUsername: 'other' }];
   for (const change of [...others, { primaryDatabase: 'payroll' }]) {

@@ -82,7 +82,11 @@ async function expectEqual(replica: ServerProcess, primary: ServerProcess): Prom
 async function expectNoMoreSnapshots(primary: ServerProcess): Promise<void> {
   const request = {
     ...ExportSnapshotRequest.decode(new Uint8Array()),
-    ...{ protocolMin: 1, protocolMax: 1, database: 'defaultdb', replicaId: 'f'.repeat(16), replicaName: 'another' },
+    protocolMin: 1,
+    protocolMax: 1,
+    database: 'defaultdb',
+    replicaId: 'f'.repeat(16),
+    replicaName: 'another',
   };
   const [error] = await once((await primary.client()).openExportSnapshot(request), 'error');
   const { code, hint } = errorFromGrpc(error);

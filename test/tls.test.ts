@@ -79,7 +79,8 @@ async function untilCertificate(
 test('a server that follows another over mutual TLS has its databases, from the log and from a snapshot', async (t) => {
   const fixture = new ServerFixture(t);
   const own = await authority(fixture);
-  const [first, second] = [await own.issue('first'), await own.issue('second')];
+  const first = await own.issue('first');
+  const second = await own.issue('second');
   const mutual = ['--tls-client-auth', 'all'];
   const primary = await fixture.startWith('primary', {
     args: [...first.flags, ...mutual],
@@ -154,7 +155,8 @@ test('a server whose authority, name or time is wrong is refused by clients and 
 test('a replaced certificate holds for new connections while streams go on, and a broken file changes nothing', async (t) => {
   const fixture = new ServerFixture(t);
   const own = await authority(fixture);
-  const [node, second] = [await own.issue('node'), await own.issue('second')];
+  const node = await own.issue('node');
+  const second = await own.issue('second');
   const primary = await fixture.startWith('primary', {
     args: [...node.flags, '--tls-reload-interval', '100ms'],
     security: node.security,
@@ -237,7 +239,8 @@ test('plain text stays on this machine unless an option allows more', async (t) 
 test('an application follows a server over TLS, and answers over it', async (t) => {
   const fixture = new ServerFixture(t);
   const own = await authority(fixture);
-  const [first, second] = [await own.issue('first'), await own.issue('second')];
+  const first = await own.issue('first');
+  const second = await own.issue('second');
   const server = await fixture.startWith('server', {
     args: [...first.flags, '--tls-client-auth', 'grpc'],
     security: second.security,

@@ -192,7 +192,9 @@ describe('tracing', () => {
   });
 
   test('what fails is told by its code, and a client that does not sample is followed', async () => {
-    const [failing, unsampled, later] = [newTrace(), newTrace('00'), newTrace()];
+    const failing = newTrace();
+    const unsampled = newTrace('00');
+    const later = newTrace();
     await new RawHttp(hrana, unsampled.headers).execute(insert);
     const { results } = await new RawHttp(hrana, failing.headers).pipeline([execute('INSERT INTO secret VALUES (1)')]);
     assert.equal(results[0].type, 'error');

@@ -71,7 +71,8 @@ export class GaleraPair implements AsyncDisposable {
       await runProgram(install, [...options, `--datadir=${pair.#folder(node)}`], pair.#spawnOptions);
     }
     const ports = await freePorts(6);
-    const [first, second] = [ports.slice(0, 3), ports.slice(3)];
+    const first = ports.slice(0, 3);
+    const second = ports.slice(3);
     await pair.#startServer(server, 0, first, ['--wsrep-new-cluster', '--wsrep-cluster-address=gcomm://']);
     await pair.#startServer(server, 1, second, [`--wsrep-cluster-address=gcomm://127.0.0.1:${first[0]}`]);
     return pair;

@@ -121,13 +121,19 @@ export class PatroniCluster implements AsyncDisposable {
     const access = ['local all all trust', `host all all ${host}/32 trust`, `host replication all ${host}/32 trust`];
     const settings = { use_pg_rewind: true, parameters: { wal_log_hints: 'on' } };
     return {
-      ...{ scope: 'bench', namespace: `/patroni-${times.ttl}/`, name },
+      scope: 'bench',
+      namespace: `/patroni-${times.ttl}/`,
+      name,
       restapi: { listen: `${host}:${restPort}`, connect_address: `${host}:${restPort}` },
       etcd3: { hosts: etcd },
       bootstrap: { dcs: { ...times, synchronous_mode: true, postgresql: settings }, initdb: ['data-checksums'] },
       postgresql: {
-        ...{ listen: `${host}:${port}`, connect_address: `${host}:${port}`, pg_hba: access },
-        ...{ data_dir: path.join(directory, 'data'), bin_dir: bin, parameters: { unix_socket_directories: directory } },
+        listen: `${host}:${port}`,
+        connect_address: `${host}:${port}`,
+        pg_hba: access,
+        data_dir: path.join(directory, 'data'),
+        bin_dir: bin,
+        parameters: { unix_socket_directories: directory },
         pgpass: path.join(directory, 'pgpass'),
         authentication: { superuser: { username: user }, replication: { username: 'replicator' } },
       },

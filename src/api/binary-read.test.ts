@@ -33,7 +33,10 @@ test('a read arrives as it was sent, with safe integers as bigints', () => {
 test('an answer arrives as it was sent, and numbers beyond 2^53 only as bigints', () => {
   const sent = columns.chain((names) =>
     fc.record({
-      ...{ requestId: id, position, width: fc.constant(names.length), columns: fc.option(fc.constant(names)) },
+      requestId: id,
+      position,
+      width: fc.constant(names.length),
+      columns: fc.option(fc.constant(names)),
       rows: fc.array(fc.array(value, { minLength: names.length, maxLength: names.length })),
     }),
   );
@@ -93,7 +96,11 @@ test('what is no message is refused, whatever lengths and numbers it claims', ()
     { numRuns: 2_000 },
   );
   const truncated = encodeRead({
-    ...{ requestId: 1, streamId: 1, sqlId: 1, waitMs: 0, position: { txId: 0, term: 0 } },
+    requestId: 1,
+    streamId: 1,
+    sqlId: 1,
+    waitMs: 0,
+    position: { txId: 0, term: 0 },
     values: ['text', 1],
   }).subarray(0, -1);
   assert.throws(() => decodeRead(truncated), { code: 'PROTOCOL_ERROR', message: /too short/ });

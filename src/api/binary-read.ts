@@ -208,7 +208,8 @@ class MessageReader {
   }
 
   position(at: number): Position {
-    const [txId, term] = [this.#message.readDoubleLE(at), this.#message.readDoubleLE(at + 8)];
+    const txId = this.#message.readDoubleLE(at);
+    const term = this.#message.readDoubleLE(at + 8);
     if (!Number.isSafeInteger(txId) || !Number.isSafeInteger(term) || txId < 0 || term < 0) {
       throw invalid('its position is not one');
     }

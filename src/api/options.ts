@@ -57,10 +57,21 @@ export const consistencyLevel: OptionRule = {
 
 /** Options of all methods of `QuorateDatabase`. */
 const databaseOptions: OptionRules<ReadOptions & WriteOptions & TransactionOptions & ChangeOptions> = {
-  ...{ readBigInts: flag, bigint: flag, returnArrays: flag, deferred: flag },
-  ...{ rows: flag, ignoreDrops: flag, heartbeats: flag },
-  ...{ key: text, after: text, consumer: text, tables: texts, timeoutMs: milliseconds, signal },
-  ...{ acks: ackLevel, consistency: consistencyLevel },
+  readBigInts: flag,
+  bigint: flag,
+  returnArrays: flag,
+  deferred: flag,
+  rows: flag,
+  ignoreDrops: flag,
+  heartbeats: flag,
+  key: text,
+  after: text,
+  consumer: text,
+  tables: texts,
+  timeoutMs: milliseconds,
+  signal,
+  acks: ackLevel,
+  consistency: consistencyLevel,
   where: {
     accepts: (value) => isText(value) || (isObject(value) && Object.values(value).every(isText)),
     hint: 'Use a condition in SQL, or an object with one for each table.',

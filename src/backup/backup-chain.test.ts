@@ -25,7 +25,8 @@ function position(txId: number, term = 1) {
 
 /** An upload of ten transactions. */
 function log(seq: number, changes: Partial<LogRun> = {}): StoredLog {
-  const [after, end] = [position(10 * (seq - 1)), position(10 * seq)];
+  const after = position(10 * (seq - 1));
+  const end = position(10 * seq);
   const run = { seq, after, end, followsGap: false, firstMs: 0, lastMs: 0, sizeBytes: mebibyte, ...changes };
   return { key: `log/${seq}`, sizeBytes: mebibyte, firstSeq: seq, lastSeq: seq, runs: [run] };
 }

@@ -99,7 +99,11 @@ export class BackupChain implements BackupContent {
     const content = retained({ logs: await mergeLogs(this.#folder, logs, generation), snapshots }, sinceMs);
     const { databaseId } = this.#folder;
     const manifest = {
-      ...{ generation, throughSeq, databaseId, madeMs: nowMs, logs: content.logs },
+      generation,
+      throughSeq,
+      databaseId,
+      madeMs: nowMs,
+      logs: content.logs,
       snapshots: withoutInterim(content, snapshotIntervalMs),
       serverId: serverId ?? this.#manifest?.serverId,
       hasBaseline:
@@ -242,7 +246,8 @@ export function snapshotNeed({ sizeBytes, transactions, databaseBytes }: Unsaved
 export function withoutInterim({ logs, snapshots }: BackupContent, intervalMs: number): readonly StoredSnapshot[] {
   const stretches = stretchesOf(currentHistory(logs));
   const areClose = (first: StoredSnapshot, last: StoredSnapshot) => {
-    const [from, to] = [first.position.txId, last.position.txId];
+    const from = first.position.txId;
+    const to = last.position.txId;
     const stretch = stretches.find(({ after, end }) => after.txId <= from && to <= end.txId);
     const between = stretch?.pieces.filter(({ run, end }) => end.txId > from && run.after.txId < to);
     const logBytes = between?.reduce((sum, { run }) => sum + run.sizeBytes, 0) ?? Infinity;
@@ -250,7 +255,8 @@ export function withoutInterim({ logs, snapshots }: BackupContent, intervalMs: n
   };
   const kept: StoredSnapshot[] = [];
   for (const [index, snapshot] of snapshots.entries()) {
-    const [before, next] = [kept.at(-1), snapshots[index + 1]];
+    const before = kept.at(-1);
+    const next = snapshots[index + 1];
     const isInterim =
       before !== undefined &&
       next !== undefined &&

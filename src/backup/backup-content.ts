@@ -34,7 +34,8 @@ export function newestUsable({ logs, snapshots }: BackupContent): StoredSnapshot
 /** The moments that can be restored, apart from gaps; undefined without a snapshot. */
 export function restorableRange({ logs, snapshots }: BackupContent): RestorableRange | undefined {
   const current = snapshots.filter((snapshot) => isCurrent(snapshot, logs));
-  const [first, newest] = [current[0], current.at(-1)];
+  const first = current[0];
+  const newest = current.at(-1);
   const end = endOf(logs);
   return (
     first &&

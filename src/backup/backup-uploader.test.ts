@@ -112,7 +112,8 @@ test('a restarted node with a long log to upload reports the age of the rest, no
 
 test('two nodes that upload at the same time write one history, without repeating transactions', async () => {
   const world = new BackupWorld();
-  const [one, other] = [new BackupNode(world), new BackupNode(world)];
+  const one = new BackupNode(world);
+  const other = new BackupNode(world);
   one.write(2);
   other.log.follow(one.log);
   one.start();
@@ -133,7 +134,8 @@ test('two nodes that upload at the same time write one history, without repeatin
 
 test('after a failover, the backup continues from the fork point and keeps what was dropped', async () => {
   const world = new BackupWorld();
-  const [old, next] = [new BackupNode(world), new BackupNode(world)];
+  const old = new BackupNode(world);
+  const next = new BackupNode(world);
   old.start();
   old.write(5);
   await world.advance(1000);
@@ -152,7 +154,8 @@ test('after a failover, the backup continues from the fork point and keeps what 
 test('a snapshot whose transactions a failover drops during its upload does not become part of the backup', async () => {
   for (const newTransactions of [0, 5]) {
     const world = new BackupWorld();
-    const [node, next] = [new BackupNode(world), new BackupNode(world)];
+    const node = new BackupNode(world);
+    const next = new BackupNode(world);
     node.write(5);
     next.log.follow(node.log, 3);
     node.store.setFaults({ delayMs: 10_000 });
@@ -173,7 +176,8 @@ test('a snapshot whose transactions a failover drops during its upload does not 
 
 test('an old copy of the database damages nothing, and reports the conflict until it has the same history again', async () => {
   const world = new BackupWorld();
-  const [node, copy] = [new BackupNode(world), new BackupNode(world)];
+  const node = new BackupNode(world);
+  const copy = new BackupNode(world);
   node.start();
   node.write(3);
   copy.log.follow(node.log);
@@ -195,7 +199,8 @@ test('an old copy of the database damages nothing, and reports the conflict unti
 
 test('an old copy that has written more than the database still adds nothing to its backup', async () => {
   const world = new BackupWorld();
-  const [node, copy] = [new BackupNode(world), new BackupNode(world)];
+  const node = new BackupNode(world);
+  const copy = new BackupNode(world);
   node.start();
   node.write(3);
   copy.log.follow(node.log);
@@ -218,7 +223,8 @@ test('an old copy that has written more than the database still adds nothing to 
 
 test('a replica that is behind the backup waits', async () => {
   const world = new BackupWorld();
-  const [primary, replica] = [new BackupNode(world), new BackupNode(world)];
+  const primary = new BackupNode(world);
+  const replica = new BackupNode(world);
   primary.start();
   primary.write(5);
   await world.advance(1000);
@@ -298,7 +304,8 @@ test('many databases that begin their backups at once upload only a few snapshot
   const world = new BackupWorld();
   const { store } = new BackupNode(world);
   store.setFaults({ delayMs: 1000 });
-  let [leases, mostLeases] = [0, 0];
+  let leases = 0;
+  let mostLeases = 0;
   const uploaders = Array.from({ length: 30 }, (_, index) => {
     const node = new BackupNode(world);
     node.write();
@@ -453,7 +460,8 @@ test('many small uploads become few objects, and old ones are deleted an hour la
 
 test('a node that was idle while another one merged and deleted uploads does not use their numbers again', async () => {
   const world = new BackupWorld();
-  const [node, idle] = [new BackupNode(world), new BackupNode(world)];
+  const node = new BackupNode(world);
+  const idle = new BackupNode(world);
   node.write();
   idle.log.follow(node.log);
   node.start();
@@ -559,7 +567,8 @@ test('committed transactions whose records have yet to arrive from the writer ar
 
 test('a member on standby keeps its log from the end of the backup on, and looks for it only when the log has grown', async () => {
   const world = new BackupWorld();
-  const [primary, member] = [new BackupNode(world), new BackupNode(world)];
+  const primary = new BackupNode(world);
+  const member = new BackupNode(world);
   primary.start();
   await using _standby = new StandbyBackup(member.options());
   for (let round = 0; round < 5; round += 1) {

@@ -20,7 +20,13 @@ test('the log of a database goes to a folder, compressed and encrypted', async (
   const seal = { key: Buffer.alloc(32, 1) };
   const settings = { intervalMs: 10, snapshotIntervalMs: 1_000_000, retentionMs: 1_000_000 };
   await using uploader = new BackupUploader({
-    ...{ database: 'shop', source, snapshots, store, seal, settings, runtime },
+    database: 'shop',
+    source,
+    snapshots,
+    store,
+    seal,
+    settings,
+    runtime,
   });
   await database.writer.transact([{ sql: 'CREATE TABLE t (id INTEGER PRIMARY KEY, v TEXT)' }]);
   await uploader.flush(20_000);

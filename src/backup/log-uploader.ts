@@ -80,7 +80,8 @@ export class LogUploader {
   }
 
   get uploaded(): UploadedLog | undefined {
-    const [folder, next] = [this.#folder, this.#next];
+    const folder = this.#folder;
+    const next = this.#next;
     if (folder === undefined || next === undefined) {
       return undefined;
     }

@@ -113,15 +113,12 @@ test('what a running database has uploaded to a folder can be restored after it 
     await using database = await newPrimary(folder);
     await database.writer.transact([{ sql: 'INSERT INTO t (v) VALUES (randomblob(20000000))' }]);
     await using uploader = new BackupUploader({
-      ...{
-        database: 'shop',
-        source: database.source,
-        snapshots: database.snapshots,
-        store,
-        seal: { key },
-        runtime,
-        writer: 'a',
-      },
+      database: 'shop',
+      source: database.source,
+      snapshots: database.snapshots,
+      store,
+      seal: { key },
+      runtime,
       settings: { intervalMs: 10, snapshotIntervalMs: 1, retentionMs: 1_000_000 },
     });
     for (let snapshot = 1; snapshot <= 2; snapshot += 1) {

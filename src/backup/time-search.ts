@@ -33,7 +33,8 @@ export async function lastRecordUntil(
     const { firstMs, lastMs } = piece.run;
     const records = firstMs > atMs && lastMs >= firstMs ? undefined : await read(piece);
     const place = records?.findLastIndex((record) => record.timeMs <= atMs && !isUndated(record, atMs)) ?? -1;
-    const [found, next] = [records?.[place], records?.[place + 1]];
+    const found = records?.[place];
+    const next = records?.[place + 1];
     if (records === undefined || next !== undefined) {
       undated = next !== undefined && next.timeMs <= atMs ? next.txId : undefined;
     }
@@ -80,7 +81,8 @@ async function requireNotBehind(
   ];
   const times = earlier.filter((timeMs) => !isUnsetTime(timeMs, atMs));
   const jump = times.findIndex(isAhead);
-  const [fromMs, toMs] = [times[jump - 1], times[jump]];
+  const fromMs = times[jump - 1];
+  const toMs = times[jump];
   const backMs = times.reduce((latest, timeMs) => Math.max(latest, timeMs), 0) - found.timeMs;
   if (toMs !== undefined && (fromMs === undefined || toMs - fromMs < backMs)) {
     throw unknownTime(atMs, found.txId);

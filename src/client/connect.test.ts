@@ -61,7 +61,8 @@ test('connect fails at once when the server uses no TLS, or its certificate is n
   const validity = { nowMs: Date.now(), ttlMs: 3_600_000 };
   const authority = await createAuthority({ commonName: 'authority', ...validity });
   const { certificate: cert, privateKey: key } = await issueCertificate(authority, ['127.0.0.1'], {
-    ...{ commonName: 'node', ...validity },
+    commonName: 'node',
+    ...validity,
   });
   const secure = await listen(t, createSecureServer({ cert, key }));
   await assert.rejects(open([`https://${secure}`]), { code: 'TLS_FAILED', hint: /`ca`/ });
@@ -84,7 +85,9 @@ test('connect to a server that accepts connections and does not answer says so',
   );
   const limits = { timeoutMs: 200, connectTimeoutMs: 50 };
   await assert.rejects(open([`http://${silent}`], limits), {
-    ...{ code: 'UNAVAILABLE', message: /no answer within 50 ms/, hint: /HTTP port/ },
+    code: 'UNAVAILABLE',
+    message: /no answer within 50 ms/,
+    hint: /HTTP port/,
   });
 });
 

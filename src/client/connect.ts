@@ -26,8 +26,17 @@ import type { ClientLimits, ClientStatus, ConnectOptions, ReadPreference, Topolo
 import { wrongAddress } from './unreachable.ts';
 
 const connectOptions: OptionRules<ConnectOptions> = {
-  ...{ nodes: texts, database: text, token: text, user: text, password: text, zone: text, ca: text },
-  ...{ idempotent: flag, consistency: consistencyLevel, limits: object, logger: object },
+  nodes: texts,
+  database: text,
+  token: text,
+  user: text,
+  password: text,
+  zone: text,
+  ca: text,
+  idempotent: flag,
+  consistency: consistencyLevel,
+  limits: object,
+  logger: object,
   readPreference: oneOf('primary', 'nearest', 'round-robin', 'least-lag'),
 };
 
@@ -116,7 +125,10 @@ async function connectOn(runtime: Runtime, options: ConnectOptions): Promise<Fol
   const { readPreference = 'nearest', consistency = 'session', idempotent = true } = options;
   const limits = limitValues(followingOptions, options.limits ?? {});
   const credentials = new Credentials({
-    ...{ token, user, password, ca },
+    token,
+    user,
+    password,
+    ca,
     timeoutMs: limits.connectTimeoutMs,
     clock: runtime.clock,
   });

@@ -17,8 +17,12 @@ test('when a node stops during a commit, the client finds out whether the transa
   const answers: unknown[] = [transaction, claimed];
   const operations = { onPrimary: async () => answers.shift() } as unknown as Operations;
   const executor = new Executor({
-    ...{ operations, limits: limitValues(followingOptions, {}), runtime: createNodeRuntime() },
-    ...{ readPreference: 'primary', consistency: 'session', idempotent: true },
+    operations,
+    limits: limitValues(followingOptions, {}),
+    runtime: createNodeRuntime(),
+    readPreference: 'primary',
+    consistency: 'session',
+    idempotent: true,
   });
   await assert.rejects(
     executor.transaction(async () => {}, {}, new SessionPosition(undefined)),

@@ -28,7 +28,11 @@ async function connected(t: TestContext, hello: object, answer: (socket: WebSock
   const ended = Promise.withResolvers<Error>();
   const connection = await HranaConnection.open({
     url: `http://127.0.0.1:${(server.address() as AddressInfo).port}`,
-    ...{ database: 'shop', token: '', connectTimeoutMs: 10_000, pingIntervalMs: 10_000, runtime: createNodeRuntime() },
+    database: 'shop',
+    token: '',
+    connectTimeoutMs: 10_000,
+    pingIntervalMs: 10_000,
+    runtime: createNodeRuntime(),
     onClose: ended.resolve,
   });
   t.after(() => {

@@ -16,11 +16,9 @@ function nearest(views: readonly NodeView[], nearness: Partial<Nearness> = {}): 
   return found.map(({ nodeId }) => nodeId).join();
 }
 
-const [berlin, paris, rome] = [
-  view('berlin', 'b', 'b', 'de'),
-  view('paris', 'p', 'p', 'fr'),
-  view('rome', 'r', 'r', 'it'),
-];
+const berlin = view('berlin', 'b', 'b', 'de');
+const paris = view('paris', 'p', 'p', 'fr');
+const rome = view('rome', 'r', 'r', 'it');
 
 test('the member in the zone is the nearest, then the one that answers fastest', () => {
   assert.equal(nearest([berlin, paris, rome], { zone: 'de' }), 'b');

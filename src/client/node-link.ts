@@ -92,8 +92,13 @@ export class NodeLink {
     const { url, nodeId, latencyMs, isExcluded } = this;
     const streams = this.#open?.streams;
     return {
-      ...{ url, nodeId, latencyMs, isExcluded, isConnected: this.#open?.connection.isOpen === true },
-      ...{ streams: streams?.inUse ?? 0, waiting: streams?.waiting ?? 0 },
+      url,
+      nodeId,
+      latencyMs,
+      isExcluded,
+      isConnected: this.#open?.connection.isOpen === true,
+      streams: streams?.inUse ?? 0,
+      waiting: streams?.waiting ?? 0,
     };
   }
 

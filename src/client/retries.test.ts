@@ -16,8 +16,11 @@ function operationsOn(links: readonly Partial<NodeLink>[]): Operations {
   const probe = { begin: () => {}, end: () => {} };
   const discovery = { primary, topology: noTopology, probe, refresh: async () => {}, subscribe: () => () => {} };
   return new Operations({
-    ...{ discovery: discovery as unknown as Discovery, limits: limitValues(followingOptions, {}) },
-    ...{ runtime: createNodeRuntime(), zone: undefined, canLogIn: false },
+    discovery: discovery as unknown as Discovery,
+    limits: limitValues(followingOptions, {}),
+    runtime: createNodeRuntime(),
+    zone: undefined,
+    canLogIn: false,
   });
 }
 

@@ -5,8 +5,16 @@ import type { MemberView } from './types.ts';
 
 function member(nodeId: string, changes: Partial<MemberView> = {}): MemberView {
   return {
-    ...{ nodeId, name: nodeId, httpUrl: `http://${nodeId}`, role: 'replica', zone: '', state: 'streaming' },
-    ...{ lagMs: null, lagTransactions: null, txId: 0, isSync: false },
+    nodeId,
+    name: nodeId,
+    httpUrl: `http://${nodeId}`,
+    role: 'replica',
+    zone: '',
+    state: 'streaming',
+    lagMs: null,
+    lagTransactions: null,
+    txId: 0,
+    isSync: false,
     ...changes,
   };
 }

@@ -9,13 +9,25 @@ import type { GroupConfig, GroupMember, GroupPeers, LeaderEntry, MemberDatabase 
 
 const members = ['anna', 'bert', 'cleo'].map(
   (nodeId): GroupMember => ({
-    ...{ nodeId, name: nodeId, host: nodeId, port: 1, httpUrl: '', zone: '', priority: 0 },
-    ...{ nofailover: false, nosync: false, witness: false, learner: false },
+    nodeId,
+    name: nodeId,
+    host: nodeId,
+    port: 1,
+    httpUrl: '',
+    zone: '',
+    priority: 0,
+    nofailover: false,
+    nosync: false,
+    witness: false,
+    learner: false,
   }),
 );
 
 const config: GroupConfig = {
-  ...{ database: 'db', databaseId: '', termBase: 0, members },
+  database: 'db',
+  databaseId: '',
+  termBase: 0,
+  members,
   acks: { level: { kind: 'quorum' }, whenShort: 'block', degradeAfterMs: 1_000, timeoutMs: 1_000 },
   failover: { automatic: true, leaseMs: 1_000 },
 };

@@ -57,7 +57,8 @@ test('a node from an old disk image is recovered with the databases that the ima
   const root = mkdtempSync(path.join(os.tmpdir(), 'quorate-group-recovery-'));
   t.after(() => rmSync(root, { recursive: true, force: true }));
   await using coordinator = await coordinatorIn(root);
-  const [early, late] = [configOf('early', ['one', 'two']), configOf('late', ['one', 'two'])];
+  const early = configOf('early', ['one', 'two']);
+  const late = configOf('late', ['one', 'two']);
   for (const config of [early, late]) {
     await new GroupStore(coordinator, config.database).create(config, 'two');
   }

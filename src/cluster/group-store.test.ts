@@ -16,7 +16,10 @@ const [anna, bert] = ['anna', 'bert'].map((name): GroupMember => {
 }) as [GroupMember, GroupMember];
 
 const config: GroupConfig = {
-  ...{ database: 'shop', databaseId: '', termBase: 0, members: [anna, bert] },
+  database: 'shop',
+  databaseId: '',
+  termBase: 0,
+  members: [anna, bert],
   acks: { level: { kind: 'quorum' }, whenShort: 'block', degradeAfterMs: 1_000, timeoutMs: 1_000 },
   failover: { automatic: true, leaseMs: 1_000 },
 };
@@ -70,7 +73,8 @@ test('a new group of the same name is not deleted, also if an earlier version ha
 test('fields that a later version has added to a group survive a change by this version', async () => {
   const { coordinator, store, change } = await group();
   const later = {
-    ...{ ...config, compression: 'zstd' },
+    ...config,
+    compression: 'zstd',
     members: [{ ...anna, rack: 7 }, bert],
     acks: { ...config.acks, level: { kind: 'quorum', weight: 2 } },
     failover: { ...config.failover, regions: ['eu'] },

@@ -13,13 +13,25 @@ import type { GroupConfig, GroupMember, GroupPeers, MemberDatabase } from './typ
 
 function member(nodeId: string): GroupMember {
   return {
-    ...{ nodeId, name: nodeId, host: nodeId, port: 1, httpUrl: '', zone: '', priority: 0 },
-    ...{ nofailover: false, nosync: false, witness: false, learner: false },
+    nodeId,
+    name: nodeId,
+    host: nodeId,
+    port: 1,
+    httpUrl: '',
+    zone: '',
+    priority: 0,
+    nofailover: false,
+    nosync: false,
+    witness: false,
+    learner: false,
   };
 }
 
 const config: GroupConfig = {
-  ...{ database: 'db', databaseId: '', termBase: 0, members: [member('anna'), member('bert'), member('cleo')] },
+  database: 'db',
+  databaseId: '',
+  termBase: 0,
+  members: [member('anna'), member('bert'), member('cleo')],
   acks: { level: { kind: 'quorum' }, whenShort: 'block', degradeAfterMs: 1_000, timeoutMs: 1_000 },
   failover: { automatic: true, leaseMs: 1_000 },
 };

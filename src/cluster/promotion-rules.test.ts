@@ -15,8 +15,18 @@ import type { GroupAcks, GroupConfig, GroupMember, MemberPosition } from './type
 
 function member(nodeId: string, more: Partial<GroupMember> = {}): GroupMember {
   return {
-    ...{ nodeId, name: nodeId, host: nodeId, port: 1, httpUrl: '', zone: '', priority: 0 },
-    ...{ nofailover: false, nosync: false, witness: false, learner: false, ...more },
+    nodeId,
+    name: nodeId,
+    host: nodeId,
+    port: 1,
+    httpUrl: '',
+    zone: '',
+    priority: 0,
+    nofailover: false,
+    nosync: false,
+    witness: false,
+    learner: false,
+    ...more,
   };
 }
 
@@ -58,10 +68,16 @@ test('whoever answers an election meets at least one who holds what was acknowle
 test('the numbers of a promotion count data members only, votes count all', () => {
   const members = [...three, member('w', { witness: true }), member('l', { learner: true })];
   assert.deepEqual(promotionNumbers(group(members, { kind: 'quorum' })), {
-    ...{ dataMembers: 3, holders: 2, answers: 2, votes: 3 },
+    dataMembers: 3,
+    holders: 2,
+    answers: 2,
+    votes: 3,
   });
   assert.deepEqual(promotionNumbers(group(five, { kind: 'sync', acks: 1 })), {
-    ...{ dataMembers: 5, holders: 2, answers: 4, votes: 3 },
+    dataMembers: 5,
+    holders: 2,
+    answers: 4,
+    votes: 3,
   });
   assert.equal(promotionNumbers(group(three.slice(0, 2), { kind: 'quorum' })).votes, 1);
 });
@@ -87,10 +103,13 @@ test('a group that could never commit, or has one member twice, is refused', () 
 
 test('a later term goes before any number of transactions, then priority, then the id', () => {
   const at = (term: number, txId: number): MemberPosition => ({
-    ...{ promisedTerm: 0, committedTxId: 0, appliedTxId: 0 },
+    promisedTerm: 0,
+    committedTxId: 0,
+    appliedTxId: 0,
     durable: { term, txId },
   });
-  const [a, b] = [member('a'), member('b')];
+  const a = member('a');
+  const b = member('b');
   assert.ok(isAhead(at(2, 1), at(1, 100)));
   assert.ok(isAhead(at(2, 2), at(2, 1)));
   assert.ok(!isAhead(at(2, 1), at(2, 1)));
@@ -138,7 +157,8 @@ function decision(candidate: string, previousTerm: number, refused: boolean): De
 }
 
 test('a journal has the last election first', () => {
-  const [first, second] = [decision('two', 3, false), decision('three', 4, true)];
+  const first = decision('two', 3, false);
+  const second = decision('three', 4, true);
   assert.deepEqual(withDecision(withDecision([], first), second), [second, first]);
 });
 

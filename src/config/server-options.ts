@@ -340,7 +340,10 @@ const { etcdClientPort, etcdPeerPort, etcdMembers, coordinatorTimeoutMs } = coor
 export const storedOptions = {
   ...ownNodeOptions,
   ...ownClusterOptions,
-  ...{ etcdClientPort, etcdPeerPort, etcdMembers, coordinatorTimeoutMs },
+  etcdClientPort,
+  etcdPeerPort,
+  etcdMembers,
+  coordinatorTimeoutMs,
   ...backupOptions,
   ...securityOptions,
   ...tlsOptions,

@@ -188,7 +188,9 @@ export class EmbeddedDatabase extends EarlierDatabase implements QuorateDatabase
     const options = checkOptions(given);
     const { readBigInts: bigint, acks: level, key } = options;
     const written = this.#writer.transact(statements.map(statementNow), {
-      ...{ bigint, acks: level, key: ownedKey(key, application) },
+      bigint,
+      acks: level,
+      key: ownedKey(key, application),
     });
     const { results, position, acks } = await withCaller(written);
     return {

@@ -112,23 +112,40 @@ export interface HostOptions extends Pick<QuorateOptions, 'name' | 'listen' | 'a
 }
 
 const nodeRules: OptionRules<QuorateOptions> = {
-  ...{ directory: text, name: text, adminPassword: text },
-  ...{ limits: object, logger: object, listen: object, tls: object, backup: object, cluster: object },
+  directory: text,
+  name: text,
+  adminPassword: text,
+  limits: object,
+  logger: object,
+  listen: object,
+  tls: object,
+  backup: object,
+  cluster: object,
 };
 /** Options that no config file has. */
 const ofApplication: ReadonlySet<string> = new Set(['directory', 'logger', 'cluster']);
-const clusterRules: OptionRules<ClusterOptions> = { ...{ join: text, token: text, tokenFile: text }, options: object };
+const clusterRules: OptionRules<ClusterOptions> = { join: text, token: text, tokenFile: text, options: object };
 const listenRules: OptionRules<ListenOptions> = { host: text, port };
 const tlsRules: OptionRules<TlsOptions> = {
-  ...{ cert: text, key: text, ca: text, caKey: text, clientAuth: flag, replication: flag, allowPlainText: flag },
+  cert: text,
+  key: text,
+  ca: text,
+  caKey: text,
+  clientAuth: flag,
+  replication: flag,
+  allowPlainText: flag,
 };
 const backupRules: OptionRules<BackupOptions> = {
   to: {
     accepts: (value) => text.accepts(value) || texts.accepts(value),
     hint: 'Use a string, or an array of strings.',
   },
-  ...{ keyFile: text, testSchedule: text, seedFrom: text },
-  ...{ intervalMs: milliseconds, snapshotIntervalMs: milliseconds, retentionMs: milliseconds },
+  keyFile: text,
+  testSchedule: text,
+  seedFrom: text,
+  intervalMs: milliseconds,
+  snapshotIntervalMs: milliseconds,
+  retentionMs: milliseconds,
 };
 
 /** @throws QuorateError INVALID_ARGUMENT */

@@ -33,7 +33,10 @@ export function openDatabaseStatus(followers: Followers, database: Database): Op
     backups: followers.backup
       .status()
       .map(({ target, state, exposureMs, exposureTransactions, lastError, lastTest }) => ({
-        ...{ target, state, exposureMs, exposureTransactions },
+        target,
+        state,
+        exposureMs,
+        exposureTransactions,
         lastError,
         lastTest: lastTest && { atMs: lastTest.atMs, failure: lastTest.failure },
       })),

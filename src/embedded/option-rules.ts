@@ -7,11 +7,20 @@ export const port = {
 };
 
 const upstreamRules: OptionRules<UpstreamOptions> = {
-  ...{ host: text, port, database: text, source: text, username: text, password: text, snapshotSchedule: text },
+  host: text,
+  port,
+  database: text,
+  source: text,
+  username: text,
+  password: text,
+  snapshotSchedule: text,
   forwardWrites: flag,
 };
 const changeRules: OptionRules<DatabaseChange> = {
-  ...{ role: oneOf('primary', 'replica'), upstream: object, replicationEnabled: flag, snapshotSchedule: text },
+  role: oneOf('primary', 'replica'),
+  upstream: object,
+  replicationEnabled: flag,
+  snapshotSchedule: text,
 };
 
 /** @throws QuorateError INVALID_ARGUMENT */

@@ -16,7 +16,9 @@ test('a write to a primary that is replaced before there was a connection is not
   const gone = new AbortController();
   const { timers } = createNodeRuntime();
   const writer = new RemoteWriter(async () => ({ client, database: 'shop', tokenRefused: () => {} }), {
-    ...{ timers, waitMs: patienceMs, gone: gone.signal },
+    timers,
+    waitMs: patienceMs,
+    gone: gone.signal,
   });
   const writing = writer.transact([{ sql: 'DELETE FROM orders' }]);
   const [socket] = await once(silent, 'connection');

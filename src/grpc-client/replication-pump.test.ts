@@ -23,7 +23,11 @@ async function attemptsWith(connect: () => Promise<NodeClient>): Promise<string[
   const stop = new AbortController();
   const end = { database: 'shop', connect };
   const pump = new ReplicationPump({
-    ...{ from: end, to: end, runtime: createNodeRuntime(nullLogger), backoffInitialMs: 1, backoffMaxMs: 1 },
+    from: end,
+    to: end,
+    runtime: createNodeRuntime(nullLogger),
+    backoffInitialMs: 1,
+    backoffMaxMs: 1,
     onState: (state) => {
       if (state.kind === 'backing-off' && seen.push('retry') === 2) {
         stop.abort();

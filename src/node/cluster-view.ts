@@ -180,7 +180,11 @@ function selfMember(
   // Unknown for a replica with a schedule, which is not connected between two refreshes.
   const lagTransactions = replicator?.refresh === undefined ? replicator?.lagTransactions : undefined;
   return {
-    ...{ nodeId, name: nodeName, httpUrl: httpUrl || null, zone: '', txId: appliedTxId },
+    nodeId,
+    name: nodeName,
+    httpUrl: httpUrl || null,
+    zone: '',
+    txId: appliedTxId,
     role: isPrimary ? 'primary' : 'replica',
     state: reachable ? stateOf(status) : 'unreachable',
     lagMs: isPrimary ? 0 : (replicator?.lagMs ?? null),
@@ -207,8 +211,14 @@ function attachedMembers(upstream: DatabaseStatus): ClusterMember[] {
 function attachedMember(replica: AttachedReplica, upstream: DatabaseStatus): ClusterMember {
   const { replicaId, replicaName, httpUrl, appliedTxId } = replica;
   return {
-    ...{ nodeId: nodeIdOf(replicaId), name: replicaName, httpUrl: httpUrl || null, zone: '' },
-    ...{ role: 'replica', state: 'streaming', lagMs: null, txId: appliedTxId },
+    nodeId: nodeIdOf(replicaId),
+    name: replicaName,
+    httpUrl: httpUrl || null,
+    zone: '',
+    role: 'replica',
+    state: 'streaming',
+    lagMs: null,
+    txId: appliedTxId,
     lagTransactions: Math.max(0, upstream.commitTxId - appliedTxId),
     isSync: false,
   };

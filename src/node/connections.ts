@@ -48,7 +48,9 @@ export class Connections {
   add(socket: Socket, protocol: Connection['protocol']): void {
     const key = connectionKey(socket);
     this.#lastId += 1;
-    const [id, address, sinceMs] = [this.#lastId, addressText(socket), this.#clock.monotonicMs()];
+    const id = this.#lastId;
+    const address = addressText(socket);
+    const sinceMs = this.#clock.monotonicMs();
     this.#byKey.set(key, { id, socket, address, protocol, sinceMs, user: '' });
     socket.once('close', () => this.#byKey.delete(key));
   }

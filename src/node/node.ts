@@ -168,7 +168,8 @@ export class Node implements AsyncDisposable {
     this.databases = new DatabaseCatalog(this.#services());
     this.backupTester = this.#newBackupTester();
     this.past = new PastStates({
-      ...{ runtime, limits: options.databaseLimits },
+      runtime,
+      limits: options.databaseLimits,
       newWorkPath: () => directory.newWorkPath(),
     });
     this.changeStreams = new ChangeSubscriptions(runtime, limits.maxChangeStreams);
@@ -247,7 +248,15 @@ export class Node implements AsyncDisposable {
   #services(): NodeServices {
     const { runtime, options, identity, readers, threads, upstreams, writers, backups, open, waiting, copies } = this;
     return {
-      ...{ runtime, backups, options, identity, readers, threads, open, waiting, copies },
+      runtime,
+      backups,
+      options,
+      identity,
+      readers,
+      threads,
+      open,
+      waiting,
+      copies,
       upstreamChanges: this.#upstreamChanges,
       directory: this.#directory,
       transport: this.#transport,
@@ -396,8 +405,12 @@ export class Node implements AsyncDisposable {
     this.#etcd = await openClusterEtcd({ options, identity, runtime, groups, signal: this.#signal });
     await moveFormerGroups(options, this.#etcd, runtime);
     return await openGroups(options.cluster, {
-      ...{ identity, databases, runtime, transport: this.#transport },
-      ...{ address: () => this.#address, httpAddress: () => this.#httpAddress },
+      identity,
+      databases,
+      runtime,
+      transport: this.#transport,
+      address: () => this.#address,
+      httpAddress: () => this.#httpAddress,
       onDeleted: (database) => this.security.forgetDatabase(database),
       isSecure: this.certificate !== undefined,
       onPrimary: (database) => this.#nowPrimary(database),
@@ -428,7 +441,9 @@ export class Node implements AsyncDisposable {
       return;
     }
     this.#follower = new ServerFollower({
-      ...{ databases: this.databases, directory: this.#transport, runtime: this.runtime },
+      databases: this.databases,
+      directory: this.#transport,
+      runtime: this.runtime,
       nodeId: this.identity.nodeId,
       upstream: () => this.#systemUpstream(),
       isWanted: this.#isWanted,

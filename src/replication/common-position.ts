@@ -140,7 +140,8 @@ export async function findForkPoint(own: HashedHistory, other: HashedHistory): P
     const probes = probesBetween(low, high);
     const [mine, theirs] = await Promise.all([own.hashes(probes), other.hashes(probes)]);
     for (const txId of probes) {
-      const [a, b] = [mine.get(txId), theirs.get(txId)];
+      const a = mine.get(txId);
+      const b = theirs.get(txId);
       const known = a !== undefined && b !== undefined;
       if (known && Buffer.compare(a, b) !== 0) {
         high = txId - 1;

@@ -18,7 +18,11 @@ async function exporterWithReplicas(scheduled: readonly string[] = []) {
   const connected: ConnectedReplicas[] = [];
   const sent: ExportTxResponse[] = [];
   const state = {
-    ...{ members: [] as string[], nodesOnly: false, cuts: 0, path: ['me/shop'] as readonly string[], tip: 7 },
+    members: [] as string[],
+    nodesOnly: false,
+    cuts: 0,
+    path: ['me/shop'] as readonly string[],
+    tip: 7,
     waiting: [] as AttachedReplica[],
     isLeaseExpired: false,
   };
@@ -67,23 +71,20 @@ function userOf(name: string): ReplicaUser {
 
 function startOf(name: string, refreshes: boolean): ExportTxRequest {
   const value = {
-    ...{
-      protocolMin: 1,
-      protocolMax: 1,
-      database: 'shop',
-      databaseId: Buffer.alloc(16),
-      promisedTerm: 1,
-      acceptsSnapshot: false,
-    },
-    ...{
-      durable: position,
-      committed: position,
-      between: [],
-      replicaId: `${name}/shop`,
-      replicaName: name,
-      httpUrl: '',
-      refreshes,
-    },
+    protocolMin: 1,
+    protocolMax: 1,
+    database: 'shop',
+    databaseId: Buffer.alloc(16),
+    promisedTerm: 1,
+    acceptsSnapshot: false,
+
+    durable: position,
+    committed: position,
+    between: [],
+    replicaId: `${name}/shop`,
+    replicaName: name,
+    httpUrl: '',
+    refreshes,
     indirectReplicas: [],
   };
   return { message: { $case: 'start', value } };

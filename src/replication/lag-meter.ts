@@ -171,8 +171,14 @@ export class LagMeter {
     const { receivedLagTransactions, receivedLagBytes, receivedLagMs } = this;
     const { upstreamTipTxId, lagTransactions, lagBytes, lagMs, staleMs } = this;
     return {
-      ...{ upstreamTipTxId, lagTransactions, lagBytes, lagMs, staleMs },
-      ...{ receivedLagTransactions, receivedLagBytes, receivedLagMs },
+      upstreamTipTxId,
+      lagTransactions,
+      lagBytes,
+      lagMs,
+      staleMs,
+      receivedLagTransactions,
+      receivedLagBytes,
+      receivedLagMs,
       isSync: this.#counts,
       silenceMs: this.silenceMs,
     };

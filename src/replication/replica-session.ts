@@ -312,7 +312,8 @@ export class ReplicaSession implements ChannelListener<ExportTxResponse> {
 
   /** Connects to the writer of the upstream as soon as everything that has arrived is logged. */
   #acceptOffer(): void {
-    const [offer, { openDirect, sink }] = [this.#offer, this.#options];
+    const offer = this.#offer;
+    const { openDirect, sink } = this.#options;
     if (offer === undefined || this.#waitingBytes > 0) {
       return;
     }

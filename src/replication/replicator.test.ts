@@ -45,7 +45,10 @@ function startSeeding(copies?: Slots) {
   }
   const replicator = new Replicator({
     tokens: { get: async () => 'token', refused: () => {} },
-    ...{ sink, feeds, runtime: createNodeRuntime(nullLogger), limits: defaultReplicationLimits },
+    sink,
+    feeds,
+    runtime: createNodeRuntime(nullLogger),
+    limits: defaultReplicationLimits,
     upstream: { host: 'nowhere', port: 1, database: 'shop', username: '', password: '' },
     transport: { openExport: () => assert.fail('the feeds are used') },
     snapshots: { inbox, transport: { openSnapshot }, copies },
@@ -93,7 +96,9 @@ test('a refused replica continues when the upstream was upgraded or replaced, a 
   const note = ({ state }: { readonly state?: string }) => state === 'diverged' && diverged.resolve();
   await using replicator = new Replicator({
     tokens: { get: async () => 'token', refused: () => {} },
-    ...{ sink, feeds, runtime: createNodeRuntime({ ...nullLogger, warn: note }) },
+    sink,
+    feeds,
+    runtime: createNodeRuntime({ ...nullLogger, warn: note }),
     limits: { ...defaultReplicationLimits, refusedRetryMs: 1 },
     upstream: { host: 'nowhere', port: 1, database: 'shop', username: '', password: '' },
     transport: { openExport: () => assert.fail('the feeds are used') },
@@ -115,7 +120,11 @@ test('a lower term is accepted only for a requested snapshot, and never in a gro
     } as unknown as Feeds;
     await using replicator = new Replicator({
       tokens: { get: async () => 'token', refused: () => {} },
-      ...{ sink, feeds, runtime: createNodeRuntime(nullLogger), limits: defaultReplicationLimits, mayLowerTerm },
+      sink,
+      feeds,
+      runtime: createNodeRuntime(nullLogger),
+      limits: defaultReplicationLimits,
+      mayLowerTerm,
       upstream: { host: 'nowhere', port: 1, database: 'shop', username: '', password: '' },
       transport: { openExport: () => assert.fail('the feeds are used') },
       snapshots: {
@@ -149,7 +158,10 @@ function startRefresh(currentFile: RefreshedContent['currentFile'], begin: Snaps
     },
   } as unknown as Feeds;
   const inbox = {
-    ...{ isRequired: false, received: () => ({ snapshotId: '', bytes: 0 }), begin, pause: async () => {} },
+    isRequired: false,
+    received: () => ({ snapshotId: '', bytes: 0 }),
+    begin,
+    pause: async () => {},
   } as unknown as SnapshotInbox;
   async function* openSnapshot(): AsyncGenerator<ExportSnapshotResponse> {
     yield { message: { $case: 'difference', value: { changedBytes: 1e6, fileBytes: 9e6 } } };
@@ -160,7 +172,10 @@ function startRefresh(currentFile: RefreshedContent['currentFile'], begin: Snaps
   const transfer = new RefreshTransfer({ databaseBytes: () => 9e6, currentFile });
   const replicator = new Replicator({
     tokens: { get: async () => 'token', refused: () => {} },
-    ...{ sink, feeds, runtime: createNodeRuntime(nullLogger), limits: defaultReplicationLimits },
+    sink,
+    feeds,
+    runtime: createNodeRuntime(nullLogger),
+    limits: defaultReplicationLimits,
     upstream: { host: 'nowhere', port: 1, database: 'shop', username: '', password: '' },
     transport: { openExport: () => assert.fail('the feeds are used') },
     snapshots: { inbox, transport: { openSnapshot } },

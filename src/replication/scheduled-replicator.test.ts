@@ -118,8 +118,11 @@ class World {
 
   #sink(): ReplicationSink {
     const positions = () => ({
-      ...{ tip: this.received, durable: this.received, commit: this.received },
-      ...{ applied: this.shown, term: 1 },
+      tip: this.received,
+      durable: this.received,
+      commit: this.received,
+      applied: this.shown,
+      term: 1,
     });
     const sink: Partial<ReplicationSink> = {
       positions,
@@ -198,7 +201,9 @@ test('a replica is refreshed at once and then at its times, and shows nothing in
   const { state, lagMs, refresh } = world.replicator.status();
   assert.deepEqual([state, lagMs, world.shown], ['scheduled', 14 * minute, 1]);
   assert.deepEqual(refresh, {
-    ...{ schedule: 'every 15m', asOfMs: firstMs, nextAtMs: firstMs + 15 * minute },
+    schedule: 'every 15m',
+    asOfMs: firstMs,
+    nextAtMs: firstMs + 15 * minute,
     transfer: { kind: 'log', logBytes: 100, pagesBytes: undefined, fileBytes: undefined },
   });
   await world.pass(minute);

@@ -128,7 +128,9 @@ test('an upstream does not believe acknowledgements of what it never sent, nor a
 });
 
 test('a replica that no client waits for gets several records at once, also between the writes of a single client', async () => {
-  let [nowMs, tip, acks] = [0, 7, 0];
+  let nowMs = 0;
+  let tip = 7;
+  let acks = 0;
   const wakes: (() => void)[] = [];
   const clock = { ...runtime.clock, monotonicMs: () => nowMs };
   const after = (_delayMs: number, action: () => void) => ({ cancel: () => {}, fired: wakes.push(action) });

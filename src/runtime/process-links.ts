@@ -137,7 +137,8 @@ class InnerLink implements ProcessLink {
 
 /** Both ends of a connection inside this process, which clones no messages. */
 export function innerLinks(): readonly [ProcessLink, ProcessLink] {
-  const [one, other] = [new InnerLink(), new InnerLink()];
+  const one = new InnerLink();
+  const other = new InnerLink();
   one.other = other;
   other.other = one;
   return [one, other];

@@ -52,7 +52,9 @@ test('a file that is missing, damaged or cannot be written is no error, and only
   const logger = { ...nullLogger, warn: (_fields: object, message: string) => warnings.push(message) };
   const open = (name: string) =>
     new OptionalFile<number>({
-      ...{ runtime: { files: nodeFileSystem, logger }, path: path.join(folder.path, name), subject: 'the number' },
+      runtime: { files: nodeFileSystem, logger },
+      path: path.join(folder.path, name),
+      subject: 'the number',
       parse: (value) => {
         assert.equal(typeof value, 'number');
         return value as number;

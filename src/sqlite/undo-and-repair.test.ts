@@ -161,7 +161,8 @@ function wantedRows(pair: ReplicatedPair, table: string): WantedRow[] {
   const right = rowsOf(pair.primaryFile, table);
   const wrong = rowsOf(pair.replicaFile, table);
   return [...new Set([...right.keys(), ...wrong.keys()])].flatMap((key) => {
-    const [own, other] = [wrong.get(key), right.get(key)];
+    const own = wrong.get(key);
+    const other = right.get(key);
     const same = Buffer.compare(own?.digest ?? nothing, other?.digest ?? nothing) === 0;
     return same ? [] : [{ key: Buffer.from(key, 'hex'), found: own?.row ?? nothing, row: other?.row ?? nothing }];
   });

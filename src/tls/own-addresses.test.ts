@@ -8,8 +8,11 @@ test('addresses of this machine are known with those that others cannot reach, o
     { address, internal, family: 'IPv4' as const, netmask: '', mac: '', cidr: null },
   ];
   const interfaces = t.mock.method(os, 'networkInterfaces', () => ({
-    ...{ lo: network('127.0.0.1', true), eth0: network('10.0.0.1') },
-    ...{ docker0: network('172.17.0.1'), 'br-4f1e0c1d2a3b': network('172.18.0.1'), 'br-ex': network('10.1.0.1') },
+    lo: network('127.0.0.1', true),
+    eth0: network('10.0.0.1'),
+    docker0: network('172.17.0.1'),
+    'br-4f1e0c1d2a3b': network('172.18.0.1'),
+    'br-ex': network('10.1.0.1'),
   }));
   assert.deepEqual(
     ownAddresses().map(({ address, isVirtual }) => `${address} ${isVirtual}`),

@@ -152,8 +152,14 @@ test('a later row with the id of a deleted one is not overwritten', async (t) =>
 });
 
 const allChanges: CompareRowsRequest = {
-  ...{ database, copy: `${database}-restored`, tables: ['customer'], where: '', columns: [] },
-  ...{ kinds: ['changed', 'missing'], maxRows: 0, writes: true },
+  database,
+  copy: `${database}-restored`,
+  tables: ['customer'],
+  where: '',
+  columns: [],
+  kinds: ['changed', 'missing'],
+  maxRows: 0,
+  writes: true,
 };
 
 /** @param beforeWrites called when the comparison is complete */

@@ -128,7 +128,8 @@ describe('S3 server', { skip: s3ServerMissing }, async () => {
     };
     const upload = async (writer: number) => {
       for (let count = 0; !isOver; count += 1) {
-        const [key, content] = [`restart/${writer}/${count}`, randomBytes(100_000)] as const;
+        const key = `restart/${writer}/${count}`;
+        const content = randomBytes(100_000);
         assert.equal(await createPatiently(key, content), true);
         created.set(key, content);
       }

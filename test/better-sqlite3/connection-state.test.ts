@@ -59,7 +59,8 @@ function observe(db: Database, list: readonly string[]): string[] {
 }
 
 const folder = mkdtempSync(path.join(os.tmpdir(), 'quorate-state-'));
-const [primaryFile, replicaFile] = [path.join(folder, 'app.db'), path.join(folder, 'replica.db')];
+const primaryFile = path.join(folder, 'app.db');
+const replicaFile = path.join(folder, 'replica.db');
 const port = 20_000 + (process.pid % 10_000);
 writeFileSync(`${primaryFile}-quorate.json`, JSON.stringify({ port, 'admin-password': 'correct horse' }));
 const owner = new Database(primaryFile).exec('CREATE TABLE other (a); INSERT INTO other VALUES (1), (2), (3)');

@@ -13,7 +13,8 @@ import { serverCommand } from '../server-process.ts';
 
 test('a write that calls a function is refused with its reason, and other writes continue', async (t) => {
   const folder = mkdtempSync(path.join(os.tmpdir(), 'quorate-degraded-'));
-  const [file, passwordFile] = [path.join(folder, 'app.db'), path.join(folder, 'password')];
+  const file = path.join(folder, 'app.db');
+  const passwordFile = path.join(folder, 'password');
   const port = 20_000 + (process.pid % 10_000);
   writeFileSync(passwordFile, 'correct horse', { mode: 0o600 });
   writeFileSync(`${file}-quorate.json`, JSON.stringify({ port, 'admin-password-file': passwordFile }));

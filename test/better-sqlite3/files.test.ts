@@ -71,7 +71,8 @@ test('what another program writes to the file later is noticed before the next w
 });
 
 test('a replica follows its primary while the program computes, and sends it its writes', () => {
-  const [primaryFile, replicaFile] = [path.join(folder, 'primary.db'), path.join(folder, 'replica.db')];
+  const primaryFile = path.join(folder, 'primary.db');
+  const replicaFile = path.join(folder, 'replica.db');
   const port = 20_000 + (process.pid % 10_000);
   writeFileSync(`${primaryFile}-quorate.json`, JSON.stringify({ port, 'admin-password': 'correct horse' }));
   const upstream = {

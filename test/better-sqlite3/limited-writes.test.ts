@@ -44,7 +44,8 @@ function randomWrite(random: RandomSource): Write {
   const positional: number[] = [];
   const named: Record<string, number> = {};
   const value = (low = 0, high = 3) => {
-    const [number, name] = [random.int(low, high), `${random.pick(['p', 'q'])}${high}`];
+    const number = random.int(low, high);
+    const name = `${random.pick(['p', 'q'])}${high}`;
     return random.pick([
       () => String(number),
       () => positional.push(number) && '?',
@@ -101,7 +102,8 @@ function outcomeOf(db: Database, { table, sql, values }: Write): unknown {
 
 for (const file of [path.join(folder, 'app.db'), ':memory:']) {
   test(`random writes with LIMIT change and return the same rows ${file === ':memory:' ? 'in memory' : 'in a file'}`, (t) => {
-    const [original, replicated] = [new Original(':memory:').exec(schema), new Replicated(file).exec(schema)];
+    const original = new Original(':memory:').exec(schema);
+    const replicated = new Replicated(file).exec(schema);
     t.after(() => [original.close(), replicated.close()]);
     const random = new RandomSource(Number(process.env['QUORATE_SEED'] ?? 1));
     for (let i = 0; i < 400; i++) {

@@ -42,7 +42,8 @@ test('the documented receiver accepts every kind of change, also while its secre
     const json = JSON.stringify({ token: 'q1-1-3', changes: [{ op, before, after }] });
     await new WebhookSink({ url, secrets, clock }).send([{ id: op, json }]);
   };
-  const [teapot, cup] = [{ item: 'Teapot' }, { item: 'Cup' }];
+  const teapot = { item: 'Teapot' };
+  const cup = { item: 'Cup' };
   await assert.rejects(send('c', null, cup, next), /HTTP 401/);
   await send('r', null, teapot);
   await send('c', null, teapot);

@@ -65,7 +65,8 @@ test('a browser, which cannot set headers, sends its token first and gets change
 
 test('a consumer that does not read holds up neither the server nor other consumers, and misses nothing', async () => {
   await server.execute('defaultdb', 'CREATE TABLE big (id INTEGER PRIMARY KEY, v)');
-  const [slow, quick] = [await open('tables=big'), await open('tables=big')];
+  const slow = await open('tables=big');
+  const quick = await open('tables=big');
   const count = 40;
   for (let i = 0; i < count; i += 1) {
     await server.execute('defaultdb', 'INSERT INTO big (v) VALUES (hex(zeroblob(500000)))');

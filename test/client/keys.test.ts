@@ -14,7 +14,10 @@ async function startShop(t: TestContext) {
   await server.execute('defaultdb', 'CREATE TABLE customer (id INTEGER PRIMARY KEY)');
   await server.execute('defaultdb', 'CREATE TABLE orders (id INTEGER, customer INTEGER REFERENCES customer)');
   const db = await connect({
-    ...{ nodes: [server.httpUrl], database: 'defaultdb', user: 'admin', password: adminPassword },
+    nodes: [server.httpUrl],
+    database: 'defaultdb',
+    user: 'admin',
+    password: adminPassword,
     limits: { attemptTimeoutMs: 1_000, timeoutMs: 120_000 },
   });
   t.after(() => db.close());

@@ -16,7 +16,10 @@ test('a client uses the nearest member, the next one while that is gone, and ret
   await far.execute('defaultdb', 'CREATE TABLE place (name TEXT)', "INSERT INTO place VALUES ('far')");
   await using db = await connect({
     nodes: [far.httpUrl, near.httpUrl],
-    ...{ database: 'defaultdb', user: 'admin', password: adminPassword, zone: 'near' },
+    database: 'defaultdb',
+    user: 'admin',
+    password: adminPassword,
+    zone: 'near',
     limits: { topologyIntervalMs: 100, timeoutMs: 60_000 },
   });
   const read = async () => (await db.all<{ name: string }>(names)).map(({ name }) => name).join();

@@ -23,8 +23,12 @@ async function startOffice(fixture: ServerFixture): Promise<ServerProcess> {
 /** Makes a database of a server the replica of one on another server. */
 async function replicate(server: ServerProcess, database: string, upstream: ServerProcess, primaryDatabase: string) {
   const replication = {
-    ...{ enabled: true, primaryHost: '127.0.0.1', primaryPort: upstream.port, primaryDatabase },
-    ...{ primaryUsername: 'admin', primaryPassword: adminPassword },
+    enabled: true,
+    primaryHost: '127.0.0.1',
+    primaryPort: upstream.port,
+    primaryDatabase,
+    primaryUsername: 'admin',
+    primaryPassword: adminPassword,
   };
   await (await server.client()).createDatabase({ database, role: '', replication });
   await server.until(database, streams);

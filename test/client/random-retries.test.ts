@@ -74,7 +74,10 @@ test('a program that repeats its writes through crashes, full disks and refusals
   const isClosed = "WHEN EXISTS (SELECT 1 FROM closed) BEGIN SELECT RAISE(ABORT, 'closed'); END";
   await server.execute('defaultdb', `CREATE TRIGGER refusal BEFORE INSERT ON log ${isClosed}`);
   const db = await connect({
-    ...{ nodes: [server.httpUrl], database: 'defaultdb', user: 'admin', password: adminPassword },
+    nodes: [server.httpUrl],
+    database: 'defaultdb',
+    user: 'admin',
+    password: adminPassword,
     limits: { attemptTimeoutMs: 2_000, timeoutMs: 60_000 },
   });
   t.after(() => db.close());

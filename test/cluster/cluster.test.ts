@@ -143,7 +143,8 @@ test('a cluster can have certificates from elsewhere, which each new node needs'
   const authority = await TestAuthority.create(machines.root);
   // Etcd checks from where its members connect: on this machine from 127.0.0.1, whatever their own address is.
   const issue = (name: 'one' | 'two') => authority.issue(name, { hosts: [machines.address(name), '127.0.0.1'] });
-  const [first, second] = [await issue('one'), await issue('two')];
+  const first = await issue('one');
+  const second = await issue('two');
   const [token = ''] = await machines.create('one', ...first.flags);
   await assert.rejects(machines.join('two', 'one', token), { code: 'TLS_FAILED', hint: /--tls-cert FILE/ });
   await machines.join('two', 'one', token, ...second.flags);

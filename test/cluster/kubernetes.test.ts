@@ -38,7 +38,8 @@ test('pods make one cluster, move to other addresses, and join again when their 
   const network = NetworkNamespaces.open(['one', 'two', 'three', 'four']);
   t.after(() => network[Symbol.dispose]());
   const machines = Machines.inNetwork(t, network);
-  const [bin, secret] = [path.join(machines.root, 'bin'), path.join(machines.root, 'secret')];
+  const bin = path.join(machines.root, 'bin');
+  const secret = path.join(machines.root, 'secret');
   mkdirSync(bin);
   mkdirSync(secret);
   writeFileSync(path.join(bin, 'quorate'), `#!/bin/sh\nexec ${serverCommand.join(' ')} "$@"\n`, { mode: 0o755 });

@@ -75,7 +75,8 @@ export function testContract({ name, settings }: ContractSubject): void {
 export function testSemantics({ name, open }: SemanticsSubject): void {
   test(`${name}: a commit happens when all its conditions hold, and else not at all`, async (t) => {
     const coordinator = await open(t);
-    const [a, b] = [`${freshPrefix()}a`, `${freshPrefix()}b`];
+    const a = `${freshPrefix()}a`;
+    const b = `${freshPrefix()}b`;
     const first = await coordinator.commit([{ key: a, changedRevision: 0 }], [{ key: a, value: 'one' }]);
     assert.ok(first.done);
     const entry = await coordinator.get(a);

@@ -229,7 +229,8 @@ describe('repairs of a managed etcd', { skip: etcdMissing }, () => {
     await cluster.untilRoles(five, ['leader', 'voter', 'voter']);
 
     // A coordinator asks the member of its own node.
-    const [first, last] = [await coordinatorOf(t, one), await coordinatorOf(t, five)];
+    const first = await coordinatorOf(t, one);
+    const last = await coordinatorOf(t, five);
     await put(first, 'after');
     assert.deepEqual(await last.list(''), await first.list(''));
   });

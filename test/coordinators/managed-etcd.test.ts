@@ -250,7 +250,10 @@ describe('managed etcd', { skip: etcdMissing }, () => {
     const { directory, host, clientPort, tls } = await cluster.options('one');
     const one = await cluster.start('one', { found: true });
     const config: GroupConfig = {
-      ...{ database: 'shop', databaseId: '', termBase: 0, members: [] },
+      database: 'shop',
+      databaseId: '',
+      termBase: 0,
+      members: [],
       acks: { level: { kind: 'quorum' }, whenShort: 'block', degradeAfterMs: 0, timeoutMs: 0 },
       failover: { automatic: true, leaseMs: 1_000 },
     };

@@ -10,7 +10,8 @@ test('a write that waits for an open transaction is found in the dashboard of an
   skip,
 }, async (t) => {
   const fixture = new GroupFixture(t);
-  const [one, two] = [await fixture.start('one'), await fixture.start('two')];
+  const one = await fixture.start('one');
+  const two = await fixture.start('two');
   // Both have the same users then.
   await formGroup([one, two], 'systemdb');
   await one.execute('defaultdb', 'CREATE TABLE item (name TEXT)');

@@ -69,7 +69,8 @@ export async function assertAccessible(page: Page): Promise<void> {
       async (rules) => {
         const { violations } = await (globalThis as unknown as { axe: typeof import('axe-core') }).axe.run({
           // Its copies of style sheets are inline styles, which the page does not allow.
-          ...{ preload: false, ...rules },
+          preload: false,
+          ...rules,
         });
         return violations.map(({ id, nodes }) => `${id}: ${nodes.map(({ target }) => target).join(', ')}`);
       },

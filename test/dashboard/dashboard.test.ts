@@ -33,7 +33,8 @@ describe('the dashboard', { skip }, () => {
       const [one] = summary.databases;
       const nodes = Array.from({ length: 20 }, (_, i) => ({ ...node, nodeId: `${i}`, name: `node-${i + 1}` }));
       const databases = Array.from({ length: 50 }, (_, i) => ({
-        ...{ ...one, database: `customer-${i}` },
+        ...one,
+        database: `customer-${i}`,
         placements: [0, 7, 19].map((place) => ({ ...one?.placements[0], nodeId: `${(place + i) % 20}` })),
       }));
       await route.fulfill({ json: { ...summary, nodes, databases, counts: { ...summary.counts, all: 10_000 } } });

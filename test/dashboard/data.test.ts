@@ -292,7 +292,8 @@ describe('the data in the dashboard', { skip }, () => {
       '--retry-for=1ms',
     ];
     const sender = spawn(process.execPath, [...nodeFlags, program, 'changes', 'defaultdb', ...options], {
-      ...{ env: { ...process.env, ...env }, stdio: ['ignore', 'ignore', 'pipe'] },
+      env: { ...process.env, ...env },
+      stdio: ['ignore', 'ignore', 'pipe'],
     });
     t.after(() => sender.kill('SIGKILL'));
     await once(sender.stderr, 'data');
@@ -382,7 +383,8 @@ describe('the data in the dashboard', { skip }, () => {
 
     const post = (path: string, body: object, token = '') =>
       fetch(`${server.httpUrl}/v1/${path}`, {
-        ...{ method: 'POST', body: JSON.stringify(body) },
+        method: 'POST',
+        body: JSON.stringify(body),
         headers: { authorization: `Bearer ${token}` },
       });
     const login = await post('login', { user: 'cleo', password: 'a long password' });

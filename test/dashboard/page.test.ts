@@ -13,7 +13,8 @@ test('browsers get the dashboard at the address of the server, in no frame and w
 
   const icon = (encoding: string) =>
     fetch(`${httpUrl}/dashboard/icon.svg`, { headers: { 'accept-encoding': encoding } });
-  const [packed, plain] = [await icon('br'), await icon('gzip')];
+  const packed = await icon('br');
+  const plain = await icon('gzip');
   assert.deepEqual(
     [packed, plain].map(({ headers }) => headers.get('content-encoding')),
     ['br', null],

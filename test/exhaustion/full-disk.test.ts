@@ -197,7 +197,8 @@ test('members and hubs on full disks lose nothing, say what is full, and go on w
   const { disk: hubDisk, start: startHub } = await onSmallDisk(t, 2 * sizeMiB);
   const { disk, start } = await onSmallDisk(t, 2 * sizeMiB);
   const eager = ['--replication-backoff-max=200ms'];
-  const [hub, before] = [await startHub('hub', ...eager), await start('member', ...eager)];
+  const hub = await startHub('hub', ...eager);
+  const before = await start('member', ...eager);
   const client = await hub.client();
   await client.createDatabase({ database: 'shop', role: '' });
   await hub.execute('shop', createItems);
@@ -299,8 +300,8 @@ test('exports and imports on a full disk say so and leave no file behind, and th
   mkdirSync(place);
   const smaller = await SmallDisk.open(t, place, 1);
   for (const command of [`database export defaultdb ${place}/copy.sqlite`, 'shell defaultdb -c .dump > /dev/full']) {
-    const [program = '', ...args] = ['sh', '-c', `"$0" "$@" ${command}`, ...smaller.command];
-    const { status, stderr } = spawnSync(program, args, { encoding: 'utf8', env });
+    const args = ['-c', `"$0" "$@" ${command}`, ...smaller.command];
+    const { status, stderr } = spawnSync('sh', args, { encoding: 'utf8', env });
     assert.equal(status, exitCodeOf('DISK_FULL'), stderr);
     assert.match(stderr, /DISK_FULL.*\nhint: Free up space/);
   }

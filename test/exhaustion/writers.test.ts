@@ -170,7 +170,8 @@ test('a user with many writes delays those of others by few, and leaves room for
   const patient = ['--transaction-idle-timeout=10m', '--transaction-total-timeout=10m'];
   const server = await new ServerFixture(t).start('server', '--writer-queue-limit=20', ...patient);
   await server.execute('defaultdb', 'CREATE TABLE t (a)');
-  const [greedy, modest] = [await writerAt(t, server, 'greedy'), await writerAt(t, server, 'modest')];
+  const greedy = await writerAt(t, server, 'greedy');
+  const modest = await writerAt(t, server, 'modest');
   const insert = async (client: NodeClient) =>
     (await client.execute('defaultdb', [{ sql: 'INSERT INTO t VALUES (0)' }])).txId;
   // All writes wait for this one, so that their order does not depend on when they arrive.

@@ -123,8 +123,17 @@ export async function formGroup(
 
 /** A member without marks, which its node completes when it joins. */
 export const unmarked: GroupMember = {
-  ...{ nodeId: '', name: '', host: '', port: 0, httpUrl: '', zone: '' },
-  ...{ priority: 0, nofailover: false, nosync: false, witness: false, learner: false },
+  nodeId: '',
+  name: '',
+  host: '',
+  port: 0,
+  httpUrl: '',
+  zone: '',
+  priority: 0,
+  nofailover: false,
+  nosync: false,
+  witness: false,
+  learner: false,
 };
 
 /** Waits until a group is as the condition wants it, as one member sees it. */

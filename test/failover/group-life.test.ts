@@ -84,7 +84,8 @@ test('a database whose group cannot be made is not made either', async (t) => {
 
 test('max-groups does not limit the groups that a node takes part in', async (t) => {
   const fixture = new GroupFixture(t);
-  const [one, two] = [await fixture.start('one'), await fixture.start('two', '--max-groups=1')];
+  const one = await fixture.start('one');
+  const two = await fixture.start('two', '--max-groups=1');
   for (const name of ['first', 'second']) {
     await createItems(one, name);
     await formGroup([one, two], name);
@@ -151,7 +152,10 @@ test('a node that was killed while it made a group has made it when it is back',
     const marks = { priority: 0, nofailover: false, nosync: false, witness: false, learner: false };
     await new GroupStore(coordinator, database).create(
       {
-        ...{ database, databaseId, termBase: 10, members: [{ ...own, ...marks }] },
+        database,
+        databaseId,
+        termBase: 10,
+        members: [{ ...own, ...marks }],
         acks: { level: { kind: 'quorum' }, whenShort: 'block', degradeAfterMs: 1_000, timeoutMs: 1_000 },
         failover: { automatic: true, leaseMs: 1_000 },
       },

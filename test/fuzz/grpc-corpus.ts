@@ -40,8 +40,17 @@ const heartbeat = {
 const backup = { target: 'file:///nowhere/backups', database, databaseId: '' };
 const groupAcks = { level: 'sync', acks: 1, whenShort: 'block', degradeAfterMs: 0n, timeoutMs: 0n };
 const member = {
-  ...{ nodeId: '0123456789abcdef', name: 'one', host: '127.0.0.1', port: 1, httpUrl: '', zone: 'z', priority: -1 },
-  ...{ nofailover: false, nosync: true, witness: false, learner: false },
+  nodeId: '0123456789abcdef',
+  name: 'one',
+  host: '127.0.0.1',
+  port: 1,
+  httpUrl: '',
+  zone: 'z',
+  priority: -1,
+  nofailover: false,
+  nosync: true,
+  witness: false,
+  learner: false,
 };
 const start = { message: { $case: 'start', value: { database: 'copy' } } };
 const upstream = (message: object) => ({ message: { $case: 'upstream', value: { message } } });
@@ -60,13 +69,21 @@ const records = {
 const header = { snapshotId: 'a', sizeBytes: 4_096n, databaseId: Buffer.alloc(16, 3), position, format: 1, offset: 0n };
 
 const publication = {
-  ...{ database: 'made', source: database },
+  database: 'made',
+  source: database,
   tables: [{ name: 't', columns: ['a'], where: 'a > 1' }],
 };
 
 const pastRows = {
-  ...{ database, until: { $case: 'undoneTxId', value: 2 }, tables: ['t'], where: '', columns: [] },
-  ...{ kinds: ['changed', 'missing', 'new'], skipRows: 0, maxRows: 5, unchangedSince: 0 },
+  database,
+  until: { $case: 'undoneTxId', value: 2 },
+  tables: ['t'],
+  where: '',
+  columns: [],
+  kinds: ['changed', 'missing', 'new'],
+  skipRows: 0,
+  maxRows: 5,
+  unchangedSince: 0,
 };
 
 /** By the path of the method, without its package; requests lack no field that their method looks at. */
@@ -104,9 +121,16 @@ export const grpcCorpus: Readonly<Record<string, readonly object[]>> = {
       message: {
         $case: 'start',
         value: {
-          ...{ database, databaseId: Buffer.alloc(16, 3), mergedTxId: 0n, mergedTerm: 0n, scope: '{}' },
-          ...{ seen: [{ fromTxId: 1n, txId: 1n, term: 1n }], sentAtMs: 1n },
-          ...{ mergedFingerprint: 0n, minClockOffsetMs: -1n, isDiverged: true },
+          database,
+          databaseId: Buffer.alloc(16, 3),
+          mergedTxId: 0n,
+          mergedTerm: 0n,
+          scope: '{}',
+          seen: [{ fromTxId: 1n, txId: 1n, term: 1n }],
+          sentAtMs: 1n,
+          mergedFingerprint: 0n,
+          minClockOffsetMs: -1n,
+          isDiverged: true,
         },
       },
     },
@@ -143,8 +167,15 @@ export const grpcCorpus: Readonly<Record<string, readonly object[]>> = {
         $case: 'start',
         value: {
           ...ExportStart.decode(new Uint8Array()),
-          ...{ protocolMin: 1, protocolMax: 99, database, databaseId: Buffer.alloc(16, 3) },
-          ...{ durable: position, committed: position, between: [position], replicaId: 'r', replicaName: 'r' },
+          protocolMin: 1,
+          protocolMax: 99,
+          database,
+          databaseId: Buffer.alloc(16, 3),
+          durable: position,
+          committed: position,
+          between: [position],
+          replicaId: 'r',
+          replicaName: 'r',
         },
       },
     },
@@ -154,8 +185,14 @@ export const grpcCorpus: Readonly<Record<string, readonly object[]>> = {
     {
       replicas: [
         {
-          ...{ number: 1n, database, databaseId: Buffer.alloc(16, 3), txId: 1n, term: 1n },
-          ...{ replicaId: 'r', replicaName: 'r', httpUrl: '' },
+          number: 1n,
+          database,
+          databaseId: Buffer.alloc(16, 3),
+          txId: 1n,
+          term: 1n,
+          replicaId: 'r',
+          replicaName: 'r',
+          httpUrl: '',
         },
       ],
       ended: [],
@@ -177,8 +214,14 @@ export const grpcCorpus: Readonly<Record<string, readonly object[]>> = {
   ],
   'Replication/ExportSnapshot': [
     {
-      ...{ protocolMin: 1, protocolMax: 99, database, databaseId: Buffer.alloc(0), replicaId: 'r' },
-      ...{ replicaName: 'r', snapshotId: '', offset: 0n },
+      protocolMin: 1,
+      protocolMax: 99,
+      database,
+      databaseId: Buffer.alloc(0),
+      replicaId: 'r',
+      replicaName: 'r',
+      snapshotId: '',
+      offset: 0n,
     },
   ],
   'Groups/Create': [{ database, self: member, acks: groupAcks, leaseMs: 1_500n }],
@@ -198,8 +241,12 @@ export const grpcCorpus: Readonly<Record<string, readonly object[]>> = {
   'Membership/Change': [{ database, member, remove: 'two', acks: groupAcks, clearMaxLag: true, leaseMs: 1_000n }],
   'Membership/Relay': [
     {
-      ...{ member: '0123456789abcdef', service: 'activity', method: 'list', request: Buffer.alloc(0) },
-      ...{ user: { name: 'owner', tokenGeneration: '1', tokenId: 'a' }, address: '127.0.0.1' },
+      member: '0123456789abcdef',
+      service: 'activity',
+      method: 'list',
+      request: Buffer.alloc(0),
+      user: { name: 'owner', tokenGeneration: '1', tokenId: 'a' },
+      address: '127.0.0.1',
     },
   ],
   'Verification/Prepare': [{ database, marker }],
@@ -247,8 +294,14 @@ export const grpcCorpus: Readonly<Record<string, readonly object[]>> = {
   ],
   'Backups/CompareRows': [
     {
-      ...{ database, copy: 'copy', tables: [], where: 'rowid > 1', columns: [] },
-      ...{ kinds: ['changed', 'missing', 'new'], maxRows: 5, writes: true },
+      database,
+      copy: 'copy',
+      tables: [],
+      where: 'rowid > 1',
+      columns: [],
+      kinds: ['changed', 'missing', 'new'],
+      maxRows: 5,
+      writes: true,
     },
   ],
   'Recovery/Transactions': [{ database, beforeTxId: 9, untilMs: 0, table: 't', limit: 5 }],

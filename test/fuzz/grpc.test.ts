@@ -18,7 +18,9 @@ const watched = await WatchedServer.start(
 await watched.create('shop', 'CREATE TABLE t (a)', 'INSERT INTO t VALUES (1)');
 const replication = { enabled: false, primaryHost: '127.0.0.1', primaryPort: 1, primaryDatabase: 'shop' };
 await watched.admin.createDatabase({
-  ...{ database: 'copy', role: 'replica', acks: undefined },
+  database: 'copy',
+  role: 'replica',
+  acks: undefined,
   replication: { ...replication, primaryUsername: 'ada', primaryPassword: 'a password' },
 });
 

@@ -44,7 +44,9 @@ export function mutatedBytes(random: RandomSource, bytes: Buffer): Buffer {
   for (let count = random.int(1, 4); count > 0; count--) {
     const at = random.int(0, result.length);
     const end = Math.min(result.length, at + random.int(1, 8));
-    const [before, middle, after] = [result.subarray(0, at), result.subarray(at, end), result.subarray(end)];
+    const before = result.subarray(0, at);
+    const middle = result.subarray(at, end);
+    const after = result.subarray(end);
     const other = random.pick([
       [before, randomBytes(random, middle.length), after],
       [before, randomBytes(random, random.int(1, 8)), middle, after],

@@ -118,7 +118,8 @@ class EdnReader {
 function toMap(items: readonly Edn[]): { [key: string]: Edn } {
   const map: { [key: string]: Edn } = {};
   for (let i = 0; i < items.length; i += 2) {
-    const [key, value] = [items[i], items[i + 1]];
+    const key = items[i];
+    const value = items[i + 1];
     if (!(key instanceof Keyword) || value === undefined) {
       throw new Error('the keys of a map must be keywords, each with a value');
     }

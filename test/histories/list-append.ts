@@ -45,15 +45,19 @@ export function checkListAppend(
 /** Edges that follow from the order of versions of one list. */
 function addDependencies(graph: DependencyGraph, history: ListHistory, { key, longest, reads }: ListVersions): void {
   for (let i = 1; i < longest.length; i += 1) {
-    const [before, after] = [longest[i - 1], longest[i]];
-    const [from, to] = [history.writer(key, before), history.writer(key, after)];
+    const before = longest[i - 1];
+    const after = longest[i];
+    const from = history.writer(key, before);
+    const to = history.writer(key, after);
     if (from !== undefined && to !== undefined) {
       graph.add(from, to, 'ww', `appended ${before} to ${key} before ${after} came`);
     }
   }
   for (const { reader, list } of reads) {
-    const [last, next] = [list.at(-1), longest[list.length]];
-    const [writer, nextWriter] = [history.writer(key, last), history.writer(key, next)];
+    const last = list.at(-1);
+    const next = longest[list.length];
+    const writer = history.writer(key, last);
+    const nextWriter = history.writer(key, next);
     if (writer !== undefined) {
       graph.add(writer, reader, 'wr', `appended ${last} to ${key}, which was seen`);
     }

@@ -67,7 +67,8 @@ const swappedElements: Mutation = (events, random) => {
     const isSeenTwice = reads.some(
       (other) => other.operation !== operation && other.key === key && other.list.length >= list.length,
     );
-    const [last, secondLast] = [list.at(-1) as Value, list.at(-2) as Value];
+    const last = list.at(-1) as Value;
+    const secondLast = list.at(-2) as Value;
     const steps: Step[] = [['r', key, [...list.slice(0, -2), last, secondLast]]];
     return list.length > 1 && isSeenTwice ? [{ at: operation.completedAt, call: { f: 'txn' as const, steps } }] : [];
   });

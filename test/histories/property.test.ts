@@ -81,7 +81,8 @@ test('four times as many list-append transactions take about four times as long 
     const history = operationsOf(validHistory({ seed: 1, operations, ...kind }));
     return shortestMs(() => assert.deepEqual(checkListAppend(history), []));
   };
-  const [few, many] = [msFor(2_500), msFor(10_000)];
+  const few = msFor(2_500);
+  const many = msFor(10_000);
   // With quadratic work it would be 16 times.
   assert.ok(many < 10 * few, `${few} ms became ${many} ms`);
 });

@@ -62,7 +62,8 @@ function positionViolations(
   const highest = new Highest(placed);
   return placed.filter(isBound).flatMap((operation) => {
     const earlier = highest.completedBefore(operation.invokedAt);
-    const [shown, wanted] = [operation.position as Position, earlier?.position as Position];
+    const shown = operation.position as Position;
+    const wanted = earlier?.position as Position;
     return earlier === undefined || includes(shown, wanted)
       ? []
       : [
@@ -103,7 +104,8 @@ function compare(a: Position, b: Position): number {
 
 /** How many items at the beginning of a sorted array fulfil a condition. */
 function countBefore<Item>(items: readonly Item[], condition: (item: Item) => boolean): number {
-  let [low, high] = [0, items.length];
+  let low = 0;
+  let high = items.length;
   while (low < high) {
     const middle = (low + high) >> 1;
     if (condition(items[middle] as Item)) {

@@ -58,7 +58,8 @@ test('a transaction that has read nothing yet holds nothing and writes to the la
 });
 
 test('a transaction reads, then writes, while others change what it has not read', async () => {
-  const [own, other] = [await stocked('own'), await stocked('other')];
+  const own = await stocked('own');
+  const other = await stocked('other');
   const reading = await http.pipeline([begin, own.read]);
   assert.deepEqual(codes(await http.pipeline([other.take, close])), ['ok', 'ok']);
   const written = await http.pipeline([own.take, own.read, other.read, commit, close], reading.baton);

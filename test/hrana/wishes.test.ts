@@ -125,7 +125,8 @@ test('a sequence with a key is one transaction that takes effect once', async ()
 test('a statement that may only read does not write', async () => {
   const before = await count();
   const readOnly = (sql: string) => send(keyed(execute(sql), { read_only: true }));
-  const [[refused], [found]] = [await readOnly('DELETE FROM t RETURNING a'), await readOnly('SELECT count(*) FROM t')];
+  const [refused] = await readOnly('DELETE FROM t RETURNING a');
+  const [found] = await readOnly('SELECT count(*) FROM t');
   assert.equal(refused.code, 'READ_ONLY_QUERY');
   assert.equal(Number(found.rows[0][0].value), before);
 });

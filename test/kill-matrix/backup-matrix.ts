@@ -21,8 +21,12 @@ const runtime = createNodeRuntime();
 
 /** Restores need no threads of their own, which would take most of the processor time. */
 const restoredDatabase = {
-  ...{ runtime, name: matrixDatabase, origin: 1n, limits: { ...defaultDatabaseLimits, minFreeBytes: 0 } },
-  ...{ startWriter: writerOnThisThread(runtime), fileWork: fileWorkOnThisThread },
+  runtime,
+  name: matrixDatabase,
+  origin: 1n,
+  limits: { ...defaultDatabaseLimits, minFreeBytes: 0 },
+  startWriter: writerOnThisThread(runtime),
+  fileWork: fileWorkOnThisThread,
 };
 
 export class BackupMatrix {

@@ -17,8 +17,13 @@ const onlyRound = process.env['KILL_MATRIX_ROUND'];
 
 /** 200 for replication, and 100 for backups: in two parts, so that each keeps its time limit on a slow machine. */
 export const rounds = {
-  ...{ streaming: 80, copying: 35, installing: 35, rewinding: 30, cutting: 20 },
-  ...{ backups: 50, moreBackups: 50 },
+  streaming: 80,
+  copying: 35,
+  installing: 35,
+  rewinding: 30,
+  cutting: 20,
+  backups: 50,
+  moreBackups: 50,
 } as const;
 
 export type Scenario = keyof typeof rounds;

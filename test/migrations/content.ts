@@ -76,7 +76,8 @@ function literal(value: SQLOutputValue): string {
 /** The first thing in which two databases differ, or undefined. */
 export function firstDifference(expected: Content, found: Content): string | undefined {
   for (const name of new Set([...expected.keys(), ...found.keys()])) {
-    const [left = [], right = []] = [expected.get(name), found.get(name)];
+    const left = expected.get(name) ?? [];
+    const right = found.get(name) ?? [];
     const index = Array.from({ length: Math.max(left.length, right.length) }).findIndex(
       (_, line) => !isSameLine(left[line], right[line]),
     );
@@ -96,7 +97,8 @@ function isSameLine(left = '', right = ''): boolean {
   if (left === right) {
     return true;
   }
-  const [these, those] = [left.match(moment) ?? [], right.match(moment) ?? []];
+  const these = left.match(moment) ?? [];
+  const those = right.match(moment) ?? [];
   return (
     left.replaceAll(moment, '') === right.replaceAll(moment, '') &&
     these.every((text, index) => Math.abs(Date.parse(text) - Date.parse(those[index] ?? '')) < toleranceMs)

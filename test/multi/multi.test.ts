@@ -62,7 +62,8 @@ async function converged(hub: ServerProcess, members: readonly ServerProcess[], 
     );
     await eventually(
       async () => {
-        const [own, copy] = [await member.digest('shop'), await member.digest('shop-hub')];
+        const own = await member.digest('shop');
+        const copy = await member.digest('shop-hub');
         return [own.split(' ')[1], copy.split(' ')[1]];
       },
       ([own, copy]) => own === copy,

@@ -119,7 +119,8 @@ const ofConnections: readonly AllowedDifference[] = [
     here: 'waits until that transaction ends. On a server, `hrana-write-wait` limits this for transactions, but not for single statements',
     treat: treatments.waitForLock,
     exists: async (site) => {
-      const [holder, waiter] = [await site.connect(0), await site.connect(1)];
+      const holder = await site.connect(0);
+      const waiter = await site.connect(1);
       await holder.take({ kind: 'begin', on: 0, mode: 'IMMEDIATE' });
       const write = waiter.take({ kind: 'write', on: 1, sql: table });
       await holder.close();
@@ -240,7 +241,8 @@ const ofTransactions: readonly AllowedDifference[] = [
 
 /** In SQLite, the statement only reads, so the other connection gets the lock and the second write fails. */
 async function takesLockWithoutChanges(site: Site): Promise<boolean> {
-  const [one, other] = [await site.connect(0), await site.connect(1)];
+  const one = await site.connect(0);
+  const other = await site.connect(1);
   await one.take({ kind: 'write', on: 0, sql: table });
   await one.take({ kind: 'begin', on: 0, mode: 'DEFERRED' });
   await one.take({ kind: 'write', on: 0, sql: 'DROP TABLE IF EXISTS missing' });
@@ -538,7 +540,8 @@ const ofBetterSqlite3: readonly AllowedDifference[] = [
     here: 'is refused',
     calls: [
       (Connection, file) => {
-        const [descriptor, journalFd] = [openSync(file, 'w+'), openSync(`${file}-journal`, 'w+')];
+        const descriptor = openSync(file, 'w+');
+        const journalFd = openSync(`${file}-journal`, 'w+');
         try {
           new Connection(descriptor as never, { journalFd } as never).close();
         } finally {

@@ -38,7 +38,8 @@ const update = 'UPDATE counter SET n = ? WHERE id = 1';
 async function openCounter({ api, folder }: ContenderOptions): Promise<Counter> {
   if (api === 'adapter') {
     const db = new Adapter(path.join(folder, 'app.db'), { timeout: 120_000 }).exec(create);
-    const [read, write] = [db.prepare<[], number>(select).pluck(), db.prepare(update)];
+    const read = db.prepare<[], number>(select).pluck();
+    const write = db.prepare(update);
     return { read: () => read.get() as number, write: (value) => write.run(value), close: () => db.close() };
   }
   const node = await Quorate.open({ directory: path.join(folder, 'data') });

@@ -13,7 +13,8 @@ import { Sites } from './sites.ts';
 /** Collects the statements without results that `node:sqlite` runs on this thread. */
 function watchStatements(t: TestContext): readonly string[] {
   const statements: string[] = [];
-  const [{ run }, { exec }] = [StatementSync.prototype, DatabaseSync.prototype];
+  const { run } = StatementSync.prototype;
+  const { exec } = DatabaseSync.prototype;
   t.mock.method(StatementSync.prototype, 'run', function (this: StatementSync, ...args: Parameters<typeof run>) {
     statements.push(this.sourceSQL);
     return run.apply(this, args);

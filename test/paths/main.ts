@@ -55,7 +55,8 @@ for (const signal of ['SIGINT', 'SIGTERM']) {
 async function runPath(sites: InstanceType<typeof Sites>, path: PathName): Promise<void> {
   const startMs = performance.now();
   const site = await sites.site(path);
-  let [programs, differences] = [0, 0];
+  let programs = 0;
+  let differences = 0;
   for (; programs < count && differences < maxDifferences; programs++) {
     const report = await runSeed(site, first + programs, sites.fastPathsOff);
     if (report !== undefined) {

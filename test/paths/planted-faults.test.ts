@@ -83,7 +83,9 @@ const faults: Readonly<Record<string, () => Fault>> = {
 
 function faultySite(folder: string, plant: () => Fault): Site {
   const connections: AdapterConnection[] = [];
-  let [programs, fault, isReplica] = [0, plant(), false];
+  let programs = 0;
+  let fault = plant();
+  let isReplica = false;
   return {
     path: 'adapter',
     clear: async () => {

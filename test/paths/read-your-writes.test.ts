@@ -60,7 +60,8 @@ for (const kind of ['threads', 'processes'] as const) {
         await using first = await start(kind, { role: roles[0], api, folder: folder.path, writes });
         await using second = await start(kind, { role: roles[1], api, folder: folder.path, writes });
         const [reader, writer] = roles[0] === 'reader' ? [first, second] : [second, first];
-        const [read, written] = [reader.proceed(), writer.proceed()];
+        const read = reader.proceed();
+        const written = writer.proceed();
         assert.deepEqual(await Promise.race([read, written.then(() => read)]), { checked: writes });
         await written;
         await second.proceed();

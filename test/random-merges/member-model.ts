@@ -70,7 +70,8 @@ export function checkTaken(state: MemberState, hub: HubModel, content: Content):
 
 /** Whether a row is missing in both contents, or has the same values in the columns that both have. */
 function isAlike(name: RowName, one: Content, other: Content): boolean {
-  const [values, others] = [one.get(name)?.values, other.get(name)?.values];
+  const values = one.get(name)?.values;
+  const others = other.get(name)?.values;
   if (values === undefined || others === undefined) {
     return values === others;
   }

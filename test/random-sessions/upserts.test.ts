@@ -58,7 +58,8 @@ function compare(seed: number): void {
   for (let i = 0; i < 30; i++) {
     const sql = randomInsert(random);
     steps.push(sql);
-    const [actual, expected] = [attempt(() => pair.run(sql).changes), attempt(() => plain.prepare(sql).run().changes)];
+    const actual = attempt(() => pair.run(sql).changes);
+    const expected = attempt(() => plain.prepare(sql).run().changes);
     if (actual === violatedKey && expected !== violatedKey && schema.join().includes('SET NULL')) {
       // SQLite alone has not looked for the parent of the new row: see the README.
       return;

@@ -8,8 +8,15 @@ class Answer {
 
 test('a message arrives as it does in another thread', () => {
   const message = {
-    ...{ text: 'a', number: 1, big: 2n, nothing: null, missing: undefined, list: [1, { deep: true }] },
-    ...{ bytes: Buffer.from('bytes'), map: new Map([['a', 1]]), answer: new Answer() },
+    text: 'a',
+    number: 1,
+    big: 2n,
+    nothing: null,
+    missing: undefined,
+    list: [1, { deep: true }],
+    bytes: Buffer.from('bytes'),
+    map: new Map([['a', 1]]),
+    answer: new Answer(),
   };
   assert.deepStrictEqual(copyOfMessage(message), structuredClone(message));
 });

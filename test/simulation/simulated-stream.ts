@@ -248,7 +248,10 @@ export class SimulatedFrames {
     let accepted: FrameListener = { onFrame: () => {}, onEnd: () => {} };
     const pipe = (sender: Owner, receiver: Owner, listener: () => FrameListener, own: () => FrameChannel) =>
       new Pipe<Uint8Array>(wire, {
-        ...{ sender, receiver, codec: plainFrames, onDrain: () => {} },
+        sender,
+        receiver,
+        codec: plainFrames,
+        onDrain: () => {},
         listener: () => ({ onMessage: (frame) => take(frame, listener(), own()), onEnd: () => listener().onEnd() }),
       });
     const upstream = channelOver(() => [this.#down, this.#up]);

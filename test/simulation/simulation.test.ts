@@ -23,8 +23,14 @@ const knownSeeds: Readonly<Record<string, number>> = {
 };
 
 const total = {
-  ...{ acknowledged: 0, observations: 0, unknown: 0, cuts: 0 },
-  ...{ installs: 0, failovers: 0, ackChanges: 0, published: 0 },
+  acknowledged: 0,
+  observations: 0,
+  unknown: 0,
+  cuts: 0,
+  installs: 0,
+  failovers: 0,
+  ackChanges: 0,
+  published: 0,
 };
 
 for (let first = 1; first <= seeds; first += seedsPerTest) {

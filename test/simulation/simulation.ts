@@ -50,7 +50,8 @@ export interface SimulationResult extends TestbedResult {
 export const defaultWrites = 150;
 
 /** One seed in so many has a publication, the first one this. */
-const [seedsPerPublication, firstPublication] = [8, 3];
+const seedsPerPublication = 8;
+const firstPublication = 3;
 
 /** How long the cluster may take to come together after the last fault, in simulated milliseconds. */
 const healingMs = 300_000;

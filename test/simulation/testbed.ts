@@ -54,8 +54,14 @@ export class Testbed {
     const { network, databaseLimits, replicationLimits, sendsEagerly } = own;
     const { seed, mutation = faithful } = this.#options;
     return {
-      ...{ seed, time: this.time, network, trace: this.trace, mutation },
-      ...{ databaseLimits, replicationLimits, sendsEagerly },
+      seed,
+      time: this.time,
+      network,
+      trace: this.trace,
+      mutation,
+      databaseLimits,
+      replicationLimits,
+      sendsEagerly,
       onDefect: (what) => this.defect(what),
     };
   }
@@ -73,8 +79,10 @@ export class Testbed {
 
   result(): TestbedResult {
     return {
-      ...{ seed: this.#options.seed, defects: this.#defects },
-      ...{ traceDigest: this.trace.digest(), traceTail: this.trace.tail(60) },
+      seed: this.#options.seed,
+      defects: this.#defects,
+      traceDigest: this.trace.digest(),
+      traceTail: this.trace.tail(60),
     };
   }
 

@@ -48,7 +48,9 @@ async function released(root: string, release: Release): Promise<Version> {
     name: release.slice(0, 8),
     names: isOldest ? earlierNames : names,
     hasBackups: !isOldest,
-    ...{ command, connect, main },
+    command,
+    connect,
+    main,
   };
 }
 

@@ -19,8 +19,11 @@ await restoreDatabase({
   backup,
   point: { kind: 'latest' },
   context: {
-    ...{ runtime: createNodeRuntime(), name: 'shop', directory: `${directory}/restored` },
-    ...{ origin: 1n, limits: defaultDatabaseLimits },
+    runtime: createNodeRuntime(),
+    name: 'shop',
+    directory: `${directory}/restored`,
+    origin: 1n,
+    limits: defaultDatabaseLimits,
   },
   workDirectory: `${directory}/work`,
   onProgress: (progress) => process.stdout.write(`${JSON.stringify(progress)}\n`),

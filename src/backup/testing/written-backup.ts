@@ -49,8 +49,14 @@ export class WrittenBackup {
     const times = Array.from(decodeRecords(records), ({ timeMs }) => timeMs);
     const seq = this.#seq + 1;
     const run = {
-      ...{ seq, after: start, end: verifyBatch(records, start).end, followsGap, sizeBytes: records.length, records },
-      ...{ firstMs: times[0] ?? 0, lastMs: times.at(-1) ?? 0 },
+      seq,
+      after: start,
+      end: verifyBatch(records, start).end,
+      followsGap,
+      sizeBytes: records.length,
+      records,
+      firstMs: times[0] ?? 0,
+      lastMs: times.at(-1) ?? 0,
     };
     this.#logs.push((await this.folder.createLog(logKey(this.folder.path, seq), [run])) as StoredLog);
   }
@@ -70,8 +76,14 @@ export class WrittenBackup {
       await this.folder.create(partKey(this.folder.path, id, part), { header: { kind: 'part' }, body });
     }
     const snapshot = {
-      ...{ id, position, seq: this.#seq, atMs: Date.now(), sizeBytes, storedBytes: sizeBytes },
-      ...{ sha256: createHash('sha256').update(content).digest(), parts: [{ snapshotId: id, first: 0, count }] },
+      id,
+      position,
+      seq: this.#seq,
+      atMs: Date.now(),
+      sizeBytes,
+      storedBytes: sizeBytes,
+      sha256: createHash('sha256').update(content).digest(),
+      parts: [{ snapshotId: id, first: 0, count }],
     };
     this.#snapshots.push(snapshot);
     await this.writeManifest();
@@ -94,13 +106,13 @@ export class WrittenBackup {
   async writeManifest(): Promise<void> {
     this.#generation += 1;
     await this.folder.createManifest({
-      ...{
-        generation: this.#generation,
-        throughSeq: this.#seq,
-        databaseId: this.folder.databaseId,
-        madeMs: Date.now(),
-      },
-      ...{ logs: this.#logs, snapshots: this.#snapshots, serverId: this.serverId },
+      generation: this.#generation,
+      throughSeq: this.#seq,
+      databaseId: this.folder.databaseId,
+      madeMs: Date.now(),
+      logs: this.#logs,
+      snapshots: this.#snapshots,
+      serverId: this.serverId,
     });
   }
 }

@@ -228,8 +228,14 @@ async function openOffline(context: CommandContext, directory: string, keyFile: 
   const { values } = parseOptions(options, { env, files: runtime.files });
   return await Node.open(
     {
-      ...{ directory, replication: noReplication, backup: { backupKeyFile: keyFile } },
-      ...{ security: values, tls: values, limits: values, databaseLimits: values, replicationLimits: values },
+      directory,
+      replication: noReplication,
+      backup: { backupKeyFile: keyFile },
+      security: values,
+      tls: values,
+      limits: values,
+      databaseLimits: values,
+      replicationLimits: values,
     },
     runtime,
   );

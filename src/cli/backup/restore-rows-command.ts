@@ -115,7 +115,12 @@ function requestOf(
   const kinds = apply === undefined ? [...rowKinds] : parseKinds(apply);
   const writes = apply !== undefined && !dryRun;
   return {
-    ...{ database, copy, where, tables: [...table], columns: [...column], writes },
+    database,
+    copy,
+    where,
+    tables: [...table],
+    columns: [...column],
+    writes,
     kinds: column.length === 0 ? kinds : kinds.filter((kind) => kind === 'changed'),
     maxRows: isChosen && !writes ? limit : 0,
   };
@@ -164,8 +169,10 @@ function pastOf(values: Values, nowMs: number): Past | undefined {
   if (toTime !== undefined) {
     const value = parseMoment('to-time', toTime, nowMs);
     return {
-      ...{ until: { $case: 'timeMs', value }, unchangedSince: 0 },
-      ...{ flags: `--to-time ${isoTime(value)}`, name: isoTime(value) },
+      until: { $case: 'timeMs', value },
+      unchangedSince: 0,
+      flags: `--to-time ${isoTime(value)}`,
+      name: isoTime(value),
     };
   }
   return pastTransaction('before', beforeTx) ?? pastTransaction('to', toTx);
@@ -175,8 +182,10 @@ function pastTransaction(side: 'before' | 'to', txId: number | undefined): Past 
   return txId === undefined
     ? undefined
     : {
-        ...{ until: { $case: 'txId', value: side === 'before' ? txId - 1 : txId }, unchangedSince: 0 },
-        ...{ flags: `--${side}-tx ${txId}`, name: `${side === 'before' ? 'before' : 'after'} transaction ${txId}` },
+        until: { $case: 'txId', value: side === 'before' ? txId - 1 : txId },
+        unchangedSince: 0,
+        flags: `--${side}-tx ${txId}`,
+        name: `${side === 'before' ? 'before' : 'after'} transaction ${txId}`,
       };
 }
 

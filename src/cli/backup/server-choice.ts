@@ -81,7 +81,8 @@ function serversOf(backups: readonly BackupWithTerm[]): readonly Server[] {
     .filter(({ database, restorable }) => database === systemDatabaseName && restorable.length > 0)
     .map(({ serverId }) => {
       const ranges = backups.filter((backup) => backup.serverId === serverId).flatMap(({ restorable }) => restorable);
-      const [fromMs, toMs] = [ranges.map((range) => range.fromMs), ranges.map((range) => range.toMs)];
+      const fromMs = ranges.map((range) => range.fromMs);
+      const toMs = ranges.map((range) => range.toMs);
       return { serverId, fromMs: Math.min(...fromMs), toMs: Math.max(...toMs) };
     })
     .sort((a, b) => a.toMs - b.toMs);

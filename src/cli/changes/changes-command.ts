@@ -81,12 +81,16 @@ export function addChangesCommand(program: Command, context: CommandContext): vo
     const named = required(rest.nats === undefined ? '--webhook' : '--nats', '--consumer', consumer);
     await deliverInTurns(
       {
-        ...{ database: source, client: database, changes: { ...changes, consumer: named } },
+        database: source,
+        client: database,
+        changes: { ...changes, consumer: named },
         sink: letters.noteErrors(databaseId, named, sink),
         // Without the database, the next changes say so.
         betweenBatches: () => letters.sendRequested(named, sink, databaseId).catch(() => {}),
         deadLetters: rest.deadLetters ? letters : undefined,
-        ...{ retryForMs, runtime: context.runtime, report },
+        retryForMs,
+        runtime: context.runtime,
+        report,
       },
       stop.signal,
     );

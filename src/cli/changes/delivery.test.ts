@@ -8,9 +8,12 @@ import type { Message, Sink } from './sink.ts';
 function insertion(id: bigint, text = ''): Change {
   const source = { version: '1', connector: 'quorate', name: 'shop', db: 'shop', table: 'item' } as const;
   return {
-    ...{ op: 'c', before: null, after: { id, text } },
+    op: 'c',
+    before: null,
+    after: { id, text },
     source: { ...source, ts_ms: 0, snapshot: false, txId: Number(id) },
-    ...{ ts_ms: 0, transaction: { id: 't', total_order: Number(id), data_collection_order: Number(id) } },
+    ts_ms: 0,
+    transaction: { id: 't', total_order: Number(id), data_collection_order: Number(id) },
   };
 }
 

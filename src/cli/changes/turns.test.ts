@@ -42,7 +42,9 @@ async function waitingMs(states: readonly (readonly [session: string, storedAt: 
     },
     changes: { consumer: 'mail' },
     sink: { send: async () => {} },
-    ...{ deadLetters: undefined, retryForMs: 900_000, report: () => {} },
+    deadLetters: undefined,
+    retryForMs: 900_000,
+    report: () => {},
     runtime: {
       ...createNodeRuntime(),
       clock: { nowMs: () => nowMs, monotonicMs: () => nowMs },

@@ -52,7 +52,9 @@ const preparingOptions = defineOptions('Joining', {
 });
 
 const createOptions = {
-  ...{ ...tokenOptions, ...preparingOptions, ...formerOptions },
+  ...tokenOptions,
+  ...preparingOptions,
+  ...formerOptions,
   ...storedOptions,
   ...outputOptions,
 } as const;

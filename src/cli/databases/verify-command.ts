@@ -152,7 +152,8 @@ async function compareWithHub(
   database: string,
   hub: string,
 ): Promise<Comparison> {
-  const [here, reference] = [verification.database(database), verification.database(hub)];
+  const here = verification.database(database);
+  const reference = verification.database(hub);
   let lasting: ReadonlySet<string> | undefined;
   for (let round = 1; ; round += 1) {
     const marker = Buffer.from(runtime.random.bytes(16)).toString('hex');

@@ -7,8 +7,10 @@ const made = (term: number) => ({ term }) as Decision;
 const refused = (atMs: number) => ({ atMs, refusal: { rule: 'answers', message: '' } }) as Decision;
 
 test('a refused attempt does not hide the failover before it', () => {
-  const [failover, before] = [made(5), made(2)];
-  const [later, latest] = [refused(1), refused(2)];
+  const failover = made(5);
+  const before = made(2);
+  const later = refused(1);
+  const latest = refused(2);
   assert.deepEqual(latestDecisions([latest, later, failover, before]), [failover, latest]);
   assert.deepEqual(latestDecisions([failover, later, before]), [failover]);
   assert.deepEqual(latestDecisions([latest, later]), [latest]);

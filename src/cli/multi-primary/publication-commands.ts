@@ -128,7 +128,10 @@ function addList(group: Command, context: CommandContext): void {
         .map((row) => [name, ...row.map((value) => (value === null ? '' : String(value)))]),
     );
     const published = rows.map(([database = '', table = '', columns, through = '', where = '']) => ({
-      ...{ database, table, through, where },
+      database,
+      table,
+      through,
+      where,
       columns: columns ? (JSON.parse(columns) as string[]) : [],
     }));
     context.print(json, published, () =>

@@ -222,8 +222,10 @@ function conflictsOf(before: PlainRow): (RowConflict & { readonly what: string }
   const conflict = { table: 'example', key: { id: 1 }, before };
   return [
     ...names.map((name) => ({
-      ...{ ...conflict, what: `both changed ${name}` },
-      ...{ current: changed([name], 1), incoming: changed([name], 2) },
+      ...conflict,
+      what: `both changed ${name}`,
+      current: changed([name], 1),
+      incoming: changed([name], 2),
     })),
     { ...conflict, what: 'both changed everything', current: changed(names, 1), incoming: changed(names, 2) },
     { ...conflict, what: 'both inserted it', before: null, current: changed(names, 1), incoming: changed(names, 2) },

@@ -21,16 +21,23 @@ function primary(database: string, more: Partial<DatabaseStatus> = {}): Database
   const replica = { replicaId: `b/${database}`, replicaName: 'berlin', address: '', httpUrl: '', versions };
   const confirmed = { sentTxId: 1204, durableTxId: 1204, appliedTxId: 1204, acknowledgedAtMs: 1 };
   return {
-    ...{ database, role: 'primary', state: 'open', databaseId: Buffer.alloc(16), term: 1 },
-    ...{ tipTxId: 1204, durableTxId: 1204, commitTxId: 1204, appliedTxId: 1204, logSizeBytes: 0 },
-    ...{
-      backups: [],
-      ackStatus: 'reached',
-      degradations: 0,
-      replicas: [{ ...replica, ...confirmed }],
-      loss,
-      changeStreams: 0,
-    },
+    database,
+    role: 'primary',
+    state: 'open',
+    databaseId: Buffer.alloc(16),
+    term: 1,
+    tipTxId: 1204,
+    durableTxId: 1204,
+    commitTxId: 1204,
+    appliedTxId: 1204,
+    logSizeBytes: 0,
+
+    backups: [],
+    ackStatus: 'reached',
+    degradations: 0,
+    replicas: [{ ...replica, ...confirmed }],
+    loss,
+    changeStreams: 0,
     ...more,
   };
 }
@@ -94,8 +101,15 @@ test('a second primary of a database is a problem, and the details name the way 
 test('a former primary reports no replicas that have left it, and an upstream that is a replica counts as one', () => {
   const hold = { replicaId: 'b/shop', replicaName: 'berlin', durableTxId: 3, latestTxId: 3, seenAtMs: 1, lost: true };
   const storage = {
-    ...{ firstTxId: 1, databaseSizeBytes: 1, retentionBytes: 1, retentionMaxBytes: 1, retentionAgeMs: 0 },
-    ...{ freeBytes: 1, minFreeBytes: 0, holds: [hold], consumers: [] },
+    firstTxId: 1,
+    databaseSizeBytes: 1,
+    retentionBytes: 1,
+    retentionMaxBytes: 1,
+    retentionAgeMs: 0,
+    freeBytes: 1,
+    minFreeBytes: 0,
+    holds: [hold],
+    consumers: [],
   };
   const before = primary('shop', { replicas: [], storage });
   assert.match(textOf(node([before]), [], { columns: 200 }), /^berlin +UNREACHABLE/m);
@@ -126,8 +140,17 @@ test('on a terminal everything fits, with the problems and the sum of the rest',
 
 test('the nodes of a cluster are listed, those that are not reachable first, with what that means for their databases', () => {
   const member = (nodeId: string, name: string, port: number): GroupMember => ({
-    ...{ nodeId, name, host: 'localhost', port, httpUrl: '', zone: '', priority: 0 },
-    ...{ nofailover: false, nosync: false, witness: false, learner: false },
+    nodeId,
+    name,
+    host: 'localhost',
+    port,
+    httpUrl: '',
+    zone: '',
+    priority: 0,
+    nofailover: false,
+    nosync: false,
+    witness: false,
+    learner: false,
   });
   const health = {
     members: [
@@ -140,13 +163,21 @@ test('the nodes of a cluster are listed, those that are not reachable first, wit
     spareMembers: 0,
   };
   const group: Group = {
-    ...{
-      database: 'shop',
-      databaseId: '',
-      members: [member('a', 'athens', 1), member('b', 'berlin', 2), member('c', 'paris', 3)],
-    },
-    ...{ automatic: true, leaseMs: 1_500, pausedUntilMs: 0, leader: 'a', term: 3 },
-    ...{ dataMembers: 3, holders: 2, answers: 2, newDatabases: false, idle: false, deleted: false, health },
+    database: 'shop',
+    databaseId: '',
+    members: [member('a', 'athens', 1), member('b', 'berlin', 2), member('c', 'paris', 3)],
+    automatic: true,
+    leaseMs: 1_500,
+    pausedUntilMs: 0,
+    leader: 'a',
+    term: 3,
+    dataMembers: 3,
+    holders: 2,
+    answers: 2,
+    newDatabases: false,
+    idle: false,
+    deleted: false,
+    health,
   };
   // A member of an idle group knows only the address of its upstream.
   const replicator = { ...streaming, state: 'idle', upstream: 'localhost:2/rare' };

@@ -6,15 +6,33 @@ import { topText } from './top-text.ts';
 const running = {
   transactions: [
     {
-      ...{ id: 4_007, database: 'shop', user: 'ada', address: '10.0.0.7:51840', durationMs: 9_100, idleMs: 8_900 },
-      ...{ statements: 3, sql: 'DELETE FROM cart', state: 'write', waitsFor: 0, blocked: 1, forwarded: false },
+      id: 4_007,
+      database: 'shop',
+      user: 'ada',
+      address: '10.0.0.7:51840',
+      durationMs: 9_100,
+      idleMs: 8_900,
+      statements: 3,
+      sql: 'DELETE FROM cart',
+      state: 'write',
+      waitsFor: 0,
+      blocked: 1,
+      forwarded: false,
     },
   ],
-  ...{ statements: [], connections: [] },
+  statements: [],
+  connections: [],
 };
 const cost = {
-  ...{ database: 'shop', user: 'ada', sql: 'SELECT * FROM cart', count: 81_000, rows: 243_000 },
-  ...{ totalMs: 912_000.5, p99Ms: 24.576, maxMs: 310.2, waitedMs: 4_100.9 },
+  database: 'shop',
+  user: 'ada',
+  sql: 'SELECT * FROM cart',
+  count: 81_000,
+  rows: 243_000,
+  totalMs: 912_000.5,
+  p99Ms: 24.576,
+  maxMs: 310.2,
+  waitedMs: 4_100.9,
 };
 const costs = { durationMs: 7_300_000, statements: [cost] };
 
@@ -29,8 +47,16 @@ test('a narrow terminal has fewer columns, and always the statement', () => {
 
 test('events name their databases, and what is missing is said', () => {
   const event = {
-    ...{ node: 'two', atMs: 0, lastAtMs: 1_000, times: 5, kind: 'elected', level: 'note', count: 5 },
-    ...{ text: 'two replaced one as primary', detail: 'Nothing was lost.', databases: ['a', 'b', 'c'] },
+    node: 'two',
+    atMs: 0,
+    lastAtMs: 1_000,
+    times: 5,
+    kind: 'elected',
+    level: 'note',
+    count: 5,
+    text: 'two replaced one as primary',
+    detail: 'Nothing was lost.',
+    databases: ['a', 'b', 'c'],
   };
   assert.equal(
     eventsText({ events: [event], missing: ['three: no answer'] }),

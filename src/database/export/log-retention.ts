@@ -61,7 +61,8 @@ export function dropTarget({ segments, neededFrom, isDiskShort, nowMs, beganAtMs
 }
 
 function minimal({ logRetentionMinBytes, ...limits }: RetentionLimits): RetentionLimits {
-  const [logRetentionBytes, logRetentionMaxBytes] = [logRetentionMinBytes, logRetentionMinBytes];
+  const logRetentionBytes = logRetentionMinBytes;
+  const logRetentionMaxBytes = logRetentionMinBytes;
   return { ...limits, logRetentionMinBytes, logRetentionBytes, logRetentionMaxBytes };
 }
 

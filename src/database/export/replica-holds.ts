@@ -96,7 +96,10 @@ export class ReplicaHolds {
     this.#awaitsReader = options.awaitsReader ?? false;
     const { runtime, directory, database } = options;
     this.#file = new OptionalFile({
-      ...{ runtime, path: path.join(directory, fileName), database, subject: 'the positions of replicas' },
+      runtime,
+      path: path.join(directory, fileName),
+      database,
+      subject: 'the positions of replicas',
       parse: (value) => v.parse(fileSchema, value),
     });
     for (const replica of this.#file.read() ?? []) {

@@ -279,7 +279,8 @@ test('while the log is short, it is saved once a minute that a replica has advan
   const { directory } = folder.context('shop');
   nodeFileSystem.makeDirectorySync(directory);
   const timers = new ManualTimers();
-  let [nowMs, logBytes] = [1_000_000, 0];
+  let nowMs = 1_000_000;
+  let logBytes = 0;
   const clock = { nowMs: () => nowMs, monotonicMs: () => nowMs };
   const runtime = { ...createNodeRuntime(), timers, clock };
   const options = { runtime, directory, database: 'shop', longLogBytes, retentionAgeMs: 60_000_000 };

@@ -238,7 +238,8 @@ test('transactions of the same millisecond are merged together, or one by one if
 
   /** Returns the number of transactions on the hub, besides one of a client, which a refused one must not undo. */
   const merge = async (...customers: number[]) => {
-    const [before, tip] = [member.shownPosition(), hub.positions().tip];
+    const before = member.shownPosition();
+    const tip = hub.positions().tip;
     for (const customer of customers) {
       await run(member, 'INSERT INTO sale VALUES (?)', [customer]);
     }
@@ -282,7 +283,9 @@ test('of two copies of a member that send at the same time, the hub merges one, 
   const others = Array.from(decodeRecords(records), (record) => encodeRecord(record, randomBytes(32)).bytes);
 
   const merge = (sent: Uint8Array) => hub.merging.merge(databaseId, sent, { after: noTransaction });
-  const [first, second, again] = [merge(records), merge(Buffer.concat(others)), merge(records)];
+  const first = merge(records);
+  const second = merge(Buffer.concat(others));
+  const again = merge(records);
   await assert.rejects(second, hasCode('UNAVAILABLE'));
   assert.deepEqual([await first, await again, await hub.merging.merged(databaseId)], [last, last, last]);
   assert.equal(await scalar(hub, 'SELECT count(*) FROM item'), 1);

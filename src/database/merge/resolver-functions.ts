@@ -159,7 +159,9 @@ export class ResolverFunction implements Disposable {
     const answered = new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT));
     const workerData: ResolverStart = { url: pathToFileURL(file).href, port: port2, answered };
     const worker = new Worker(entry, {
-      ...{ workerData, transferList: [port2], name: 'quorate resolver' },
+      workerData,
+      transferList: [port2],
+      name: 'quorate resolver',
       resourceLimits: { maxOldGenerationSizeMb: memoryMb },
     });
     const started = Promise.withResolvers<void>();

@@ -46,7 +46,8 @@ test('a snapshot is pinned also at the moment when a process is stopped for a lo
 
 test('a snapshot is pinned in a process that runs no long query', async (t) => {
   const { pin } = setUp(t);
-  const [slow, other] = [await pin(), await pin()];
+  const slow = await pin();
+  const other = await pin();
   const running = slow.query(endless, { bigint: false });
   running.catch(() => {});
   // More snapshots, so that the busy process is the one that has the fewest.
@@ -58,7 +59,9 @@ test('a snapshot is pinned in a process that runs no long query', async (t) => {
 
 test('what waits behind a long query is sent away when another process is free', async (t) => {
   const { pin } = setUp(t);
-  const [slow, , behind] = [await pin(), await pin(), await pin()];
+  const slow = await pin();
+  await pin();
+  const behind = await pin();
   slow.query(endless, { bigint: false }).catch(() => {});
   await assert.rejects(behind.query({ sql: 'SELECT 1' }, { bigint: false }), { code: 'TRANSACTION_CLOSED' });
 });

@@ -211,7 +211,11 @@ export class SnapshotStore implements SnapshotSource {
     const { runtime, limits, client, filePath } = this.#options;
     const databasePath = filePath();
     return await FrozenContent.make({
-      ...{ runtime, limits, databasePath, copyPath, fileWork: this.#fileWork },
+      runtime,
+      limits,
+      databasePath,
+      copyPath,
+      fileWork: this.#fileWork,
       client: client(),
       handle: this.#databaseFile(databasePath),
       onLost: () => {

@@ -137,7 +137,10 @@ test('a marker that arrives while the database is closing is ignored', async () 
     throw new QuorateError('DATABASE_UNLOADED', 'database one is closed');
   };
   await using verifications = new Verifications({
-    ...{ runtime, name: 'one', file: () => '', failure: () => undefined },
+    runtime,
+    name: 'one',
+    file: () => '',
+    failure: () => undefined,
     client: closed,
   });
   // A rejection that nobody handles would end the server, and fails this test.

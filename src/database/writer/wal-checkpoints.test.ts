@@ -35,7 +35,9 @@ test('two databases at most flush at the same time, each once, and a failure end
   const { files, syncs, open } = slowFiles();
   const failed: string[] = [];
   const flush = (name: string) => new WalFlush(files, () => failed.push(name));
-  const [first, second, third] = [flush('first'), flush('second'), flush('third')];
+  const first = flush('first');
+  const second = flush('second');
+  const third = flush('third');
   first.start('first');
   first.start('first');
   assert.equal(syncs.length, 1);

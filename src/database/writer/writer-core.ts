@@ -325,7 +325,8 @@ export class WriterCore {
   }
 
   #retain(): void {
-    const [log, role] = [this.#log, this.#role];
+    const log = this.#log;
+    const role = this.#role;
     if (log !== undefined && role !== undefined) {
       this.#retention.step(log, role, () => this.#checkpoints.run());
       noteLog(this.#services.positions, log);

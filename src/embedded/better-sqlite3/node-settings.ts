@@ -20,7 +20,11 @@ const limitOptions = { ...databaseLimitOptions, ...nodeLimitOptions, ...replicat
 
 const { config, nodeName, address, port, adminPassword } = nodeOptions;
 const options = {
-  ...{ config, nodeName, address, port, adminPassword },
+  config,
+  nodeName,
+  address,
+  port,
+  adminPassword,
   ...replicationOptions,
   replicationForwardWrites: delayOptions.replicationForwardWrites,
   ...backupOptions,
@@ -139,7 +143,10 @@ function backupOf(values: Values): BackupOptions | undefined {
   return backupTo === undefined && seedFrom === undefined
     ? undefined
     : {
-        ...{ to: backupTo, seedFrom, keyFile: values.backupKeyFile, testSchedule: values.backupTestSchedule },
+        to: backupTo,
+        seedFrom,
+        keyFile: values.backupKeyFile,
+        testSchedule: values.backupTestSchedule,
         intervalMs: values.backupIntervalMs,
         snapshotIntervalMs: values.backupSnapshotIntervalMs,
         retentionMs: values.backupRetentionMs,

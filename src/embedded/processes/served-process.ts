@@ -235,7 +235,9 @@ class ServedDatabase implements WriterPort {
 
   #sendPositions(): void {
     const { positions } = this.#shared;
-    const [content, applied, turns] = [positions.get('content'), positions.get('applied'), positions.get('turns')];
+    const content = positions.get('content');
+    const applied = positions.get('applied');
+    const turns = positions.get('turns');
     const { termStarts } = positions.history;
     const isBusy = turns % 2 === 1;
     const hasNewTerms = termStarts !== this.#sentTerms;

@@ -13,8 +13,12 @@ function statistics() {
     nowMs += elapsedMs + waitedMs;
     const source: SqlSource = { name, identity: { user, isNode: false }, client: {} };
     const result: StatementResult = {
-      ...{ columns: [], columnTypes: [], rows: [], lastInsertRowid: 0n },
-      ...{ changes: rows, elapsedMs },
+      columns: [],
+      columnTypes: [],
+      rows: [],
+      lastInsertRowid: 0n,
+      changes: rows,
+      elapsedMs,
     };
     counted.answered({ source, statements: [{ sql }], sinceMs }, [result]);
   };

@@ -95,7 +95,12 @@ async function post(
 ): Promise<{ readonly status: number | undefined; readonly body: string }> {
   try {
     const request = https.request({
-      ...{ ...address, path: '/v1/join', method: 'POST', agent: false, timeout: answerMs, ca },
+      ...address,
+      path: '/v1/join',
+      method: 'POST',
+      agent: false,
+      timeout: answerMs,
+      ca,
       headers: { 'content-type': 'application/json' },
       // The authority certifies only nodes of the cluster, which may have other names behind a load balancer.
       checkServerIdentity: () => undefined,

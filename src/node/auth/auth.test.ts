@@ -122,7 +122,8 @@ test('a node that catches up refuses for good what no key or user can make valid
   const { runtime, time, keyPath } = fixture(t);
   const { login, whose, stored, admin } = await authenticator(runtime, keyPath, {}, () => true);
   const other = await authenticator(runtime, `${keyPath}-other`);
-  const [known, unknown] = [await login(), await other.login()];
+  const known = await login();
+  const unknown = await other.login();
   assert.throws(() => whose(unknown), code('UNAVAILABLE'), 'its key may arrive');
   stored.users.clear();
   assert.throws(() => whose(known), code('UNAVAILABLE'), 'its user may arrive');
@@ -244,7 +245,8 @@ test('after a rotation new tokens have a new key, and old ones are valid for the
   const { runtime, time, keyPath } = fixture(t);
   const { keys, tokens, admin, whose } = await authenticator(runtime, keyPath);
   const make = () => tokens.issue(admin, dayMs).token;
-  const [old, before] = [make(), keys.signing.id];
+  const old = make();
+  const before = keys.signing.id;
   keys.rotate(10_000);
   const next = make();
   assert.notEqual(keys.signing.id, before);
@@ -271,7 +273,8 @@ test('a token ends when it is revoked, with all of its user, and when the user i
   const { runtime, keyPath } = fixture(t);
   const node = await authenticator(runtime, keyPath);
   const refused = (token: string) => assert.throws(() => node.whose(token), code('UNAUTHENTICATED'));
-  const [one, two] = [await node.login(), await node.login()];
+  const one = await node.login();
+  const two = await node.login();
   const identity = node.whose(one);
   node.stored.revokedTokens.add(identity.tokenId);
   refused(one);

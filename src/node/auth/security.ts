@@ -74,8 +74,11 @@ export class Security implements Disposable {
     this.loginCodes = new LoginCodes(runtime);
     const users = new ClusterUsers(this.#directory, options.clusterSecret);
     this.#tokens = new TokenRegistry({
-      ...{ keys, users, clock: runtime.clock },
-      ...{ nodeId: node.nodeId, maxTtlMs: limits.maxTokenTtlMs },
+      keys,
+      users,
+      clock: runtime.clock,
+      nodeId: node.nodeId,
+      maxTtlMs: limits.maxTokenTtlMs,
     });
     const passwords = new KnownPasswords(runtime.random);
     this.authenticator = new PasswordAuthenticator({

@@ -53,7 +53,8 @@ test('behind one address, connections that wait for long make room for new ones'
 
 test('a connection ends when its time is over, unless its peer has shown a valid token', () => {
   const { peers, timers, connect } = fixture();
-  const [silent, known] = [connect('192.0.2.1'), connect('192.0.2.1')];
+  const silent = connect('192.0.2.1');
+  const known = connect('192.0.2.1');
   // The same connection as seen through a layer of TLS.
   peers.accept(known.ends);
   peers.accept(known.ends);

@@ -79,7 +79,11 @@ class Pair implements AsyncDisposable {
     const upstream = { host: '', port: 0, database: 'shop', username: '', password: '' };
     let source: string | undefined;
     await new Seeding({
-      ...{ inbox, sink, runtime, identity, database: 'shop' },
+      inbox,
+      sink,
+      runtime,
+      identity,
+      database: 'shop',
       open: (request) => this.transport.openSnapshot(upstream, request, signal),
       lag: newLagMeter(runtime.clock, defaultReplicationLimits),
       onInstalling: () => {

@@ -30,7 +30,11 @@ test('a backup with a missing part fails its test, and passes the next one becau
   const opened = { opened: database, require: () => database, use: (request: () => unknown) => request() };
   const managed = { name: 'shop', backup, ...opened } as unknown as ManagedDatabase;
   await using tester = new BackupTester({
-    ...{ runtime, seal: {}, limits: defaultDatabaseLimits, schedule: undefined, recordPath: '' },
+    runtime,
+    seal: {},
+    limits: defaultDatabaseLimits,
+    schedule: undefined,
+    recordPath: '',
     nodeId: 'one',
     peers: { forward: async () => undefined },
     databases: { list: () => [managed], get: () => managed },

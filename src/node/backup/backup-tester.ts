@@ -49,7 +49,9 @@ export class BackupTester implements AsyncDisposable {
     this.#times = options.schedule === undefined ? undefined : parseSchedule(options.schedule);
     this.#schedule = new Schedule(options.runtime.timers);
     this.#lastRun = new OptionalFile({
-      ...{ runtime: options.runtime, path: options.recordPath, subject: 'when all backups were tested' },
+      runtime: options.runtime,
+      path: options.recordPath,
+      subject: 'when all backups were tested',
       parse: (value) => v.parse(v.number(), value),
     });
   }
@@ -208,7 +210,7 @@ export class BackupTester implements AsyncDisposable {
     const directory = newWorkPath();
     runtime.files.makeDirectorySync(directory);
     const id = Buffer.from(databaseId).toString('hex');
-    const request = { ...backup, ...{ database: name, databaseId: id, key: seal.key, directory, limits } };
+    const request = { ...backup, database: name, databaseId: id, key: seal.key, directory, limits };
     try {
       return await restoreForTest(request, signal);
     } finally {

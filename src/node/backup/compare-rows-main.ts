@@ -141,7 +141,8 @@ async function lastCommon(
   using live = LogReader.open(files, logs.live);
   using copy = LogReader.open(files, logs.copy);
   for (const txId of [copyTxId, ...earlierTxIds].filter((end) => end <= liveTxId)) {
-    const [own, old] = [await live.positionOf(txId), await copy.positionOf(txId)];
+    const own = await live.positionOf(txId);
+    const old = await copy.positionOf(txId);
     if (own !== undefined && old !== undefined && Buffer.compare(own.hash, old.hash) === 0) {
       return txId;
     }

@@ -41,7 +41,8 @@ export async function compareRows(
   receive: Receiver<CompareRowsResponse>,
   signal: AbortSignal,
 ): Promise<void> {
-  const [database, restored] = [databases.get(request.database), databases.get(request.copy)];
+  const database = databases.get(request.database);
+  const restored = databases.get(request.copy);
   await database.use((live) =>
     restored.use((copy) => {
       live.requireContent();

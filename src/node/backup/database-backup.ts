@@ -375,9 +375,13 @@ class TargetBackup {
     const { node, database, target } = this.#options;
     const exposureTransactions = this.uploads ? database.positions().commit : 0;
     return {
-      ...{ state: this.uploads ? 'retrying' : 'standby', target, exposureTransactions, lastError: this.#failure },
+      state: this.uploads ? 'retrying' : 'standby',
+      target,
+      exposureTransactions,
+      lastError: this.#failure,
       exposureMs: exposureTransactions === 0 ? 0 : node.runtime.clock.nowMs() - this.#startedAtMs,
-      ...{ uploadedAtMs: 0, snapshotAtMs: 0 },
+      uploadedAtMs: 0,
+      snapshotAtMs: 0,
     };
   }
 

@@ -79,7 +79,10 @@ export class LocalRestorer implements BackupRestorer {
     let content: NewContent = { databaseId: '', term: 0 };
     const fill = async (context: DatabaseContext, workDirectory: string) => {
       const { newDatabaseId, newTerm } = await restoreDatabase({
-        ...{ backup, point, workDirectory, context: { ...context, signal } },
+        backup,
+        point,
+        workDirectory,
+        context: { ...context, signal },
         statements: name === systemDatabaseName ? forgetTokens : [],
         keepsPart: (restored) => this.#keepsPart(restored, name === request.database),
         onProgress: (value) => void receive({ message: { $case: 'progress', value } }),

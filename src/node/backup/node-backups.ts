@@ -68,8 +68,15 @@ export class NodeBackups implements AsyncDisposable {
     const { runtime, seal } = this;
     const serverId = () => this.serverId;
     return {
-      ...{ database: database.name, source: database.source, snapshots: database.snapshots },
-      ...{ store, seal, runtime, serverId, settings: this.#settings, retentionClock: this.#retentionClock },
+      database: database.name,
+      source: database.source,
+      snapshots: database.snapshots,
+      store,
+      seal,
+      runtime,
+      serverId,
+      settings: this.#settings,
+      retentionClock: this.#retentionClock,
     };
   }
 

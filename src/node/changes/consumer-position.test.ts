@@ -49,7 +49,10 @@ function claimed() {
   };
   const runtime = createNodeRuntime();
   const position = new ConsumerPosition({
-    ...{ name: 'search', databaseId: new Uint8Array(16), user: 'ada', writer: () => writer },
+    name: 'search',
+    databaseId: new Uint8Array(16),
+    user: 'ada',
+    writer: () => writer,
     runtime: { ...runtime, timers: { ...runtime.timers, after } },
   });
   return { position, waiting, stored };

@@ -40,7 +40,7 @@ export async function openChanges(
   return await managed.use((database) => {
     const position =
       consumer === undefined ? undefined : consumerPosition(node, database, identity, { name: consumer, request });
-    return node.changeStreams.open({ ...{ database, user: identity.user, request, position, watch } });
+    return node.changeStreams.open({ database, user: identity.user, request, position, watch });
   });
 }
 
@@ -90,7 +90,10 @@ function consumerPosition(
   refuseTaken(node.databases.get(database.name).specification);
   const databaseId = database.requireContent();
   return new ConsumerPosition({
-    ...{ ...consumer, databaseId, user, runtime: node.runtime },
+    ...consumer,
+    databaseId,
+    user,
+    runtime: node.runtime,
     writer: () => writerOf(node, database, isNode),
   });
 }

@@ -133,11 +133,14 @@ function primaryStatus(managed: ManagedDatabase, positions: DatabasePositions): 
   const known = opened?.gauges.knownReplicas() ?? idle?.knownReplicas ?? [];
   const missing = missingUpgrade(known);
   const { status, degradations, connected } = opened?.ackReport() ?? {
-    ...{ status: 'reached', degradations: 0 },
+    status: 'reached',
+    degradations: 0,
     connected: connectedReplicas(attachedReplicas, settings.acks?.members ?? [], known),
   };
   return {
-    ...{ acks: wireAcks(settings.acks), ackStatus: status, degradations },
+    acks: wireAcks(settings.acks),
+    ackStatus: status,
+    degradations,
     loss: specification.hasOwnRows ? lossStatus(positions, holders(managed), known) : undefined,
     quorum: replicaQuorum(settings, connected),
     upgrade: missing && { replicas: [...missing.replicas], refused: [...missing.refused] },

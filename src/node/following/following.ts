@@ -273,7 +273,11 @@ export class Following {
     const { logger } = runtime;
     const sharing = new HubSharing({ database: database.name, hubName, hub, nodes: known, others, upstreams, logger });
     return new HubLink({
-      ...{ database, hubName, hub, nodes, sharing },
+      database,
+      hubName,
+      hub,
+      nodes,
+      sharing,
       connection: new HubConnection(upstreams, runtime.clock),
       runtime,
       limits,

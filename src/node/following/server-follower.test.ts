@@ -107,10 +107,13 @@ test('of many new databases, the next is created when one has its content', asyn
   const names = Array.from({ length: 20 }, (_, index) => `tenant-${index}`);
   const created: PromiseWithResolvers<void>[] = [];
   await using follower = new ServerFollower({
-    ...{ ...options, runtime: createNodeRuntime(nullLogger) },
+    ...options,
+    runtime: createNodeRuntime(nullLogger),
     directory: { listDatabases: () => answerOf(names) },
     databases: {
-      ...{ list: () => [], change: refuse, delete: refuse },
+      list: () => [],
+      change: refuse,
+      delete: refuse,
       create: async (name) => {
         const content = Promise.withResolvers<void>();
         created.push(content);

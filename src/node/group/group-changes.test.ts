@@ -19,12 +19,17 @@ test('a request keeps the fields that a later version has added to the group', (
   const { acks, failover, ...group } = noGroup('shop');
   const anna = { nodeId: 'a', name: 'anna', priority: 0 } as GroupMember;
   const later = {
-    ...{ ...group, compression: 'zstd', members: [{ ...anna, rack: 7 }] },
-    ...{ acks: { ...acks, weight: 2 }, failover: { ...failover, regions: ['eu'] } },
+    ...group,
+    compression: 'zstd',
+    members: [{ ...anna, rack: 7 }],
+    acks: { ...acks, weight: 2 },
+    failover: { ...failover, regions: ['eu'] },
   };
   const request = { ...noChange, automatic: true, member: { ...anna, priority: 1 } };
   assert.partialDeepStrictEqual(changedConfig(later, request, 0), {
-    ...{ compression: 'zstd', members: [{ priority: 1, rack: 7 }] },
-    ...{ acks: { weight: 2 }, failover: { automatic: true, regions: ['eu'] } },
+    compression: 'zstd',
+    members: [{ priority: 1, rack: 7 }],
+    acks: { weight: 2 },
+    failover: { automatic: true, regions: ['eu'] },
   });
 });

@@ -11,8 +11,17 @@ import { wireGroup } from './group-wire.ts';
 test('a deletion that a primary of the first version has ignored is not reported as done', async () => {
   const coordinator = directCoordinator(new CoordinatorServer(new SimulatedTime()));
   const anna: GroupMember = {
-    ...{ nodeId: 'a', name: 'anna', host: '', port: 1, httpUrl: '', zone: '', priority: 0 },
-    ...{ nofailover: false, nosync: false, witness: false, learner: false },
+    nodeId: 'a',
+    name: 'anna',
+    host: '',
+    port: 1,
+    httpUrl: '',
+    zone: '',
+    priority: 0,
+    nofailover: false,
+    nosync: false,
+    witness: false,
+    learner: false,
   };
   const own = { ...anna, nodeId: 'b', name: 'bert' };
   const config = { ...noGroup('shop'), members: [anna, own] };

@@ -20,7 +20,10 @@ async function join(isDone: boolean, others: readonly GroupMember[] = []) {
   const coordinator = directCoordinator(new CoordinatorServer(new SimulatedTime()));
   const store = new GroupStore(coordinator, 'shop');
   const config = {
-    ...{ database: 'shop', databaseId: '', termBase: 0, members: [anna, ...others] },
+    database: 'shop',
+    databaseId: '',
+    termBase: 0,
+    members: [anna, ...others],
     acks: { level: { kind: 'quorum' }, whenShort: 'block', degradeAfterMs: 1_000, timeoutMs: 1_000 },
     failover: { automatic: true, leaseMs: 1_000 },
   } as const;

@@ -7,26 +7,39 @@ const names = ['one', 'two', 'three'];
 
 const members = names.map(
   (name): GroupMember => ({
-    ...{ nodeId: name, name, host: 'localhost', port: 1, httpUrl: '', zone: '', priority: 0 },
-    ...{ nofailover: false, nosync: false, witness: false, learner: false },
+    nodeId: name,
+    name,
+    host: 'localhost',
+    port: 1,
+    httpUrl: '',
+    zone: '',
+    priority: 0,
+    nofailover: false,
+    nosync: false,
+    witness: false,
+    learner: false,
   }),
 );
 
 const quorumAcks = { level: 'quorum', acks: 0, whenShort: 'block', degradeAfterMs: 1, timeoutMs: 1 };
 
 const group: Group = {
-  ...{ database: 'shop', databaseId: '', members, acks: quorumAcks, automatic: true, leaseMs: 1_500 },
-  ...{
-    pausedUntilMs: 0,
-    leader: 'one',
-    term: 3,
-    dataMembers: 3,
-    holders: 2,
-    answers: 2,
-    newDatabases: false,
-    idle: false,
-    deleted: false,
-  },
+  database: 'shop',
+  databaseId: '',
+  members,
+  acks: quorumAcks,
+  automatic: true,
+  leaseMs: 1_500,
+
+  pausedUntilMs: 0,
+  leader: 'one',
+  term: 3,
+  dataMembers: 3,
+  holders: 2,
+  answers: 2,
+  newDatabases: false,
+  idle: false,
+  deleted: false,
 };
 
 /** What the members say of which the first is primary; `away` say nothing. */

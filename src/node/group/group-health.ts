@@ -105,7 +105,14 @@ function memberHealth(
   const shown = leader?.position?.appliedTxId ?? 0;
   const lagTransactions = position === undefined ? 0 : Math.max(0, shown - appliedTxId);
   return {
-    ...{ nodeId, reachable: view !== undefined, version, versions, appliedTxId, lagTransactions, lagMs, diskFull },
+    nodeId,
+    reachable: view !== undefined,
+    version,
+    versions,
+    appliedTxId,
+    lagTransactions,
+    lagMs,
+    diskFull,
     lacksData: view && !witness && position === undefined,
     disconnected: view && leader?.quorum?.missing.includes(name),
   };

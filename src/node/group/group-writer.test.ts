@@ -37,8 +37,12 @@ test('a write waits until this node knows its groups, and follows the primary of
   });
   const runtime = createNodeRuntime();
   const group = new GroupWriter({
-    ...{ database, membership, upstreams: { writer }, runtime },
-    ...{ waitMs: 60_000, shownMs: 1_000 },
+    database,
+    membership,
+    upstreams: { writer },
+    runtime,
+    waitMs: 60_000,
+    shownMs: 1_000,
   });
   assert.deepEqual(await group.transact([{ sql: 'SELECT 1' }]), result);
   assert.deepEqual(sentTo, ['present']);
@@ -61,8 +65,12 @@ test('a write whose outcome is unknown is repeated only with an idempotency key'
     },
   });
   const group = new GroupWriter({
-    ...{ database, membership, upstreams: { writer }, runtime: createNodeRuntime() },
-    ...{ waitMs: 60_000, shownMs: 1_000 },
+    database,
+    membership,
+    upstreams: { writer },
+    runtime: createNodeRuntime(),
+    waitMs: 60_000,
+    shownMs: 1_000,
   });
   assert.deepEqual(await group.transact([{ sql: 'SELECT 1' }], { key: 'once' }), result);
   await assert.rejects(group.transact([{ sql: 'SELECT 1' }]), { code: 'COMMIT_IN_DOUBT' });
@@ -80,8 +88,12 @@ test('a write that may have taken effect is not reported as refused because repe
       throw errors.shift() ?? new QuorateError(code, 'nothing was written');
     };
     const group = new GroupWriter({
-      ...{ database, membership, upstreams: { writer: () => ({ transact }) as unknown as Writer } },
-      ...{ runtime: createNodeRuntime(), waitMs: 50, shownMs: 1_000 },
+      database,
+      membership,
+      upstreams: { writer: () => ({ transact }) as unknown as Writer },
+      runtime: createNodeRuntime(),
+      waitMs: 50,
+      shownMs: 1_000,
     });
     const expected = { code: 'COMMIT_IN_DOUBT', details: { txId: 7, term: 2 } };
     await assert.rejects(group.transact([{ sql: 'SELECT 1' }], { key: 'once' }), expected, code);
@@ -105,7 +117,11 @@ test('a transaction that a stalled primary has not started begins on the next on
     },
   });
   const group = new GroupWriter({
-    ...{ database, membership, runtime: createNodeRuntime(), waitMs: 60_000, shownMs: 1_000 },
+    database,
+    membership,
+    runtime: createNodeRuntime(),
+    waitMs: 60_000,
+    shownMs: 1_000,
     upstreams: { writer: writer as unknown as () => Writer },
   });
   assert.deepEqual((await group.begin()).position, begun.position);

@@ -4,8 +4,17 @@ import type { GroupConfig, GroupMember } from '../../cluster/interface.ts';
 import { type LocalCopy, type MemberPlanInput, type MemberStep, nextMemberStep } from './member-plan.ts';
 
 const self: GroupMember = {
-  ...{ nodeId: 'a', name: 'one', host: '127.0.0.1', port: 1, httpUrl: '', zone: '' },
-  ...{ priority: 0, nofailover: false, nosync: false, witness: false, learner: false },
+  nodeId: 'a',
+  name: 'one',
+  host: '127.0.0.1',
+  port: 1,
+  httpUrl: '',
+  zone: '',
+  priority: 0,
+  nofailover: false,
+  nosync: false,
+  witness: false,
+  learner: false,
 };
 
 function group(own: Partial<GroupMember> = {}, more: Partial<GroupConfig> = {}): GroupConfig {

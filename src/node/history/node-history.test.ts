@@ -21,22 +21,21 @@ function controlled(t: TestContext) {
 
 const elected = (database: string, more: object = {}) =>
   electionEvent({
-    ...{
-      database,
-      kind: 'automatic',
-      candidate: 'two',
-      atMs: 0,
-      previousLeader: 'a',
-      previousTerm: 1,
-      silentMs: 1_524,
-    },
-    ...{
-      numbers: { dataMembers: 3, holders: 2, answers: 2, votes: 1 },
-      answered: 2,
-      mayLose: 0,
-      timings: { ask: 100 },
-    },
-    ...{ votes: [{ nodeId: 'a', name: 'one', answer: 'no answer' }], term: 2, ...more },
+    database,
+    kind: 'automatic',
+    candidate: 'two',
+    atMs: 0,
+    previousLeader: 'a',
+    previousTerm: 1,
+    silentMs: 1_524,
+
+    numbers: { dataMembers: 3, holders: 2, answers: 2, votes: 1 },
+    answered: 2,
+    mayLose: 0,
+    timings: { ask: 100 },
+    votes: [{ nodeId: 'a', name: 'one', answer: 'no answer' }],
+    term: 2,
+    ...more,
   });
 
 test('a failover of many databases is one event, which survives a restart', (t) => {
@@ -84,7 +83,11 @@ test('a problem is noted when it begins and when it ends', (t) => {
   let problems: readonly Problem[] = [];
   using _lasting = new LastingProblems(runtime, history, () => problems);
   problems = ['shop', 'stock'].map((database) => ({
-    ...{ id: 'DIVERGED', text: 'it has diverged', hint: 'Repair it.', over: 'replicates again', database },
+    id: 'DIVERGED',
+    text: 'it has diverged',
+    hint: 'Repair it.',
+    over: 'replicates again',
+    database,
   }));
   for (let look = 0; look < 3; look += 1) {
     t.mock.timers.tick(10_000);

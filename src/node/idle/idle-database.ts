@@ -38,7 +38,9 @@ type Remembered = Pick<IdleDatabase, 'upstreamPath' | 'backups' | 'isSync'>;
 export function idleDatabase(database: Database, remembered: Remembered): IdleDatabase {
   const { settings, databaseId, source, gauges } = database;
   return {
-    ...{ settings, databaseId, ...remembered },
+    settings,
+    databaseId,
+    ...remembered,
     positions: database.positions(),
     shown: database.shownPosition(),
     firstTxId: source.firstTxId(),

@@ -30,7 +30,9 @@ test('databases close soon while too many are open, and others after a minute wi
   using open = new OpenDatabases(runtime, { most: 6, least: 2, mostInGroups: 6 });
   const add = (index: number, unusedSinceMs: number | undefined) => {
     const database: Closable = {
-      ...{ ...unused, name: String(index), unusedSinceMs: () => unusedSinceMs },
+      ...unused,
+      name: String(index),
+      unusedSinceMs: () => unusedSinceMs,
       closeUnused: async () => open.delete(database),
     };
     open.add(database);
@@ -55,13 +57,11 @@ test('databases whose groups have heartbeats close soon while they are more than
   const inGroup = {} as Database;
   for (const [index, opened] of [undefined, inGroup, inGroup, inGroup].entries()) {
     const database: Closable = {
-      ...{
-        ...unused,
-        opened,
-        hasHeartbeat: opened !== undefined,
-        name: String(index),
-        unusedSinceMs: () => index,
-      },
+      ...unused,
+      opened,
+      hasHeartbeat: opened !== undefined,
+      name: String(index),
+      unusedSinceMs: () => index,
       closeUnused: async () => open.delete(database),
     };
     open.add(database);
@@ -92,7 +92,10 @@ test('replicas that have changed are compared with their upstream before they cl
       },
     };
     const database: Closable = {
-      ...{ ...unused, name, unusedSinceMs: () => 0, scrubber },
+      ...unused,
+      name,
+      unusedSinceMs: () => 0,
+      scrubber,
       closeUnused: async () => {
         done.push(`close ${name}`);
         open.delete(database);

@@ -126,8 +126,15 @@ export class UpstreamChanges implements ChannelListener<AwaitChangesResponse>, D
     const silenceMs = this.#options.runtime.clock.monotonicMs() - this.#heardAtMs;
     const isBroken = !this.#isConnected;
     return {
-      ...{ upstreamTipTxId: txId, lagTransactions: 0, lagBytes: 0, receivedLagTransactions: 0, receivedLagBytes: 0 },
-      ...{ lagMs: isBroken ? silenceMs : 0, receivedLagMs: isBroken ? silenceMs : 0, staleMs: silenceMs, silenceMs },
+      upstreamTipTxId: txId,
+      lagTransactions: 0,
+      lagBytes: 0,
+      receivedLagTransactions: 0,
+      receivedLagBytes: 0,
+      lagMs: isBroken ? silenceMs : 0,
+      receivedLagMs: isBroken ? silenceMs : 0,
+      staleMs: silenceMs,
+      silenceMs,
       isSync: false,
       upstreamVersions: this.#upstreamVersions,
       reason: isBroken ? (this.#error?.message ?? 'connecting to the upstream') : '',

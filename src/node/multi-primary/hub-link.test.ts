@@ -83,7 +83,8 @@ class Hub {
   losesAnswers = false;
 
   readonly #database = {
-    ...{ name: 'shop', settings: {} },
+    name: 'shop',
+    settings: {},
     merging: {
       merged: () => Promise.resolve(this.#last),
       merge: async (_databaseId: Uint8Array, records: Uint8Array) => {
@@ -146,10 +147,14 @@ const replicaFor = (member: Member) =>
   }) as unknown as Database;
 
 function linked(t: TestContext) {
-  const [member, hub] = [new Member(), new Hub()];
+  const member = new Member();
+  const hub = new Hub();
   const replica = replicaFor(member);
   const link = new HubLink({
-    ...{ database: member.database, connection: hub.connection, runtime: createNodeRuntime(), hubName: 'shop-hub' },
+    database: member.database,
+    connection: hub.connection,
+    runtime: createNodeRuntime(),
+    hubName: 'shop-hub',
     hub: () => ({
       opened: replica,
       databaseId: undefined,

@@ -29,7 +29,8 @@ test('each node of the group follows the hub and knows its nodes, also if two pr
     [Symbol.dispose]() {},
   };
   const sharing = new HubSharing({
-    ...{ database: 'shop', hubName: 'shop-hub' },
+    database: 'shop',
+    hubName: 'shop-hub',
     hub: () => ({ opened: { settings } }) as unknown as OtherDatabase,
     nodes: () => nodes,
     others: () => [{ nodeId: 'two', upstream }],

@@ -7,8 +7,12 @@ import { agreementProblems, type KnownNode } from './agreement.ts';
 /** `+` for a member that answers, `-` for a lost one, `l` for a learner. */
 function membersOf(text: string): EtcdMember[] {
   return [...text].map((sign, index) => ({
-    ...{ name: `node${index}`, role: sign === 'l' ? 'learner' : 'voter', healthy: sign !== '-' },
-    ...{ address: '', databaseBytes: 0, problem: '' },
+    name: `node${index}`,
+    role: sign === 'l' ? 'learner' : 'voter',
+    healthy: sign !== '-',
+    address: '',
+    databaseBytes: 0,
+    problem: '',
   }));
 }
 

@@ -20,8 +20,13 @@ const quorum = { level: 'quorum', acks: 0, whenShort: 'block', degradeAfterMs: 0
 const streaming = { ...ReplicatorStatus.decode(nothing), state: 'streaming', upstream: 'two:1/shop' };
 const restorable = { fromMs: 1, toMs: 2, firstTxId: 1, lastTxId: 2 };
 const current = {
-  ...{ target: '', state: 'current', exposureMs: 0, exposureTransactions: 0 },
-  ...{ uploadedAtMs: 1, snapshotAtMs: 1, restorable },
+  target: '',
+  state: 'current',
+  exposureMs: 0,
+  exposureTransactions: 0,
+  uploadedAtMs: 1,
+  snapshotAtMs: 1,
+  restorable,
 };
 const behind = { ...current, state: 'uploading', exposureMs: 2_100, exposureTransactions: 3 };
 
@@ -180,8 +185,14 @@ test('what a server without a group would lose is said, unless nothing is in it'
   );
   assert.match(sentence(alone(database('shop', { commitTxId: 0 }))), /the only node; nothing would be lost/);
   const replica = {
-    ...{ replicaId: 'b', replicaName: 'berlin', address: '', httpUrl: '' },
-    ...{ sentTxId: 9, durableTxId: 5, appliedTxId: 5, acknowledgedAtMs: 1 },
+    replicaId: 'b',
+    replicaName: 'berlin',
+    address: '',
+    httpUrl: '',
+    sentTxId: 9,
+    durableTxId: 5,
+    appliedTxId: 5,
+    acknowledgedAtMs: 1,
   };
   assert.match(
     sentence(alone(database('shop', { replicas: [replica] }))),

@@ -78,8 +78,17 @@ export class Summaries {
     const found = rated.filter(({ status }) => status.database.includes(request.search.trim().toLowerCase()));
     const listed = sorted(found, request.sort).slice(0, Math.min(request.limit || defaultLimit, maxLimit));
     return {
-      ...{ nodeName, nodeId, version, user: identity.user, sysadmin: identity.isSysadmin, counts, freshMs },
-      ...{ outlook: [...outlook], problems: [...problems], nodes: [...nodes], found: found.length },
+      nodeName,
+      nodeId,
+      version,
+      user: identity.user,
+      sysadmin: identity.isSysadmin,
+      counts,
+      freshMs,
+      outlook: [...outlook],
+      problems: [...problems],
+      nodes: [...nodes],
+      found: found.length,
       databases: listed.map((one) => databaseSummary(one, copies, identity)),
     };
   }
@@ -222,7 +231,11 @@ function databaseSummary(one: Rated, copies: Report['copies'], identity: Identit
   const { database, state, logSizeBytes, backups } = status;
   const own = backups.filter((backup) => backup.state !== 'standby');
   return {
-    ...{ database, role: roleText(status), state, logSizeBytes, condition: findingOf(condition) },
+    database,
+    role: roleText(status),
+    state,
+    logSizeBytes,
+    condition: findingOf(condition),
     grouped: group !== undefined,
     permission: (['admin', 'write'] as const).find((permission) => identity.may(database, permission)) ?? 'read',
     sizeBytes: sizeOf(one),

@@ -68,7 +68,8 @@ export class PublicationAdministration {
     if (part?.kind !== 'collection') {
       return (await this.#take(request, { isVerified: true })).compared;
     }
-    let [rows, different] = [0, 0];
+    let rows = 0;
+    let different = 0;
     for (const name of part.sources) {
       const source = sourceDatabaseOf({ database, source: name });
       const { compared } = await this.#take(request, { isVerified: true, source: { name } }, source);

@@ -60,7 +60,8 @@ export class PublicationLink implements AsyncDisposable {
   }
 
   get state(): PublicationState {
-    const [takenTxId, progress] = [this.#takenTxId, this.#progress];
+    const takenTxId = this.#takenTxId;
+    const progress = this.#progress;
     const error = this.#taking.error ?? this.#upstreamError;
     const { sourceName: source } = this.#options;
     const lagTransactions = Math.max(0, (this.#options.source()?.opened?.shownPosition().txId ?? 0) - takenTxId);

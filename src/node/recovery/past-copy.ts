@@ -111,7 +111,8 @@ interface BlockLimits {
 function listBlocks(records: ReturnType<typeof readRange>, { after, end, maxBytes }: BlockLimits): Block[] {
   const blocks: Block[] = [];
   let firstTxId = after.txId + 1;
-  let [size, total] = [0, 0];
+  let size = 0;
+  let total = 0;
   for (const { txId, hash, sizeBytes, operations } of end.txId <= after.txId ? [] : records) {
     size += sizeBytes;
     total += sizeBytes;
@@ -135,7 +136,10 @@ async function* copyFromBackup(
   const context = { runtime, name: source.database, directory: path.join(directory, 'restored'), origin: 0n, limits };
   let progress: RestoreProgress | undefined;
   const restored = restoreDatabase({
-    ...{ backup: opened.backup, point, context, workDirectory: path.join(directory, 'unfinished') },
+    backup: opened.backup,
+    point,
+    context,
+    workDirectory: path.join(directory, 'unfinished'),
     onProgress: (now) => {
       progress = now;
     },

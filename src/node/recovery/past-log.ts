@@ -56,7 +56,8 @@ export class PastLog implements Disposable {
 
   /** The last transaction up to a time, in milliseconds since 1970; undefined if the log begins later. */
   async lastUntil(atMs: number): Promise<number | undefined> {
-    let [low, high] = [this.firstTxId - 1, this.end.txId];
+    let low = this.firstTxId - 1;
+    let high = this.end.txId;
     while (low < high) {
       const middle = Math.ceil((low + high) / 2);
       const isLater = ((await this.record(middle))?.timeMs ?? 0) > atMs;

@@ -26,7 +26,12 @@ const maxLimit = 1_000;
 const flushLimitMs = 10_000;
 
 const nothing: PastRowsResponse = {
-  ...{ pastTxId: 0, liveTxId: 0, tables: [], rowsJson: [], more: false, restoredTxId: 0 },
+  pastTxId: 0,
+  liveTxId: 0,
+  tables: [],
+  rowsJson: [],
+  more: false,
+  restoredTxId: 0,
   progress: undefined,
 };
 
@@ -90,7 +95,8 @@ export class Recovery {
       }
     };
     const files = {
-      ...{ live: source.file, copy: copy.file },
+      live: source.file,
+      copy: copy.file,
       request: {
         tables,
         where,
@@ -100,7 +106,9 @@ export class Recovery {
         writes: begin !== undefined,
       },
       past: {
-        ...{ undoneTxId, skipRows, unchangedSince: unchangedSince || undoneTxId },
+        undoneTxId,
+        skipRows,
+        unchangedSince: unchangedSince || undoneTxId,
         end: copy.hash && { txId: copy.txId, hash: copy.hash },
         names: copy.names,
       },

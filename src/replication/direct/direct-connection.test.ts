@@ -48,7 +48,11 @@ class Replica {
     const positions = () => ({ tip: this.#durable, durable: this.#durable, commit: 0, applied: 0, term: 1 });
     const nothing = { txId: 0, term: 0, hash };
     const sink = {
-      ...{ databaseId, positions, unappliedBytes: () => 0, promisedTerm: () => this.promisedTerm, commitTo: () => {} },
+      databaseId,
+      positions,
+      unappliedBytes: () => 0,
+      promisedTerm: () => this.promisedTerm,
+      commitTo: () => {},
       ends: async () => ({ durable: nothing, committed: nothing, between: [] }),
       initialize: async () => {},
       append: async (records: Uint8Array) => {
@@ -64,7 +68,10 @@ class Replica {
       failure: () => undefined,
     } as unknown as ReplicationSink;
     this.#session = new ReplicaSession({
-      ...{ sink, database: 'shop', runtime: createNodeRuntime(), limits: defaultReplicationLimits },
+      sink,
+      database: 'shop',
+      runtime: createNodeRuntime(),
+      limits: defaultReplicationLimits,
       identity: { replicaId: 'node/shop', replicaName: 'berlin' },
       openDirect: (_offer, listener) => {
         this.#listener = listener;

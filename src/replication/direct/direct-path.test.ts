@@ -30,7 +30,10 @@ class Upstream {
 
   constructor(acceptsDirect = true) {
     const source: Partial<ReplicationSource> = {
-      ...{ databaseId, role: 'primary', exportableTxId: () => this.#tip, awaitedCount: () => this.#awaited },
+      databaseId,
+      role: 'primary',
+      exportableTxId: () => this.#tip,
+      awaitedCount: () => this.#awaited,
       positions: () => ({ tip: this.#tip, durable: this.#tip, commit: this.#tip, applied: this.#tip, term: 3 }),
       awaited: () => (this.#awaited > 0 ? { durable: true, applied: false } : undefined),
       read: async (firstTxId) => ({ bytes: Buffer.from([firstTxId]), firstTxId, lastTxId: this.#tip }),
@@ -38,10 +41,21 @@ class Upstream {
         this.#wakes.push(listener);
         return () => {};
       },
-      ...{ tipBytes: () => this.#tip, bytesAt: async (txId) => txId, cutCount: () => 0, firstTxId: () => 1 },
-      ...{ acknowledge: () => {}, connected: () => {}, hold: () => {}, logBytes: () => 0, databaseBytes: () => 0 },
-      ...{ ackMembers: () => [], countsNodesOnly: () => false, asksForAcks: () => true, isPartial: () => false },
-      ...{ traces: () => [], positionOf: async () => nothing },
+      tipBytes: () => this.#tip,
+      bytesAt: async (txId) => txId,
+      cutCount: () => 0,
+      firstTxId: () => 1,
+      acknowledge: () => {},
+      connected: () => {},
+      hold: () => {},
+      logBytes: () => 0,
+      databaseBytes: () => 0,
+      ackMembers: () => [],
+      countsNodesOnly: () => false,
+      asksForAcks: () => true,
+      isPartial: () => false,
+      traces: () => [],
+      positionOf: async () => nothing,
       offerDirect: async ({ positions }) => {
         this.links.push(new DirectPositions(positions));
         return { port: this.links.length, secret };
@@ -51,7 +65,9 @@ class Upstream {
     const clock = { ...runtime.clock, monotonicMs: () => this.#nowMs };
     const after = (_delayMs: number, action: () => void) => ({ cancel: () => {}, count: this.#wakes.push(action) });
     this.exporter = new Exporter({
-      ...{ source: source as ReplicationSource, limits: defaultReplicationLimits, maxReplicas: 1 },
+      source: source as ReplicationSource,
+      limits: defaultReplicationLimits,
+      maxReplicas: 1,
       runtime: { ...runtime, clock, timers: { ...runtime.timers, after } },
     });
     const end = (error?: QuorateError) => {
@@ -64,9 +80,20 @@ class Upstream {
       message: {
         $case: 'start',
         value: {
-          ...{ protocolMin: 1, protocolMax: 1, database: 'shop', databaseId, durable: nothing, committed: nothing },
-          ...{ between: [], replicaId: 'node/shop', replicaName: 'berlin', promisedTerm: 0, httpUrl: '' },
-          ...{ acceptsSnapshot: false, latestOperation, acceptsDirect },
+          protocolMin: 1,
+          protocolMax: 1,
+          database: 'shop',
+          databaseId,
+          durable: nothing,
+          committed: nothing,
+          between: [],
+          replicaId: 'node/shop',
+          replicaName: 'berlin',
+          promisedTerm: 0,
+          httpUrl: '',
+          acceptsSnapshot: false,
+          latestOperation,
+          acceptsDirect,
           indirectReplicas: [],
         },
       },

@@ -76,7 +76,8 @@ export class DirectPath implements BudgetedConnection {
   /** What need not be sent over gRPC; undefined after the end of the connection. The writer stores the transaction last. */
   get sent(): { readonly txId: number; readonly bytes: number; readonly commitTxId: number } | undefined {
     const txId = this.#positions.get('sent');
-    const [bytes, commitTxId] = [this.#positions.get('sentBytes'), this.#positions.get('sentCommit')];
+    const bytes = this.#positions.get('sentBytes');
+    const commitTxId = this.#positions.get('sentCommit');
     return this.#isOver ? undefined : { txId, bytes, commitTxId };
   }
 

@@ -57,7 +57,10 @@ export function servePage(request: IncomingMessage, response: ServerResponse): b
   }
   const type = types[name.slice(name.lastIndexOf('.') + 1)];
   response.writeHead(200, {
-    ...{ ...headers, etag, 'content-type': type, 'content-length': body.length },
+    ...headers,
+    etag,
+    'content-type': type,
+    'content-length': body.length,
     ...(isPacked && { 'content-encoding': 'br' }),
   });
   response.end(method === 'HEAD' ? undefined : body);

@@ -158,7 +158,8 @@ class Messages {
 
   /** Returns the size of the messages that begin and end with this data. */
   add(chunk: Buffer): { readonly begun: number; readonly ended: number } {
-    let [begun, ended] = [0, 0];
+    let begun = 0;
+    let ended = 0;
     for (let at = 0; at < chunk.length; ) {
       if (this.#missingHead > 0) {
         const isFlag = this.#missingHead === headBytes;

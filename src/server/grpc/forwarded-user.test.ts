@@ -23,7 +23,8 @@ async function primary(t: TestContext) {
   const node = await Node.open(
     {
       ...nodeDefaults,
-      ...{ directory, adminPassword: password },
+      directory,
+      adminPassword: password,
       cluster: { ...clusterDefaults, clusterSecret },
     },
     runtime,

@@ -21,7 +21,9 @@ async function start(t: TestContext, name: string) {
   const node = await Node.open(
     {
       ...nodeDefaults,
-      ...{ directory, name, adminPassword: password },
+      directory,
+      name,
+      adminPassword: password,
       replicationLimits: { ...nodeDefaults.replicationLimits, refusedRetryMs: 100 },
     },
     runtime,

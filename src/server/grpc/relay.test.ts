@@ -18,7 +18,8 @@ test('what a node passes on runs with the permissions that the same user has her
   const node = await Node.open(
     {
       ...nodeDefaults,
-      ...{ directory, adminPassword: 'a password of this test' },
+      directory,
+      adminPassword: 'a password of this test',
       cluster: { ...clusterDefaults, clusterSecret },
     },
     runtime,

@@ -19,7 +19,10 @@ function connection() {
   };
   const closed: number[] = [];
   const client = Object.assign(new EventEmitter(), {
-    ...{ OPEN: 1, readyState: 1, bufferedAmount: 0, isPaused: false },
+    OPEN: 1,
+    readyState: 1,
+    bufferedAmount: 0,
+    isPaused: false,
     close: (code: number) => closed.push(code),
   });
   const context = {

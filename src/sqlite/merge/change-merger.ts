@@ -199,7 +199,8 @@ export class ChangeMerger {
       return this.#updateDeleted(table, change, isWhole && this.#resolver.updateWins(table));
     }
     const values = change.changed.map((column, i) => {
-      const [before = null, after = null] = [change.before[i], change.after[i]];
+      const before = change.before[i] ?? null;
+      const after = change.after[i] ?? null;
       const isUnseen = unseen?.has(column) === true;
       return { column, found: current.values[column] ?? null, before, after, isUnseen, isRewritten };
     });

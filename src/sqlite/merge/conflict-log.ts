@@ -80,8 +80,15 @@ export class ConflictLog {
     const columns = this.#connection.catalogue.current.tables.get('quorate_conflicts')?.valueColumns ?? [];
     const hasWriters = columns.some(({ name }) => name === 'writers');
     const row = {
-      ...{ at: member.at, member: member.name, table, key: json(key), rule, kept: json(kept), lost: json(lost) },
-      ...{ publication, ...(hasWriters && { writers: JSON.stringify(writers) }) },
+      at: member.at,
+      member: member.name,
+      table,
+      key: json(key),
+      rule,
+      kept: json(kept),
+      lost: json(lost),
+      publication,
+      ...(hasWriters && { writers: JSON.stringify(writers) }),
     };
     const names = Object.keys(row).map(quoteIdentifier);
     this.#connection.run({

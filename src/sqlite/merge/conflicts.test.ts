@@ -5,7 +5,14 @@ import type { ReadableRow } from '../operations/row-image.ts';
 import { type Conflict, deletion, insertion, overwritten, update } from './conflicts.ts';
 
 const conflict: Conflict = {
-  ...{ id: 1, at: '', member: 'berlin', rule: 'later', kept: null, lost: null, appliedAt: null, writers: {} },
+  id: 1,
+  at: '',
+  member: 'berlin',
+  rule: 'later',
+  kept: null,
+  lost: null,
+  appliedAt: null,
+  writers: {},
   table: 'a "table"',
   key: { id: { integer: '9007199254740993' }, "it's": null },
 };
@@ -28,8 +35,15 @@ test('lost values are written with every type and every byte', () => {
       )
       .all();
   const expected = {
-    ...{ id: '9007199254740993', a: '00FF', b: 20, t: 'real', c: Number.NEGATIVE_INFINITY },
-    ...{ d: Buffer.from("it's\0all").toString('hex').toUpperCase(), e: 'FF41', u: 'text', f: 7 },
+    id: '9007199254740993',
+    a: '00FF',
+    b: 20,
+    t: 'real',
+    c: Number.NEGATIVE_INFINITY,
+    d: Buffer.from("it's\0all").toString('hex').toUpperCase(),
+    e: 'FF41',
+    u: 'text',
+    f: 7,
   };
   db.exec(insertion(conflict, { ...values, a: 1, b: 2, d: null }));
   db.exec(update(conflict, values));

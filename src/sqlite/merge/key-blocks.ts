@@ -301,7 +301,8 @@ function completedKeys(insert: Insert, keyAt: number): TextEdit[] {
   }
   if (keys !== undefined && (keys.length === 1 || isEach((token) => isWord(token, 'NULL')))) {
     return keys.map((tokens) => {
-      const [start, end] = [tokens[0]?.start ?? 0, tokens.at(-1)?.end ?? 0];
+      const start = tokens[0]?.start ?? 0;
+      const end = tokens.at(-1)?.end ?? 0;
       return { start, end, text: `ifnull(${sql.slice(start, end)}, ${keyFunction}(${table.number}))` };
     });
   }
@@ -318,7 +319,8 @@ const sourceName = '_quorate_row';
 
 /** Selects from the rows of the source. Without MATERIALIZED, SQLite could assign the keys before it sorts the rows. */
 function selected({ sql, tokens, names, source, rest }: Insert, select: (columns: string[]) => string[]): TextEdit {
-  const [start, end] = [tokens[source]?.start ?? sql.length, tokens[rest - 1]?.end ?? sql.length];
+  const start = tokens[source]?.start ?? sql.length;
+  const end = tokens[rest - 1]?.end ?? sql.length;
   const columns = names.map((_, i) => `c${i}`);
   const rows = `WITH ${sourceName} (${columns.join(', ')}) AS MATERIALIZED (${sql.slice(start, end)})`;
   return { start, end, text: `${rows} SELECT ${select(columns).join(', ')} FROM ${sourceName} WHERE true` };

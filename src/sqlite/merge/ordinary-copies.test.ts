@@ -73,7 +73,8 @@ for (const [kind, make] of Object.entries(kinds)) {
     const nodes = make(directory);
     const [node] = nodes as [MergeNode];
     try {
-      const [exported, earlier] = [path.join(directory, 'exported'), path.join(directory, 'earlier')];
+      const exported = path.join(directory, 'exported');
+      const earlier = path.join(directory, 'earlier');
       await exportDatabase(node.file, exported);
       assert.deepEqual(contentOf(exported), ['item', '1,cup', '2,pot']);
 

@@ -503,7 +503,8 @@ function combinedValue(
 ): StoredValue | undefined {
   if (rule === 'sum') {
     // Counters can start as NULL.
-    const [there, seen] = [found ?? 0n, before ?? 0n];
+    const there = found ?? 0n;
+    const seen = before ?? 0n;
     return isNumber(there) && isNumber(seen) && isNumber(after) ? sum(there, seen, after) : undefined;
   }
   const order = rule === 'min' || rule === 'max' ? compare(after, found) : undefined;
@@ -528,7 +529,8 @@ function compare(one: StoredValue, other: StoredValue): number | undefined {
   if (isNumber(one) && isNumber(other)) {
     return one < other ? -1 : Number(one > other);
   }
-  const [text, otherText] = [textBytes(one), textBytes(other)];
+  const text = textBytes(one);
+  const otherText = textBytes(other);
   return text && otherText && Buffer.compare(text, otherText);
 }
 

@@ -144,7 +144,12 @@ export class RowTaker implements Disposable {
       return { ...nothing, hub: start.reached, merged: mergedAtEnd, pendingRows: this.#pending.size, rest: start };
     }
     const { rows, isTaken, next, merged } = this.#write({
-      ...{ hub, snapshot, start, lacksLog, mergedAtEnd, isWhole: isWhole(hub, snapshot, before) },
+      hub,
+      snapshot,
+      start,
+      lacksLog,
+      mergedAtEnd,
+      isWhole: isWhole(hub, snapshot, before),
       mergedBefore: before?.own ?? mergedAtEnd,
       shown: { appliedTxId: this.#history.lastTxId, termStarts },
     });
@@ -280,7 +285,11 @@ export class RowTaker implements Disposable {
       ? { maxBytes: this.#connection.capture.buffer.writer.limitBytes, rowBytes: rowNameBytes }
       : { maxBytes: this.#maxBytes, rowBytes: rowShare * this.#maxBytes };
     const changes = HubChanges.after(start.reached, {
-      ...{ hub, snapshot, shown, merged: mergedBefore, ...limits },
+      hub,
+      snapshot,
+      shown,
+      merged: mergedBefore,
+      ...limits,
       ofTables: schema.hasOtherTables,
       isSameSchema: schema.isSame && snapshot.published === undefined,
       databaseId: this.#databaseId,
@@ -556,10 +565,12 @@ function storedCopy({ db }: Pick<MergeConnection, 'db'>, source: string): TakeRe
 
 /** Estimates this by the rowids of the source, because counting rows would take long. */
 function copyProgress({ db, catalogue }: HubSnapshot, { comparison, compared }: TakeRest): CopyProgress {
-  let [all, done] = [0, 0];
+  let all = 0;
+  let done = 0;
   for (const { name, keyColumns, keyedByPrimaryKey } of catalogue.current.tables.values()) {
     const key = quoteIdentifier(keyColumns[0]?.name ?? '');
-    const [table, isRead] = [`main.${quoteIdentifier(name)}`, !comparison?.tables.includes(name)];
+    const table = `main.${quoteIdentifier(name)}`;
+    const isRead = !comparison?.tables.includes(name);
     const sql = `SELECT (SELECT min(${key}) FROM ${table}) AS first, (SELECT max(${key}) FROM ${table}) AS last`;
     const { first = 0, last = 0 } = keyedByPrimaryKey ? {} : (db.prepare(sql).get() ?? {});
     const size = Number(last) - Number(first) + 1;

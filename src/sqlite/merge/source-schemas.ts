@@ -161,7 +161,8 @@ export class SourceSchemas {
   #changesSince(txId: number, schemaHash: bigint): number {
     const { firstTxId = Number.POSITIVE_INFINITY, lastTxId = 0 } = this.#log ?? {};
     const isRead = txId < Math.min(this.#stableSince, lastTxId) && txId + 1 >= firstTxId;
-    let [count, hash] = [0, schemaHash];
+    let count = 0;
+    let hash = schemaHash;
     for (const record of isRead ? (this.#log?.records(txId + 1) ?? []) : []) {
       count += Number(record.schemaHash !== hash || replacesTables(record.operations));
       hash = record.schemaHash;
@@ -334,7 +335,8 @@ function commonColumns(before: TableShape, table: TableShape, renames: readonly 
   const namesOf = (columns: readonly ColumnShape[]) => columns.map(({ name }) => name);
   const keyCount = before.keyColumns.length;
   const all = renamed(namesOf([...before.keyColumns, ...before.valueColumns]), renames);
-  const [keys, names] = [all.slice(0, keyCount), all.slice(keyCount)];
+  const keys = all.slice(0, keyCount);
+  const names = all.slice(keyCount);
   if (before.keyedByPrimaryKey !== table.keyedByPrimaryKey || !isDeepStrictEqual(keys, namesOf(table.keyColumns))) {
     return withMovedKey(before, table, renames);
   }
@@ -359,7 +361,8 @@ function withMovedKey(before: TableShape, table: TableShape, renames: readonly C
     renames,
   );
   const valueColumns = table.valueColumns.filter(({ name }) => names.includes(name) || table.primaryKey.includes(name));
-  const [was, is] = [mergedShape(before), mergedShape(table)];
+  const was = mergedShape(before);
+  const is = mergedShape(table);
   const typesOf = ({ keyColumns }: TableShape) => keyColumns.map(({ affinity }) => storedAs(affinity));
   const hasSameKey =
     isDeepStrictEqual(renamed(before.primaryKey, renames), table.primaryKey) &&

@@ -26,10 +26,14 @@ test('the names in a list of columns can have quotes, and then contain any chara
   assert.deepEqual(parseColumnList('customer:id'), id);
   assert.deepEqual(parseColumnList('"customer" : [id]'), id);
   assert.deepEqual(parseColumnList('my orders:first name,e-mail'), {
-    ...{ table: 'my orders', names: ['first name', 'e-mail'], isExcluded: false },
+    table: 'my orders',
+    names: ['first name', 'e-mail'],
+    isExcluded: false,
   });
   assert.deepEqual(parseColumnList('"order":-secret, -`a,b:c`,-"say ""hi"""'), {
-    ...{ table: 'order', names: ['secret', 'a,b:c', 'say "hi"'], isExcluded: true },
+    table: 'order',
+    names: ['secret', 'a,b:c', 'say "hi"'],
+    isExcluded: true,
   });
   assert.deepEqual(parseColumnList('t:"-a"'), { table: 't', names: ['-a'], isExcluded: false });
   for (const text of [

@@ -139,7 +139,8 @@ export class PublishedContent implements PublishedRelations, Disposable {
     if (parent === undefined || key === undefined) {
       return [];
     }
-    const [before, after] = [parent.own.read(key), parent.source.read(key)];
+    const before = parent.own.read(key);
+    const after = parent.source.read(key);
     return isSameRow(before, after)
       ? []
       : relations.flatMap((relation) => [

@@ -95,7 +95,8 @@ export class ChosenRows {
   #addBoth(columns: ReadonlySet<PairedColumn>, from: string, kind: Difference): number {
     const { liveKey, copyKey, columns: all } = this.pair;
     const flags = all.map((column) => (columns.has(column) ? `iif(${differs(column)}, 1, 0)` : '0'));
-    const [keys, old] = [numbered('k', liveKey), numbered('o', copyKey)];
+    const keys = numbered('k', liveKey);
+    const old = numbered('o', copyKey);
     const cells = [...cellsOf(liveRow, liveKey, keys), ...cellsOf(copyRow, copyKey, old)];
     const mask = { missing: "''", new: "''", replaced: `'${'1'.repeat(all.length)}'` }[kind as string] ?? 'mask';
     const masked = `SELECT ${cells}, ${concatenated(flags)} AS mask FROM ${from}`;
@@ -105,10 +106,8 @@ export class ChosenRows {
   /** Adds the rows that only one side has. */
   addSingle(kind: 'missing' | 'new', where = 'true'): number {
     const { pair, history } = this;
-    const [own, other] = [
-      { table: pair.copy, alias: copyRow, key: pair.copyKey },
-      { table: pair.live, alias: liveRow, key: pair.liveKey },
-    ] as const;
+    const own = { table: pair.copy, alias: copyRow, key: pair.copyKey } as const;
+    const other = { table: pair.live, alias: liveRow, key: pair.liveKey } as const;
     const [has, lacks] = kind === 'missing' ? [own, other] : [other, own];
     const cells = has.key.map((name) => `${has.alias}.${name}`);
     const exists = `SELECT 1 FROM ${lacks.table} AS ${lacks.alias} WHERE ${sameKey(pair)}`;
@@ -216,7 +215,8 @@ export class ChosenRows {
     ];
     const from = `${this.name} AS chosen ${joins.join(' ')} WHERE chosen.kind = '${kind}' AND chosen.mask = '${mask}'
       AND chosen.later IS ${isConflict ? 'NOT NULL' : 'NULL'} AND ${where}`;
-    const [first, second] = [keyNames.length, keyNames.length + (hasLive ? names.length : 0)];
+    const first = keyNames.length;
+    const second = keyNames.length + (hasLive ? names.length : 0);
     for (const [later, ...values] of readCells(this.#db, cells, from)) {
       const changedBy = isConflict ? Number(later) : undefined;
       yield { key: values.slice(0, first), live: values.slice(first, second), copy: values.slice(second), changedBy };
@@ -237,7 +237,8 @@ export function joined({ live, copy, liveKey, copyKey }: TablePair, side: 'live'
 
 /** Whether a value differs in its type or bytes. A migration may have changed the type of all values. */
 function differs({ sql, isExact }: PairedColumn): string {
-  const [live, copy] = [`${liveRow}.${sql}`, `${copyRow}.${sql}`];
+  const live = `${liveRow}.${sql}`;
+  const copy = `${copyRow}.${sql}`;
   const value = `${live} IS NOT ${copy} COLLATE BINARY`;
   return isExact ? `typeof(${live}) <> typeof(${copy}) OR ${value}` : value;
 }

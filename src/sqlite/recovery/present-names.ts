@@ -51,7 +51,8 @@ function renameColumns(db: DatabaseSync, table: string, renames: readonly Column
   const columns = new Set(select.all(table).map(({ name }) => foldCase(String(name))));
   const dropped = new Set<string>();
   for (const [from, to] of renames) {
-    const [before, now] = [foldCase(from), foldCase(to)];
+    const before = foldCase(from);
+    const now = foldCase(to);
     if (to === '') {
       dropped.add(before);
     } else if (columns.has(before) && !dropped.has(before)) {
@@ -115,7 +116,8 @@ export class RecordedNames {
       if (column !== undefined) {
         return true;
       }
-      const [before, after] = [foldCase(table), foldCase(to)];
+      const before = foldCase(table);
+      const after = foldCase(to);
       const now = this.#names.get(before);
       if (now === undefined || changesRows) {
         return false;

@@ -43,7 +43,8 @@ export class RowHistory {
   }
 
   #createTable(name: string, key: readonly string[], more: string): void {
-    const [keys, old] = [numbered('k', key), numbered('o', key)];
+    const keys = numbered('k', key);
+    const old = numbered('o', key);
     this.#db.exec(`CREATE TABLE ${name} (${keys}, ${old}, ${more}, PRIMARY KEY (${keys}), UNIQUE (${old}))`);
   }
 
@@ -136,7 +137,8 @@ export class RowHistory {
       return;
     }
     const { live, copy, liveKey, copyKey, logKey } = this.#pair;
-    const [keys, old] = [numbered('k', logKey.copy), numbered('o', logKey.copy)];
+    const keys = numbered('k', logKey.copy);
+    const old = numbered('o', logKey.copy);
     const isLogKey = liveKey.join() === logKey.live.join();
     const pairs = isLogKey
       ? `${this.#origins} AS ${moved} CROSS JOIN ${live} AS ${liveRow} ON ${equal(liveRow, logKey.live, moved, keys)}
@@ -154,7 +156,8 @@ export class RowHistory {
 
   /** Condition that the row of the copy is no longer where it was. */
   get #hasLeft(): string {
-    const [keys, old] = [numbered('k', this.#pair.logKey.copy), numbered('o', this.#pair.logKey.copy)];
+    const keys = numbered('k', this.#pair.logKey.copy);
+    const old = numbered('o', this.#pair.logKey.copy);
     const isSame = `${moved}.gone IS NULL AND ${equal(moved, keys, moved, old)}`;
     return `EXISTS (SELECT 1 FROM ${this.#origins} AS ${moved}
       WHERE ${hasKey(moved, keys, copyRow, this.#pair.logKey.copy)} AND (${isSame}) IS NOT true)`;

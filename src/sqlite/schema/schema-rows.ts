@@ -133,7 +133,8 @@ export class SchemaRows {
 
 /** Position for inserting a row into rows in the order of the hash. */
 function insertionIndex(row: SchemaRow, sorted: readonly SchemaRow[]): number {
-  let [low, high] = [0, sorted.length];
+  let low = 0;
+  let high = sorted.length;
   while (low < high) {
     const middle = (low + high) >> 1;
     if (compareRows(sorted[middle] as SchemaRow, row) < 0) {

@@ -133,7 +133,8 @@ export function parseDefinition(sql: string): TableDefinition {
   const tokens = tokenize(sql);
   const groups: Token[][] = [[]];
   let depth = 0;
-  let [start, end] = [0, sql.length];
+  let start = 0;
+  let end = sql.length;
   for (const token of tokens) {
     depth -= Number(token.text === ')');
     if (depth === 0 && token.text === ')') {

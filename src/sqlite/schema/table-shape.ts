@@ -143,7 +143,8 @@ function readForeignKeys(db: DatabaseSync, table: string): ForeignKeyShape[] {
   const select = `SELECT id, "table" AS parent, "from" AS child, "to", on_update, on_delete
     FROM pragma_foreign_key_list(?, 'main') ORDER BY id, seq`;
   return [...Map.groupBy(db.prepare(select).all(table), (row) => row.id).values()].map((group) => {
-    const [onDelete, onUpdate] = [String(group[0]?.on_delete), String(group[0]?.on_update)];
+    const onDelete = String(group[0]?.on_delete);
+    const onUpdate = String(group[0]?.on_update);
     return {
       parent: group[0]?.parent as string,
       columns: group.map((row) => row.child as string),

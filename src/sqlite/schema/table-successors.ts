@@ -87,7 +87,8 @@ class TableLines {
   }
 
   #rename(from: string, to: string): void {
-    const [before, after] = [foldCase(from), foldCase(to)];
+    const before = foldCase(from);
+    const after = foldCase(to);
     const line = this.#find(before);
     if (line !== undefined) {
       this.#tables.set(before, undefined);

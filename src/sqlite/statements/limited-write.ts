@@ -76,7 +76,8 @@ function parse(sql: string): LimitedWrite | undefined {
   const tokens = all.at(-1)?.text === ';' ? all.slice(0, -1) : all;
   const outer = outerTokens(tokens);
   const at = outer.find((i) => /^(?:SELECT|VALUES|INSERT|CREATE|UPDATE|DELETE)$/.test(tokens[i]?.text ?? '')) ?? -1;
-  const [verb = '', next] = [tokens[at]?.text, tokens[at + 1]?.text];
+  const verb = tokens[at]?.text ?? '';
+  const next = tokens[at + 1]?.text;
   if (verb !== 'UPDATE' && (verb !== 'DELETE' || next !== 'FROM')) {
     return undefined;
   }

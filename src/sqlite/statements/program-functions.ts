@@ -47,7 +47,11 @@ export function scalarFunction({ name, length, call, ...options }: ScalarFunctio
 export function aggregateFunction<State>(given: AggregateFunction<State>): ProgramFunction {
   const { name, length, start, step, inverse, result, directOnly } = given;
   const options = {
-    ...{ start, result, directOnly, varargs: length === undefined, useBigIntArguments: true },
+    start,
+    result,
+    directOnly,
+    varargs: length === undefined,
+    useBigIntArguments: true,
     step: withLength(step, (length ?? 0) + 1),
     ...(inverse === undefined ? {} : { inverse: withLength(inverse, (length ?? 0) + 1) }),
   };

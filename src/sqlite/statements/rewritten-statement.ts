@@ -113,7 +113,8 @@ function withPlainNames(sql: string): string {
   const tokens = tokenize(sql);
   const names = tokens.map((token) => nameOf(sql, token));
   const edits = tokens.flatMap(({ start }, i): TextEdit[] => {
-    const [name, table = ''] = [names[i], names[i + 2]];
+    const name = names[i];
+    const table = names[i + 2] ?? '';
     const end = tokens[i + 2]?.end ?? start;
     if (tokens[i + 1]?.text === '.' && Object.hasOwn(queries, table) && /^(main|temp)$/.test(name ?? '')) {
       return [{ start, end, text: name === 'temp' ? table.replace('sqlite_', 'sqlite_temp_') : table }];

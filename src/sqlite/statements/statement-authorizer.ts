@@ -227,7 +227,8 @@ export class StatementAuthorizer {
 
   /** Connecting a virtual table reports writes to its shadow tables. */
   #noteTarget(recording: Recording, { code, first, schema, trigger }: Action): void {
-    const [name, isTemp] = [first as string, schema === 'temp'];
+    const name = first as string;
+    const isTemp = schema === 'temp';
     recording.writesTemp ||= isTemp && rowCodes.has(code);
     if (
       code === sqlite.SQLITE_INSERT &&

@@ -45,7 +45,8 @@ export function judge(evidence: GroupEvidence): Violation[] {
     ...checkPrimaries(commits),
     ...checkCommittedPrefixes(commits, lostCommits),
     ...checkAcknowledged(appendsOf(operations), {
-      ...{ present: elementNames(final), saved: savedElements(operations, lost) },
+      present: elementNames(final),
+      saved: savedElements(operations, lost),
       mayBeLost: new Set(mayLose ? [ackLevel] : []),
     }),
     ...checkReigns(operations),

@@ -39,7 +39,8 @@ const knownSeeds: Readonly<Record<string, number>> = {
 test('the same seed gives the same run of groups, another one another run', async () => {
   const digests: string[] = [];
   for (const seed of [13, 18, 21]) {
-    const [first, second] = [await groups.run(seed), await groups.run(seed)];
+    const first = await groups.run(seed);
+    const second = await groups.run(seed);
     assert.equal(first.traceDigest, second.traceDigest);
     digests.push(first.traceDigest);
   }

@@ -292,8 +292,12 @@ export class PredictionSimulation {
 
   #etcd(): EtcdMember[] {
     return this.#voters.map(({ name, running }) => ({
-      ...{ name, address: name, role: 'voter', problem: '' },
-      ...{ healthy: running !== undefined && this.#hasMajority, databaseBytes: Number(running !== undefined) },
+      name,
+      address: name,
+      role: 'voter',
+      problem: '',
+      healthy: running !== undefined && this.#hasMajority,
+      databaseBytes: Number(running !== undefined),
     }));
   }
 

@@ -33,7 +33,10 @@ export class PublishedPart {
     this.#publisher = new SimulatedNode(
       'dora',
       {
-        ...{ directory, settings: primarySettings(undefined), watch: watch('dora'), neighbour: source },
+        directory,
+        settings: primarySettings(undefined),
+        watch: watch('dora'),
+        neighbour: source,
         newProcess: (options, shared) => {
           this.#process = new PublishingProcess(options, shared, source);
           return this.#process;
@@ -48,7 +51,11 @@ export class PublishedPart {
       network.add(node);
     }
     this.#faults = new FaultSchedule({
-      ...{ time, trace, network, nodes: this.nodes, cluster: { primary: this.#publisher } },
+      time,
+      trace,
+      network,
+      nodes: this.nodes,
+      cluster: { primary: this.#publisher },
       chance: new Chance(seed, 'faults of a publication'),
       // It also goes down with its source.
       meanIntervalMs: 4 * faultIntervalMs,

@@ -52,7 +52,9 @@ export class ShopStatements {
     const isOpen = id <= openCustomers;
     const region = isOpen ? chance.pick(['eu', 'us']) : 'us';
     const text = (isPublic: boolean) => `${isPublic ? 'open' : secret} ${chance.integer(1, 1_000)}`;
-    const [name, passport, item] = [text(region === 'eu'), text(false), text(isOpen)];
+    const name = text(region === 'eu');
+    const passport = text(false);
+    const item = text(isOpen);
     return chance.pick<Statement>([
       ...Array.from({ length: 3 }, () => ({
         sql: 'REPLACE INTO customer (id, region, name, passport) VALUES (?, ?, ?, ?)',

@@ -34,7 +34,10 @@ export class PublishingProcess extends NodeProcess {
     if (database !== undefined) {
       const { source: sourceName } = publication;
       this.#link = new PublicationLink({
-        ...{ database, sourceName, runtime: this.#options.runtime, limits: this.#world.replicationLimits },
+        database,
+        sourceName,
+        runtime: this.#options.runtime,
+        limits: this.#world.replicationLimits,
         source: () => this.#opened(),
       });
     }

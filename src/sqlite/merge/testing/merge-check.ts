@@ -98,7 +98,8 @@ export function mergeChecked(hub: MergeNode, member: MergeNode, record: SourceRe
     const sums = sumsOf(rules, effect, row);
     const values = contested(effect, row).flatMap((column) => {
       const other = lastWrite(hub, id, column);
-      const [mine, theirs] = [effect.written.get(column) ?? null, row.values[column] ?? null];
+      const mine = effect.written.get(column) ?? null;
+      const theirs = row.values[column] ?? null;
       const isLatest = other === undefined || isLater(time, other);
       const isEarliest = other !== undefined && isLater(other, time);
       const winner = { later: isLatest, earlier: isEarliest }[rules[column] ?? ''];
@@ -168,7 +169,8 @@ function rulesOf({ connection }: MergeNode, table: TableShape): string[] {
 function sumsOf(rules: readonly string[], { seen, written, passed, isMoved }: RowEffect, { values }: StoredRow) {
   const isNumber = (value: StoredValue | undefined) => typeof value === 'bigint' || typeof value === 'number';
   return [...written].flatMap(([column, after]) => {
-    const [found, before] = [values[column] ?? 0n, seen.get(column) ?? 0n];
+    const found = values[column] ?? 0n;
+    const before = seen.get(column) ?? 0n;
     const steps = passed.flatMap((value) => (value[0] === column ? [value[1]] : []));
     const isCounter = rules[column] === 'sum' && isMoved !== true && [found, before, ...steps].every(isNumber);
     return isCounter ? [{ column, value: Number(found) + Number(after) - Number(before) }] : [];

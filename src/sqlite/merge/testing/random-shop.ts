@@ -111,7 +111,8 @@ export class RandomShop {
 
   #reference(parent: Pick<ShopTable, 'name' | 'key'>): string {
     const deferred = this.#source.chance(0.15) ? ' DEFERRABLE INITIALLY DEFERRED' : '';
-    const [onDelete, onUpdate] = [this.#source.pick(actions), this.#source.pick(actions)];
+    const onDelete = this.#source.pick(actions);
+    const onUpdate = this.#source.pick(actions);
     return ` REFERENCES ${parent.name} (${parent.key}) ON DELETE ${onDelete} ON UPDATE ${onUpdate}${deferred}`;
   }
 
