@@ -200,6 +200,25 @@ describe('dumps of other tools', () => {
     assert.match(occupied.stderr, /load it into an empty database/);
   });
 
+  test('scripts that only resemble dumps behave as in SQLite', async () => {
+    const words = "CREATE VIRTUAL TABLE docs USING fts5(body); INSERT INTO docs VALUES ('hello');";
+    const clash = `${words} CREATE TABLE docs_content (id INTEGER PRIMARY KEY, html); INSERT INTO docs_content VALUES (9, 'x');`;
+    assert.match((await load('query', clash)).stderr, /already exists/);
+    const family = (clause: string) =>
+      `CREATE TABLE p (id INTEGER PRIMARY KEY ${clause}); CREATE TABLE c (p REFERENCES p ON DELETE CASCADE);`;
+    const orphan = `BEGIN; PRAGMA foreign_keys=OFF; ${family('')} INSERT INTO c VALUES (7); COMMIT;`;
+    assert.match((await load('shell', orphan)).stderr, /FOREIGN KEY/);
+    const filled = `CREATE TABLE filler (a); ${'INSERT INTO filler VALUES (1);\n'.repeat(1_001)}
+      INSERT INTO p VALUES (1); INSERT INTO c VALUES (1);`;
+    for (const [clause, last] of [
+      ['ON CONFLICT REPLACE', 'INSERT INTO p VALUES (1);'],
+      ['', 'DROP TABLE IF EXISTS main.p;'],
+    ] as const) {
+      const { stderr, rows } = await load('shell', `BEGIN; ${family(clause)} ${filled} ${last} COMMIT;`);
+      assert.deepEqual([stderr, await rows('SELECT * FROM c')], ['', []]);
+    }
+  });
+
   test('actions of foreign keys run in a script that begins like a dump', async () => {
     const { stderr, rows } = await load('shell', dbBrowser(plain).replace('COMMIT;', 'DELETE FROM user;\nCOMMIT;'));
     assert.equal(stderr, '');

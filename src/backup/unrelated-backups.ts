@@ -83,13 +83,30 @@ async function lineageOf(history: History, all: readonly History[]): Promise<Rea
   const lineage = new Set([history]);
   // The loop also visits what it adds.
   for (const later of lineage) {
-    for (const earlier of all) {
-      if (!lineage.has(earlier) && earlier.span.fromMs <= later.span.fromMs && (await continues(later, earlier))) {
-        lineage.add(earlier);
-      }
+    const parent = await parentOf(
+      later,
+      all.filter((other) => !lineage.has(other)),
+    );
+    if (parent !== undefined) {
+      lineage.add(parent);
     }
   }
   return lineage;
+}
+
+/**
+ * Terms and numbers can fit several backups, but a database has one parent. The newest one that has enough transactions is assumed, so
+ * that an older one counts as unrelated, and causes a warning, unless that parent continues it.
+ */
+async function parentOf(later: History, others: readonly History[]): Promise<History | undefined> {
+  const earlier = others.filter(({ span }) => span.fromMs <= later.span.fromMs);
+  const possible: History[] = [];
+  for (const history of earlier.toSorted((a, b) => b.span.fromMs - a.span.fromMs)) {
+    if (await continues(later, history)) {
+      possible.push(history);
+    }
+  }
+  return possible.find(({ span }) => later.first.txId <= span.lastTxId + 1) ?? possible[0];
 }
 
 /**

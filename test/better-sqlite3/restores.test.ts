@@ -62,6 +62,23 @@ test('an application can write to a folder that was restored before its first st
   assert.equal(addProduct(file, 'Spoon'), 'Teapot,Spoon');
 });
 
+test('a new database that went back in its own history is still not taken for the old one', async (t) => {
+  t.mock.method(process, 'emitWarning', () => {});
+  const from = pathToFileURL(path.join(folder, 'other-backups')).href;
+  const restore = (file: string, ...flags: string[]) =>
+    quorate(['restore', 'app', '--from', from, '--data-dir', `${file}-quorate`, ...flags]);
+  const first = machine('first', { 'backup-to': from });
+  for (const name of ['a', 'b', 'c', 'd']) {
+    addProduct(first, name);
+  }
+  const second = machine('second', { 'backup-to': from });
+  addProduct(second, 'Mistake');
+  const rollback = await restore(second, '--to-tx', '2', '--as', 'app', '--yes');
+  assert.equal(rollback.exitCode, 0, rollback.stderr);
+  addProduct(second, 'Again');
+  assert.match((await restore(machine('third'))).stderr, /(does not continue|unrelated databases).*--database-id/s);
+});
+
 /** Runs each line of its input as a statement, and prints the products. */
 const secondProcess = `
   import { createInterface } from 'node:readline';
@@ -97,11 +114,17 @@ test('the connections of a running application continue with the restored databa
   };
   assert.deepEqual([names.get(), await inChild('SELECT 1')], ['Mistake', 'Mistake']);
 
+  const reading = new Database(file);
+  reading.exec('BEGIN; SELECT * FROM product');
+  db.exec('BEGIN');
   const { run } = await loggedIn(folder, port, adminPassword);
   const { exitCode, stderr } = await run(['restore', 'app', '--database-id', oldId, '--as', 'app', '--yes']);
   assert.equal(exitCode, 0, stderr);
   assert.equal(names.get(), 'Teapot');
   insert.run('Cup');
+  db.exec('COMMIT');
+  assert.throws(() => reading.exec('DELETE FROM product'), { code: 'SQLITE_BUSY_SNAPSHOT', message: /was restored/ });
+  reading.close();
   await until('the other process has changed over', async () => (await inChild('SELECT 1')) === 'Teapot,Cup!');
   assert.equal(await inChild("INSERT INTO product VALUES ('Fork')"), 'Teapot,Cup!,Fork');
   assert.equal(names.get(), 'Teapot,Cup!,Fork');

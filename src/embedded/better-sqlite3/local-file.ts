@@ -107,7 +107,11 @@ export class LocalFile {
 
   /** Whether the database has been replaced, and nothing reads this file any more. */
   get isObsolete(): boolean {
-    return this.#options.positions.get('replaced') === 1 && this.#holds === 0;
+    return this.isReplaced && this.#holds === 0;
+  }
+
+  get isReplaced(): boolean {
+    return this.#options.positions.get('replaced') === 1;
   }
 
   /** Keeps the connection open. Returns a function that ends this. */

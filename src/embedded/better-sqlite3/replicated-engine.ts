@@ -40,6 +40,9 @@ interface OpenTransaction {
   hasChangedSchema: boolean;
 }
 
+/** SQLITE_BUSY_SNAPSHOT, after which programs repeat the whole transaction. */
+const busySnapshot = 517;
+
 /** How a connection reads and writes one content of its database. */
 export interface EngineAttachment extends Omit<LocalFileOptions, 'functions'> {
   readonly writing: Omit<ConnectionWriterOptions, 'functionsOf' | 'timeoutMs'>;
@@ -104,9 +107,10 @@ export class ReplicatedEngine implements Engine, StatementOwner, SettingOwner, C
     return { file, writer, detach };
   }
 
-  /** Between two transactions, changes to the content that has replaced the database, such as a restored one. */
+  /** Unless a transaction has read or written, changes to the content that has replaced the database, such as a restored one. */
   #followReplacement(): void {
-    if (this.#transaction === undefined && this.#file.isObsolete) {
+    const hasBegun = this.#transaction?.snapshot !== undefined || this.isWriting;
+    if (!hasBegun && this.#file.isObsolete) {
       const obsolete = this.#attached;
       this.#attached = this.#attach();
       closeAttached(obsolete);
@@ -189,10 +193,10 @@ export class ReplicatedEngine implements Engine, StatementOwner, SettingOwner, C
   #write(statement: Statement): StatementResult {
     const { beforeWrite, afterWrite } = this.#options;
     const transaction = this.#transaction;
+    this.#followReplacement();
     if (transaction !== undefined) {
       return this.#inside(transaction, (writing) => this.#writer.run(writing, statement));
     }
-    this.#followReplacement();
     beforeWrite();
     const { pragmas } = this.pragmas.ofTransactions;
     this.pragmas.ofTransactions.transactionEnded();
@@ -223,6 +227,10 @@ export class ReplicatedEngine implements Engine, StatementOwner, SettingOwner, C
   }
 
   #inside<Result>(transaction: OpenTransaction, action: (writing: WriteTransaction) => Result): Result {
+    if (this.#file.isReplaced) {
+      this.#end();
+      throw sqlError('the database was restored during this transaction, which is rolled back', busySnapshot);
+    }
     const writing = transaction.writing ?? this.#startWriting(transaction);
     try {
       return action(writing);
@@ -251,7 +259,7 @@ export class ReplicatedEngine implements Engine, StatementOwner, SettingOwner, C
     const { snapshot } = transaction;
     if (snapshot !== undefined && (snapshot.txId !== position.txId || snapshot.term !== position.term)) {
       writer.rollback(number);
-      throw sqlError('database is locked', 517);
+      throw sqlError('database is locked', busySnapshot);
     }
     this.#release(transaction);
     for (const name of transaction.savepoints) {

@@ -68,7 +68,7 @@ export class LocalRestorer implements BackupRestorer {
     }
     const point = pointOf(request);
     const { backup, candidates, failures } = await archive.open(request, { signal, point });
-    const warnings = this.#warningsFor(request, await findUnrelated(backup, candidates, point));
+    const warnings = await this.#warningsFor(request, await findUnrelated(backup, candidates, point));
     const { end, endMs: atMs, sizeBytes } = await backup.plan(point);
     const problems = [...failures.map(({ message }) => message), ...warnings];
     const plan = { newName: name, replaces, txId: end.txId, atMs, sizeBytes, problems };
@@ -96,18 +96,31 @@ export class LocalRestorer implements BackupRestorer {
   }
 
   /**
-   * A running node prefers its own backup, and a whole server has been chosen. Otherwise, nothing says which server is meant.
+   * A running node prefers its own backup, a whole server has been chosen, and a folder can go back in its own history. Otherwise,
+   * nothing says which server is meant.
    * @throws QuorateError INVALID_ARGUMENT in that case
    */
-  #warningsFor({ database }: RestoreRequest, doubt: BackupDoubt | undefined): string[] {
+  async #warningsFor({ database, until }: RestoreRequest, doubt: BackupDoubt | undefined): Promise<string[]> {
     const { node, isWholeServer = false } = this.#options;
     if (doubt === undefined || (isWholeServer && database === systemDatabaseName)) {
       return [];
     }
-    if (!isWholeServer && node.backups.serverId === undefined) {
+    const isRollback = async () => until !== undefined && (await this.#localIdOf(database)) === doubt.chosen.databaseId;
+    if (!isWholeServer && node.backups.serverId === undefined && !(await isRollback())) {
       requireOneServer(database, doubt);
     }
     return [doubtWarning(database, doubt)];
+  }
+
+  /** Undefined if the node lacks the database, or cannot open it. */
+  async #localIdOf(name: string): Promise<string | undefined> {
+    const database = this.#options.node.databases.find(name);
+    try {
+      await database?.openIfPending();
+      return await database?.use(async ({ databaseId }) => Buffer.from(databaseId).toString('hex'));
+    } catch {
+      return undefined;
+    }
   }
 
   /**

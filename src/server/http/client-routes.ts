@@ -1,5 +1,6 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import * as v from 'valibot';
+import { isQuorateError, QuorateError } from '../../errors/interface.ts';
 import {
   admissionRequest,
   type Identity,
@@ -59,13 +60,22 @@ export async function manageAnswer(
     return json(200, { database, ...(pending.length > 0 && { pending }) });
   }
   if (request.method === 'PUT') {
-    await runImport(context, uploadOf(request, database), caller);
+    await runImport(context, uploadOf(request, database), caller).catch(blameUpload);
     return json(200, { database });
   }
   const { template } = objectOf(await readJson(request, maxBodyBytes), 'the body');
   const creation = { database, role: '', template: isAbsent(template) ? undefined : textOf(template, 'template') };
   await perform(context, createDatabase, creation, caller);
   return json(200, { database });
+}
+
+/** A damaged upload is a fault of the request, and nothing on the server needs a repair. */
+function blameUpload(error: unknown): never {
+  if (isQuorateError(error) && error.code === 'DATABASE_CORRUPT') {
+    const hint = 'Upload a complete SQLite file, such as a copy that VACUUM INTO has made.';
+    throw new QuorateError('INVALID_ARGUMENT', error.message, { cause: error, hint });
+  }
+  throw error;
 }
 
 async function* uploadOf(request: IncomingMessage, database: string): AsyncGenerator<ImportDatabaseRequest> {

@@ -1,7 +1,7 @@
-import type { DatabaseSync } from 'node:sqlite';
+import { DatabaseSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
 import { hasTable } from '../schema/internal-schema.ts';
-import { foldCase, identifierOf, quoteIdentifier, tokenize } from '../sql/tokenizer.ts';
+import { foldCase, identifierOf, keywordsOf, quoteIdentifier, tokenize } from '../sql/tokenizer.ts';
 import { mapSqliteError, violatedForeignKey } from '../sqlite-errors.ts';
 import { type DumpStatement, dumpStatementOf, isSqliteTable, ownerOfShadow } from './dump-statements.ts';
 
@@ -75,7 +75,11 @@ export class DumpAdapter {
     if (statement === undefined) {
       return true;
     }
-    return isSqliteTable(statement.table) ? this.#prepareOwn(statement, sql) : this.#prepareTable(statement);
+    // With ON CONFLICT REPLACE, a plain INSERT deletes rows, and their children must follow.
+    if (statement.kind === 'create table' && keywordsOf(sql).has('REPLACE')) {
+      this.#resumeForeignKeys();
+    }
+    return isSqliteTable(statement.table) ? this.#prepareOwn(statement, sql) : this.#prepareTable(statement, sql);
   }
 
   /** Whether a statement can do more than add its own rows. */
@@ -110,7 +114,7 @@ export class DumpAdapter {
     return Number(row?.[pragma]) === 1;
   }
 
-  #prepareTable({ kind, table }: DumpStatement): boolean {
+  #prepareTable({ kind, table }: DumpStatement, sql: string): boolean {
     switch (kind) {
       case 'insert':
         this.#filledTables.add(table);
@@ -122,7 +126,7 @@ export class DumpAdapter {
         this.#virtualTables.add(table);
         return true;
       case 'create table':
-        return !this.#stage(table);
+        return !this.#stage(table, sql);
       case 'drop':
         return !this.#isShadow(table);
       default:
@@ -141,9 +145,12 @@ export class DumpAdapter {
     return this.#virtualTables.has(ownerOfShadow(table)) && this.#db.prepare(select).get(table) !== undefined;
   }
 
-  /** Returns false if the table is not a shadow table that its virtual table has created already. */
-  #stage(table: string): boolean {
-    if (!this.#isShadow(table)) {
+  /**
+   * Returns false if the table is not a shadow table that its virtual table has created already. A table of the application that only has
+   * the name of one must fail as in SQLite, because its rows would replace those of the virtual table.
+   */
+  #stage(table: string, sql: string): boolean {
+    if (!this.#isShadow(table) || columnsOf(this.#db, table) !== createdColumns(sql, table)) {
       return false;
     }
     const name = quoteIdentifier(table);
@@ -234,6 +241,25 @@ export function rebuildIfDamaged(db: DatabaseSync, table: string): void {
     if (code !== 'SQL_ERROR' && code !== 'DATABASE_CORRUPT') {
       throw error;
     }
+  }
+}
+
+function columnsOf(db: DatabaseSync, table: string): unknown {
+  const select = "SELECT lower(group_concat(name)) AS names FROM pragma_table_info(?, 'main')";
+  return db.prepare(select, { returnArrays: false }).get(table)?.['names'];
+}
+
+/** The columns that a CREATE TABLE declares; undefined if it needs other tables. */
+function createdColumns(sql: string, table: string): unknown {
+  using scratch = new DatabaseSync(':memory:');
+  try {
+    // A query after AS could run without end, and no dump has one.
+    if (!keywordsOf(sql).has('AS')) {
+      scratch.prepare(sql).run();
+    }
+    return columnsOf(scratch, table);
+  } catch {
+    return undefined;
   }
 }
 

@@ -30,7 +30,11 @@ export function dumpStatementOf(sql: string): DumpStatement | undefined {
   const words = `${head.map(({ kind, text }) => (kind === 'word' ? text : '?')).join(' ')} `;
   for (const [beginning, kind] of beginnings) {
     const keywords = beginning.exec(words)?.[0];
-    const name = keywords === undefined ? undefined : head[keywords.split(' ').length - 1];
+    const [name, next] = keywords === undefined ? [] : head.slice(keywords.split(' ').length - 1);
+    // Dumps name no schema, and `main.t` would bypass the temporary tables of `DumpAdapter`.
+    if (next?.text === '.') {
+      return undefined;
+    }
     if (name !== undefined) {
       const statement = { kind, table: foldCase(identifierOf(sql, name)) };
       return changesRows(statement, sql) ? undefined : statement;

@@ -231,6 +231,10 @@ export class LoadFile implements Disposable {
   /** Runs one statement, except BEGIN, COMMIT and ROLLBACK. @throws QuorateError errors of SQLite */
   run({ sql, parameters }: Statement): StatementResult {
     return translated(() => {
+      // The script is in a transaction, where this pragma has no effect. Before the BEGIN of the file, it would have one.
+      if (firstKeyword(sql) === 'PRAGMA' && /\bforeign_keys\W*[=(]/i.test(sql)) {
+        return noResult;
+      }
       // Some dumps start with pragmas that SQLite refuses inside a transaction.
       if (!this.#db.isTransaction && firstKeyword(sql) !== 'PRAGMA') {
         this.#adapter.begin();
