@@ -32,7 +32,7 @@ import {
 
 /** What has changed in the map. */
 export interface MapChange {
-  /** Whether everything was read. The other fields then name all that exists, and all that existed before. */
+  /** Whether the map was loaded anew. The other fields then name everything that exists, and everything that existed before. */
   readonly isComplete: boolean;
   readonly databases: ReadonlySet<string>;
   readonly leases: readonly LeaseName[];
@@ -51,7 +51,7 @@ const maxConcurrentReads = 32;
 /** How long `catchUp` waits for the watch, and how often it checks, in milliseconds. */
 const catchUpWaits = { limitMs: 10_000, tickMs: 2 };
 
-/** Written to learn when the watch has delivered everything before. */
+/** `catchUp` writes this key. When the watch delivers that revision, it has delivered all earlier changes. */
 const barrierKey = 'barrier';
 
 const nodePrefixes = [nodesPrefix, epochsPrefix, beatsPrefix];
@@ -75,7 +75,7 @@ export class ClusterMap implements Disposable {
   readonly #leases = new Map<string, LeaseState>();
   #mirror: Disposable | undefined;
   #revision = 0;
-  /** How often everything was read. */
+  /** Number of complete loads so far. */
   #loads = 0;
 
   constructor(
@@ -116,7 +116,7 @@ export class ClusterMap implements Disposable {
     return record.state;
   }
 
-  /** Whether `group` may return an older state than an earlier `read` did. Another `read` settles that. */
+  /** Whether `group` may return an older state than an earlier `read` did. Another `read` clears this. */
   isDoubtful(database: string): boolean {
     return this.#doubtful.has(database);
   }
@@ -163,7 +163,8 @@ export class ClusterMap implements Disposable {
       this.#doubtful.delete(database);
       this.#merge(database, entries, revision);
     } else {
-      // The answer may come from before a restore of the coordinator, so its revision cannot be compared with that of the map.
+      // The map was reloaded meanwhile. The answer may come from before a restore of the coordinator, so its revision cannot be compared
+      // with that of the map.
       this.#doubtful.add(database);
     }
     return groupStateOf(entries);

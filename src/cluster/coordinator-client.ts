@@ -97,7 +97,7 @@ export interface CoordinatorUsage {
   readonly news: number;
 }
 
-/** The coordinator as a node uses it: checks, limits, counts and times its calls. */
+/** Wraps a coordinator for a node: validates the arguments of calls, limits how many are pending, and records their metrics. */
 export class CoordinatorClient implements Coordinator {
   readonly #coordinator: Coordinator;
   readonly #runtime: Runtime;

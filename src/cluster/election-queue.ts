@@ -10,18 +10,21 @@ export const electionPriorities = ['peer', 'client', 'background'] as const;
 export type ElectionPriority = (typeof electionPriorities)[number];
 
 /**
- * An election starts only while fewer than so many run. Each priority has room that the lower ones cannot take; otherwise, two nodes whose
- * candidates all wait for the other node would block each other.
+ * An election starts only while fewer than this many are running. Each priority has slots that the lower ones cannot use; otherwise, two
+ * nodes whose candidates all wait for the other node would deadlock.
  */
 const maxRunning: Readonly<Record<ElectionPriority, number>> = { peer: 20, client: 12, background: 4 };
 
-/** For so many milliseconds after a job for a client has ended, only one other runs: the replicas of that group still have to connect. */
+/**
+ * For this many milliseconds after a job for a client has ended, background jobs start only while no other job runs, because the replicas
+ * of the client's group still have to connect.
+ */
 const clientHeadStartMs = 500;
 
-/** Milliseconds until a refused election is repeated: at least, and at most. */
+/** Minimum and maximum milliseconds until a refused election is retried. */
 const retryMs = { min: 200, max: 10_000 } as const;
 
-/** Milliseconds between the repetitions of all groups together. They bound the work of a node that cannot win any election. */
+/** Milliseconds between two retries of a priority, over all groups. This bounds the work of a node that cannot win any election. */
 const retrySpacingMs: Readonly<Record<ElectionPriority, number>> = { peer: 20, client: 5, background: 20 };
 
 /** The election of one group, or another change of its primary in the coordinator. It must not throw. */
@@ -40,7 +43,7 @@ export class ElectionQueue {
   };
   readonly #running = new Set<ElectionJob>();
   #clientEndedAtMs = -Infinity;
-  /** The time of the latest repetition that was planned, by the monotonic clock. */
+  /** The time of the latest retry that was planned, by the monotonic clock. */
   readonly #lastRetryMs: Record<ElectionPriority, number> = {
     peer: -Infinity,
     client: -Infinity,
@@ -64,7 +67,7 @@ export class ElectionQueue {
     }
   }
 
-  /** Plans the repetition of a refused election. Returns its time by the monotonic clock. */
+  /** Plans the retry of a refused election. Returns its time by the monotonic clock. */
   planRetry(priority: ElectionPriority): number {
     const { clock, random } = this.#runtime;
     const nowMs = clock.monotonicMs();

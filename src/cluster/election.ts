@@ -1,3 +1,25 @@
+/**
+ * How a member of a group becomes its primary.
+ *
+ * The obvious approach is a lock in the coordinator: whoever acquires it after the lease has expired is primary. That fails in two ways.
+ * The coordinator does not hold the log, so the winner may lack acknowledged writes. And an old primary that was paused or cut off may
+ * still be collecting acknowledgements for writes that the winner would never see.
+ *
+ * So the coordinator only chooses one candidate for each term, and the members fence the old primary:
+ * 1. Ask. The candidate asks the other members for their view. It stops if the old primary is alive or too few answer, and for the duration
+ *    of one lease it defers to a better candidate. Nothing has changed yet, so a candidate that fails here disturbs nobody.
+ * 2. Acquire. It writes itself into the coordinator, on condition that the group has not changed. The revision of that commit, added to the
+ *    group's `termBase`, is the new term, so no two candidates get the same one (I5).
+ * 3. Promise. Members durably promise the term, and report the end of their log. From then on they acknowledge nothing of a lower term
+ *    (I5). If each write needs W of N members, the candidate needs promises of N − W + 1, including its own. The two sets overlap, so the
+ *    old primary cannot get W acknowledgements any more, and one of the promising members has every acknowledged write.
+ * 4. Fetch. The candidate copies what it lacks from the most advanced of these logs, by term and then by transaction number (I1).
+ * 5. Lead. Only now does its database accept writes.
+ *
+ * A candidate that fails after step 2 resigns, so that the next one need not wait for its lease to expire. Only a forced failover and the
+ * option max-lag accept fewer promises, and with them the loss of writes. `promotion-rules.ts` computes the quorums, and docs/failover.md
+ * lists the reasons for a refusal.
+ */
 import { asQuorateError, type QuorateError } from '../errors/interface.ts';
 import { answerInTime, type Backoff, createBackoff, isoTime, type Runtime } from '../runtime/interface.ts';
 import type { GroupState } from './group-state.ts';
@@ -43,7 +65,7 @@ const failures: ReadonlySet<Rule> = new Set(['promises', 'fetch', 'failed']);
 
 type CandidacyContext = Omit<ElectionContext, 'runtime' | 'isFlapping' | 'defers'>;
 
-/** Runs the elections of one member: when it may start one, and with which result. */
+/** What one member remembers between its elections: the backoff after a refusal, whether the group is flapping, and the last result. */
 export class Candidacy {
   readonly #runtime: Runtime;
   readonly #onDecision: (decision: Decision) => void;
@@ -53,7 +75,7 @@ export class Candidacy {
   #primaries: readonly { readonly term: number; readonly sinceMs: number }[] = [];
   #lastOutcome = '';
   #last: Decision | undefined;
-  /** Since when this member has left the role to a better candidate, and the revision of the term that is to be replaced. */
+  /** Since when this member has deferred to a better candidate, and the revision of the term that is to be replaced. */
   #deferral: { readonly sinceMs: number; readonly termRevision: number } | undefined;
 
   /** @param onDecision called for each election whose result differs from the previous one */
@@ -68,7 +90,7 @@ export class Candidacy {
     return this.#notBeforeMs;
   }
 
-  /** Records a new primary. */
+  /** Records a new primary, to detect flapping. */
   notePrimary(term: number): void {
     if (this.#primaries.at(-1)?.term !== term) {
       const primary = { term, sinceMs: this.#runtime.clock.monotonicMs() };
@@ -103,7 +125,10 @@ export class Candidacy {
     return decision;
   }
 
-  /** A failed attempt leaves this member as the last primary. What counts is who was it before, and what was lost since then. */
+  /**
+   * Carries the facts about the old primary over from a failed attempt. An attempt that has acquired the role leaves this member as the
+   * last primary in the coordinator, so the next decision would otherwise name the wrong predecessor and hide lost transactions.
+   */
   #continued(decision: Decision, { nodeId }: GroupMember): Decision {
     const before = this.#last;
     if (before?.refusal === undefined || decision.previousLeader !== nodeId) {
@@ -126,7 +151,7 @@ export class Candidacy {
     const { refusal, previousTerm } = decision;
     this.#last = decision;
     const outcome = refusal === undefined ? '' : `${refusal.rule} after ${previousTerm}`;
-    // When a group wakes, nothing has failed.
+    // An election that wakes an idle group is no failover, so its success is not reported.
     const isExpected = refusal === undefined && wakesGroup;
     if (!isExpected && (refusal === undefined || outcome !== this.#lastOutcome)) {
       this.#onDecision(decision);
@@ -159,11 +184,11 @@ interface ElectionContext {
   readonly silentMs: number;
   /** Whether the primary has changed too often recently. */
   readonly isFlapping: boolean;
-  /** Whether this member currently endorses the old primary. */
+  /** Whether this member has promised the old primary, which cannot reach the coordinator, not to replace it yet. */
   readonly endorses: boolean;
-  /** Whether this member leaves the role to a better candidate. */
+  /** Whether this member still defers to a better candidate. */
   readonly defers: boolean;
-  /** Whether the lease of a node has ended. The election waits for such a member only if the answers of the others are too few. */
+  /** Whether the lease of a member's node has ended. The election asks such a member only if the answers of the others are too few. */
   readonly isAway: (member: GroupMember) => boolean;
   readonly askPurpose: AskPurpose | undefined;
   /** Extra milliseconds for the answers of members. */
@@ -180,9 +205,9 @@ interface ElectionContext {
 export interface AcquiredRole {
   readonly revision: number;
   readonly term: number;
-  /** Monotonic time before it was acquired. */
+  /** Monotonic time just before the role was acquired. The first lease counts from here. */
   readonly sinceMs: number;
-  /** What the coordinator names as its lease; without one, it needs heartbeats. */
+  /** The node lease that the entry in the coordinator names. Without one, the primary must send heartbeats. */
   readonly lease: LeaseEpoch | undefined;
 }
 
@@ -219,8 +244,8 @@ function hasData({ member, view }: Answer): boolean {
 }
 
 /**
- * The base with which the next term is above one that was promised. Revisions alone ensure that, unless the coordinator was restored
- * from a copy or replaced by another one.
+ * Returns a `termBase` with which the next term is higher than `promisedTerm`. The group's own base is enough, because revisions only grow,
+ * unless the coordinator was restored from a copy or replaced by another one.
  */
 export function termBaseAbove(promisedTerm: number, { config, revisions }: GroupState): number {
   const termBase = config?.termBase ?? 0;
@@ -228,10 +253,7 @@ export function termBaseAbove(promisedTerm: number, { config, revisions }: Group
   return isAbove ? termBase : promisedTerm + unknownTerms;
 }
 
-/**
- * One attempt of this member to become primary, by the rules of docs/failover.md: no member hears the old primary, this member
- * acquires the role in the coordinator, enough members promise the new term, and this member has the longest log.
- */
+/** One attempt of this member to become primary, in the steps that the top of this file describes. */
 class Election {
   readonly #context: ElectionContext;
   readonly #numbers: PromotionNumbers;
@@ -397,7 +419,7 @@ class Election {
       if (view?.leads !== undefined) {
         throw new Refused('leader-alive', `${member.name} is primary of term ${view.leads.term} with a valid lease`);
       }
-      // The end of an epoch was decided for the whole node, after asking it.
+      // Under a node lease, recent messages prove nothing: the end of the epoch was decided for the whole node, after probing it.
       const hadNodeLease = this.#context.state.leader?.lease !== undefined;
       if (!hadNodeLease && view?.hears !== undefined && view.hears.ageMs < this.#config.failover.leaseMs) {
         throw new Refused(
@@ -490,7 +512,7 @@ class Election {
     return promised;
   }
 
-  /** Members that answered before; the election does not wait for the others. */
+  /** This member, and those that reported a position when they were asked. The election does not wait for promises of the others. */
   #reachable(): { readonly member: GroupMember }[] {
     const { self } = this.#context;
     const hasAnswered = ({ nodeId }: GroupMember) =>
@@ -502,7 +524,7 @@ class Election {
     return candidates.filter(({ member }) => countsForAcks(member)).length;
   }
 
-  /** Resolves when all calls have ended, or as soon as enough is known. */
+  /** Resolves when all calls have ended, or as soon as `isEnough` holds. */
   async #settled(calls: readonly Promise<void>[], isEnough: () => boolean): Promise<void> {
     await new Promise<void>((resolve) => {
       const look = () => isEnough() && resolve();
@@ -522,7 +544,7 @@ class Election {
     this.#votes.set(nodeId, { nodeId, name, answer, promised: error === undefined, ...(known && { position: known }) });
   }
 
-  /** The longest log contains everything that was acknowledged, so this member must fetch all of it. */
+  /** Copies the missing records from the most advanced log among the promises, which has every acknowledged write (I1). */
   async #fetch(promises: readonly Candidate[]): Promise<void> {
     const { local, runtime } = this.#context;
     const best = promises.reduce((one, other) => (isAhead(other.position, one.position) ? other : one));
@@ -562,7 +584,7 @@ class Election {
       resigned: true,
       tipTxId: local.position()?.durable.txId ?? 0,
       atMs: runtime.clock.nowMs(),
-      // Unless it has become primary, nothing was committed since then.
+      // The idle position is still the end of the log, unless this member has begun to lead and may have committed since.
       idleAt: this.#timings['lead'] === undefined ? idleAt : undefined,
     };
     await store.resign(this.#acquiredRevision, heartbeat).catch(() => {});

@@ -90,8 +90,8 @@ export class EtcdCoordinator implements Coordinator {
   }
 
   /**
-   * A commit without a response may have succeeded, so it is sent only once, to a member that has just proved to have a
-   * majority.
+   * A commit without a response may have succeeded, so it is never retried. It is sent once, to a member that has just answered a
+   * linearizable read and therefore has a majority.
    */
   async commit(
     conditions: readonly CoordinatorCondition[],

@@ -48,7 +48,7 @@ interface EtcdMirrorOptions {
 interface Position {
   readonly clusterId: bigint;
   readonly revision: bigint;
-  /** The most recently written entry that exists at that revision, if known. It identifies the history. */
+  /** The most recently written entry that exists at that revision, if known. A restored etcd is detected by lacking this write. */
   readonly newest: etcd.KeyValue | undefined;
 }
 
@@ -98,7 +98,7 @@ export class EtcdMirror implements Disposable {
     void this.#connect();
   }
 
-  /** Notes a successful commit of this node. A watch that does not deliver it soon is replaced. */
+  /** Records a successful commit of this node. A watch that does not deliver it soon is replaced. */
   expect(revision: number, changes: readonly CoordinatorChange[]): void {
     // Deleting a key that does not exist causes no event.
     const causesEvent = changes.some(({ key, value }) => value !== undefined && key.startsWith(this.#options.prefix));
@@ -216,7 +216,7 @@ export class EtcdMirror implements Disposable {
     this.#watch = watch;
     stream.on('data', (response: etcd.WatchResponse) => this.#receive(watch, response));
     stream.on('error', (error: EtcdError) => this.#fail(watch, error));
-    // Also emitted for a stream that ends without an error.
+    // gRPC emits `status` also for a stream that ends without an error.
     stream.on('status', ({ details }: StatusObject) => this.#fail(watch, refusal(details)));
     stream.write({ requestUnion: { $case: 'createRequest', value: { ...this.#range, startRevision: revision + 1n } } });
     this.#schedule.every(checkIntervalMs, () => this.#checkLiveness(watch), 'liveness');
@@ -355,7 +355,7 @@ export class EtcdMirror implements Disposable {
   }
 }
 
-/** The error for a watch that ended without one of gRPC. */
+/** Builds the error for a watch that has ended without an error from gRPC. */
 function refusal(reason: string): EtcdError {
   const code = status.FAILED_PRECONDITION;
   return Object.assign(new Error(reason), { code, details: reason, metadata: new Metadata() });

@@ -1,3 +1,4 @@
+/** The gRPC client for etcd: connections to its members, failover between them, authentication, and the classification of its errors. */
 import path from 'node:path';
 import { type CallOptions, type ChannelOptions, Metadata, type ServiceError, status } from '@grpc/grpc-js';
 import { QuorateError } from '../errors/interface.ts';
@@ -29,7 +30,7 @@ export interface EtcdAttempt {
   send<Response>(request: EtcdRequest<Response>): Promise<Response>;
 }
 
-/** Finds a reachable etcd member and authenticates. */
+/** Sends requests to one etcd member at a time, fails over to the next one when it does not answer, and keeps the authentication token. */
 export class EtcdSession implements Disposable {
   #addresses: readonly EtcdAddress[] = [];
   #members: readonly EtcdMember[] = [];
@@ -148,7 +149,7 @@ export class EtcdSession implements Disposable {
     }
   }
 
-  /** Switches to the next member, unless all would give the same answer. */
+  /** Records the error and fails over to the next member. Throws instead if all members would give the same answer. */
   #passOver(member: EtcdMember, error: EtcdError, reasons: Map<string, EtcdError>): void {
     if (this.#closing.signal.aborted) {
       throw new QuorateError('CANCELLED', 'the coordinator is closed', { cause: error });
@@ -156,7 +157,7 @@ export class EtcdSession implements Disposable {
     if (isLastWord(error)) {
       throw error;
     }
-    // An earlier error says more than a timeout.
+    // A timeout does not replace an earlier error of the same member, which is more informative.
     if (!(isTimeout(error) && reasons.has(member.name))) {
       reasons.set(member.name, error);
     }
@@ -246,7 +247,7 @@ export class EtcdSession implements Disposable {
   }
 }
 
-/** Errors about the request itself, which the caller handles. */
+/** Whether an error is about the request itself, so that the caller handles it and no other member is tried. */
 function isLastWord(error: EtcdError): boolean {
   return isTooLarge(error) || isRevisionMissing(error);
 }
@@ -315,7 +316,7 @@ export class EtcdMember implements Disposable {
     return this.#clients !== undefined && isConnected(this.#clients.kv);
   }
 
-  /** Closes the connection; the next call opens a new one at once, with the current certificates, to where the name leads now. */
+  /** Closes the connection. The next call opens a new one without backoff, reads the certificates again and resolves the name again. */
   disconnect(): void {
     this.#clients?.kv.close();
     this.#clients = undefined;
@@ -485,7 +486,7 @@ export function isConnectionFailure(error: EtcdError): boolean {
   return !(error instanceof QuorateError) && error.code === status.UNAVAILABLE;
 }
 
-/** Whether nobody answers there. A member without a leader does, with the same status. */
+/** Whether the member is unreachable. One without a leader answers with the same status, but with a text from etcd itself. */
 function isGone(error: EtcdError): boolean {
   return isConnectionFailure(error) && !reasonOf(error).startsWith('etcdserver:');
 }

@@ -8,26 +8,27 @@ import type { GroupConfig } from './types.ts';
 /** Maximum number of groups that are rewritten at the same time. */
 const maxConcurrentChanges = 16;
 
-/** What a node continues with after the others were lost. All are names of databases. */
+/** The outcome of `continueAlone`, as names of databases. */
 export interface Recovery {
-  /** Those of which it is the only member now. */
+  /** Databases whose only member is now this node. */
   readonly databases: readonly string[];
-  /** Those among them that lack acknowledged writes if only the other members had these. */
+  /** Those of `databases` that had other members with data. Acknowledged writes that only those members had are lost. */
   readonly mayLoseWrites: readonly string[];
-  /** Those that are lost with their members. */
+  /** Databases of which this node has no copy. */
   readonly lost: readonly string[];
 }
 
 /**
- * Makes a node the only member of all groups whose data it has, because the other members are lost for good, with what only they had.
- * @param remembered the groups as the node knows them, for those that the coordinator has lost. It is a learner in those whose database it lacks
+ * Makes a node the only member of all groups whose data it has, because the other members are lost for good.
+ * @param remembered the groups as the node has stored them, to create again those that the coordinator has lost. The node is listed as a
+ * learner in groups whose database it lacks
  */
 export async function continueAlone(
   coordinator: Coordinator,
   nodeId: string,
   remembered: readonly GroupConfig[] = [],
 ): Promise<Recovery> {
-  // This changes no group that exists.
+  // `create` changes no group that still exists.
   await mapConcurrently(remembered, maxConcurrentChanges, (config) =>
     new GroupStore(coordinator, config.database).create(config, nodeId),
   );

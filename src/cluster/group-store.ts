@@ -80,7 +80,7 @@ export class GroupStore {
     ];
     const { done, revision } = await this.#coordinator.commit(conditions, [
       this.#change('term', { nodeId }),
-      // The first heartbeat follows when the term is known.
+      // Without a node lease, the entry is deleted here. The first heartbeat writes it, once the term is known.
       this.#change('leader', withLease && { ...withLease, nodeId, termBase }),
       this.#change('planned', undefined),
       ...(seen.config === undefined || seen.config.termBase === termBase
@@ -112,7 +112,7 @@ export class GroupStore {
     }
   }
 
-  /** Sends a heartbeat that waits for those of other groups. */
+  /** Sends the batched heartbeats of this node at once. */
   flush(): void {
     this.#shared?.heartbeats.flush();
   }
@@ -141,8 +141,8 @@ export class GroupStore {
   }
 
   /**
-   * Creates the group with its first member as primary. Returns the revision, or undefined if there is another group than `former`.
-   * @param former a group whose place this one takes, because its database is deleted
+   * Creates the group with its first member as primary. Returns the revision, or undefined if a group other than `former` exists.
+   * @param former a group that this one replaces, because its database is deleted
    */
   async create(config: GroupConfig, nodeId: string, former?: GroupState): Promise<number | undefined> {
     const { done, revision } = await this.#coordinator.commit(
@@ -171,7 +171,7 @@ export class GroupStore {
       const { automatic } = config.failover;
       // The last primary had the highest term so far.
       const moved = { automatic, termBase: config.termBase + revisions.term };
-      // Members of earlier versions know only this.
+      // Members of earlier versions do not know `moved`. Turning off automatic failover keeps them from electing a primary here.
       const failover = { ...config.failover, automatic: false };
       await this.#coordinator.commit(
         [this.#unchanged('config', state), this.#unchanged('term', state)],
@@ -253,7 +253,7 @@ export class GroupStore {
       const state = await this.read();
       const { config } = state;
       const others = config?.members.filter((member) => member.name !== name) ?? [];
-      // Members from old disk images cannot catch up if nobody else remains.
+      // If only members from old disk images remain, they get their votes back, because there is nobody from whom they could catch up.
       const members = others.some(countsForAcks)
         ? others
         : others.map((one) => (one.hasForgotten ? withVote(one) : one));
@@ -269,10 +269,10 @@ export class GroupStore {
   }
 
   /**
-   * Makes a member a learner that has forgotten what it has acknowledged and promised. Returns whether the group has changed.
+   * Turns a member that has lost acknowledged writes and promises into a learner. Returns whether the group has changed.
    *
-   * This needs no primary, because elections need as many answers as before (`promotionNumbers`). The only member with data
-   * keeps its vote, because nobody else could ever promote it.
+   * This needs no primary, because elections need as many answers as before (`promotionNumbers`). The only member with data keeps its vote,
+   * because nobody else could ever promote it.
    */
   async withdrawVote(nodeId: string): Promise<boolean> {
     for (;;) {
@@ -327,7 +327,7 @@ export class GroupStore {
 
   /**
    * If the database is deleted, removes members that have deleted their copies or never will. The group ends with the last one.
-   * @returns whether there were any
+   * @returns whether any member was removed
    */
   async forget(isGone: (member: GroupMember) => boolean): Promise<boolean> {
     for (;;) {
@@ -374,7 +374,7 @@ export class GroupStore {
   }
 }
 
-/** For a group that has lost members, so that a fixed number of replicas cannot be waited for any more. */
+/** Replaces a fixed number of acknowledgements by a quorum, for a group that has lost members and may never reach that number again. */
 function withoutFixedAcks({ acks }: GroupConfig): GroupConfig['acks'] {
   return acks.level.kind === 'async' ? acks : { ...acks, level: { kind: 'quorum' } };
 }
@@ -393,5 +393,5 @@ export async function groupNames(coordinator: Coordinator): Promise<string[]> {
   return (await coordinator.keys(indexPrefix)).map((key) => key.slice(indexPrefix.length));
 }
 
-/** Terms that a lost coordinator, or lost members, may have given without the knowledge of those that remain. */
+/** The distance by which terms jump after a recovery, to pass all terms that a lost coordinator or lost members may have used. */
 export const unknownTerms = 1_000_000;

@@ -18,8 +18,8 @@ interface IdleGroupOptions {
 const useLimitMs = 1_000;
 
 /**
- * Whether the primary of a group must resign when its database closes, although it has a node lease. If writes need no replica, only the
- * last transaction that it names then lets another member take over without loss.
+ * Whether the primary of a group must resign when its database closes, although it has a node lease. If writes need no replica, another
+ * member can take over without loss only because the resignation names the last transaction.
  */
 export function needsIdlePosition(config: GroupConfig): boolean {
   const { holders, dataMembers } = promotionNumbers(config);
@@ -33,7 +33,10 @@ export function needsIdlePosition(config: GroupConfig): boolean {
  */
 export class IdleGroup {
   readonly #options: IdleGroupOptions;
-  /** Whether this member has known a primary since its database was opened. If not, a request has opened it and needs one. */
+  /**
+   * Whether this member has known a primary since its database was opened. If not, a request has opened the database and needs a primary,
+   * so it must not be closed again.
+   */
   #wasAwake = false;
   #isResting = false;
 
@@ -41,7 +44,7 @@ export class IdleGroup {
     this.#options = options;
   }
 
-  /** Whether the database is being closed with its group. */
+  /** Whether the database is being closed because its group is idle. */
   get isResting(): boolean {
     return this.#isResting;
   }
@@ -50,7 +53,7 @@ export class IdleGroup {
     this.#wasAwake = true;
   }
 
-  /** Takes part again. Returns false if this member was not idle. */
+  /** Cancels the closing of the database. Returns false if it was not being closed. */
   resume(): boolean {
     const wasResting = this.#isResting;
     this.#wasAwake &&= !wasResting;
@@ -64,7 +67,7 @@ export class IdleGroup {
     this.#isResting = false;
   }
 
-  /** Whether the group is idle, and this member lacks nothing but has not closed its database yet. Reports it once. */
+  /** Calls `onIdle` once if the group is idle and this member has all its transactions. Returns whether the database is being closed. */
   rests(state: GroupState): boolean {
     const { local, onIdle } = this.#options;
     const idleAt = state.leader?.idleAt;
@@ -83,7 +86,8 @@ export class IdleGroup {
     const isUsedBy = async (member: GroupMember) => {
       const call = peers.ask(member, database, 'status');
       const answer = answerInTime(runtime.timers, useLimitMs, `the answer of ${member.name}`, call);
-      // One that does not answer wakes the group when it needs the database. Previous releases always need it.
+      // A member that does not answer counts as not using the database, and wakes the group when it needs it. Earlier versions send no
+      // `unusedMs`, and always count as using it.
       return await answer.then((view) => (view.unusedMs ?? 0) < unusedMs).catch(() => false);
     };
     const others = members.filter((member) => member.nodeId !== nodeId);

@@ -11,7 +11,7 @@ interface KnownGroupOptions {
   readonly store: GroupStore;
   readonly coordination: Pick<NodeCoordination, 'map' | 'monitor' | 'slackMs'>;
   readonly runtime: Runtime;
-  /** Whether this member acts when the group has no primary. One whose database is idle does not. */
+  /** Whether this member acts when the group has no primary. A member whose database is idle does not. */
   readonly isActive: () => boolean;
 }
 
@@ -23,7 +23,7 @@ export class KnownGroup {
   readonly #options: KnownGroupOptions;
   readonly #watch: LeaderWatch;
   #state: GroupState | undefined;
-  /** How many changes were expected, and how many of them a read has covered. */
+  /** Number of calls of `expectChange`, and how many of them a direct read has covered since. */
   #expectedChanges = 0;
   #readChanges = 0;
 
@@ -66,9 +66,9 @@ export class KnownGroup {
   }
 
   /**
-   * Takes the state from the map. It asks the coordinator instead if a map that lags would do harm: make this node leave its group, or
-   * give up a primary that still sends heartbeats. Returns undefined until the map is loaded.
-   * @param termRevision that of the term in which this member is primary
+   * Returns the state from the map, or undefined until the map is loaded. Reads from the coordinator instead where a stale map would do
+   * harm: make this node leave its group, or give up a primary that still sends heartbeats.
+   * @param termRevision the revision of the term in which this member is primary, if it is
    * @throws QuorateError as `read` does
    */
   async load(termRevision: number | undefined): Promise<GroupState | undefined> {
@@ -93,7 +93,7 @@ export class KnownGroup {
     return state;
   }
 
-  /** A heartbeat is also missing from the map while the watch is broken. */
+  /** Whether the map shows no recent heartbeat. A broken watch looks the same, so only a direct read can confirm the expiry. */
   get #seemsExpired(): boolean {
     return this.heartbeatLeftMs <= 0 && this.#options.isActive();
   }
@@ -105,7 +105,9 @@ export class KnownGroup {
     return isExpected ? config.failover.leaseMs - this.#watch.silentMs : Infinity;
   }
 
-  /** `resigned`: it has given up its role, or its node has stopped cleanly. `expired`: it has not renewed its lease. */
+  /**
+   * State of the primary. `resigned`: it has given up its role, or its node has stopped cleanly. `expired`: it has not renewed its lease.
+   */
   get leaderStatus(): 'alive' | 'resigned' | 'expired' {
     const { leader } = this.#state ?? {};
     if (leader?.lease === undefined) {

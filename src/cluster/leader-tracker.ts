@@ -7,11 +7,11 @@ export interface KnownLeader {
   readonly member: GroupMember;
   readonly term: number;
   readonly isSelf: boolean;
-  /** Aborted when it is no longer primary and will not answer pending requests. */
+  /** Aborted when that member is no longer primary and will not answer pending requests. */
   readonly gone: AbortSignal;
 }
 
-/** Tracks the known primary of a group. */
+/** Tracks the known primary of a group, and signals to requests that wait for the previous one when they should give up. */
 export class LeaderTracker implements Disposable {
   readonly #schedule: Schedule;
   readonly #onChange: (leader: KnownLeader | undefined) => void;

@@ -91,7 +91,7 @@ export class LocalCoordinator implements Coordinator {
     this.#file[Symbol.dispose]();
   }
 
-  /** Runs an idempotent action. */
+  /** Runs a read, which is repeated if the file is replaced meanwhile and must therefore be idempotent. */
   #read<Result>(action: (store: LocalStore) => Result): Promise<Result> {
     return this.#call(() => this.#file.read(action));
   }
@@ -120,7 +120,7 @@ interface LockedCall<Result> {
   readonly timeoutMs: number;
   readonly signal?: AbortSignal;
   readonly action: () => Result;
-  /** Changes when other processes make progress. */
+  /** Returns a value that changes when other processes make progress. */
   readonly seen: () => string;
   /** Called when the lock is held without progress. */
   readonly takeOver: () => void;
@@ -161,7 +161,7 @@ async function whenUnlocked<Result>(call: LockedCall<Result>): Promise<Result> {
 }
 
 function unavailable(error: QuorateError, timeoutMs: number): QuorateError {
-  // Errors of SQLite and of the file system have a cause; all others are about the call.
+  // Errors of SQLite and of the file system have a cause, and mean that the coordinator is unavailable. Others are about the call.
   if (error.cause === undefined) {
     return error;
   }
@@ -189,7 +189,7 @@ class LocalMirrors implements Disposable {
   readonly #runtime: Runtime;
   readonly #mirrors = new Set<LocalMirror>();
   readonly #schedule: Schedule;
-  /** Value at the last successful check. */
+  /** `LocalFile.dataVersion` at the last successful check. */
   #dataVersion: string | undefined;
   #failed = false;
 

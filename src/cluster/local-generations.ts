@@ -3,7 +3,7 @@ import { QuorateError } from '../errors/interface.ts';
 import type { FileSystem, Machine, Random, Runtime } from '../runtime/interface.ts';
 import { LocalStore } from './local-store.ts';
 
-/** The current file of the coordinator; follows when the nodes switch to a new one. */
+/** The SQLite file that the `local` coordinator currently uses. Changes to the next generation when any process has closed this one. */
 export class LocalFile implements Disposable {
   readonly #generations: LocalGenerations;
   readonly #runtime: Runtime;
@@ -29,7 +29,7 @@ export class LocalFile implements Disposable {
     return this.read((store) => `${this.#generation} ${store.dataVersion}`);
   }
 
-  /** Runs an idempotent action. */
+  /** Runs a read, and repeats it on the next generation if the file was closed meanwhile. */
   read<Result>(action: (store: LocalStore) => Result): Result {
     for (;;) {
       this.#moveOn();
@@ -194,7 +194,7 @@ export class LocalGenerations {
     }
   }
 
-  /** Keeps the marker, for processes that have been suspended since then. */
+  /** Removes the files of a generation but keeps its marker, so that a process that was suspended still finds that generation closed. */
   #remove(generation: number): void {
     for (const suffix of ['', '-wal', '-shm']) {
       this.#options.files.removeSync(this.path(generation) + suffix);

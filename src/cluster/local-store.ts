@@ -205,7 +205,8 @@ export class LocalStore implements Disposable {
       });
     }
     const isCopy = state.file_id !== this.#fileId;
-    // The original may have continued after the copy; it created less than one revision per millisecond.
+    // The original may have continued after the copy was made. It created less than one revision per millisecond, so jumping to the current
+    // time passes all of its revisions.
     const jump = isCopy ? Math.max(Number(state.revision), Math.floor(nowMs)) : Number(state.revision);
     this.#file.run('UPDATE state SET revision = ?, boot_id = ?, file_id = ?', jump, bootId, this.#fileId);
     if (isCopy || state.boot_id !== bootId) {

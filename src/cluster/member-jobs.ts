@@ -23,7 +23,7 @@ interface MemberJobsOptions {
   readonly group: KnownGroup;
   readonly idle: IdleGroup;
   readonly candidacy: Pick<Candidacy, 'notBeforeMs'>;
-  /** The following are those of the `Membership`. */
+  /** This and the following functions lead back to the `Membership` that owns the jobs. */
   readonly term: () => PrimaryTerm | undefined;
   readonly elect: (kind: ElectionKind, askPurpose: AskPurpose | undefined) => Promise<Decision | undefined>;
   readonly exclusively: <T>(action: () => Promise<T>) => Promise<T>;
@@ -47,7 +47,7 @@ const deferralMs = 200;
 /** Decides what one member has to change in the coordinator, and when. The changes run in the node's `ElectionQueue`. */
 export class MemberJobs implements Disposable {
   readonly #options: MemberJobsOptions;
-  /** Like the following time, by the monotonic clock. */
+  /** Until when a client counts as waiting for a primary. All times here are by the monotonic clock. */
   #requestedUntilMs = -Infinity;
   #retryAtMs = -Infinity;
   /** The revisions of the group when a job last ran. */
@@ -55,9 +55,9 @@ export class MemberJobs implements Disposable {
   #isAskedByCandidate = false;
   /** Whether the database has been idle since the group last had a primary. */
   #wasIdle: boolean;
-  /** Revision of the entry of a last primary that was asked to continue, and has not. */
+  /** Revision of the `leader` entry whose primary was asked to continue and did not. That primary is not waited for again. */
   #goneRevision = 0;
-  /** A last primary that fails to continue writes another entry. It is not asked again before this time. */
+  /** Earliest time to wake the last primary again. A failed attempt rewrites its entry, so the revision alone would not stop a loop. */
   #nextWakeMs = -Infinity;
   #hasEnded = false;
 
@@ -89,7 +89,7 @@ export class MemberJobs implements Disposable {
     }
   }
 
-  /** See `Membership.askedByCandidate`. That candidate is the last primary or has asked it, so this member does not wait for it. */
+  /** See `Membership.askedByCandidate`. That candidate is the last primary or has already asked it, so this member skips that wait. */
   askedByCandidate(): void {
     this.retryNow();
     this.#isAskedByCandidate = true;
@@ -154,12 +154,13 @@ export class MemberJobs implements Disposable {
 
   #jobWithoutTerm(state: GroupState, nodeLease: NodeLease | undefined): Job | undefined {
     const { coordination, group, idle, nodeId } = this.#options;
-    // Others never see such a group become vacant while the epoch lasts, and earlier versions cannot read its entry.
+    // The entry names this node's lease, but the term is gone. This node must resign: others never see the group become vacant while the
+    // epoch lasts, and earlier versions cannot read the entry.
     const ownEpoch = state.leader?.nodeId === nodeId ? state.leader.lease : undefined;
     if (ownEpoch !== undefined && (nodeLease === undefined || coordination.holds(ownEpoch))) {
       return 'resign a lost term';
     }
-    // A node without a valid lease would lead hundreds of groups with heartbeats.
+    // A node waits until its lease is valid. Otherwise it could win hundreds of groups, and would need a heartbeat for each.
     const couldLead = nodeLease === undefined || nodeLease.current !== undefined;
     return group.isVacant && this.isInUse && couldLead && !idle.isResting ? 'elect' : undefined;
   }
@@ -183,7 +184,10 @@ export class MemberJobs implements Disposable {
     wake();
   };
 
-  /** A member that waits for a better candidate keeps its place in the queue, which bounds the elections that it causes on other nodes. */
+  /**
+   * Runs the next job. A member that defers to a better candidate keeps its slot in the queue meanwhile, which bounds the number of
+   * elections that it causes on other nodes.
+   */
   async #attempt(priority: ElectionPriority): Promise<void> {
     const { group, term, exclusively, changed } = this.#options;
     if (this.#nextJob() === 'elect' && (await this.#lastPrimaryContinues())) {
@@ -277,8 +281,8 @@ export class MemberJobs implements Disposable {
   }
 
   /**
-   * Members that cannot win must not keep each other busy and their databases open. So an attempt for another candidate causes no further
-   * ones, and a repetition that nobody waits for opens nothing.
+   * Chooses what a question does to the members that are asked. Members that cannot win must not keep each other busy and their databases
+   * open. So an attempt that another candidate has caused starts no further elections, and a retry that nobody waits for opens no database.
    */
   #askPurpose(priority: ElectionPriority): AskPurpose | undefined {
     if (priority === 'peer') {

@@ -1,10 +1,10 @@
 /**
- * The part of one node in one group.
+ * The state machine of one node in one group.
  *
- * A node has a membership for each of its groups, also for thousands of idle ones. A membership takes a step when its group, a lease or
- * its database has changed, and at intervals only while that database is open. A step does only what is local: it follows the primary, or
- * steps down. Whatever changes the coordinator, above all an election, is a job (`MemberJobs`) in the node's queue, because a failure
- * causes it in many groups at once. Steps, jobs and commands of one membership run one at a time.
+ * A node has a membership for each of its groups, also for thousands of idle ones. A membership takes a step when its group, a lease or its
+ * database has changed, and at intervals only while that database is open. A step does only what is local: it follows the primary, or steps
+ * down. Whatever changes the coordinator, above all an election, is a job (`MemberJobs`) in the node's queue, because a failure causes it
+ * in many groups at once. Steps, jobs and commands of one membership run one at a time.
  */
 import { asQuorateError, QuorateError } from '../errors/interface.ts';
 import { answerInTime, type Runtime, Schedule } from '../runtime/interface.ts';
@@ -85,11 +85,14 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
   #term: PrimaryTerm | undefined;
   #confirmed = { term: 0, untilMs: -Infinity };
   #tail: Promise<unknown> = Promise.resolve();
-  /** Number of actions that run or wait in `#tail`. */
+  /** Number of actions that are running or waiting in `#queueTail`. */
   #actions = 0;
   #isStepDue = false;
   #ticks = 0;
-  /** Whether this member was the primary of a group with learners at its last step. They should not wait for the next one. */
+  /**
+   * Whether this member was the primary of a group with learners at its last step. If so, `onLeading` is called at every tick, so that
+   * learners are promoted soon.
+   */
   #promotesLearners = false;
   /** Functions that end the waits of `changed`. */
   #waiters: Set<() => void> | undefined;
@@ -176,7 +179,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
     return this.#options.runtime.clock.monotonicMs();
   }
 
-  /** Takes a step soon. */
+  /** Schedules a step, unless one is already waiting. */
   wake(): void {
     if (!this.#isStepDue && !this.#schedule.hasEnded) {
       this.#isStepDue = true;
@@ -184,7 +187,9 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
     }
   }
 
-  /** The same with the current state of the group, after this node has had it changed. */
+  /**
+   * Like `wake`, but the step reads the group from the coordinator, because the map may not yet show a change that this node has caused.
+   */
   reload(): void {
     this.#group.expectChange();
     this.wake();
@@ -212,7 +217,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
     this.#jobs.request();
   }
 
-  /** Call this when another member wants a primary. This one makes one attempt, ahead of other groups. */
+  /** Call this when another member wants a primary. This member then makes one attempt, ahead of the node's other groups. */
   askedByCandidate(): void {
     this.#jobs.askedByCandidate();
   }
@@ -245,7 +250,8 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
     // Nothing tells a membership that its replica has diverged, so an open database takes steps by itself.
     const isStepDue = this.#ticks % ticksPerStep === 0 || term?.lease.isWithdrawn === true;
     const { local, onLeading } = this.#options;
-    // This cannot wait for a step, which may be waiting for that writer. Heartbeats stop while it is stalled, unlike the node's lease.
+    // Changing to a heartbeat lets the lease of a stalled writer expire, while the node's lease goes on. This cannot be left to a step,
+    // which may itself be waiting for that writer.
     if (hasBusyWriter && term?.lease.nodeLease !== undefined && term.lease.isStalled) {
       term.lease.useHeartbeat();
     }
@@ -289,7 +295,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
   async view(): Promise<MemberView> {
     const { nodeId, local } = this.#options;
     const { leader, config } = this.#group.state ?? {};
-    // A former member may still serve replicas.
+    // A primary that has left the group may still stream to replicas. Reporting that as a live primary would block the election.
     const hasLeft = leader !== undefined && config?.members.some((one) => one.nodeId === leader.nodeId) === false;
     const leads = this.#term?.isValid ? { term: this.#term.number } : undefined;
     const heard = local === undefined ? await this.#askPrimary() : local.heard();
@@ -304,7 +310,9 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
     };
   }
 
-  /** Whether a witness hears the primary. It has no stream from it, so it asks, unless the node's lease tells. */
+  /**
+   * Whether a witness hears the primary. A witness has no replication stream, so it asks the primary, or goes by the beats of a node lease.
+   */
   async #askPrimary(): Promise<MemberView['hears']> {
     const { peers, runtime, database } = this.#options;
     if (this.leader === undefined || this.hasNodeLease) {
@@ -319,7 +327,10 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
     }
   }
 
-  /** @throws QuorateError STALE_TERM; UNAVAILABLE while this member endorses another primary */
+  /**
+   * Durably promises a term to a candidate (I5), and returns the end of this member's log.
+   * @throws QuorateError STALE_TERM; UNAVAILABLE while this member endorses another primary
+   */
   async promise(term: number, candidate: string): Promise<MemberPosition> {
     const { local } = this.#options;
     this.#requireVote();
@@ -370,7 +381,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
     const decision = await this.#exclusively(async () => {
       await this.#options.local?.wake();
       await this.#group.read();
-      // It may have noticed the vacancy itself and become primary already.
+      // This member may have noticed the vacancy itself and become primary already.
       return this.#term === undefined ? await this.#elect(kind, { dryRun }) : this.#candidacy.last;
     });
     this.wake();
@@ -443,7 +454,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
       if (nodeLease?.current === undefined) {
         this.#startHeartbeat(term);
       } else {
-        // After a failure, a job repeats this.
+        // If attaching fails, a job of `MemberJobs` tries again.
         await term.lease
           .attach(state, nodeLease)
           .catch((error: unknown) => this.#log(error, 'could not attach the lease'));
@@ -500,7 +511,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
     const { config } = state;
     const { self } = this.#group;
     const hasEnded = term.hasEnded || !term.lease.recognizes(state);
-    // The others need not wait for the end of its lease.
+    // A primary that was removed from its group resigns, so that the others need not wait for its lease to expire.
     await (hasEnded || self !== undefined ? undefined : term.resign().catch(() => {}));
     if (hasEnded || config === undefined || self === undefined) {
       return await this.#lose(self === undefined ? 'it left the group' : 'another member became primary');
@@ -521,7 +532,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
       this.#learn(undefined);
     }
     if (local?.isIdle) {
-      // The last primary knows whether this copy lacks something.
+      // An idle copy waits for changes at the last primary, which knows whether the copy lacks transactions.
       await (member === undefined || member.nodeId === nodeId ? undefined : local.follow(member));
     }
   }
@@ -583,7 +594,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
     }
   }
 
-  /** The other members wait for the first heartbeat, so it does not wait for those of other groups. */
+  /** Sends the first heartbeat at once, without batching it with those of other groups, because the other members are waiting for it. */
   #startHeartbeat(term: PrimaryTerm): void {
     term.lease.useHeartbeat();
     this.store.flush();
@@ -638,20 +649,20 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
   }
 
   /**
-   * Tells a primary of a later term that this member has promised. A coordinator that was restored from an old copy can name one that
-   * has been replaced since; nobody follows it, and the promise ends its term.
+   * Fences a primary whose term is lower than one that this member has promised, by making it promise that term, too. A coordinator that
+   * was restored from an old copy can name such a primary. Nobody would follow it, and the promise ends its term.
    */
   async #correct(primary: GroupMember, term: number): Promise<void> {
     const { peers, database, nodeId, local, runtime } = this.#options;
     const promisedTerm = () => local?.position()?.promisedTerm ?? 0;
-    // The map lags behind the promises of each election.
+    // During each election the map lags behind the promises, so only a direct read proves that the coordinator names the old term.
     if (promisedTerm() > term && local?.isOpen && (await this.#group.read()).leader?.term === term) {
       const answer = peers.promise(primary, database, promisedTerm(), nodeId);
       await answerInTime(runtime.timers, correctionLimitMs, `the promise of ${primary.name}`, answer).catch(() => {});
     }
   }
 
-  /** A primary that still has its lease may also answer pending requests. */
+  /** Records the current primary. Unless the lease of the previous one has expired, it gets time to answer pending requests. */
   #learn(leader: Omit<KnownLeader, 'gone'> | undefined): void {
     const leaseMs = this.config?.failover.leaseMs ?? 0;
     leader && this.#idle.notePrimary();
@@ -708,7 +719,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
       if (this.#needsResignation) {
         await this.#term?.resign().catch(logged('could not give up the primary role'));
       }
-      // Without a lease it commits nothing, and it will reopen as a replica, whatever is stored on disk.
+      // A failure here is harmless: without a lease the database commits nothing, and it reopens as a replica, whatever is on disk.
       await this.#lose('the node is stopping').catch(logged('could not turn the database into a replica'));
     });
     this.#known[Symbol.dispose]();

@@ -16,7 +16,7 @@ export interface NodeCoordinationOptions {
   readonly peers: GroupPeers;
   readonly runtime: Runtime;
   readonly nodeId: string;
-  /** Without it, all groups of this node have heartbeats of their own. */
+  /** Whether this node uses node leases. If not, all its groups have heartbeats of their own. */
   readonly nodeLease: boolean;
   /** Name and addresses of this node. @throws QuorateError UNAVAILABLE if it does not listen */
   readonly self: () => Omit<NodeEntry, 'nodeLease'>;
@@ -28,7 +28,7 @@ export interface NodeCoordinationOptions {
 
 /** What the memberships of a node share at a tick of its timer. */
 export interface Tick {
-  /** After how many ticks an open database takes a step. The more are open, the less often each does. */
+  /** Number of ticks between two steps of an open database. It grows with the number of open databases, which bounds the work per tick. */
   readonly ticksPerStep: number;
   /** If false, no writer is stalled. */
   readonly hasBusyWriter: boolean;
@@ -39,9 +39,9 @@ export interface CoordinatedMembership {
   readonly isIdle: boolean;
   /** Called when its group has changed in the map. */
   wake(): void;
-  /** Whether a change of a node's lease or announcement matters to it. */
+  /** Whether a change of a node's lease or announcement matters to this membership. */
   dependsOn(nodeId: string): boolean;
-  /** Called after such a change. */
+  /** Called after a change that may let a failed job succeed, such as one that `dependsOn` accepts. */
   retryNow(): void;
   /** Called several times a second while it is active. Returns false if its database is idle: it needs no ticks until `activate`. */
   tick(tick: Tick): boolean;
@@ -50,12 +50,12 @@ export interface CoordinatedMembership {
 }
 
 const tickMs = 250;
-/** About so many open databases take a step at each tick, although nothing is known to have changed. */
+/** About this many open databases take a step at each tick, although nothing is known to have changed. */
 const stepsPerTick = 16;
 /** Milliseconds between attempts to announce this node, or to resign from a group that it has left. */
 const retryMs = 1_000;
 
-/** So many idle memberships take a step before other work, such as a renewal, gets its turn. */
+/** This many idle memberships are woken in a row. Then the event loop continues, so that lease renewals are not delayed. */
 const idleStepsAtOnce = 200;
 
 /** Maximum number of leases of a node. Groups with further durations have heartbeats of their own. */
@@ -77,7 +77,7 @@ export class NodeCoordination implements AsyncDisposable {
   readonly #store: NodeStore;
   readonly #heartbeats: HeartbeatBatch;
   readonly #incarnation: string;
-  /** By duration. */
+  /** By duration in milliseconds. */
   readonly #leases = new Map<number, NodeLease>();
   /** By database. */
   readonly #memberships = new Map<string, CoordinatedMembership>();
@@ -242,7 +242,7 @@ export class NodeCoordination implements AsyncDisposable {
     this.#retry([...this.#memberships.values()].filter((membership) => membership.dependsOn(nodeId)));
   }
 
-  /** Under overload, this follows each late renewal, so it must not cost anything for idle databases. */
+  /** Under overload, this runs after each late renewal, so it must not wake idle databases. */
   #retryOpenGroups(): void {
     this.#retry([...this.#memberships.values()].filter(({ isIdle }) => !isIdle));
   }
@@ -279,7 +279,7 @@ export class NodeCoordination implements AsyncDisposable {
     try {
       const store = this.storeOf(database);
       const { leader, revisions } = await store.read();
-      // A new membership takes care of that itself.
+      // If this node has joined the group again meanwhile, the new membership resigns by itself.
       if (leader?.nodeId === nodeId && leader.lease !== undefined && !this.#memberships.has(database)) {
         await store.resign(revisions.term, leader);
       }

@@ -35,9 +35,9 @@ interface PrimaryTermOptions {
   readonly config: () => GroupConfig | undefined;
 }
 
-/** Maximum time in milliseconds until an unused primary has committed everything and its replicas have it, and between two checks. */
+/** How long a primary that becomes idle waits until everything is committed and replicated, and how often it checks, in milliseconds. */
 const restWaits = { limitMs: 1_000, tickMs: 5 };
-/** Maximum time in milliseconds that writes wait while the group or its primary changes, and between two checks. */
+/** How long writes may be paused while the group or its primary changes, and how often progress is checked, in milliseconds. */
 const changeWaits = { limitMs: 5_000, tickMs: 2 };
 /** Maximum time in milliseconds until the target of a switchover is connected. */
 const connectLimitMs = 2_000;
@@ -49,7 +49,7 @@ const maxLag = 10_000;
 /** The term of this member as primary: changes the group, and hands the role over or gives it up. */
 export class PrimaryTerm {
   readonly #options: PrimaryTermOptions;
-  /** The acknowledgement settings that the database has. */
+  /** The acknowledgement settings last passed to the database; undefined while a change is running or has failed. */
   #acks: unknown;
 
   /** @param config with which the database begins to lead */
@@ -75,7 +75,9 @@ export class PrimaryTerm {
     return this.lease.isValid;
   }
 
-  /** Also true if the database was closed or has failed since, because it then opens as a replica. Only an idle one keeps its role. */
+  /**
+   * Whether the lease was withdrawn, or the database is a replica again. It reopens as one after a close or a failure, unless it was idle.
+   */
   get hasEnded(): boolean {
     return this.lease.isWithdrawn || this.#options.local.role === 'replica';
   }
@@ -146,7 +148,8 @@ export class PrimaryTerm {
         if (this.#countsIn(next)) {
           await this.#configureAcks(await this.#configure(state, next));
         } else {
-          // Elections would assume one more holder of each write than this primary waits for.
+          // The copy of this primary no longer counts, so it resigns: elections would assume one more holder of each write than it waits
+          // for.
           await this.#configure(state, next).finally(() => this.resign().catch(() => {}));
         }
       } finally {
@@ -177,8 +180,8 @@ export class PrimaryTerm {
   }
 
   /**
-   * Stores the new group, and returns the one that candidates see. If the outcome is unknown, nothing is committed until the
-   * coordinator has shown that; if it never does, the lease expires.
+   * Stores the new configuration, and returns the one that candidates now see. If the outcome of the commit is unknown, writes stay paused
+   * until a read of the coordinator shows it; if none succeeds, the lease expires.
    */
   async #configure(state: GroupState, next: GroupConfig): Promise<GroupConfig> {
     const { store, runtime } = this.#options;
@@ -226,7 +229,7 @@ export class PrimaryTerm {
       throw new QuorateError(code, `${target.name} is not reachable: ${message}`, { hint, cause });
     });
     const view = await answerInTime(runtime.timers, 1_000, `the answer of ${target.name}`, answer);
-    // After an idle time, the members connect first.
+    // After the group was idle, its members need a moment to connect again.
     const waits = { ...changeWaits, limitMs: connectLimitMs };
     const isConnected = await holdsInTime(runtime, waits, () => local.heldBy(target.nodeId) > 0);
     const tip = local.position()?.durable.txId ?? 0;

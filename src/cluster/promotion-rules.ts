@@ -1,3 +1,7 @@
+/**
+ * The rules of an election as pure functions: which members count, how large the quorums are, and which candidate is better. Also the types
+ * in which the result of an election is recorded. `election.ts` explains how they are used.
+ */
 import { isDeepStrictEqual } from 'node:util';
 import { type AckSettings, type Position, replicaIdOf } from '../database/interface.ts';
 import { QuorateError } from '../errors/interface.ts';
@@ -21,14 +25,14 @@ export function countsForAcks({ witness, nosync, learner }: GroupMember): boolea
 }
 
 /**
- * Whether a member is among those that hold acknowledged writes. One that has forgotten earlier writes still is, so that the sizes of all
- * quorums stay the same: its new acknowledgements are true, but its answer in an election proves nothing.
+ * Whether a member counts in the sizes of quorums. A learner whose folder was rolled back (`hasForgotten`) still does, so that these sizes
+ * stay the same: its new acknowledgements are valid, but its answer in an election proves nothing.
  */
 export function isHolder(member: GroupMember): boolean {
   return countsForAcks({ ...member, learner: member.learner && member.hasForgotten !== true });
 }
 
-/** A learner as a full member. */
+/** Turns a learner into a full member. */
 export function withVote({ hasForgotten: _, ...member }: GroupMember): GroupMember {
   return { ...member, learner: false };
 }
@@ -53,8 +57,9 @@ export function whyIneligible(
 }
 
 /**
- * Whether a member without transactions has lost them. In a new group, the primary may have ended before the first one. The entry of a
- * primary with a node lease does not show its later transactions, so only that primary itself may have none.
+ * Whether a candidate has no log, or an empty one although the last primary may have written. In a new group, an empty log can be complete.
+ * The entry of a primary with a node lease does not show its later transactions, so then only that primary itself may be elected with an
+ * empty log.
  */
 export function lacksData(own: MemberPosition | undefined, last: LeaderEntry | undefined, nodeId: string): boolean {
   const mayHaveWritten =
@@ -70,9 +75,9 @@ export function promotionNumbers({ members, acks }: Pick<GroupConfig, 'members' 
 }
 
 /**
- * The numbers for an election after a primary. The primary of an idle group has named its last transaction: if no others had to have its
- * writes, a member that has this one needs no answers.
- * @param last transaction of the candidate
+ * The quorum sizes for replacing a given primary. One that resigned because its group was idle has named its last transaction. If writes
+ * needed no replica, a candidate whose log ends there has everything, and needs no answers of others.
+ * @param last the last transaction of the candidate
  */
 export function numbersAfter(
   { config, leader }: { readonly config: GroupConfig; readonly leader: LeaderEntry | undefined },
@@ -216,7 +221,7 @@ export interface Decision {
   readonly silentMs: number;
   /** The old primary had given up its role. Earlier versions do not say so. */
   readonly resigned?: boolean | undefined;
-  /** Why, for a switchover that nobody has asked for. */
+  /** The reason for a switchover that the old primary has begun by itself. */
   readonly reason?: string | undefined;
   readonly numbers: PromotionNumbers;
   readonly votes: readonly Vote[];
@@ -227,7 +232,7 @@ export interface Decision {
   readonly answered: number;
   /** Transactions in the last heartbeat of the old primary that the new one lacks. */
   readonly mayLose: number;
-  /** Too few members have answered, and the old primary had no heartbeats that show how much they lack. */
+  /** True if too few members have answered, and the old primary had no heartbeats that would show how many transactions they lack. */
   readonly isLossUnknown?: boolean | undefined;
   /** Duration of each step in milliseconds. */
   readonly timings: Readonly<Record<string, number>>;

@@ -62,7 +62,7 @@ export interface GroupConfig {
   readonly moved?: { readonly automatic: boolean; readonly termBase: number } | undefined;
 }
 
-/** Names one epoch of a node's lease. */
+/** Names one epoch of a node's lease: a period in which the lease was never ended. */
 export interface LeaseEpoch {
   /** Duration of the lease in milliseconds. A node has one lease for each duration that its groups use. */
   readonly leaseMs: number;
@@ -98,7 +98,7 @@ export interface PlannedSwitch {
   readonly txId: number;
   /** Milliseconds since 1970 until which other members do not start an election. */
   readonly untilMs: number;
-  /** Why the old primary gives up its role, as a sentence without its point; absent if somebody has asked for it. */
+  /** Why the old primary gives up its role, as a sentence without its full stop; absent if somebody has asked for the switchover. */
   readonly reason?: string | undefined;
 }
 
@@ -111,7 +111,7 @@ export interface MemberPosition {
   readonly appliedTxId: number;
 }
 
-/** View of a member. */
+/** What a member answers when another one asks about the group: its role, its position, and whether it knows a live primary. */
 export interface MemberView {
   readonly nodeId: string;
   readonly role: 'primary' | 'replica' | 'witness';
@@ -121,7 +121,7 @@ export interface MemberView {
   readonly hears?: { readonly term: number; readonly ageMs: number } | undefined;
   /** Set on a primary with a valid lease. */
   readonly leads?: { readonly term: number } | undefined;
-  /** See `MemberDatabase`. Previous releases do not send it. */
+  /** See `MemberDatabase.unusedMs`. Previous releases do not send it. */
   readonly unusedMs?: number | undefined;
 }
 
@@ -145,7 +145,7 @@ export interface LeaseConfirmation extends LeaseEpoch {
 export interface GroupPeers {
   /** Asks a member for its view. Without a purpose, the member opens the database if it is idle. */
   ask(member: GroupMember, database: string, purpose?: AskPurpose): Promise<MemberView>;
-  /** Makes a member promise a term: from then on it confirms nothing of a lower one. @throws QuorateError STALE_TERM */
+  /** Makes a member promise a term: from then on it acknowledges no record of a lower one. @throws QuorateError STALE_TERM */
   promise(member: GroupMember, database: string, term: number, candidate: string): Promise<MemberPosition>;
   /** Asks a member to endorse the primary of a term for some time while the coordinator is unreachable. @throws STALE_TERM */
   confirm(member: GroupMember, database: string, term: number, forMs: number): Promise<void>;

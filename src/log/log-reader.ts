@@ -87,7 +87,7 @@ export class LogReader {
     return batch?.end;
   }
 
-  /** Clears all cached state. Call this after the log was truncated. */
+  /** Clears the cached list of segments and closes their files. Call this after the log was truncated. */
   forget(): void {
     this.#entries = undefined;
     for (const reader of this.#open.values()) {
@@ -106,7 +106,10 @@ export class LogReader {
     this.close();
   }
 
-  /** Lists the files and retries if something is missing: the log may have a new segment, or lost one. */
+  /**
+   * Runs an attempt. If it fails or finds nothing, lists the files again and retries once, because a segment may have been added or
+   * removed.
+   */
   async #withCurrentFiles<T>(attempt: () => Promise<T | undefined>): Promise<T | undefined> {
     try {
       const result = await attempt();
@@ -223,7 +226,7 @@ const firstReadBytes = 64 * 1024;
 /** Largest read, except for a longer frame, in bytes. */
 const maxReadBytes = 512 * 1024;
 
-/** How much more than the wanted records the first read takes, because of the frames around them: a factor, and bytes. */
+/** The first read is larger than the wanted records, to cover the frames around them: by this factor, plus these bytes. */
 const frameShare = 1.25;
 const minReadBytes = 4 * 1024;
 
@@ -291,7 +294,8 @@ class SegmentReader {
   async *frames(fromTxId: TxId, wantedBytes: number): AsyncGenerator<LoadedFrame, void, undefined> {
     const { checksum } = await this.header();
     let offset = this.#index.startFor(fromTxId) ?? segmentHeaderBytes;
-    // Who wants more than one read gives a limit, not what there is. Large buffers make the garbage collector run often.
+    // A large `wantedBytes` is only a limit, and there may be far less to read. The first read is then small, because large buffers make
+    // the garbage collector run often.
     const firstBytes = Math.ceil(minReadBytes + wantedBytes * frameShare);
     let window: Window = await this.#readWindow(offset, firstBytes > maxReadBytes ? firstReadBytes : firstBytes);
     for (;;) {

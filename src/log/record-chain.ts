@@ -1,3 +1,4 @@
+/** Verifies the hash chain of consecutive records, and removes and restores their hashes for compression. */
 import { QuorateError } from '../errors/interface.ts';
 import {
   asBuffer,

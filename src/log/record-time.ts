@@ -1,3 +1,4 @@
+/** Recognizes records whose time is unreliable, because the clock of the primary was not set when it wrote them. */
 import type { LogRecord } from './types.ts';
 
 /** 2020-01-01 in milliseconds since 1970. A clock that has lost its time starts earlier, for example in 1970 or 2000. */
@@ -8,7 +9,7 @@ export const firstUndatedCounter = 0xff00;
 
 /**
  * Whether a time comes from a clock that was not set.
- * @param referenceMs a time to compare it with; if that is as early, nothing can be told
+ * @param referenceMs a time to compare it with; if that is before 2020, too, the result is false
  */
 export function isUnsetTime(timeMs: number, referenceMs: number): boolean {
   return timeMs < earliestRealMs && referenceMs >= earliestRealMs;

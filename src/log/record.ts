@@ -1,3 +1,7 @@
+/**
+ * Encodes and decodes log records. Each ends with a SHA-256 over the previous hash and its own bytes, so the hash of a record identifies
+ * the whole history up to it (I7).
+ */
 import { createHash, hash as digest } from 'node:crypto';
 import { assertInvariant, QuorateError } from '../errors/interface.ts';
 import type { LogPosition, LogRecord, RecordFields } from './types.ts';
@@ -123,7 +127,7 @@ export function recordTxIdAt(view: DataView, offset: number): number {
   return readSafeInteger(view, offset + offsets.txId);
 }
 
-/** Where the first of consecutive records after `txId` starts. */
+/** The offset of the first record after `txId` in a buffer of consecutive records. */
 export function offsetAfter(records: Uint8Array, txId: number): number {
   const view = viewOf(records);
   let offset = 0;

@@ -80,7 +80,7 @@ export function recoverLog(files: FileSystem, directory: string): RecoveredLog {
   return { segments, writer: tail.writer, tip: tail.tip, recordBytes, report: { cutBytes: tail.cutBytes, records } };
 }
 
-/** Continues a log that another thread of this process has written, and stopped writing. */
+/** Reopens a log that another thread of this process has stopped writing, without reading and verifying its records. */
 export function resumeLog(
   files: FileSystem,
   directory: string,

@@ -1,3 +1,7 @@
+/**
+ * The layout of a segment file: a header of one page, frames, and zeros up to its preallocated size. A frame holds the records of one batch
+ * under one checksum. docs/log-format.md describes the bytes.
+ */
 import path from 'node:path';
 import { crc32 } from 'node:zlib';
 import { QuorateError } from '../errors/interface.ts';

@@ -1,3 +1,4 @@
+/** Synchronous reading of segment files, for recovery, truncation and replay, and helpers that iterate over encoded records. */
 import { assertInvariant, QuorateError } from '../errors/interface.ts';
 import type { FileHandle, FileSystem } from '../runtime/interface.ts';
 import { decodeRecord, invalidRecord, offsetAfter, recordSizeAt, recordTxIdAt, viewOf } from './record.ts';
@@ -24,7 +25,7 @@ const windowBytes = 1024 * 1024;
 const firstWindowBytes = 32 * 1024;
 const windowGrowth = 4;
 
-/** What unused space is compared with. */
+/** Zeros to compare with, to find the unused space at the end of a segment. */
 const zeros = Buffer.alloc(128 * 1024);
 
 export interface Frame extends FrameHeader {

@@ -27,7 +27,7 @@ export interface OpenSegment {
 /** Writes frames into the preallocated space of one segment file. */
 export class SegmentWriter {
   readonly segment: OpenSegment;
-  /** Where the frames are that this has written. */
+  /** Offsets of the frames that this writer has written. */
   readonly index = new SparseIndex();
   #tail: number;
   /** End of the data that a failed write may have left after the tail. */
@@ -93,7 +93,7 @@ export class SegmentWriter {
 /** A new log starts with a small segment: there may be thousands of small databases. */
 export const firstSegmentSizeBytes = 128 * 1024;
 
-/** Minimum size of the next segment: with 128 KiB, a single client writes a third less. */
+/** Minimum size of later segments. With segments of 128 KiB, the write throughput of a single client is a third lower. */
 export const minNextSegmentBytes = 1024 * 1024;
 
 /**

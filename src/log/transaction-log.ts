@@ -266,7 +266,7 @@ export class TransactionLog {
     for (const segment of this.#segments.slice(0, Math.max(0, keptFrom))) {
       this.#durably(() => {
         this.#files.removeSync(segment.path);
-        // One by one: removing a later segment first would leave a gap.
+        // Each removal is synced before the next one. Otherwise a crash could keep an earlier segment without a later one, which is a gap.
         this.#files.syncDirectorySync(this.#directory);
       });
       this.#segments = this.#segments.slice(1);
@@ -279,12 +279,12 @@ export class TransactionLog {
     return this.#failure === undefined && this.#durable === this.#tip && !this.#writer.hasFailedFrame;
   }
 
-  /** The end, for `resume`. */
+  /** The end of the log, for `resume`. */
   get tail(): LogTail {
     return { tip: this.#tip, offset: this.#writer.tail, recordBytes: this.#recordBytes };
   }
 
-  /** The segments, oldest first: another list after each change. */
+  /** The segments, oldest first. Each change creates a new array. */
   get segmentFiles(): readonly SizedSegment[] {
     return this.#segments;
   }

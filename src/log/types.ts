@@ -46,8 +46,8 @@ export interface RecordBatch {
 
 export interface LogOptions {
   /**
-   * Maximum size of a preallocated segment file, in bytes. The first one has at most 1 MiB, and each further one twice the size
-   * of its predecessor. A larger frame gets a segment of its own size. Default 16 MiB.
+   * Maximum size of a preallocated segment file, in bytes. The first one has at most 128 KiB, and each further one twice the size of its
+   * predecessor, but at least 1 MiB. A larger frame gets a segment of its own size. Default 16 MiB.
    */
   readonly segmentSizeBytes: number;
 }

@@ -74,7 +74,7 @@ export class Acknowledgements {
   }
 }
 
-/** How often in a row a replica must be faster than the one before it to take its place, since a single time may be chance. */
+/** How often in a row a replica must be faster than the one ranked above it to overtake it. A single time may be chance. */
 const winsToPass = 3;
 
 interface Acknowledging {
@@ -87,7 +87,7 @@ interface Acknowledging {
  */
 export class FastestReplicas<T extends Acknowledging> {
   readonly #order: T[] = [];
-  /** How often in a row each was faster than the one before it. */
+  /** How often in a row each replica was faster than the one ranked above it. */
   readonly #wins = new Map<T, number>();
 
   /** Call this when a session has acknowledged more than before. */
@@ -125,7 +125,7 @@ export class FastestReplicas<T extends Acknowledging> {
     this.#wins.delete(session);
   }
 
-  /** Call this when other replicas may count. */
+  /** Forgets the ranking. Call this when the set of replicas that count may have changed. */
   clear(): void {
     this.#order.length = 0;
     this.#wins.clear();

@@ -1,3 +1,4 @@
+/** Compares two logs by their hash chains: where a replica can continue, and where two histories have diverged. */
 import type { LogEnds, ReplicationSource } from '../database/interface.ts';
 import { QuorateError } from '../errors/interface.ts';
 import { genesisHash, type LogPosition } from '../log/interface.ts';
@@ -61,8 +62,8 @@ function requireInLog(source: ReplicationSource, txId: number): void {
 }
 
 /**
- * Binary search for the newest common position. The last one is common, and everything older than a common position is common,
- * too.
+ * Binary search for the newest position that this source has, too. The last one in the list is known to be common, and so is everything
+ * older than a common position.
  */
 async function newestCommon(source: ReplicationSource, newestFirst: readonly LogPosition[]): Promise<LogPosition> {
   let low = 0;
@@ -154,7 +155,7 @@ export async function findForkPoint(own: HashedHistory, other: HashedHistory): P
   return { commonTxId: low, certain, firstDifferentTxId: low < lastShared ? low + 1 : undefined };
 }
 
-/** Ascending, evenly spread, the last one being `high`. */
+/** Transaction numbers to compare: evenly spread above `low`, ascending, and ending with `high`. */
 function probesBetween(low: number, high: number): number[] {
   const count = Math.min(probesPerRound, high - low);
   return Array.from({ length: count }, (_, i) => low + Math.ceil(((high - low) * (i + 1)) / count));

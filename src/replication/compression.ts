@@ -1,3 +1,4 @@
+/** Compression of records and snapshots for replicas that are refreshed at intervals, and estimates of how much it saves. */
 import { promisify } from 'node:util';
 import zlib from 'node:zlib';
 import type { ReplicationSource } from '../database/interface.ts';
@@ -40,7 +41,7 @@ export function decompressRecords(content: Uint8Array, previousHash: Uint8Array,
 }
 
 /**
- * Estimates the share of its size that something has after compression.
+ * Estimates the compression ratio from samples: the compressed size as a fraction of the original size.
  * @param read returns a sample from a place between 0 and 1, before and after compression
  */
 export async function compressedShare(
@@ -56,7 +57,7 @@ export async function compressedShare(
   return beforeBytes === 0 ? 1 : afterBytes / beforeBytes;
 }
 
-/** The same for the log after a transaction. */
+/** Estimates the compression ratio of the log after a transaction. */
 export async function compressedLogShare(source: ReplicationSource, afterTxId: number): Promise<number> {
   const count = source.exportableTxId() - afterTxId;
   if (count <= 0) {

@@ -7,10 +7,15 @@ export const maxConnectionCalls = 250;
 /** How long an unused connection stays open, in milliseconds. */
 const keepMs = 10_000;
 
-/** How long further calls wait for the same attempt to connect, in milliseconds. TCP repeats a lost handshake ever more slowly. */
+/**
+ * For how many milliseconds new calls join a pending attempt to connect. Later ones start a new attempt, because TCP retransmits a lost
+ * handshake ever more slowly.
+ */
 const connectingMs = 1_000;
 
-/** How long further calls fail with an attempt that has failed, in milliseconds, so that they do not each make their own. */
+/**
+ * For how many milliseconds after its start new calls share an attempt to connect that has failed, so that they do not each make their own.
+ */
 const failedMs = 20;
 
 /** One call's use of a connection. */
@@ -42,7 +47,7 @@ export class ConnectionPool {
     this.#runtime = runtime;
   }
 
-  /** @param settings returns the arguments for a new channel. @throws what it throws */
+  /** Returns a connection to an address for one call. @param settings returns the arguments for a new channel; its errors are passed on */
   take(address: string, settings: () => ConstructorParameters<typeof Channel>): PooledConnection {
     const connection = this.#find(address) ?? this.#open(address, settings());
     connection.calls += 1;
@@ -100,7 +105,7 @@ export class ConnectionPool {
     }
   }
 
-  /** The connection is closed after its last call. */
+  /** Gives a connection to no further calls, and closes it after its last one. */
   #retire(address: string, connection: Connection): void {
     const connections = this.#connections.get(address);
     if (connections?.delete(connection) && connections.size === 0) {

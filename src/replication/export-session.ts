@@ -49,7 +49,7 @@ export interface ExportSessionOptions {
   /** See ExporterOptions. */
   readonly versions?: NodeVersions | undefined;
   readonly awaited: () => AwaitedReplica;
-  /** Whether this replica counts, and is the first one to get what clients wait for. */
+  /** Whether this replica counts for acknowledgements and is the fastest of those that do. */
   readonly isFirst: () => boolean;
   /** Where a replica can connect to the writer's thread; undefined if it must not. */
   readonly directAddress?: (() => DirectAddress) | undefined;
@@ -73,15 +73,14 @@ export interface ExportSessionOptions {
 export class ExportSession implements ChannelListener<ExportTxRequest> {
   readonly #options: ExportSessionOptions;
   #start: ExportStart | undefined;
-  /** `cutCount` of the source when this session started. */
+  /** How often the source's log had been truncated when this session started. */
   #cutCount = 0;
   #sentTxId = 0;
   /** Position of this stream in terms of `source.tipBytes()`. */
   #sentBytes = 0;
-  /** Share of their size that the records have on the network. */
+  /** Estimated size of the records on the network, as a fraction of their size in the log. It is 1 unless they are compressed. */
   #sizeShare = 1;
   #sentCommit = 0;
-  /** What only heartbeats say, in the last one. */
   #said = { term: 0, counts: false };
   /** When records were last sent, by the monotonic clock. */
   #sentAtMs = Number.NEGATIVE_INFINITY;
@@ -89,10 +88,10 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
   #recordsDueMs: number | undefined;
   /** Deadline for sending a commit position that no records have carried, by the monotonic clock. */
   #commitDueMs: number | undefined;
-  /** Last record that the replica has acknowledged here as durable. */
+  /** Last record that the replica has acknowledged as durable over this stream. */
   #durableTxId = 0;
   #appliedTxId = 0;
-  /** Undefined if the replica gets everything here. */
+  /** Undefined if the replica cannot have a direct connection, and gets everything over this stream. */
   #direct: DirectPath | undefined;
   #acknowledgedAtMs = 0;
   #writable = true;
@@ -178,18 +177,18 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
   }
 
   #checked(start: ExportStart): ExportStart {
-    // A former primary still knows this database as one of its replicas.
+    // A former primary may still list this database among its replicas. Entries for this database and its upstreams are dropped.
     const path = this.#options.path?.() ?? [];
     const indirect = start.indirectReplicas.filter(({ replicaId }) => !path.includes(replicaId));
     return { ...start, versions: checkedVersions(start.versions), indirectReplicas: checkedIndirectReplicas(indirect) };
   }
 
-  /** The last record that was sent in any way. */
+  /** The last record that was sent over this stream or over a direct connection. */
   get #latestSentTxId(): number {
     return Math.max(this.#sentTxId, this.#direct?.sentTxId ?? 0);
   }
 
-  /** Takes an acknowledgement. A replica cannot acknowledge more than was sent. */
+  /** Handles an acknowledgement. One for more than was sent is a protocol error. */
   #acknowledge({ durableTxId, appliedTxId }: Acknowledgement): void {
     if (this.#isCut()) {
       return;
@@ -211,12 +210,15 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
     try {
       this.#options.onProgress();
     } catch (error) {
-      // Its id now belongs to another user.
+      // The id of this replica now belongs to another user.
       this.close(asQuorateError(error));
     }
   }
 
-  /** Ends the session if the log was truncated since it started: some of the removed records may have been sent. */
+  /**
+   * Ends the session if the log was truncated since it started, because some of the removed records may have been sent. Returns whether the
+   * session has ended, for any reason.
+   */
   #isCut(): boolean {
     if (!this.#ended && this.#options.source.cutCount() !== this.#cutCount) {
       this.close(
@@ -288,7 +290,7 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
     await this.#stream();
   }
 
-  /** Undefined for replicas that do not support it, or that must not get all kinds of records. */
+  /** Creates the direct path; undefined for replicas that do not support it, connect only at intervals, or cannot apply every operation. */
   #directPath(start: ExportStart): DirectPath | undefined {
     const { source, runtime, directAddress: address, directBudget: budget } = this.#options;
     const mayConnect = start.acceptsDirect === true && !this.refreshes && latestOperationOf(start) >= latestOperation;
@@ -370,7 +372,10 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
     }
   }
 
-  /** A heartbeat tells the replica that it is current. A primary whose lease has expired does not know that. */
+  /**
+   * Sends a heartbeat if one is needed. A primary whose lease has expired sends none: the replica would count as current, although another
+   * primary may have committed more.
+   */
   #sendHeartbeat(): void {
     if (this.#writable && !this.#options.source.isLeaseExpired?.() && this.#hasNews()) {
       this.#send({ $case: 'heartbeat', value: this.#heartbeat() });
@@ -386,7 +391,7 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
     return isKnown && !source.isLeaseExpired?.() ? tip : undefined;
   }
 
-  /** Whether a heartbeat would say more than the records that were sent since the last one. */
+  /** Whether a heartbeat is needed: no records were sent for an interval, some are still unsent, or the term or `counts` has changed. */
   #hasNews(): boolean {
     this.#countDirect();
     const { source, limits, runtime } = this.#options;
@@ -395,7 +400,7 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
     return isSilent || this.#sentTxId < tip || this.#said.term !== term || this.#said.counts !== this.#counts();
   }
 
-  /** Counts what the replica gets directly as sent. */
+  /** Advances this stream's cursor past what the direct connection has sent. */
   #countDirect(): void {
     const { txId = 0, bytes = 0, commitTxId = 0 } = this.#direct?.sent ?? {};
     if (txId > this.#sentTxId) {
@@ -407,7 +412,10 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
     }
   }
 
-  /** Lets the replica connect directly while clients wait for it first. What that connection has lost is sent here. */
+  /**
+   * Offers a direct connection while clients wait for this replica alone, and ends it when another one is faster. When it closes with
+   * unacknowledged records, the cursor goes back so that this stream resends them.
+   */
   async #arrangeDirect(direct: DirectPath): Promise<void> {
     const { source, awaited, isFirst } = this.#options;
     direct.noteTip(source.positions().tip);
@@ -454,7 +462,10 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
     }
   }
 
-  /** How long the next records may wait because clients wait for other replicas. One that is behind gets them at once. */
+  /**
+   * Milliseconds to delay the next records, to batch them while clients wait for other replicas or a direct connection is ahead. Otherwise
+   * a replica that is a whole batch behind gets them at once.
+   */
   #restMs(): number {
     const { source, limits, runtime, awaited } = this.#options;
     if (this.#direct?.isAhead(this.durableTxId)) {
@@ -462,7 +473,7 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
     }
     const isBehind = source.tipBytes() - this.#sentBytes >= limits.exportBatchBytes;
     const whom = awaited();
-    // Between the writes of a single client, nobody waits for a moment.
+    // Between two writes of a single client, nobody waits for a moment. That must not end a delay that has begun.
     const mayWait = whom === 'others' || (whom === 'none' && this.#recordsDueMs !== undefined);
     if (isBehind || !mayWait) {
       return 0;

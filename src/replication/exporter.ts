@@ -35,7 +35,7 @@ export interface ExporterOptions {
   readonly waiting?: (() => readonly AttachedReplica[]) | undefined;
   /** Former and expected replicas, for the names of the missing ones. */
   readonly known?: (() => readonly NamedReplica[]) | undefined;
-  /** Called when a replica has promised a higher term than this database's: another node is primary or is becoming primary. */
+  /** Called when a replica has promised a higher term than this database's, which means that another node is or is becoming primary. */
   readonly onHigherTerm?: ((term: number) => void) | undefined;
   /** The last repair that the content includes. Replicas without it must copy a snapshot. */
   readonly lastRepair?: (() => RepairPoint | undefined) | undefined;
@@ -111,7 +111,7 @@ export class Exporter {
   #awaited(session: ExportSession): AwaitedReplica {
     const count = this.#options.source.awaitedCount();
     if (count === 0) {
-      // What clients wait for is sent directly, and this thread does not know of it.
+      // This thread does not see clients that wait for a direct connection, so any other replica that has one counts as awaited.
       return [...this.#connected].some((other) => other !== session && other.isDirect) ? 'others' : 'none';
     }
     return this.#fastest.includes(session, count) ? 'this' : 'others';
@@ -196,7 +196,7 @@ export class Exporter {
     const { source } = this.#options;
     const replica = session.status();
     if (replica !== undefined) {
-      // First, since it throws if the identity belongs to another user.
+      // `hold` comes first, because it throws if the identity belongs to another user, whose acknowledgements must not count.
       const { refreshes, latestOperation, indirectReplicas } = session;
       source.hold({ ...replica, refreshes, latestOperation, indirectReplicas }, user);
       if (session.refreshes) {
@@ -221,7 +221,7 @@ export class Exporter {
     this.reportConnected();
   }
 
-  /** Call this when other replicas wait. */
+  /** Tells the database how many counted replicas are connected, and which are missing. Call this when `waiting` has changed. */
   reportConnected(): void {
     const { source, known = () => [], waiting = () => [] } = this.#options;
     const replicas = [...[...this.#connected].flatMap((session) => session.status() ?? []), ...waiting()];

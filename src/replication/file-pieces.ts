@@ -1,3 +1,6 @@
+/**
+ * Compares two database files on different nodes by the hashes of their pieces, so that a refresh transfers only the pieces that differ.
+ */
 import { hash } from 'node:crypto';
 import type { CurrentFile } from '../database/interface.ts';
 import { QuorateError } from '../errors/interface.ts';
@@ -11,7 +14,7 @@ const minPieceBytes = 4096;
 /** Largest piece that an upstream accepts, because it holds one in memory. */
 const maxPieceBytes = 16 * 1024 * 1024;
 
-/** Maximum number of pieces, as long as these can grow; larger files have larger pieces. */
+/** Larger files have larger pieces to stay within this number of pieces, until these reach `maxPieceBytes`. */
 const maxPieces = 32_768;
 
 /** How much is read at once if the pieces are smaller, in bytes. */
@@ -104,7 +107,7 @@ export async function comparePieces(
   return parts;
 }
 
-/** Extends the last part if the next one is like it. */
+/** Appends a part, or merges it into the last one if both are equal or both differ. */
 function addPart(parts: FilePart[], next: FilePart): void {
   const last = parts.at(-1);
   if (last?.isEqual === next.isEqual) {

@@ -1,3 +1,4 @@
+/** What all gRPC connections between nodes share: channel options, and the conversion between `QuorateError` and gRPC statuses. */
 import {
   type ChannelCredentials,
   type ChannelOptions,
@@ -137,7 +138,7 @@ const notGrpc = /Last error: Protocol error|alert no application protocol/;
 const notGrpcHint =
   'The server there does not speak gRPC. Use the gRPC port of the node: 3322 by default. Port 3380 is for HTTP.';
 
-/** Whether a client has a connection now. Without one, gRPC may try an address for minutes to which the name leads no more. */
+/** Whether a client is connected now. If not, gRPC may retry for minutes an address to which the name no longer resolves. */
 export function isConnected(client: Client): boolean {
   return client.getChannel().getConnectivityState(false) === connectivityState.READY;
 }
@@ -146,7 +147,7 @@ export function isConnected(client: Client): boolean {
 const noConnection =
   /^No connection established\. Last error: (?:Error: )?(.*?)(?: \(\d{4}-[^)]*\))?\. Resolution note:.*$/s;
 
-/** What is worth reading in gRPC's details of an error: the reason why there is no connection, or the same text. */
+/** Extracts from the details of a gRPC error why there is no connection. Other texts are returned unchanged. */
 export function connectionReason(details: string): string {
   return details.replace(noConnection, '$1');
 }
@@ -171,7 +172,10 @@ const brokenCall = /RST_STREAM|Call ended without gRPC status|No status informat
 
 const damaged: ReadonlySet<ErrorCode> = new Set(['DATABASE_CORRUPT', 'LOG_CORRUPT']);
 
-/** The same as `errorFromGrpc` for a replica: damaged files of its upstream say nothing about its own. */
+/**
+ * Like `errorFromGrpc`, for a replica. Corruption on the upstream becomes UNAVAILABLE, so that it is not mistaken for damage of the
+ * replica.
+ */
 export function errorFromUpstream(error: ServiceError): QuorateError {
   const found = errorFromGrpc(error);
   return damaged.has(found.code)

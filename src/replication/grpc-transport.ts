@@ -187,7 +187,7 @@ class GrpcStream<Out, In> implements MessageChannel<Out> {
     }
     const connection = this.#takeConnection();
     this.#connection = connection;
-    // The channel has the address and the credentials.
+    // The address and credentials given here are ignored, because the channel has its own.
     const client = new ReplicationClient('', credentials.createInsecure(), { channelOverride: connection.channel });
     const call = this.#start(client, bearer(token));
     this.#call = call;
@@ -237,7 +237,8 @@ class GrpcStream<Out, In> implements MessageChannel<Out> {
     if (error?.details?.['isSilent'] === true) {
       this.#connection?.retire();
     } else if (isOpen && this.#transport.connections !== undefined) {
-      // An HTTP/2 server closes a connection on which more than 33 streams a second are reset, and with it all other streams.
+      // The stream is ended gracefully, not cancelled: an HTTP/2 server closes a connection on which more than 33 streams a second are
+      // reset, and with it all other streams.
       const timer = createNodeRuntime().timers.after(closingMs, () => call.cancel());
       call.once('status', () => timer.cancel());
       call.resume().end();
@@ -247,7 +248,10 @@ class GrpcStream<Out, In> implements MessageChannel<Out> {
     this.#connection?.release();
   }
 
-  /** An expired token does not mean that the password is wrong; the next attempt logs in with it. */
+  /**
+   * Ends the stream with an error. A rejected token is reported as UNAVAILABLE: it may only have expired, so the next attempt logs in
+   * again.
+   */
   #refuse(error: QuorateError, token: string): void {
     if (error.code !== 'UNAUTHENTICATED') {
       this.#finish(error);

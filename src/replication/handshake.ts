@@ -1,3 +1,4 @@
+/** The checks that a replica and its upstream make on each other: protocol version, kinds of operations, terms, repairs and loops. */
 import type { RepairPoint, ReplicationSink, ReplicationSource } from '../database/interface.ts';
 import { QuorateError } from '../errors/interface.ts';
 import { decodeRecords, type Term } from '../log/interface.ts';

@@ -8,7 +8,7 @@ export interface UpstreamPosition {
   readonly commitTxId: number;
   /** Bytes of the records up to the tip that it has not yet sent. */
   readonly unsentBytes: number;
-  /** Whether it requires acknowledgements and counts those of this replica. */
+  /** Whether the upstream requires acknowledgements and counts those of this replica. */
   readonly counts: boolean;
 }
 
@@ -76,7 +76,7 @@ export class LagMeter {
     this.#upstreamMoved(commitTxId);
   }
 
-  /** A coalesced heartbeat has said that this transaction is still the upstream's last one. */
+  /** Call this when a coalesced heartbeat has reported that this transaction is still the upstream's last one. */
   heardQuiet(txId: number): void {
     this.heard({ tipTxId: txId, commitTxId: txId, unsentBytes: 0, counts: this.#counts });
   }
@@ -140,7 +140,10 @@ export class LagMeter {
     return this.#since(this.#caughtUpAt, this.lagTransactions);
   }
 
-  /** Unlike `lagMs`, this also grows between two messages of the upstream. */
+  /**
+   * Milliseconds since the applied content was last known to be current. Unlike `lagMs`, this also grows between two messages of the
+   * upstream.
+   */
   get staleMs(): number {
     return this.#clock.monotonicMs() - this.#freshAt;
   }
@@ -167,7 +170,7 @@ export class LagMeter {
   }
 
   report(): LagReport {
-    // First, because time passes in between: what is applied must not seem to lag less than what is received.
+    // These are read first, because time passes between the reads, and `lagMs` must not come out lower than `receivedLagMs`.
     const { receivedLagTransactions, receivedLagBytes, receivedLagMs } = this;
     const { upstreamTipTxId, lagTransactions, lagBytes, lagMs, staleMs } = this;
     return {

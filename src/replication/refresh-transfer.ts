@@ -3,12 +3,12 @@ import type { QuorateError } from '../errors/interface.ts';
 import type { SnapshotDifference, SnapshotRefresh } from '../proto/interface.ts';
 import { hashPieces, pieceBytesOf } from './file-pieces.ts';
 
-/** Size up to which the compressed log is received without examining other ways, in bytes. */
+/** A compressed log up to this size in bytes is received without checking whether a snapshot would be smaller. */
 const shortLogBytes = 1024 * 1024;
 
 /**
- * The same, as a share of the database file. Comparing pages reads the whole file on both nodes, which costs more than receiving a
- * short log.
+ * The same limit as a fraction of the database file; the larger one applies. Comparing pages reads the whole file on both nodes, which
+ * costs more than receiving a short log.
  */
 const shortLogShare = 1 / 256;
 
@@ -65,7 +65,7 @@ export class RefreshTransfer {
     return { kind: this.#isInstalled ? (this.#pagesBytes === undefined ? 'file' : 'pages') : 'log', ...sizes };
   }
 
-  /** The log is too long, or the upstream no longer has it. */
+  /** Call this when the log is too long, or the upstream no longer has it. */
   logRefused({ details }: QuorateError): void {
     const bytes = details?.['logBytes'];
     this.#logTerm = details?.['term'];
@@ -73,7 +73,7 @@ export class RefreshTransfer {
     this.#snapshotBytes = undefined;
   }
 
-  /** The log is received, which has this many bytes. */
+  /** Call this when the upstream begins to send a log of this many bytes. */
   logStarted(bytes: number): void {
     if (!this.#isInstalled) {
       this.#logBytes = bytes;
@@ -104,14 +104,14 @@ export class RefreshTransfer {
     return { pieceBytes, hashes, logBytes: this.#logBytes ?? 0, committedTxId };
   }
 
-  /** The upstream has compared its file with that of the replica. */
+  /** Call this when the upstream has compared its file with that of the replica. */
   compared({ changedBytes, fileBytes }: SnapshotDifference): void {
     this.#snapshotBytes = changedBytes;
     this.#fileBytes = fileBytes;
     this.#pagesBytes = this.#file !== undefined && changedBytes < fileBytes ? changedBytes : undefined;
   }
 
-  /** The upstream sends a file; one of an earlier version has not compared it. */
+  /** Call this when the upstream begins to send a file. An upstream of an earlier version has not compared it before. */
   offered(fileBytes: number, offset: number): void {
     if (this.#snapshotBytes === undefined) {
       this.#snapshotBytes = fileBytes - offset;

@@ -53,7 +53,7 @@ export interface ReplicaSessionOptions {
   readonly lag?: LagMeter | undefined;
   /** Whether this replica can copy a snapshot when the upstream requires it. */
   readonly acceptsSnapshot?: boolean | undefined;
-  /** Ends with SNAPSHOT_REQUIRED once the upstream has proved acceptable. */
+  /** Makes the session end with SNAPSHOT_REQUIRED as soon as the upstream has passed the checks of the handshake. */
   readonly wantsSnapshot?: boolean | undefined;
   /** Whether the upstream may have a lower term than the log of this replica, which a snapshot will replace. */
   readonly discardsLog?: boolean | undefined;
@@ -63,7 +63,7 @@ export interface ReplicaSessionOptions {
   readonly awaitsChanges?: boolean | undefined;
   /** Highest kind of operation that this replica and its own replicas can apply. Default: that of this version. */
   readonly latestOperation?: number | undefined;
-  /** Its own replicas with another or an unknown version of SQLite. Default: none. */
+  /** The replicas of this replica that have another or an unknown version of SQLite. Default: none. */
   readonly indirectReplicas?: readonly IndirectReplica[] | undefined;
   /** See `ExportStart`. Absent if the replica cannot take part in repairs. */
   readonly repairGeneration?: number | undefined;
@@ -73,7 +73,7 @@ export interface ReplicaSessionOptions {
   readonly openDirect?: ((offer: DirectOffer, listener: FrameListener) => FrameChannel) | undefined;
   /** Called with the replica ids of the upstream and of its upstreams, and with its versions; with none when it is refused as a loop. */
   readonly onUpstreamPath?: ((path: readonly string[], versions?: NodeVersions) => void) | undefined;
-  /** Called with new positions of the upstream. `began`: all earlier ones are invalid. */
+  /** Called with new positions of the upstream. `began` is true at the start of a stream, when all earlier positions become invalid. */
   readonly onHeard?: ((lag: LagMeter, began: boolean) => void) | undefined;
   /** Called when streaming starts. */
   readonly onStreaming?: (() => void) | undefined;
@@ -200,7 +200,10 @@ export class ReplicaSession implements ChannelListener<ExportTxResponse> {
     this.#early.push(response);
   }
 
-  /** If two databases would follow each other, only the one that detects it first stops; the loop is broken then. */
+  /**
+   * Checks the upstream's path for a loop. If two databases would follow each other, the one that detects it first stops and clears its
+   * path, which breaks the loop for the other.
+   */
   #learnPath({ replicaIds: path, versions }: UpstreamPath): void {
     const { identity, onUpstreamPath } = this.#options;
     try {
@@ -330,7 +333,7 @@ export class ReplicaSession implements ChannelListener<ExportTxResponse> {
           onEnd: () => this.#acknowledge(),
         });
     } catch {
-      // For example, the files of the certificate are being replaced. gRPC does the same.
+      // Connecting can fail, for example while the certificate files are being replaced. All records still arrive over gRPC.
     }
   }
 
@@ -355,7 +358,10 @@ export class ReplicaSession implements ChannelListener<ExportTxResponse> {
     this.#awaited = awaited;
   }
 
-  /** @param term that of the upstream */
+  /**
+   * Passes the new records of a message to the log, and pauses the stream while too many bytes wait for the disk.
+   * @param term the term of the upstream
+   */
   #append(message: Pick<Records, 'commitTxId' | 'awaited' | 'traces'> & WithRecords, term: number): void {
     const records = this.#received === undefined ? message.records : this.#received.take(message.records);
     const sizeBytes = records?.length ?? 0;
@@ -406,7 +412,10 @@ export class ReplicaSession implements ChannelListener<ExportTxResponse> {
     this.#acknowledge();
   }
 
-  /** Ends when a later term was promised: its candidate relies on the position that this replica has reported. */
+  /**
+   * Fences the upstream (I5): ends the session if this replica has promised a later term, whose candidate relies on the position reported
+   * with that promise. Returns whether the session has ended, for any reason.
+   */
   #isOver(): boolean {
     try {
       this.#checkTerm(this.#options.sink.promisedTerm());
@@ -416,7 +425,7 @@ export class ReplicaSession implements ChannelListener<ExportTxResponse> {
     return this.#ended;
   }
 
-  /** Reports at once what clients of the upstream may wait for, and everything else a little later. */
+  /** Acknowledges at once what clients of the upstream may be waiting for, and everything else after `acknowledgeMs`. */
   #acknowledge(): void {
     if (this.#isOver()) {
       return;
@@ -452,8 +461,8 @@ export class ReplicaSession implements ChannelListener<ExportTxResponse> {
   }
 
   /**
-   * Treats an upstream without a heartbeat for too long as dead, even if its socket is open. This thread must have been free during the
-   * last quarter of that time, or messages of the upstream may still be unread.
+   * Treats an upstream without a heartbeat for too long as dead, even if its socket is open. The timeout counts only if this thread was
+   * responsive during its last quarter; otherwise messages of the upstream may just be unread.
    */
   #watch(): void {
     const { runtime, limits } = this.#options;

@@ -42,15 +42,18 @@ export interface ReplicatorOptions {
   readonly explainDivergence?: ((error: QuorateError) => Promise<QuorateError>) | undefined;
   /** Called with the replica ids of the upstream and of its upstreams; with none when it cannot be reached. */
   readonly onUpstreamPath?: ((path: readonly string[], versions?: NodeVersions) => void) | undefined;
-  /** For an upstream that is closed while it is not used. */
+  /** Waits for changes without a stream while the upstream has closed its idle database. */
   readonly changes?: ChangeWait | undefined;
   /** Without it, the replica has its own connection and heartbeats. */
   readonly sharing?: StreamSharing | undefined;
-  /** Whether no other replica has given the same reason lately: all of an upstream lose their connections together. Default: always */
+  /**
+   * Whether no other replica has reported the same failure lately. All replicas of an upstream lose their connections together, and only
+   * the first should log a warning. Default: always true.
+   */
   readonly isNews?: ((reason: string) => boolean) | undefined;
   /** Whether the replica had everything when it was closed, so that it begins with `changes`. Default: false */
   readonly isCurrent?: boolean | undefined;
-  /** Whether its acknowledgements counted then. Default: false */
+  /** Whether the replica's acknowledgements counted when it was closed. Default: false */
   readonly wasSync?: boolean | undefined;
   /** See ReplicaSessionOptions. */
   readonly latestOperation?: (() => number) | undefined;
@@ -72,7 +75,7 @@ interface SnapshotOptions {
 interface RepairOptions {
   /** The generation of the last repair that the replica has or waits for; 0 for none. */
   readonly generation: () => number;
-  /** Called when the upstream has a later one. From then on, the replica must accept only a snapshot. */
+  /** Called when the upstream has a later repair. From then on, the replica must accept only a snapshot. */
   readonly onRequired: (generation: number) => void;
   /** Called when a snapshot was installed. */
   readonly onInstalled: () => void;
@@ -80,7 +83,7 @@ interface RepairOptions {
 
 interface RefreshOptions {
   readonly transfer: RefreshTransfer;
-  /** Called when the log is received: when the connection was opened, and the last transaction that was committed then. */
+  /** Called when streaming starts, with the time at which the session was opened and the upstream's last committed transaction. */
   readonly onStreaming: (sinceMs: number, commitTxId: number) => void;
   /** Called when an attempt has failed. */
   readonly onFailure: (error: QuorateError) => void;
@@ -115,7 +118,7 @@ export class Replicator implements AsyncDisposable {
   #sharing: StreamSharing | undefined;
   /** Whether its acknowledgements counted when its last stream ended. */
   #wasSync: boolean;
-  /** Lets the next replica reconnect. */
+  /** Releases this replica's slot for reconnecting, so that the next replica can use it. */
   #endTurn: () => void = () => {};
 
   constructor(options: ReplicatorOptions) {
@@ -221,7 +224,7 @@ export class Replicator implements AsyncDisposable {
     if (!this.#schedule.hasEnded) {
       this.#enter('idle', '');
       await changes?.wait(AbortSignal.any([this.#schedule.signal, this.#reconnect.signal]));
-      // As far as known, it had everything until now: the time without a stream is no lag.
+      // As far as is known, the replica had everything until now. A new meter keeps the time without a stream from counting as lag.
       this.#lag = newLagMeter(this.#options.runtime.clock, this.#options.limits);
     }
   }
@@ -339,7 +342,7 @@ export class Replicator implements AsyncDisposable {
     }
   }
 
-  /** Receives the coalesced heartbeats of the next session; undefined if it has its own. */
+  /** Subscribes to the coalesced heartbeats of the next session; undefined if the session gets heartbeats on its own stream. */
   #subscribe(): (Disposable & { readonly stream: CoalescedStream }) | undefined {
     if (this.#sharing === undefined) {
       return undefined;
@@ -417,7 +420,7 @@ export class Replicator implements AsyncDisposable {
     if (code === 'SNAPSHOT_REQUIRED' && snapshots !== undefined) {
       return this.#snapshotBackoff.nextDelayMs();
     }
-    // Errors with a state of their own must be fixed on the other side.
+    // An error that maps to a replica state, such as `refused`, needs an administrator, so it is retried after a fixed cooldown.
     return errorCodes[code].replica === undefined ? this.#backoff.nextDelayMs() : limits.refusedRetryMs;
   }
 

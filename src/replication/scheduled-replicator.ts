@@ -24,14 +24,14 @@ interface ScheduledReplicatorOptions extends Omit<RefreshRunOptions, 'onFailure'
 export class ScheduledReplicator implements AsyncDisposable {
   readonly #options: ScheduledReplicatorOptions;
   readonly #schedule: Schedule;
-  /** The last refresh. */
+  /** Stores the record of the last refresh. */
   readonly #recordFile: ReturnType<typeof refreshRecordIn>;
   #record: RefreshRecord | undefined;
   /** Resolves when the running refresh has ended. */
   #running: Promise<void> | undefined;
   /** Settled when the next attempt has ended. */
   #attempt = newAttempt();
-  /** That of the current or the last run. */
+  /** The replicator of the current or the last run. */
   #replicator: Replicator;
   #lastError: ReplicatorStatus['lastError'];
   #nextAtMs = 0;
@@ -55,7 +55,7 @@ export class ScheduledReplicator implements AsyncDisposable {
     const { schedule, replicator } = this.#options;
     const nowMs = this.#nowMs;
     if (this.#record === undefined || replicator.snapshots?.inbox.isRequired) {
-      // Without a timer, so that the status never shows such a replica as refreshed.
+      // The first refresh starts without a timer, so that the status never shows such a replica as refreshed.
       this.#running = this.#run();
       return;
     }
@@ -95,7 +95,8 @@ export class ScheduledReplicator implements AsyncDisposable {
   }
 
   /**
-   * Shows what the upstream has committed by now. After an error, further attempts follow without this call.
+   * Refreshes now, and resolves when readers see everything that the upstream had committed at the call. After an error, further attempts
+   * follow without another call.
    * @throws QuorateError why an attempt has failed
    */
   async refresh(): Promise<void> {
@@ -162,7 +163,7 @@ export class ScheduledReplicator implements AsyncDisposable {
     this.#waitUntil(nextAtMs);
   }
 
-  /** The replicator itself repeats what may succeed soon. */
+  /** When to start again after a run has ended with an error. The delay is long, because the replicator itself retries transient errors. */
   #retryAtMs({ code }: QuorateError): number {
     const nowMs = this.#nowMs;
     const needsAdministrator = errorCodes[code].replica === 'diverged';
@@ -174,7 +175,7 @@ export class ScheduledReplicator implements AsyncDisposable {
     this.#nextWaiters().reject(error);
   }
 
-  /** The promise of the callers that have waited until now; later ones wait for another attempt. */
+  /** Returns the promise of the callers that have waited until now, and replaces it, so that later callers wait for another attempt. */
   #nextWaiters(): PromiseWithResolvers<void> {
     const waiters = this.#attempt;
     this.#attempt = newAttempt();
@@ -184,7 +185,7 @@ export class ScheduledReplicator implements AsyncDisposable {
 
 function newAttempt(): PromiseWithResolvers<void> {
   const attempt = Promise.withResolvers<void>();
-  // Usually nobody waits for it; the status has the error.
+  // Usually nobody awaits the attempt, which must not cause an unhandled rejection. The status has the error.
   attempt.promise.catch(() => {});
   return attempt;
 }
@@ -197,8 +198,8 @@ interface RefreshRunOptions {
 }
 
 /**
- * One refresh of a replica: receives what the upstream has committed without showing it, disconnects, and shows all of it in one
- * step.
+ * One refresh of a replica: logs what the upstream has committed without applying it, disconnects, and makes all of it visible to readers
+ * in one step.
  */
 class RefreshRun {
   readonly #options: RefreshRunOptions;
@@ -319,7 +320,7 @@ export function parseSchedule(text: string): RefreshSchedule {
     text,
     next: (afterMs, random) => {
       const atMs = next(afterMs);
-      // Intervals begin at different moments anyway.
+      // Only cron times need jitter, because intervals begin at different moments anyway.
       return interval === undefined ? atMs + spreadMs(atMs, random) : atMs;
     },
     makeUp: (nowMs, random) => nowMs + spreadMs(nowMs, random),
@@ -335,7 +336,7 @@ function everyInterval(text: string, interval: string): (afterMs: number) => num
 }
 
 function cronTimes(text: string): (afterMs: number) => number {
-  // `Cron` would take a date for a single run.
+  // `Cron` would accept a date with a time as a single run, which is no schedule.
   if (text.includes(':')) {
     throw invalidSchedule(text);
   }

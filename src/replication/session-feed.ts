@@ -1,4 +1,7 @@
-/** Module for the writer's thread: runs replica sessions there. */
+/**
+ * Runs a replica session either on the current thread (`localSession`) or on the thread of the database's writer (`feedSession`), where
+ * records reach the log without passing through the node's thread. The writer's thread loads this module and calls `createFeedRunner`.
+ */
 
 import type { ReplicationLimits } from '../config/interface.ts';
 import type { FeedOwner, FeedRunner, Feeds, ReplicationSink, RunningFeed, Upstream } from '../database/interface.ts';
@@ -63,7 +66,7 @@ export function createFeedRunner(): FeedRunner {
           onStreaming: () => report({ kind: 'streaming' }),
           onHeard: (lag, began) => {
             const nowMs = runtime.clock.monotonicMs();
-            // Coalesced heartbeats do not repeat whether the replica counts.
+            // A change of `counts` is never throttled, because coalesced heartbeats do not repeat it.
             if (began || nowMs - heardMs >= heardIntervalMs || lag.upstream.counts !== counts) {
               heardMs = nowMs;
               counts = lag.upstream.counts;

@@ -1,3 +1,4 @@
+/** The upstream's side of a snapshot transfer: chooses what to send, and throttles the transfer so that it does not slow down writes. */
 import type { ReplicationLimits } from '../config/interface.ts';
 import type {
   ReplicationSource,
@@ -120,7 +121,7 @@ function requireReceiver(signal: AbortSignal): void {
   }
 }
 
-/** Estimates what the changed parts and the whole file have after compression. */
+/** Estimates the compressed sizes of the changed parts and of the whole file. */
 async function differenceOf(lease: SnapshotLease, parts: readonly FilePart[]): Promise<SnapshotDifference> {
   const changed = parts.filter(({ isEqual }) => !isEqual);
   const changedBytes = changed.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
@@ -241,7 +242,7 @@ function readPiece(
     return content.subarray(0, count);
   };
   const piece = read();
-  // A cancelled transfer does not wait for it.
+  // A cancelled transfer never awaits this read, whose failure must not become an unhandled rejection.
   piece.catch(() => {});
   return piece;
 }

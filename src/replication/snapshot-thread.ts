@@ -1,4 +1,4 @@
-/** Entry of a thread that receives one snapshot after the other. */
+/** Entry point of the worker thread that downloads snapshots, one at a time; see `receiveSnapshot`. */
 
 import { parentPort } from 'node:worker_threads';
 import { Client, type ServiceError } from '@grpc/grpc-js';

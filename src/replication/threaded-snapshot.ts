@@ -78,7 +78,8 @@ export async function* receiveSnapshot(
       ? new QuorateError('CANCELLED', 'copying the snapshot was cancelled', { cause: error })
       : error;
   } finally {
-    // The reader of the last message does not wait until the stream is closed.
+    // After the last message, the thread is kept for the next snapshot in the background, so the caller need not wait for the stream to
+    // close.
     if (isComplete) {
       worker.postMessage('taken');
       void keepThread(

@@ -38,7 +38,7 @@ export interface ExportStream extends MessageChannel<ExportTxRequest> {
 export interface ChangeWait {
   /** Resolves when the replica should connect, or the signal aborts. */
   wait(signal: AbortSignal): Promise<void>;
-  /** Meanwhile. `reason`: why changes may be unknown; empty if they are not. */
+  /** The status while the replica waits. `reason` says why changes may go unnoticed, and is empty if they cannot. */
   status(): LagReport & Pick<ReplicatorStatus, 'reason' | 'upstreamVersions'>;
 }
 
@@ -112,7 +112,7 @@ export type ReplicatorState =
   | 'connecting'
   | 'negotiating'
   | 'streaming'
-  /** It has everything, and is told when its upstream, which is not used, changes. */
+  /** The replica has everything and no stream. It is notified when its idle upstream changes. */
   | 'idle'
   /** Waiting before the next attempt. */
   | 'backing-off'
@@ -122,7 +122,7 @@ export type ReplicatorState =
   | 'copying'
   /** A replica with a schedule waits for its next refresh. */
   | 'scheduled'
-  /** It receives the newest content, and readers still see the old one. */
+  /** A replica with a schedule receives the newest content, while readers still see the old one. */
   | 'refreshing'
   /** Verifying and installing a complete snapshot. */
   | 'installing'

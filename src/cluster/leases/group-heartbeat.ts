@@ -10,7 +10,7 @@ export interface GroupHeartbeatOptions {
   readonly untilMs: number;
   /** Writes a heartbeat to the coordinator. @throws QuorateError LEASE_LOST */
   readonly send: (count: number) => Promise<void>;
-  /** Sends a heartbeat that waits for those of other groups. */
+  /** Sends the batched heartbeats of this node at once. */
   readonly flush: () => void;
   /** Resolves when all other members endorse this primary for some milliseconds. */
   readonly confirm: (forMs: number) => Promise<unknown>;
@@ -100,7 +100,7 @@ export class GroupHeartbeat implements TermLease {
     this.#extend(startMs);
   }
 
-  /** Only if all members confirm can no other member become primary. */
+  /** Extends the lease without the coordinator. All members must confirm it, because any one that does not could be elected. */
   async #askMembers(reason: QuorateError): Promise<void> {
     const { runtime, confirm } = this.#options;
     const startMs = runtime.clock.monotonicMs();
@@ -130,7 +130,7 @@ export class GroupHeartbeat implements TermLease {
     }
   }
 
-  /** A timer can fire a fraction of a millisecond early. */
+  /** Calls `onExpired` at the end of the lease. It checks the time again, because a timer can fire a fraction of a millisecond early. */
   #awaitExpiry(): void {
     const { runtime, onExpired } = this.#options;
     const leftMs = () => this.#untilMs - runtime.clock.monotonicMs();

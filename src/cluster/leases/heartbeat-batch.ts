@@ -7,11 +7,11 @@ import {
   maxCommitParts,
 } from '../coordinator.ts';
 
-/** How long a heartbeat waits for those of other groups, in milliseconds. Afterwards, they have the same rhythm. */
+/** How long a heartbeat waits for those of other groups, in milliseconds. Groups that have shared a commit then stay in phase. */
 const waitMs = 50;
 
 interface Heartbeat {
-  /** That this node is still primary. */
+  /** Holds while this node is still the primary of the group. */
   readonly condition: CoordinatorCondition;
   readonly change: CoordinatorChange;
   readonly resolve: (answer: CommitAnswer) => void;
@@ -41,7 +41,7 @@ export class HeartbeatBatch implements Disposable {
     });
   }
 
-  /** Sends what waits now. */
+  /** Sends the waiting heartbeats at once. */
   flush(): void {
     const heartbeats = this.#waiting;
     this.#waiting = [];
@@ -59,7 +59,7 @@ export class HeartbeatBatch implements Disposable {
     const changes = heartbeats.map(({ change }) => change);
     const answer = await this.#coordinator.commit(conditions, changes);
     const isMixed = !answer.done && heartbeats.length > 1;
-    // If it is refused, this node has lost one of the groups, but perhaps not the others.
+    // A refused batch means that this node has lost at least one group. Each heartbeat is then sent alone, so that the others succeed.
     for (const { condition, change, resolve } of heartbeats) {
       resolve(isMixed ? await this.#coordinator.commit([condition], [change]) : answer);
     }

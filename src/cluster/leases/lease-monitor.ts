@@ -10,7 +10,7 @@ export interface LeaseMonitorOptions {
   readonly map: Pick<ClusterMap, 'lease' | 'leasesOf' | 'node' | 'isLoaded' | 'revision'>;
   readonly peers: Pick<GroupPeers, 'probe'>;
   readonly runtime: Runtime;
-  /** That of this process, whose own epochs are not monitored. */
+  /** Identifies this start of the node. Epochs with this incarnation are its own, and are not monitored. */
   readonly incarnation: string;
   /** Since when the coordinator has answered this node in time, by the monotonic clock. */
   readonly reachableSinceMs: () => number;
@@ -23,7 +23,9 @@ export interface LeaseMonitorOptions {
 /** `released`: its node has stopped cleanly. */
 export type EpochStatus = 'held' | 'ended' | 'released';
 
-/** Times are by the monotonic clock of this node, so that the clocks of different nodes are never compared. */
+/**
+ * What this node has seen of another node's lease. Times are by its own monotonic clock, so clocks of different nodes are never compared.
+ */
 interface Observation {
   revision: number;
   beatRevision: number;
@@ -31,7 +33,7 @@ interface Observation {
   seenAtMs: number;
   /** Until when this node has promised to replace no primary under the lease. */
   endorsedUntilMs: number;
-  /** When it last confirmed a lease that held for all groups of its node. */
+  /** When this node last confirmed the lease while it still held for all groups of the other node. */
   confirmedAtMs: number;
 }
 
@@ -78,7 +80,10 @@ export class LeaseMonitor implements Disposable {
       : 'held';
   }
 
-  /** This node may have confirmed the lease just before it restarted. */
+  /**
+   * Until when this node must not replace a primary under a lease. That is at least one lease after its own start, because it may have
+   * confirmed the lease just before a restart and forgotten it.
+   */
   #endorsedUntilMs(name: LeaseName): number {
     const { endorsedUntilMs = -Infinity } = this.#observations.get(leaseKey(name)) ?? {};
     return Math.max(endorsedUntilMs, this.#startedAtMs + name.leaseMs);

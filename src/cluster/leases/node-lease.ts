@@ -47,21 +47,24 @@ export class NodeLease {
   readonly #options: NodeLeaseOptions;
   readonly #schedule: Schedule;
   readonly #holders = new Set<LeaseHolder>();
-  /** The holders whose databases may be open. Only they are told of renewals, so that idle ones cost nothing. */
+  /** The holders whose databases may be open. Only they are notified of renewals, so that idle ones cost nothing. */
   readonly #openHolders = new Set<LeaseHolder>();
   #epoch: number | undefined;
   #hasBegunBefore = false;
   /** Revision of the first beat that was seen of another process with this node's id; Infinity once that is reported. */
   #foreignBeat: number | undefined;
   #count = 0;
-  /** Of the last beat in this epoch. */
+  /** Revision of the last beat in this epoch. */
   #beatRevision = 0;
   /** The end of the lease according to the coordinator. Like the following times, by the monotonic clock. */
   #renewedUntilMs = -Infinity;
-  /** The end of the lease for groups without other members, and for each other node that has confirmed it. */
+  /** The end of the lease without the coordinator: for groups without other members, and as each other node has confirmed it. */
   #unopposedUntilMs = -Infinity;
   readonly #confirmedUntilMs = new Map<string, number>();
-  /** Groups that have changed to a heartbeat may rely on confirmations of the last epoch until then. A new epoch would void them. */
+  /**
+   * Earliest start of the next epoch. Until then, groups that have changed to a heartbeat may rely on confirmations of the last epoch,
+   * which a new one would void.
+   */
   #nextEpochFromMs = -Infinity;
   #renewsSinceMs = Infinity;
   #isRunning = false;
@@ -183,8 +186,8 @@ export class NodeLease {
   }
 
   /**
-   * An epoch that another process holds is left to `LeaseMonitor`, because a copy of the data folder may run with the same node id. A
-   * process that listened at this node's address has ended.
+   * Whether this process may replace an epoch by its own. One that another process holds is left to `LeaseMonitor`, because a copy of the
+   * data folder may be running with the same node id. The exception is a predecessor at this node's own address, which must have ended.
    */
   #mayReplace(seen: LeaseState | undefined): boolean {
     const { incarnation, address } = this.#options;
@@ -195,7 +198,10 @@ export class NodeLease {
     return !this.#hasBegunBefore && seen.entry.host === host && seen.entry.port === port;
   }
 
-  /** A process that has crashed leaves its epoch behind, too, but that one has no more beats. */
+  /**
+   * Logs once that another process uses this node's id. It waits for a new beat first, because a crashed process leaves its epoch behind,
+   * too.
+   */
   #reportOtherHolder(seen: LeaseState | undefined): void {
     if (seen?.entry.state !== 'held') {
       return;
@@ -235,7 +241,10 @@ export class NodeLease {
     }
   }
 
-  /** After a long silence, the coordinator may have been restored, and may have given the revision of this epoch to its end. */
+  /**
+   * Sends a beat. After a long silence, it first checks that the epoch is still its own: a restored coordinator reuses revisions, and may
+   * have written the end of the epoch at the very revision that the beat's condition names.
+   */
   #beat(epoch: number): Promise<number | undefined> {
     const { store, leaseMs, incarnation } = this.#options;
     const beat = () => store.beat(this.#options, epoch, this.#count);
@@ -257,7 +266,7 @@ export class NodeLease {
     }
   }
 
-  /** Asks each node that is a member of any of the groups once. */
+  /** Asks the other members to confirm the lease while the coordinator is unreachable, with one call for each node. */
   async #askMembers(epoch: number, reason: QuorateError): Promise<void> {
     const { peers, runtime, nodeId, leaseMs } = this.#options;
     if (epoch !== this.#epoch || this.#holders.size === 0) {
@@ -283,7 +292,10 @@ export class NodeLease {
     }
   }
 
-  /** A member that has started without the coordinator knows no epochs. It can confirm single groups, because it has their promises on disk. */
+  /**
+   * Rethrows the refusal of a confirmation. A member that has started without the coordinator knows no epochs, but can confirm single
+   * groups from its promises on disk, so the open groups fall back to their own heartbeats.
+   */
   #refused(error: unknown): never {
     if (isQuorateError(error) && error.code === 'COORDINATOR_UNAVAILABLE') {
       const open = [...this.#holders].filter(({ isOpen }) => isOpen);

@@ -62,7 +62,7 @@ export class PrimaryLease implements LeaseHolder {
     return this.#acquiredRevision;
   }
 
-  /** The duration that heartbeats have. */
+  /** Duration of the lease in milliseconds while the group has its own heartbeat. */
   get leaseMs(): number {
     return this.#leaseMs;
   }
@@ -75,7 +75,7 @@ export class PrimaryLease implements LeaseHolder {
     return this.#isWithdrawn;
   }
 
-  /** Whether it continues without the coordinator. */
+  /** Whether the lease is extended without the coordinator, because all members confirm it. */
   get isFailsafe(): boolean {
     return this.#lease.isFailsafe;
   }
@@ -89,7 +89,7 @@ export class PrimaryLease implements LeaseHolder {
     return this.#lease instanceof GroupHeartbeat;
   }
 
-  /** Whether the writer is stuck, so that another member should take over. */
+  /** Whether the writer is stalled, so that another member should take over. */
   get isStalled(): boolean {
     const { local, slackMs } = this.#options;
     return local.silentMs() >= this.#leaseMs / 2 + slackMs();
@@ -138,7 +138,8 @@ export class PrimaryLease implements LeaseHolder {
   }
 
   /**
-   * After a long silence, the coordinator may have been restored, and the revision alone no longer identifies this term.
+   * Writes a heartbeat. After a long silence, it first reads the group: the coordinator may have been restored, so that the revision alone
+   * no longer identifies this term.
    * @throws QuorateError LEASE_LOST, COORDINATOR_UNAVAILABLE
    */
   async #sendHeartbeat(count: number): Promise<void> {

@@ -132,7 +132,7 @@ export class EtcdAdministration implements Disposable {
     );
   }
 
-  /** Removes all old values. */
+  /** Removes all values of earlier revisions. */
   async compact(address: EtcdAddress): Promise<void> {
     const { header } = await this.status(address);
     const request = { revision: header?.revision ?? 0n, physical: true };
@@ -169,7 +169,8 @@ export class EtcdAdministration implements Disposable {
     try {
       return await member.send(request, new Metadata(), limitMs);
     } catch (error) {
-      // The next request connects again, with the current certificate. A learner that refuses has a good connection, which others may be using.
+      // Disconnecting makes the next request use the current certificate. A refusal by a learner is no reason: its connection is good, and
+      // other requests may be using it.
       if (!isForVoters.test(reasonOf(error as EtcdError))) {
         member.disconnect();
         this.#connections.delete(name);
@@ -186,7 +187,7 @@ export class EtcdAdministration implements Disposable {
   }
 }
 
-/** All of it was removed before. */
+/** etcd's error for a revision that was already compacted. */
 const isCompacted = /required revision has been compacted/;
 
 const isForVoters = /not supported for learner/;

@@ -12,18 +12,18 @@ import { minorVersionIn } from './etcd-version.ts';
 const restartMs = { first: 100, longest: 10_000 } as const;
 /** Milliseconds between two checks whether the process answers: until it does, and afterwards. */
 const checkMs = { starting: 100, running: 2_000 } as const;
-/** A process that is silent at so many checks in a row hangs, and is killed. Each check has a time limit. */
+/** A process that does not answer this many checks in a row counts as hung, and is killed. Each check has a time limit. */
 const maxSilentChecks = 5;
 /** This many failed starts in a row end the wait for the first answer. The predecessor may need a moment to free its ports. */
 const maxFailedStarts = 5;
-/** The same while a member that joins cannot reach the others, which may be busy or start again. */
+/** Replaces `maxFailedStarts` while a joining member cannot reach the others, which may be busy or restarting. */
 const maxUnreached = 12;
 /** Milliseconds for a process to end by itself. */
 const stopMs = 10_000;
 
 /**
- * The shell is replaced by etcd, so both have one process id. What stays in the background kills etcd when this process has ended,
- * however it did: then its end of the pipe is closed. A line says that etcd has ended before.
+ * Ensures that etcd never outlives this process. The shell is replaced by etcd, so both have one process id. A background job reads from a
+ * pipe, which closes however this process ends, and then kills etcd. A line on the pipe says that etcd has already ended.
  */
 const script = '{ read -r line <&3 || kill -KILL $$; } & exec etcd "$@" 3<&-';
 
@@ -33,7 +33,7 @@ export interface EtcdProcessOptions {
   readonly refuseStart: () => Promise<QuorateError | undefined>;
   /** Asks the process for any answer; has a time limit. */
   readonly check: () => Promise<ProcessAnswer>;
-  /** Called when the other members have told it that it is none of them any more. It does not start again. */
+  /** Called when the other members have removed this one. The process is not started again. */
   readonly onRemoved: () => void;
 }
 
@@ -82,14 +82,14 @@ export class EtcdProcess implements AsyncDisposable {
     return await this.begun;
   }
 
-  /** Why it does not run or answer; undefined while it does. */
+  /** Why etcd does not run or answer; undefined while it does. */
   get problem(): QuorateError | undefined {
     return this.#problem;
   }
 
   /**
-   * Set once it has ended because its data is damaged, or lacks entries that it has acknowledged. Starting again does not help then. etcd has
-   * many messages for damage, so any reason without a known remedy counts while it ends each start.
+   * Set once etcd has ended because its data is damaged, or lacks entries that it has acknowledged. Restarting does not help then. etcd has
+   * many messages for damage, so any reason without a known remedy also counts, as long as it makes every start fail.
    */
   get damage(): QuorateError | undefined {
     return this.#damage ?? this.#lastingFailure;
@@ -138,14 +138,14 @@ export class EtcdProcess implements AsyncDisposable {
     }
     const child = spawn('sh', ['-c', script, 'etcd', ...flags], {
       env: environment(),
-      // A session of its own: Ctrl-C in a terminal is for this process, which ends etcd last.
+      // etcd gets its own session, so that Ctrl-C in a terminal reaches only this process, which stops etcd last.
       detached: true,
       stdio: ['ignore', 'ignore', 'pipe', 'pipe'],
     });
     this.#child = child;
     const errors = this.#readLog(child.stderr as Readable);
     const logEnd = once(child, 'close');
-    // Not its standard input, which Node.js closes as soon as etcd has ended.
+    // The pipe is not etcd's standard input, because Node.js closes that as soon as etcd has ended.
     const lifeline = child.stdio[3] as Writable;
     // The other end is closed when the shell was killed.
     lifeline.on('error', () => {});
@@ -187,13 +187,13 @@ export class EtcdProcess implements AsyncDisposable {
     this.#begun.resolve(undefined);
   }
 
-  /** Passes the log on; `last` is its latest error, which says why the process could not go on. */
+  /** Forwards etcd's log to the debug log. `last` in the result is its latest error, which says why the process has ended. */
   #readLog(log: Readable): { last: string | undefined } {
     const errors: { last: string | undefined } = { last: undefined };
     createInterface({ input: log }).on('line', (line) => {
       const text = textOfLine(line);
       this.#runtime.logger.debug({ text }, 'etcd');
-      // What follows a removal are its consequences.
+      // Errors after a removal are only its consequences, and must not hide it.
       if (isError.test(line) && !wasRemoved.test(errors.last ?? '')) {
         errors.last = text;
       }
@@ -243,7 +243,9 @@ function textOfLine(line: string): string {
 const wasRemoved = /permanently removed/;
 const hasNotReachedOthers = /cannot fetch cluster info/;
 
-/** What can keep etcd from running, and what to do then. Without an entry, its own words must do. */
+/**
+ * Known reasons why etcd does not run, with their error codes and hints. Others are reported with etcd's own message and a general hint.
+ */
 const problems: readonly (readonly [text: RegExp, code: ErrorCode, hint: string])[] = [
   [
     /address already in use/,
@@ -274,10 +276,10 @@ function problemOf(text: string): QuorateError {
   return new QuorateError(code, `etcd does not run: ${text}`, { hint });
 }
 
-/** Variables named ETCD_… are flags, which may be meant for another etcd of this machine. */
+/** The environment for etcd, without variables named ETCD_…: they act as flags, and may be meant for another etcd on this machine. */
 function environment(): NodeJS.ProcessEnv {
   const others = Object.entries(process.env).filter(([name]) => !name.startsWith('ETCD_'));
-  // Version 3.4 asks for this on ARM, where it is only less tested.
+  // Version 3.4 refuses to start on ARM without this variable, although it is only less tested there.
   return { ...Object.fromEntries(others), ETCD_UNSUPPORTED_ARCH: process.arch };
 }
 

@@ -6,7 +6,7 @@ import type { Administration } from './etcd-program.ts';
 
 /** A file is rewritten when it is larger than this, and less than half of it is used. */
 const minDefragmentBytes = 64 * 1024 * 1024;
-/** Milliseconds before the members free space again: when too much of it is really used, it is in vain. */
+/** Cooldown in milliseconds after space was freed. If the data really is that large, repeating it at once would be in vain. */
 const spacePauseMs = 60_000;
 /** Milliseconds between two snapshots, and how many are kept. */
 const snapshots = { everyMs: 6 * 60 * 60_000, kept: 4 } as const;
@@ -18,7 +18,7 @@ interface OtherMember {
   readonly learner: boolean;
 }
 
-/** What etcd needs from its administrator while it runs, except changes of its members. */
+/** Maintains the storage of a running etcd: compaction, defragmentation, space alarms and periodic snapshots. */
 export class EtcdUpkeep {
   readonly #administration: Administration;
   readonly #runtime: Runtime;
@@ -33,7 +33,7 @@ export class EtcdUpkeep {
   }
 
   /**
-   * Frees space of all members, one after the other: their requests wait meanwhile. Only the node of the leader does this.
+   * Frees space on all members, one at a time, because a member serves no requests meanwhile. Only the node of the leader does this.
    * @param others the other members
    */
   async freeSpace(own: EtcdAddress, others: readonly OtherMember[]): Promise<void> {
@@ -47,7 +47,8 @@ export class EtcdUpkeep {
       logger.warn({ members: alarms.length }, 'etcd has reached its size limit; freeing space');
       await this.#administration.compact(own);
     }
-    // The leader comes last, so that it changes at most once. A member that is away must not keep the others full.
+    // The leader comes last, so that leadership changes at most once. Errors are ignored, so that an absent member does not keep the others
+    // full.
     for (const { address } of others.filter(({ learner }) => !learner)) {
       await this.#defragment(address, alarms).catch(() => {});
     }
@@ -79,7 +80,7 @@ export class EtcdUpkeep {
     const names = files.listSync(this.#directory).filter((name) => !name.endsWith(partialSuffix));
     const name = `${isoTime(clock.nowMs()).replaceAll(':', '-')}.db`;
     const due = `${isoTime(clock.nowMs() - snapshots.everyMs).replaceAll(':', '-')}.db`;
-    // Names of the future are from a wrong clock.
+    // A name in the future comes from a wrong clock, and must not prevent new snapshots.
     if (names.some((one) => one > due && one <= name)) {
       return;
     }

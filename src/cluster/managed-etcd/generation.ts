@@ -13,7 +13,7 @@ import type { EtcdAddress } from '../etcd-session.ts';
 import type { FoundCluster } from './etcd-administration.ts';
 import type { Administration } from './etcd-program.ts';
 
-/** The time breaks the tie between two recoveries of the same cluster: the later one counts. */
+/** The generation of a new recovery. It is at least the current time, so that the later of two recoveries of the same cluster wins. */
 export function nextGeneration(last: number, nowMs: number): number {
   return Math.max(last + 1, Math.floor(nowMs));
 }

@@ -28,7 +28,7 @@ export class LivenessCheck implements Disposable {
         // The advertised address may lead elsewhere.
         const local = listeningHost(host) === host ? host : '127.0.0.1';
         const request = https.get(`${urlOf(local, peerPort)}/version`, options, (response) => {
-          // An answer that breaks off has shown that the process is alive, too.
+          // A response that breaks off still shows that the process is alive.
           text(response)
             .then(this.#onAnswer)
             .catch(() => {});
@@ -38,7 +38,7 @@ export class LivenessCheck implements Disposable {
           resolve('silent');
           request.destroy();
         });
-        // It also answers when it refuses the certificate.
+        // Any error but a refused connection, such as a rejected certificate, also counts as an answer of the process.
         request.on('error', ({ code }: NodeJS.ErrnoException) =>
           resolve(code === 'ECONNREFUSED' ? 'closed' : 'answers'),
         );

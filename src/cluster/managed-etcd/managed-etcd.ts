@@ -1,3 +1,8 @@
+/**
+ * Runs an etcd member as a child process of the node, and does the work of its administrator. A maintenance round every two seconds
+ * promotes learners, frees space, takes snapshots, replaces a member that is damaged or has diverged, and starts one when the cluster has a
+ * vacancy. In this folder, "member" means a member of etcd, not of a group.
+ */
 import path from 'node:path';
 import { asQuorateError, QuorateError } from '../../errors/interface.ts';
 import type { etcd } from '../../proto/interface.ts';
@@ -40,35 +45,39 @@ export interface EtcdMemberStatus {
 interface NewMember {
   readonly name: string;
   readonly peerUrl: string;
-  /** Minor version of its etcd. Nodes of earlier versions do not tell it. */
+  /** Minor version of its etcd. Nodes of earlier versions do not send it. */
   readonly version?: string | undefined;
 }
 
-/** Milliseconds between two looks at the members. */
+/** Milliseconds between two maintenance rounds. */
 const tendMs = 2_000;
-/** Milliseconds for a place for a new member, while others join or leave. */
+/** How long a change of the members is retried while others join or leave, and the delay between attempts, in milliseconds. */
 const placeMs = { limitMs: 30_000, tickMs: 200 } as const;
-/** A node without a member takes a place that was free at so many looks in a row: a new node that joins comes first. */
+/** A node without a member fills a vacancy only after this many rounds in a row, so that a new node that is joining comes first. */
 const freeLooks = 3;
-/** A member ends that is missing from so many lists in a row. One list proves nothing, because the member that answers may lag. */
+/**
+ * A member is replaced when it is missing from this many lists in a row. One list proves nothing, because the member that answers may lag.
+ */
 const maxAbsences = 3;
-/** A member is stuck that runs but serves no client at so many looks in a row, while the others have a leader. */
+/** A member is stuck if it runs but serves no client for this many rounds in a row, while the others have a leader. */
 const maxStuckLooks = 15;
-/** A member is compared with the others at every look with this number. */
+/** A member is compared with the others once in this many rounds. */
 const looksPerComparison = 3;
-/** Milliseconds before it tries again when its member could not start. */
+/** Milliseconds before a node tries again to fill a vacancy, after its member could not start. */
 const placeRetryMs = 60_000;
 
 /**
- * Makes a member the only one. After a kill, its store can have writes that its log has not marked as committed, and a forced restart drops
- * those from the log only. New members that replay this log would differ from it for good. So it takes Raft snapshots meanwhile, after which
- * they get a copy of its store instead.
+ * Flags that make a member the only one. After a kill, its store can have writes that its log has not marked as committed, and a forced
+ * restart drops those from the log only. New members that replay this log would diverge for good. So the member takes Raft snapshots
+ * meanwhile, after which new members get a copy of its store instead.
  */
 const forcedRestartFlags = ['--force-new-cluster', '--snapshot-count=1'];
-/** With these flags, a snapshot follows at least every second write, so one has the first of so many. */
+/**
+ * With `forcedRestartFlags`, a Raft snapshot follows at least every second write. After this many writes, a snapshot includes the first.
+ */
 const writesUntilSnapshot = 3;
 
-/** An etcd member that this node starts, watches and looks after. It ends with this process, however that ends. */
+/** The etcd member that this node starts, monitors and maintains. It ends with this process, however that ends. */
 export class ManagedEtcd implements AsyncDisposable {
   readonly #options: ManagedEtcdOptions;
   readonly #runtime: Runtime;
@@ -80,12 +89,12 @@ export class ManagedEtcd implements AsyncDisposable {
   /** Undefined while this node only uses the members of others. */
   #process: RunningEtcd | undefined;
   #isTending = false;
-  /** Whether its member has no data yet, and still needs the stored invitation. */
+  /** Whether the member of this node has no data yet, and still needs the stored invitation. */
   #isBeginning = false;
   #freeLooks = 0;
   /** How many lists of the members in a row have lacked the member of this node. */
   #absences = 0;
-  /** Looks in a row at which its member seemed stuck. Undefined once it has served a client, or was replaced. */
+  /** Rounds in a row in which this node's member seemed stuck. Undefined once it has served a client, or was replaced. */
   #stuckLooks: number | undefined = 0;
   #looks = 0;
   #nextPlaceAtMs = -Infinity;
@@ -208,7 +217,10 @@ export class ManagedEtcd implements AsyncDisposable {
     await recovered.#patiently('this node cannot be the only member', () => recovered.#beginGeneration());
   }
 
-  /** Undefined until the member of this node leads alone. */
+  /**
+   * Stores a new generation (see `generation.ts`). Returns undefined, to be called again, until this node's member is the only one and
+   * leads.
+   */
   async #beginGeneration(): Promise<{ readonly answer: undefined } | undefined> {
     const [own, ...others] = await this.members();
     if (own?.role !== 'leader' || others.length > 0) {
@@ -226,7 +238,7 @@ export class ManagedEtcd implements AsyncDisposable {
     return { answer: undefined };
   }
 
-  /** Of the etcd process; undefined while it starts again, and on a node that was removed. */
+  /** Id of the etcd process; undefined while it restarts, and on a node that was removed. */
   get processId(): number | undefined {
     return this.#process?.processId;
   }
@@ -307,7 +319,10 @@ export class ManagedEtcd implements AsyncDisposable {
     });
   }
 
-  /** @throws QuorateError COORDINATOR_UNAVAILABLE while the members have not agreed on a version */
+  /**
+   * Whether the etcd version of a new node may run in this cluster.
+   * @throws QuorateError COORDINATOR_UNAVAILABLE while the members have not agreed on a version
+   */
   async #suits({ name, version }: NewMember): Promise<boolean> {
     if (version === undefined) {
       return true;
@@ -349,7 +364,7 @@ export class ManagedEtcd implements AsyncDisposable {
     await this.#refresh();
   }
 
-  /** Repeats an attempt until it has an answer: while members join or have just started, etcd refuses changes. */
+  /** Retries an attempt until it has an answer or the time is up, because etcd refuses changes while members join or have just started. */
   async #patiently<Answer>(
     failure: string,
     attempt: (isLate: () => boolean) => Promise<{ readonly answer: Answer } | undefined>,
@@ -385,14 +400,17 @@ export class ManagedEtcd implements AsyncDisposable {
     }
   }
 
-  /** etcd also promotes a learner that was lost a moment ago. With one other voter, the majority would be lost with it. */
+  /**
+   * Whether a learner runs and knows a leader. etcd would also promote one that was lost a moment ago, and with only one other voter, that
+   * would cost the cluster its majority.
+   */
   async #follows({ id, clientUrl }: KnownMember): Promise<boolean> {
     const asked = clientUrl === '' ? undefined : this.#administration.status(this.#addressOf(clientUrl));
     const status = await asked?.catch(() => undefined);
     return status?.header?.memberId.toString(16) === id && status.leader !== 0n;
   }
 
-  /** Another member can have taken its address. */
+  /** Whether a member runs. The id in the answer is compared, because another member may have taken over its address. */
   async #answers({ ID, clientUrls: [clientUrl] }: etcd.Member): Promise<boolean> {
     const asked = clientUrl === undefined ? undefined : this.#administration.status(this.#addressOf(clientUrl));
     return (await asked?.catch(() => undefined))?.header?.memberId === ID;
@@ -417,7 +435,7 @@ export class ManagedEtcd implements AsyncDisposable {
     this.#addresses = this.#currentAddresses();
   }
 
-  /** Does what an administrator of etcd would do now. */
+  /** Runs one maintenance round, unless the previous one is still running. */
   async #tend(): Promise<void> {
     if (this.#isTending) {
       return;
@@ -434,7 +452,7 @@ export class ManagedEtcd implements AsyncDisposable {
       const reason = this.#reasonToReplace;
       await (reason === undefined ? this.#tendMember() : this.#giveUpMember(reason));
     } catch (error) {
-      // Also while there is no majority, or a member has not caught up: the next round tries again.
+      // Errors are normal while there is no majority, or a member has not caught up. The next round tries again.
       this.#runtime.logger.debug({ reason: reasonOf(error as EtcdError) }, 'cannot look after etcd now');
     } finally {
       this.#isTending = false;
@@ -463,7 +481,7 @@ export class ManagedEtcd implements AsyncDisposable {
     }
   }
 
-  /** False also at the looks without a comparison, and if the member does not answer. */
+  /** Compares this node's member with the others. False in rounds without a comparison, and if the member does not answer. */
   async #isFoundDiverged(): Promise<boolean> {
     this.#looks += 1;
     if (this.#looks % looksPerComparison !== 0 || this.#own?.learner !== false) {
@@ -520,7 +538,7 @@ export class ManagedEtcd implements AsyncDisposable {
     return this.#process?.damage?.message ?? (hasMoved ? 'its address has changed' : undefined);
   }
 
-  /** Removes the member of this node, which needs a majority of the others. `#takeFreePlace` then starts a new one. */
+  /** Removes the member of this node, which needs a majority of the others. `#fillVacancy` then starts a new one. */
   async #giveUpMember(reason: string): Promise<void> {
     await this.#removeOwnMember();
     this.#runtime.logger.warn({ reason }, 'this node gives up its member of the managed etcd');
@@ -528,7 +546,10 @@ export class ManagedEtcd implements AsyncDisposable {
     this.#noteRemoval();
   }
 
-  /** A member with the name of this node that runs on another machine belongs to a successor, or to the original of this folder. */
+  /**
+   * Removes the member with this node's name, unless it runs on another machine: that one belongs to a successor of this node, or to the
+   * original of which this folder is a copy.
+   */
   async #removeOwnMember(): Promise<void> {
     const { name, host, clientPort, peerPort } = this.#options;
     const isOwn = (member: etcd.Member) =>
@@ -539,11 +560,11 @@ export class ManagedEtcd implements AsyncDisposable {
     }
   }
 
-  /** Runs a member here when another node was removed: with fewer members, fewer may fail. */
+  /** Starts a member on this node when the cluster has fewer than it may have, to restore its fault tolerance. */
   async #takeFreePlace(): Promise<void> {
     const members = this.#file.content?.members ?? [];
     const hasPlace = members.length > 0 && members.length < this.#maxVoters && !members.some(({ learner }) => learner);
-    // An old copy of the folder lacks the member that this node has had since.
+    // A node without a process can still be listed, if its folder is an old copy that lacks the member that it has had since.
     const isListed = this.#own !== undefined;
     const mayServe = (hasPlace || isListed) && (await this.#mayServe());
     this.#freeLooks = mayServe ? this.#freeLooks + 1 : 0;
@@ -577,7 +598,7 @@ export class ManagedEtcd implements AsyncDisposable {
     }
   }
 
-  /** False while nobody can tell. */
+  /** Whether this node still belongs to the cluster of nodes; false if that cannot be determined now. */
   async #mayServe(): Promise<boolean> {
     try {
       return (await this.#options.mayServe?.()) === true;
@@ -641,14 +662,14 @@ export class ManagedEtcd implements AsyncDisposable {
     return findClusters(this.#administration, { members: addressesOf(members), others: addressesOf(others), owner });
   }
 
-  /** A member that has just begun does not know its id yet. */
+  /** Whether a cluster lists this node's member: by id, or by address if the member has just begun and does not know its id yet. */
   #isListedIn({ members }: FoundCluster): boolean {
     const own = this.#own;
     const peerUrl = urlOf(this.#options.host, this.#options.peerPort);
     return members.map(knownMember).some((member) => (own ? member.id === own.id : member.peerUrl === peerUrl));
   }
 
-  /** What only the node of the leader does, for all members. */
+  /** Does the maintenance for the whole cluster, which only the node of etcd's leader does. */
   async #lead(own: EtcdAddress): Promise<void> {
     await this.#promote().catch(() => {});
     const others = this.#others.map(({ id, clientUrl, learner }) => ({
@@ -664,7 +685,7 @@ export class ManagedEtcd implements AsyncDisposable {
     }
   }
 
-  /** Reads the members. Returns false while there is none that answers; the known ones then stay. */
+  /** Reads the list of members. Returns false if no member answers; the stored list then stays. */
   async #refresh(): Promise<boolean> {
     const members = await this.#administration.list().catch(() => undefined);
     if (members !== undefined && !this.#schedule.hasEnded && !this.#isBeginning) {
@@ -685,7 +706,10 @@ export class ManagedEtcd implements AsyncDisposable {
     }
   }
 
-  /** Tells the others where this member is now. They hear from it before, because it connects to them. */
+  /**
+   * Updates this member's address in the cluster after its node has moved. The request gets through because the member connects to the
+   * others.
+   */
   async #announceAddress(): Promise<void> {
     const { host, peerPort } = this.#options;
     const own = this.#own;
@@ -708,7 +732,7 @@ export class ManagedEtcd implements AsyncDisposable {
     }
   }
 
-  /** Of members with a vote: learners do not answer clients. */
+  /** The client addresses of the voters. Learners are left out, because they do not serve clients. */
   #currentAddresses(): readonly EtcdAddress[] {
     const { begin, members = [], removed = false } = this.#file.content ?? {};
     const { host, clientPort, name } = this.#options;
@@ -724,7 +748,7 @@ export class ManagedEtcd implements AsyncDisposable {
     return addressOf(url, this.#options);
   }
 
-  /** Without a stored version, the next start can only ask the other members. */
+  /** Stores the version of the cluster, so that the next start can check the installed etcd even if no other member answers. */
   #noteVersion(answer: string): void {
     const version = clusterVersionIn(answer);
     if (version !== undefined && !this.#schedule.hasEnded) {
@@ -785,17 +809,17 @@ function prepare({ directory, begin }: ManagedEtcdOptions, file: MemberFile, run
   return isMember;
 }
 
-/** Whether etcd has begun there: it then ignores how to begin. */
+/** Whether etcd has data in a folder. If so, it ignores the flags that say how to found or join a cluster. */
 function hasData(directory: string, { files }: Runtime): boolean {
   return files.listSync(path.join(dataFolder(directory), 'member', 'wal')).some((name) => name.endsWith('.wal'));
 }
 
-/** Whether somebody has to change something before etcd can run. */
+/** Whether an error is a mistake in the configuration, which somebody has to correct before etcd can run. */
 function isMistake({ code }: QuorateError): boolean {
   return code === 'ADDRESS_IN_USE' || code === 'INVALID_ARGUMENT';
 }
 
-/** The most members with a vote that are worth having: an even number survives no more than one less. */
+/** The largest useful number of voters: an even number tolerates no more failures than the odd number below it. */
 function usefulVoters(members: number, maxVoters: number): number {
   return Math.min(members - ((members + 1) % 2), maxVoters);
 }

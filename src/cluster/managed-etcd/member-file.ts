@@ -31,11 +31,11 @@ const contentSchema = v.looseObject({
   /** How the member begins, until it has data. */
   begin: v.optional(v.union([v.object({ found: v.literal(true), token: v.optional(text) }), invitationSchema])),
   members: v.pipe(v.array(memberSchema), v.maxLength(100)),
-  /** The node is no member, or not any more, and only uses the others. Its data is worthless. */
+  /** True if the node is no member, or not any more, and only uses the others. Its etcd data is then obsolete. */
   removed: v.optional(v.boolean()),
-  /** The lowest minor version among the members, as its own member has last told it. */
+  /** The lowest minor version among the members, as this node's member has last reported it. */
   clusterVersion: v.optional(text),
-  /** See `generation.ts`. Absent until a member has told it. */
+  /** See `generation.ts`. Absent until a member has reported it. */
   generation: v.optional(v.number()),
 });
 
@@ -47,7 +47,7 @@ export function knownMember({ ID, name, peerUrls, clientUrls, isLearner }: etcd.
   return { id: ID.toString(16), name, peerUrl: peerUrls[0] ?? '', clientUrl: clientUrls[0] ?? '', learner: isLearner };
 }
 
-/** What a node knows about the managed etcd while none of its members answers. Beside the data of its own member. */
+/** The file `members.json` beside etcd's data: what a node must know about the managed etcd while none of its members answers. */
 export class MemberFile {
   readonly #runtime: Runtime;
   readonly #path: string;
@@ -73,7 +73,7 @@ export class MemberFile {
     this.#content = content;
   }
 
-  /** Notes the members as they are now. The node can do without the file while they answer. */
+  /** Stores the current members. A failed write is tolerated, because the node needs the file only while no member answers. */
   note(members: readonly KnownMember[]): void {
     const { removed, clusterVersion } = this.#content ?? {};
     const kept = { ...(removed && { removed }), ...(clusterVersion && { clusterVersion }), ...this.#generation };

@@ -28,7 +28,7 @@ export interface ManagedEtcdOptions {
   readonly maxVoters?: 3 | 5 | undefined;
   /** Maximum size of etcd's data in bytes. Default 2 GiB. */
   readonly quotaBytes?: number | undefined;
-  /** Whether the node belongs to the cluster now. If it runs no member, it then takes a place that becomes free. Default never. */
+  /** Whether the node belongs to the cluster now. If so, and it runs no member, it fills a vacancy in etcd. Default: never. */
   readonly mayServe?: (() => boolean | Promise<boolean>) | undefined;
   /** The cluster of nodes, once the node has joined it. Any of its hosts may run a member of which this node does not know. */
   readonly cluster?: (() => { readonly id: string; readonly hosts: readonly string[] } | undefined) | undefined;
@@ -61,7 +61,7 @@ export function flagsOf(options: ManagedEtcdOptions, begin: NonNullable<MemberFi
     'initial-cluster-state': isJoining ? 'existing' : 'new',
     ...(begin !== undefined && 'token' in begin && { 'initial-cluster-token': begin.token }),
     'quota-backend-bytes': quotaBytes,
-    // Nobody reads old values.
+    // Quorate needs old revisions only briefly, to resume a watch or a paged read.
     'auto-compaction-mode': 'periodic',
     'auto-compaction-retention': '5m',
     // Entries of the Raft log kept in memory.
@@ -96,7 +96,9 @@ export function urlOf(host: string, port: number): string {
   return `https://${host.includes(':') ? `[${host}]` : host}:${port}`;
 }
 
-/** Helps when a machine has got another address: its node would only find out that it reaches nobody. */
+/**
+ * Warns if this machine does not have the advertised address. After a move, the node would otherwise only report that it reaches nobody.
+ */
 export function tellOfMove(host: string, { logger }: Runtime): void {
   const own = ownAddresses().map(({ address }) => address);
   if (net.isIP(host) !== 0 && !isLoopback(host) && own.length > 0 && !own.includes(host)) {

@@ -10,7 +10,7 @@ import { minorVersionIn } from './etcd-version.ts';
 const programs = ['etcdutl', 'etcdctl'] as const;
 
 /**
- * Replaces the data of a member by the same for a new cluster with this member alone. The old data is kept beside it.
+ * Rewrites the data of a member for a new cluster in which it is the only member. The old data is kept beside it.
  * @param folder of etcd's data
  * @throws QuorateError COORDINATOR_UNAVAILABLE if no program can do it
  */

@@ -3,10 +3,10 @@ import type { Clock } from '../../runtime/interface.ts';
 /** Maximum number of direct connections from the databases of one node. Each costs a TLS handshake, a socket and its buffers. */
 export const maxDirectConnections = 32;
 
-/** So many connections are offered to databases that are not busy. */
+/** A database that is not busy gets an offer only while the node has fewer connections than this. */
 export const freeDirectConnections = 4;
 
-/** A connection that has carried no record for this long, in milliseconds, gives way to that of a busy database. */
+/** A connection that has carried no record for this long, in milliseconds, is evicted when a busy database needs its slot. */
 const unusedMs = 10_000;
 
 /** A direct connection, or an offer of one. */

@@ -16,7 +16,7 @@ import { splitRecords } from '../../log/interface.ts';
 import type { DirectOffer } from '../../proto/interface.ts';
 import { type ConnectionSecurity, socketSecurity } from '../../tls/interface.ts';
 
-/** How long a connection may take, in milliseconds: the port is not open for longer. */
+/** Time limit for connecting, in milliseconds. The upstream does not keep the port open for longer. */
 const connectMs = 5_000;
 
 /** Connects to the port of an offer. @throws QuorateError INVALID_ARGUMENT, TLS_FAILED, IO_ERROR */
@@ -38,9 +38,9 @@ export function connectDirectly(
 interface DirectConnectionOptions {
   readonly offer: DirectOffer;
   readonly connect: (listener: FrameListener) => FrameChannel;
-  /** Takes records and returns the last one. Throws to end the connection. */
+  /** Handles received records and returns the number of the last one. Throws to end the connection. */
   readonly onRecords: (records: ReturnType<typeof decodeDirectRecords>) => number;
-  /** Called after it has worked. */
+  /** Called when the connection ends, if the upstream had authenticated itself on it. */
   readonly onEnd: () => void;
 }
 
@@ -71,7 +71,7 @@ export class DirectConnection {
     this.#channel.send(options.offer.secret.subarray(0, proofBytes));
   }
 
-  /** Only the upstream knows the second half of the secret. */
+  /** Authenticates the upstream: only it knows the second half of the secret. */
   #checkProof(proof: Uint8Array): void {
     const expected = this.#options.offer.secret.subarray(proofBytes);
     if (proof.length !== expected.length || !timingSafeEqual(proof, expected)) {
@@ -102,7 +102,7 @@ export class DirectConnection {
   }
 }
 
-/** The records that a replica gets over both connections: each is taken once, in order. */
+/** Deduplicates the records that a replica receives over gRPC and over its direct connection, so that each is logged once, in order. */
 export class ReceivedRecords {
   lastTxId: number;
 
@@ -111,7 +111,7 @@ export class ReceivedRecords {
   }
 
   /**
-   * The new ones of consecutive records; undefined if there are none.
+   * Returns those of some consecutive records that were not received before; undefined if there are none.
    * @throws QuorateError PROTOCOL_ERROR when they are malformed, or others are missing before them
    */
   take(records: Uint8Array): Uint8Array | undefined {

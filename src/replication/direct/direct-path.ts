@@ -7,7 +7,7 @@ import type { BudgetedConnection, DirectBudget } from './direct-budget.ts';
 const firstRetryMs = 1_000;
 const longestRetryMs = 10 * 60_000;
 
-/** After a connection of this length, the delay is short again, in milliseconds. */
+/** A connection that has lasted this many milliseconds resets the backoff between offers. */
 const steadyMs = 60_000;
 
 /** A database is busy if it logs this many transactions within this time, in milliseconds. */
@@ -32,11 +32,11 @@ export class DirectPath implements BudgetedConnection {
   readonly #backoff: Backoff;
   #offeredAtMs = 0;
   #nextOfferMs = Number.NEGATIVE_INFINITY;
-  /** Of the present connection, or the last one. */
+  /** The positions of the present connection, or of the last one, shared with the writer's thread. */
   #positions = new DirectPositions();
   /** The last record that an earlier connection has sent. */
   #sentBefore = 0;
-  /** Whether the end of the connection was noticed. */
+  /** True while there is no connection or offer: before the first one, and after `consumeDisconnect` has reported its end. */
   #isOver = true;
   #tipTxId = 0;
   /** Start of the period in which transactions are counted, and the last transaction before it. */
@@ -73,7 +73,10 @@ export class DirectPath implements BudgetedConnection {
     return Math.max(this.#sentBefore, this.#positions.get('sent'));
   }
 
-  /** What need not be sent over gRPC; undefined after the end of the connection. The writer stores the transaction last. */
+  /**
+   * What the writer has sent directly, so that gRPC need not; undefined after the end of the connection. The writer stores `txId` last, so
+   * it is read first.
+   */
   get sent(): { readonly txId: number; readonly bytes: number; readonly commitTxId: number } | undefined {
     const txId = this.#positions.get('sent');
     const bytes = this.#positions.get('sentBytes');
@@ -118,7 +121,7 @@ export class DirectPath implements BudgetedConnection {
         offer({ port, secret: Buffer.from(secret), term: source.positions().term });
       }
     } catch {
-      // The port is in use, or the database is not a primary any more. gRPC does the same.
+      // The port is in use, or the database is not a primary any more. The replica still gets all records over gRPC.
       positions.end();
     }
   }
@@ -128,7 +131,9 @@ export class DirectPath implements BudgetedConnection {
     this.#positions.end();
   }
 
-  /** Returns once for each connection that has ended whether gRPC must send records after `durableTxId` again. */
+  /**
+   * True if the connection has closed with unacknowledged records after `durableTxId`, which gRPC must resend. Reports each closure once.
+   */
   hasLost(durableTxId: number): boolean {
     if (this.#isOver || !this.#positions.hasEnded) {
       return false;
