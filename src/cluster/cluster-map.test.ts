@@ -52,8 +52,8 @@ test('neither a late watch nor a late read takes a group back to an earlier stat
 test('a restored coordinator replaces the map, and an answer from before does not freeze it', async () => {
   const { map, deliver, read, primary } = scriptedMap();
   await read(leader('cleo', 30), () => deliver(leader('bert', 5), { isComplete: true }));
-  assert.deepEqual([primary(), map.isDoubtful('shop')], ['bert', true]);
+  assert.deepEqual([primary(), map.mayBeStale('shop')], ['bert', true]);
   deliver(leader('dora', 6));
   await read(leader('dora', 6));
-  assert.deepEqual([primary(), map.isDoubtful('shop')], ['dora', false]);
+  assert.deepEqual([primary(), map.mayBeStale('shop')], ['dora', false]);
 });

@@ -67,7 +67,7 @@ export class ClusterMap implements Disposable {
   /** The revisions of direct reads that are ahead of the watch, by database. */
   readonly #readAhead = new Map<string, number>();
   /** Groups whose state in the map may be older than one that a member has seen. */
-  readonly #doubtful = new Set<string>();
+  readonly #possiblyStale = new Set<string>();
   /** The entries under `nodePrefixes`, by key. */
   readonly #nodeEntries = new Map<string, CoordinatorEntry>();
   readonly #nodes = new Map<string, NodeEntry>();
@@ -117,8 +117,8 @@ export class ClusterMap implements Disposable {
   }
 
   /** Whether `group` may return an older state than an earlier `read` did. Another `read` clears this. */
-  isDoubtful(database: string): boolean {
-    return this.#doubtful.has(database);
+  mayBeStale(database: string): boolean {
+    return this.#possiblyStale.has(database);
   }
 
   node(nodeId: string): NodeEntry | undefined {
@@ -160,12 +160,12 @@ export class ClusterMap implements Disposable {
       found.filter(({ key }) => isMapped(key)).map((entry) => [splitGroupKey(entry.key).name, entry]),
     );
     if (loads === this.#loads) {
-      this.#doubtful.delete(database);
+      this.#possiblyStale.delete(database);
       this.#merge(database, entries, revision);
     } else {
       // The map was reloaded meanwhile. The answer may come from before a restore of the coordinator, so its revision cannot be compared
       // with that of the map.
-      this.#doubtful.add(database);
+      this.#possiblyStale.add(database);
     }
     return groupStateOf(entries);
   }
@@ -220,7 +220,7 @@ export class ClusterMap implements Disposable {
     this.#revision = revision;
     for (const [database, readRevision] of this.#readAhead) {
       if (isComplete && readRevision > revision) {
-        this.#doubtful.add(database);
+        this.#possiblyStale.add(database);
       }
       if (isComplete || readRevision < revision) {
         this.#readAhead.delete(database);

@@ -106,7 +106,7 @@ export class CoordinatorClient implements Coordinator {
   );
   #pending = 0;
   readonly #watches = new Set<Disposable>();
-  #news = 0;
+  #mirrorUpdates = 0;
   #isClosed = false;
 
   constructor(coordinator: Coordinator, runtime: Runtime) {
@@ -125,7 +125,7 @@ export class CoordinatorClient implements Coordinator {
       pendingLimit: maxPendingCalls,
       watches: this.#watches.size,
       watchesLimit: maxCoordinatorWatches,
-      news: this.#news,
+      news: this.#mirrorUpdates,
     };
   }
 
@@ -170,7 +170,7 @@ export class CoordinatorClient implements Coordinator {
       });
     }
     const update = (change: MirrorUpdate) => {
-      this.#news += 1;
+      this.#mirrorUpdates += 1;
       try {
         listener.update(change);
       } catch (error) {

@@ -46,8 +46,8 @@ class Anna {
   see(fromTerm: number, count: number): void {
     for (let term = fromTerm; term < fromTerm + count; term += 1) {
       this.nowMs += 1_000;
-      this.#candidacy.notePrimary(term);
-      this.#candidacy.notePrimary(term);
+      this.#candidacy.recordPrimary(term);
+      this.#candidacy.recordPrimary(term);
     }
   }
 

@@ -7,7 +7,7 @@
  *
  * So the coordinator only chooses one candidate for each term, and the members fence the old primary:
  * 1. Ask. The candidate asks the other members for their view. It stops if the old primary is alive or too few answer, and for the duration
- *    of one lease it defers to a better candidate. Nothing has changed yet, so a candidate that fails here disturbs nobody.
+ *    of one lease it defers to a better candidate. Nothing has changed yet, so a candidate that fails here has fenced nobody.
  * 2. Acquire. It writes itself into the coordinator, on condition that the group has not changed. The revision of that commit, added to the
  *    group's `termBase`, is the new term, so no two candidates get the same one (I5).
  * 3. Promise. Members durably promise the term, and report the end of their log. From then on they acknowledge nothing of a lower term
@@ -61,7 +61,7 @@ const backoffMs = { initial: 100, max: 5_000 };
 export const flapping = { primaries: 15, withinMs: 30_000 } as const;
 
 /** Rules whose failures are retried with backoff; for the others, the member only waits for the situation to change. */
-const failures: ReadonlySet<Rule> = new Set(['promises', 'fetch', 'failed']);
+const rulesWithBackoff: ReadonlySet<Rule> = new Set(['promises', 'fetch', 'failed']);
 
 type CandidacyContext = Omit<ElectionContext, 'runtime' | 'isFlapping' | 'defers'>;
 
@@ -91,7 +91,7 @@ export class Candidacy {
   }
 
   /** Records a new primary, to detect flapping. */
-  notePrimary(term: number): void {
+  recordPrimary(term: number): void {
     if (this.#primaries.at(-1)?.term !== term) {
       const primary = { term, sinceMs: this.#runtime.clock.monotonicMs() };
       this.#primaries = [...this.#primaries, primary].slice(-flapping.primaries);
@@ -117,10 +117,10 @@ export class Candidacy {
     // The better candidate has the duration of a lease to win its own election.
     const defers = nowMs - sinceMs < state.config.failover.leaseMs;
     const election = new Election({ ...context, runtime: this.#runtime, isFlapping: this.#isFlapping, defers });
-    const decision = this.#continued(await election.run(), self);
+    const decision = this.#withEarlierAttempt(await election.run(), self);
     if (!context.dryRun) {
       this.#deferral = decision.refusal?.rule === 'better-member' ? { sinceMs, termRevision } : this.#deferral;
-      this.#note(decision, continuesAfterIdle(context) || state.leader?.idleAt !== undefined);
+      this.#recordDecision(decision, { wakesGroup: continuesAfterIdle(context) || state.leader?.idleAt !== undefined });
     }
     return decision;
   }
@@ -129,7 +129,7 @@ export class Candidacy {
    * Carries the facts about the old primary over from a failed attempt. An attempt that has acquired the role leaves this member as the
    * last primary in the coordinator, so the next decision would otherwise name the wrong predecessor and hide lost transactions.
    */
-  #continued(decision: Decision, { nodeId }: GroupMember): Decision {
+  #withEarlierAttempt(decision: Decision, { nodeId }: GroupMember): Decision {
     const before = this.#last;
     if (before?.refusal === undefined || decision.previousLeader !== nodeId) {
       return decision;
@@ -147,7 +147,7 @@ export class Candidacy {
     };
   }
 
-  #note(decision: Decision, wakesGroup: boolean): void {
+  #recordDecision(decision: Decision, { wakesGroup }: { readonly wakesGroup: boolean }): void {
     const { refusal, previousTerm } = decision;
     this.#last = decision;
     const outcome = refusal === undefined ? '' : `${refusal.rule} after ${previousTerm}`;
@@ -157,16 +157,16 @@ export class Candidacy {
       this.#onDecision(decision);
     }
     this.#lastOutcome = outcome;
-    this.#pace(refusal?.rule);
+    this.#scheduleRetry(refusal?.rule);
   }
 
-  #pace(refusal: Rule | undefined): void {
+  #scheduleRetry(refusal: Rule | undefined): void {
     if (refusal === undefined) {
       this.#backoff.reset();
       return;
     }
     const { clock, random } = this.#runtime;
-    const waitMs = failures.has(refusal) ? this.#backoff.nextDelayMs() : random.next() * backoffMs.initial;
+    const waitMs = rulesWithBackoff.has(refusal) ? this.#backoff.nextDelayMs() : random.next() * backoffMs.initial;
     this.#notBeforeMs = clock.monotonicMs() + waitMs;
   }
 }
@@ -291,7 +291,7 @@ class Election {
     } catch (error) {
       const rule = error instanceof Refused ? error.rule : 'failed';
       const message = error instanceof Refused ? error.message : asQuorateError(error).message;
-      await this.#giveUp();
+      await this.#releaseRole();
       return this.#decision({ rule, message });
     }
   }
@@ -345,7 +345,7 @@ class Election {
       return [...answers, ...(await this.#askAll(away))];
     }
     for (const member of away) {
-      this.#note(member, 'UNAVAILABLE: the lease of its node has ended');
+      this.#recordAnswer(member, 'UNAVAILABLE: the lease of its node has ended');
     }
     return answers;
   }
@@ -362,18 +362,18 @@ class Election {
             `the answer of ${member.name}`,
             peers.ask(member, database, askPurpose),
           );
-          this.#note(member, describeView(view), view.position);
+          this.#recordAnswer(member, describeView(view), view.position);
           return { member, view, error: undefined };
         } catch (error) {
           const failure = asQuorateError(error);
-          this.#note(member, `${failure.code}: ${failure.message}`);
+          this.#recordAnswer(member, `${failure.code}: ${failure.message}`);
           return { member, view: undefined, error: failure };
         }
       }),
     );
   }
 
-  #note(member: GroupMember, answer: string, position?: MemberPosition): void {
+  #recordAnswer(member: GroupMember, answer: string, position?: MemberPosition): void {
     const { nodeId, name } = member;
     this.#votes.set(nodeId, { nodeId, name, answer, ...(position && { position: recordedPosition(position) }) });
   }
@@ -498,14 +498,17 @@ class Election {
             call,
           );
           promised.push({ member, position });
-          this.#promised(member, position);
+          this.#recordPromise(member, position);
         } catch (error) {
-          this.#promised(member, undefined, asQuorateError(error));
+          this.#recordPromise(member, undefined, asQuorateError(error));
         }
       });
-    await this.#settled(missing, () => this.#countData(promised) >= this.#countData(this.#reachable()));
+    await this.#awaitEnough(
+      missing,
+      () => this.#countDataMembers(promised) >= this.#countDataMembers(this.#reachable()),
+    );
     const { answers: needed, dataMembers } = this.#numbers;
-    const count = this.#countData(promised);
+    const count = this.#countDataMembers(promised);
     if (count < needed && this.#context.kind !== 'forced' && !this.#mayLoseSome) {
       throw new Refused('promises', `${count} of ${dataMembers} members promised term ${term}, ${needed} are needed`);
     }
@@ -520,23 +523,23 @@ class Election {
     return this.#config.members.filter(hasAnswered).map((member) => ({ member }));
   }
 
-  #countData(candidates: readonly { readonly member: GroupMember }[]): number {
+  #countDataMembers(candidates: readonly { readonly member: GroupMember }[]): number {
     return candidates.filter(({ member }) => countsForAcks(member)).length;
   }
 
   /** Resolves when all calls have ended, or as soon as `isEnough` holds. */
-  async #settled(calls: readonly Promise<void>[], isEnough: () => boolean): Promise<void> {
+  async #awaitEnough(calls: readonly Promise<void>[], isEnough: () => boolean): Promise<void> {
     await new Promise<void>((resolve) => {
-      const look = () => isEnough() && resolve();
-      look();
+      const check = () => isEnough() && resolve();
+      check();
       for (const call of calls) {
-        void call.then(look);
+        void call.then(check);
       }
       void Promise.all(calls).then(() => resolve());
     });
   }
 
-  #promised(member: GroupMember, position: MemberPosition | undefined, error?: QuorateError): void {
+  #recordPromise(member: GroupMember, position: MemberPosition | undefined, error?: QuorateError): void {
     const { nodeId, name } = member;
     const before = this.#votes.get(nodeId);
     const answer = error === undefined ? (before?.answer ?? '') : `${error.code}: ${error.message}`;
@@ -553,12 +556,12 @@ class Election {
     }
     this.#isFetching = true;
     await local.follow(best.member);
-    let arrived = { txId: 0, atMs: runtime.clock.monotonicMs() };
+    let lastProgress = { txId: 0, atMs: runtime.clock.monotonicMs() };
     for (let mine = this.#ownPosition(); isAhead(best.position, mine); mine = this.#ownPosition()) {
       const nowMs = runtime.clock.monotonicMs();
-      if (mine.durable.txId !== arrived.txId) {
-        arrived = { txId: mine.durable.txId, atMs: nowMs };
-      } else if (nowMs > arrived.atMs + fetchLimitMs) {
+      if (mine.durable.txId !== lastProgress.txId) {
+        lastProgress = { txId: mine.durable.txId, atMs: nowMs };
+      } else if (nowMs > lastProgress.atMs + fetchLimitMs) {
         throw new Refused('fetch', `received no data from ${best.member.name} for ${fetchLimitMs} ms`);
       }
       await runtime.timers.sleep(fetchTickMs);
@@ -571,7 +574,7 @@ class Election {
   }
 
   /** Releases the role, so that others need not wait for the lease to expire. */
-  async #giveUp(): Promise<void> {
+  async #releaseRole(): Promise<void> {
     const { store, self, runtime, local, state } = this.#context;
     if (this.#acquiredRevision === undefined) {
       return;
@@ -606,7 +609,7 @@ class Election {
 
   #decision(refusal: Decision['refusal']): Decision {
     const { kind, state, self, silentMs } = this.#context;
-    const isShort = this.#answered > 0 && this.#answered < this.#numbers.answers;
+    const hasTooFewAnswers = this.#answered > 0 && this.#answered < this.#numbers.answers;
     return {
       database: this.#config.database,
       kind,
@@ -624,7 +627,7 @@ class Election {
       answered: this.#answered,
       mayLose: this.#mayLose,
       isLossUnknown:
-        isShort && state.leader?.lease !== undefined && state.leader.nodeId !== self.nodeId ? true : undefined,
+        hasTooFewAnswers && state.leader?.lease !== undefined && state.leader.nodeId !== self.nodeId ? true : undefined,
       timings: this.#timings,
     };
   }

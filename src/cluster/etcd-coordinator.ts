@@ -133,7 +133,7 @@ export class EtcdCoordinator implements Coordinator {
     }
     const inDoubt = failureKind(error) === 'elsewhere';
     if (inDoubt) {
-      this.#session.leave(member);
+      this.#session.switchFrom(member);
     }
     return etcdUnavailable(new Map([[member.name, error]]), { inDoubt });
   }

@@ -77,7 +77,7 @@ export class EtcdMirror implements Disposable {
   readonly #range: ReturnType<typeof keyRange>;
   readonly #schedule: Schedule;
   readonly #backoff: Backoff;
-  readonly #moves: Disposable;
+  readonly #switchSubscription: Disposable;
   /** Undefined while a complete read is needed. */
   #position: Position | undefined;
   #read: PagedRead | undefined;
@@ -94,7 +94,7 @@ export class EtcdMirror implements Disposable {
     this.#range = keyRange(root + prefix);
     this.#schedule = new Schedule(runtime.timers);
     this.#backoff = createBackoff(runtime.random, firstRetryMs, longestRetryMs);
-    this.#moves = session.onMove(() => this.#reopen());
+    this.#switchSubscription = session.onSwitch(() => this.#reopen());
     void this.#connect();
   }
 
@@ -110,7 +110,7 @@ export class EtcdMirror implements Disposable {
 
   [Symbol.dispose](): void {
     this.#schedule[Symbol.dispose]();
-    this.#moves[Symbol.dispose]();
+    this.#switchSubscription[Symbol.dispose]();
     this.#closeWatch();
   }
 
@@ -124,9 +124,9 @@ export class EtcdMirror implements Disposable {
         await this.#readPage();
       }
       const { member } = session;
-      const metadata = await session.metadata(member, session.shareMs);
+      const metadata = await session.metadata(member, session.memberTimeoutMs);
       if (this.#position !== undefined && !this.#schedule.hasEnded) {
-        this.#follow({ member, stream: member.clients.watch.watch(metadata), silentChecks: 0 }, this.#position);
+        this.#startWatch({ member, stream: member.clients.watch.watch(metadata), silentChecks: 0 }, this.#position);
       }
     } catch (error) {
       this.#retry(error as EtcdError);
@@ -211,13 +211,13 @@ export class EtcdMirror implements Disposable {
     return this.#options.listener.wants(key.toString().slice(this.#options.root.length));
   }
 
-  #follow(watch: Watch, { revision }: Position): void {
+  #startWatch(watch: Watch, { revision }: Position): void {
     const { stream } = watch;
     this.#watch = watch;
     stream.on('data', (response: etcd.WatchResponse) => this.#receive(watch, response));
     stream.on('error', (error: EtcdError) => this.#fail(watch, error));
     // gRPC emits `status` also for a stream that ends without an error.
-    stream.on('status', ({ details }: StatusObject) => this.#fail(watch, refusal(details)));
+    stream.on('status', ({ details }: StatusObject) => this.#fail(watch, watchError(details)));
     stream.write({ requestUnion: { $case: 'createRequest', value: { ...this.#range, startRevision: revision + 1n } } });
     this.#schedule.every(checkIntervalMs, () => this.#checkLiveness(watch), 'liveness');
   }
@@ -228,7 +228,7 @@ export class EtcdMirror implements Disposable {
    */
   #checkLiveness(watch: Watch): boolean {
     if (watch.silentChecks >= maxSilentChecks) {
-      this.#fail(watch, refusal('no answer in time'));
+      this.#fail(watch, watchError('no answer in time'));
       return false;
     }
     if (watch.silentChecks > 0) {
@@ -268,7 +268,7 @@ export class EtcdMirror implements Disposable {
       this.#position = undefined;
       this.#reopen();
     } else if (canceled) {
-      this.#fail(watch, refusal(cancelReason));
+      this.#fail(watch, watchError(cancelReason));
     } else if (created) {
       this.#backoff.reset();
       this.#hasWarned = false;
@@ -329,7 +329,7 @@ export class EtcdMirror implements Disposable {
     } else if (failureKind(error) === 'authenticate') {
       session.forgetToken();
     } else {
-      session.leave(watch.member);
+      session.switchFrom(watch.member);
     }
     if (isConnectionFailure(error)) {
       watch.member.disconnect();
@@ -356,7 +356,7 @@ export class EtcdMirror implements Disposable {
 }
 
 /** Builds the error for a watch that has ended without an error from gRPC. */
-function refusal(reason: string): EtcdError {
+function watchError(reason: string): EtcdError {
   const code = status.FAILED_PRECONDITION;
   return Object.assign(new Error(reason), { code, details: reason, metadata: new Metadata() });
 }

@@ -39,7 +39,7 @@ class Members {
       const port = Number(member.name.split(':')[1]);
       this.asked.push(port);
       if (this.silent.includes(port)) {
-        this.pass(this.#session.shareMs);
+        this.pass(this.#session.memberTimeoutMs);
         throw failure(status.DEADLINE_EXCEEDED, 'Deadline exceeded');
       }
       if (this.refusing.includes(port)) {

@@ -13,7 +13,7 @@ const roundPauseMs = 50;
 /** Minimum timeout per member in milliseconds. */
 const minAttemptMs = 100;
 /** Milliseconds for which a member that timed out or cannot be reached is used only if no other is left. */
-const silenceMs = 5_000;
+const cooldownMs = 5_000;
 
 export interface EtcdSessionOptions {
   /** Current addresses of the members, at least one; the same array until they change. */
@@ -40,9 +40,9 @@ export class EtcdSession implements Disposable {
   /** The member that answered last. */
   #current = 0;
   /** Members that did not answer: until when to avoid them, and the error. */
-  readonly #silent = new Map<EtcdMember, { readonly untilMs: number; readonly error: EtcdError }>();
+  readonly #cooldowns = new Map<EtcdMember, { readonly untilMs: number; readonly error: EtcdError }>();
   #token: Promise<string | undefined> | undefined;
-  readonly #moveListeners = new Set<() => void>();
+  readonly #switchListeners = new Set<() => void>();
 
   constructor(options: EtcdSessionOptions, runtime: Runtime) {
     this.#options = options;
@@ -70,52 +70,52 @@ export class EtcdSession implements Disposable {
     for (const member of before.filter((known) => !this.#members.includes(known))) {
       member.disconnect();
       member.forRenewals.disconnect();
-      this.#silent.delete(member);
+      this.#cooldowns.delete(member);
     }
-    this.#reportMove(current);
+    this.#notifySwitch(current);
   }
 
   /** Timeout per member in milliseconds. */
-  get shareMs(): number {
+  get memberTimeoutMs(): number {
     return Math.max(minAttemptMs, this.#options.timeoutMs / this.#options.addresses().length);
   }
 
   /** Switches from a member to the next one, unless that has already happened. */
-  leave(member: EtcdMember): void {
+  switchFrom(member: EtcdMember): void {
     if (member === this.member) {
       const following = this.#members.map((_, index) => (this.#current + 1 + index) % this.#members.length);
-      const isHeard = (index: number) => !this.#isSilent(this.#members[index] as EtcdMember);
-      this.#current = following.find(isHeard) ?? (following[0] as number);
-      this.#reportMove(member);
+      const isUsable = (index: number) => !this.#isInCooldown(this.#members[index] as EtcdMember);
+      this.#current = following.find(isUsable) ?? (following[0] as number);
+      this.#notifySwitch(member);
     }
   }
 
   /** Calls `listener` whenever the session has switched to another member. */
-  onMove(listener: () => void): Disposable {
-    this.#moveListeners.add(listener);
-    return { [Symbol.dispose]: () => this.#moveListeners.delete(listener) };
+  onSwitch(listener: () => void): Disposable {
+    this.#switchListeners.add(listener);
+    return { [Symbol.dispose]: () => this.#switchListeners.delete(listener) };
   }
 
-  #reportMove(before: EtcdMember | undefined): void {
+  #notifySwitch(before: EtcdMember | undefined): void {
     if (before !== this.#members[this.#current]) {
-      for (const listener of this.#moveListeners) {
+      for (const listener of this.#switchListeners) {
         listener();
       }
     }
   }
 
   /** Avoids a disconnected or stalled member for a while, so that it does not delay every request. */
-  #noteSilence(member: EtcdMember, error: EtcdError): void {
-    this.#silent.set(member, { untilMs: this.#runtime.clock.monotonicMs() + silenceMs, error });
+  #startCooldown(member: EtcdMember, error: EtcdError): void {
+    this.#cooldowns.set(member, { untilMs: this.#runtime.clock.monotonicMs() + cooldownMs, error });
   }
 
-  #isSilent(member: EtcdMember): boolean {
-    return (this.#silent.get(member)?.untilMs ?? -Infinity) > this.#runtime.clock.monotonicMs();
+  #isInCooldown(member: EtcdMember): boolean {
+    return (this.#cooldowns.get(member)?.untilMs ?? -Infinity) > this.#runtime.clock.monotonicMs();
   }
 
   /** @param reasons errors of the members tried; avoided members are added */
   #unavailable(reasons: ReadonlyMap<string, EtcdError>): QuorateError {
-    const silent = [...this.#silent].filter(([member]) => this.#isSilent(member));
+    const silent = [...this.#cooldowns].filter(([member]) => this.#isInCooldown(member));
     return etcdUnavailable(new Map([...silent.map(([{ name }, { error }]) => [name, error] as const), ...reasons]));
   }
 
@@ -136,12 +136,16 @@ export class EtcdSession implements Disposable {
         throw this.#unavailable(reasons);
       }
       try {
-        return await this.attempt(isRenewal ? member.forRenewals : member, Math.min(leftMs, this.shareMs), attempt);
+        return await this.attempt(
+          isRenewal ? member.forRenewals : member,
+          Math.min(leftMs, this.memberTimeoutMs),
+          attempt,
+        );
       } catch (error) {
-        if (isGone(error as EtcdError) || (isTimeout(error as EtcdError) && leftMs >= this.shareMs)) {
-          this.#noteSilence(member, error as EtcdError);
+        if (isUnreachable(error as EtcdError) || (isTimeout(error as EtcdError) && leftMs >= this.memberTimeoutMs)) {
+          this.#startCooldown(member, error as EtcdError);
         }
-        this.#passOver(member, error as EtcdError, reasons);
+        this.#failOver(member, error as EtcdError, reasons);
       }
       if (attempts % this.#members.length === 0) {
         await timers.sleep(roundPauseMs, this.#closing.signal);
@@ -150,11 +154,11 @@ export class EtcdSession implements Disposable {
   }
 
   /** Records the error and fails over to the next member. Throws instead if all members would give the same answer. */
-  #passOver(member: EtcdMember, error: EtcdError, reasons: Map<string, EtcdError>): void {
+  #failOver(member: EtcdMember, error: EtcdError, reasons: Map<string, EtcdError>): void {
     if (this.#closing.signal.aborted) {
       throw new QuorateError('CANCELLED', 'the coordinator is closed', { cause: error });
     }
-    if (isLastWord(error)) {
+    if (isRequestError(error)) {
       throw error;
     }
     // A timeout does not replace an earlier error of the same member, which is more informative.
@@ -164,7 +168,7 @@ export class EtcdSession implements Disposable {
     if (failureKind(error) !== 'elsewhere') {
       throw this.#unavailable(reasons);
     }
-    this.leave(member);
+    this.switchFrom(member);
   }
 
   /** Runs an attempt with one member; repeats it with a new token if etcd rejects the old one. */
@@ -248,7 +252,7 @@ export class EtcdSession implements Disposable {
 }
 
 /** Whether an error is about the request itself, so that the caller handles it and no other member is tried. */
-function isLastWord(error: EtcdError): boolean {
+function isRequestError(error: EtcdError): boolean {
   return isTooLarge(error) || isRevisionMissing(error);
 }
 
@@ -487,7 +491,7 @@ export function isConnectionFailure(error: EtcdError): boolean {
 }
 
 /** Whether the member is unreachable. One without a leader answers with the same status, but with a text from etcd itself. */
-function isGone(error: EtcdError): boolean {
+function isUnreachable(error: EtcdError): boolean {
   return isConnectionFailure(error) && !reasonOf(error).startsWith('etcdserver:');
 }
 

@@ -108,7 +108,7 @@ export class GroupStore {
     if (this.#shared === undefined) {
       await this.#asLeader(acquiredRevision, [change]);
     } else {
-      requireDone(await this.#shared.heartbeats.add(this.#leads(acquiredRevision), change));
+      requireDone(await this.#shared.heartbeats.add(this.#stillPrimary(acquiredRevision), change));
     }
   }
 
@@ -349,7 +349,7 @@ export class GroupStore {
     changes: readonly CoordinatorChange[],
     conditions: readonly CoordinatorCondition[] = [],
   ): Promise<void> {
-    requireDone(await this.#coordinator.commit([this.#leads(acquiredRevision), ...conditions], changes));
+    requireDone(await this.#coordinator.commit([this.#stillPrimary(acquiredRevision), ...conditions], changes));
   }
 
   #configChanges(config: GroupConfig): readonly CoordinatorChange[] {
@@ -361,7 +361,7 @@ export class GroupStore {
     return [this.#change('config', { ...config, failover }), { key: this.#prefix + deletionMark, value: '' }];
   }
 
-  #leads(acquiredRevision: number): CoordinatorCondition {
+  #stillPrimary(acquiredRevision: number): CoordinatorCondition {
     return { key: `${this.#prefix}term`, changedRevision: acquiredRevision };
   }
 

@@ -38,46 +38,46 @@ export class IdleGroup {
    * so it must not be closed again.
    */
   #wasAwake = false;
-  #isResting = false;
+  #isClosing = false;
 
   constructor(options: IdleGroupOptions) {
     this.#options = options;
   }
 
   /** Whether the database is being closed because its group is idle. */
-  get isResting(): boolean {
-    return this.#isResting;
+  get isClosing(): boolean {
+    return this.#isClosing;
   }
 
-  notePrimary(): void {
+  markAwake(): void {
     this.#wasAwake = true;
   }
 
   /** Cancels the closing of the database. Returns false if it was not being closed. */
   resume(): boolean {
-    const wasResting = this.#isResting;
-    this.#wasAwake &&= !wasResting;
-    this.#isResting = false;
-    return wasResting;
+    const wasClosing = this.#isClosing;
+    this.#wasAwake &&= !wasClosing;
+    this.#isClosing = false;
+    return wasClosing;
   }
 
   /** Call this when the database was opened. */
   opened(): void {
     this.#wasAwake = false;
-    this.#isResting = false;
+    this.#isClosing = false;
   }
 
   /** Calls `onIdle` once if the group is idle and this member has all its transactions. Returns whether the database is being closed. */
-  rests(state: GroupState): boolean {
+  closeIfIdle(state: GroupState): boolean {
     const { local, onIdle } = this.#options;
     const idleAt = state.leader?.idleAt;
     if (onIdle === undefined || idleAt === undefined || local?.isOpen !== true) {
-      this.#isResting = false;
-    } else if (!this.#isResting && this.#wasAwake && isDeepStrictEqual(local.position()?.durable, idleAt)) {
-      this.#isResting = true;
+      this.#isClosing = false;
+    } else if (!this.#isClosing && this.#wasAwake && isDeepStrictEqual(local.position()?.durable, idleAt)) {
+      this.#isClosing = true;
       onIdle();
     }
-    return this.#isResting;
+    return this.#isClosing;
   }
 
   /** Whether another member has used the database in the last `unusedMs` milliseconds. */

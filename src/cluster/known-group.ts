@@ -76,7 +76,7 @@ export class KnownGroup {
     if (!map.isLoaded && !this.#mustRead && this.#state === undefined) {
       return undefined;
     }
-    if (!map.isLoaded || this.#mustRead || map.isDoubtful(this.#options.database)) {
+    if (!map.isLoaded || this.#mustRead || map.mayBeStale(this.#options.database)) {
       return await this.read();
     }
     const state = map.group(this.#options.database);

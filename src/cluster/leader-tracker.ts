@@ -18,7 +18,7 @@ export class LeaderTracker implements Disposable {
   #leader: KnownLeader | undefined;
   #gone = new AbortController();
   /** Ends the grace period of the previous primary. */
-  #leaving: (() => void) | undefined;
+  #endGracePeriod: (() => void) | undefined;
 
   /** @param onChange called when a different primary, or none, is known */
   constructor(timers: Timers, onChange: (leader: KnownLeader | undefined) => void) {
@@ -31,11 +31,11 @@ export class LeaderTracker implements Disposable {
   }
 
   /** @param graceMs milliseconds for which the previous primary may still answer pending requests */
-  learn(leader: Omit<KnownLeader, 'gone'> | undefined, graceMs: number): void {
+  update(leader: Omit<KnownLeader, 'gone'> | undefined, graceMs: number): void {
     const before = this.#leader;
     const isNew = before?.term !== leader?.term || before?.member.nodeId !== leader?.member.nodeId;
     if (isNew && before !== undefined) {
-      this.#leave(graceMs);
+      this.#startGracePeriod(graceMs);
     }
     this.#leader = leader && { ...leader, gone: this.#gone.signal };
     if (isNew) {
@@ -43,17 +43,17 @@ export class LeaderTracker implements Disposable {
     }
   }
 
-  #leave(graceMs: number): void {
-    this.#leaving?.();
+  #startGracePeriod(graceMs: number): void {
+    this.#endGracePeriod?.();
     const gone = this.#gone;
     this.#gone = new AbortController();
-    this.#leaving = () => gone.abort();
-    this.#schedule.after(graceMs, this.#leaving);
+    this.#endGracePeriod = () => gone.abort();
+    this.#schedule.after(graceMs, this.#endGracePeriod);
   }
 
   [Symbol.dispose](): void {
     this.#schedule[Symbol.dispose]();
-    this.#leaving?.();
+    this.#endGracePeriod?.();
     this.#gone.abort();
   }
 }
@@ -64,7 +64,7 @@ export class LeaderTracker implements Disposable {
  */
 export class LeaderWatch {
   readonly #clock: Clock;
-  #seen = '';
+  #seenRevisions = '';
   #seenAtMs: number;
 
   constructor(clock: Clock) {
@@ -75,8 +75,8 @@ export class LeaderWatch {
   /** Processes a state that has just arrived from the coordinator. */
   observe({ revisions }: GroupState): void {
     const seen = `${revisions.term}/${revisions.leader}`;
-    if (seen !== this.#seen) {
-      this.#seen = seen;
+    if (seen !== this.#seenRevisions) {
+      this.#seenRevisions = seen;
       // The heartbeat may be older than this response, but never newer, so counting from the response is safe.
       this.#seenAtMs = this.#clock.monotonicMs();
     }

@@ -133,7 +133,7 @@ interface LockedCall<Result> {
 async function whenUnlocked<Result>(call: LockedCall<Result>): Promise<Result> {
   const { clock, timers } = call.runtime;
   const endMs = clock.monotonicMs() + call.timeoutMs;
-  const patienceMs = Math.min(takeOverMs, call.timeoutMs / 2);
+  const stallThresholdMs = Math.min(takeOverMs, call.timeoutMs / 2);
   let seen: string | undefined;
   let seenAtMs = 0;
   const isStalled = () => {
@@ -142,7 +142,7 @@ async function whenUnlocked<Result>(call: LockedCall<Result>): Promise<Result> {
       seen = now;
       seenAtMs = clock.monotonicMs();
     }
-    return clock.monotonicMs() - seenAtMs > patienceMs;
+    return clock.monotonicMs() - seenAtMs > stallThresholdMs;
   };
   for (let wasLocked = false; ; wasLocked = true) {
     try {

@@ -32,7 +32,7 @@ export class LocalFile implements Disposable {
   /** Runs a read, and repeats it on the next generation if the file was closed meanwhile. */
   read<Result>(action: (store: LocalStore) => Result): Result {
     for (;;) {
-      this.#moveOn();
+      this.#switchIfClosed();
       try {
         const result = action(this.#store);
         if (!this.#isClosed) {
@@ -48,7 +48,7 @@ export class LocalFile implements Disposable {
 
   /** @throws QuorateError COORDINATOR_UNAVAILABLE if the file was closed meanwhile, so that the outcome is unknown */
   change<Result>(action: (store: LocalStore) => Result): Result {
-    this.#moveOn();
+    this.#switchIfClosed();
     let result: Result;
     try {
       result = action(this.#store);
@@ -64,7 +64,7 @@ export class LocalFile implements Disposable {
   /** Switches to a new file, because a stalled process holds the lock of this one. */
   takeOver(): void {
     this.#generations.takeOver(this.#generation);
-    this.#moveOn();
+    this.#switchIfClosed();
   }
 
   [Symbol.dispose](): void {
@@ -87,7 +87,7 @@ export class LocalFile implements Disposable {
     return this.#generations.isClosed(this.#generation);
   }
 
-  #moveOn(): void {
+  #switchIfClosed(): void {
     if (this.#isClosed) {
       const generation = this.#generations.current();
       const next = LocalStore.open(this.#generations.path(generation), this.#runtime, this.#machine);
@@ -150,7 +150,7 @@ export class LocalGenerations {
 
   /** Whether a file is closed, so that commits in it no longer count. */
   isClosed(generation: number): boolean {
-    return this.#options.files.existsSync(this.#mark(generation));
+    return this.#options.files.existsSync(this.#markerPath(generation));
   }
 
   /**
@@ -186,7 +186,7 @@ export class LocalGenerations {
 
   #close(generation: number): void {
     try {
-      this.#options.files.openSync(this.#mark(generation), 'create').closeSync();
+      this.#options.files.openSync(this.#markerPath(generation), 'create').closeSync();
     } catch (error) {
       if (!this.isClosed(generation)) {
         throw error;
@@ -201,7 +201,7 @@ export class LocalGenerations {
     }
   }
 
-  #mark(generation: number): string {
+  #markerPath(generation: number): string {
     return path.join(this.#options.directory, `coordinator-${generation}.closed`);
   }
 }

@@ -56,7 +56,7 @@ export class MemberJobs implements Disposable {
   /** Whether the database has been idle since the group last had a primary. */
   #wasIdle: boolean;
   /** Revision of the `leader` entry whose primary was asked to continue and did not. That primary is not waited for again. */
-  #goneRevision = 0;
+  #unresponsiveLeaderRevision = 0;
   /** Earliest time to wake the last primary again. A failed attempt rewrites its entry, so the revision alone would not stop a loop. */
   #nextWakeMs = -Infinity;
   #hasEnded = false;
@@ -93,13 +93,13 @@ export class MemberJobs implements Disposable {
   askedByCandidate(): void {
     this.retryNow();
     this.#isAskedByCandidate = true;
-    this.#goneRevision = this.#options.group.state?.revisions.leader ?? 0;
+    this.#unresponsiveLeaderRevision = this.#options.group.state?.revisions.leader ?? 0;
   }
 
   /** Call this when a job that has failed may now succeed. */
   retryNow(): void {
     this.#retryAtMs = -Infinity;
-    this.#goneRevision = 0;
+    this.#unresponsiveLeaderRevision = 0;
     this.#options.wake();
   }
 
@@ -162,7 +162,7 @@ export class MemberJobs implements Disposable {
     }
     // A node waits until its lease is valid. Otherwise it could win hundreds of groups, and would need a heartbeat for each.
     const couldLead = nodeLease === undefined || nodeLease.current !== undefined;
-    return group.isVacant && this.isInUse && couldLead && !idle.isResting ? 'elect' : undefined;
+    return group.isVacant && this.isInUse && couldLead && !idle.isClosing ? 'elect' : undefined;
   }
 
   readonly #run = async (priority: ElectionPriority): Promise<void> => {
@@ -193,17 +193,17 @@ export class MemberJobs implements Disposable {
     if (this.#nextJob() === 'elect' && (await this.#lastPrimaryContinues())) {
       return;
     }
-    const carryOut = async () => {
+    const runNextJob = async () => {
       const state = await group.load(term()?.acquiredRevision);
       const job = state !== undefined && (term()?.lease.recognizes(state) ?? true) ? this.#nextJob() : undefined;
-      return state && job && (await this.#carryOut(job, state, priority));
+      return state && job && (await this.#runJob(job, state, priority));
     };
-    while ((await exclusively(carryOut))?.refusal?.rule === 'better-member') {
+    while ((await exclusively(runNextJob))?.refusal?.rule === 'better-member') {
       await changed(deferralMs);
     }
   }
 
-  async #carryOut(job: Job, state: GroupState, priority: ElectionPriority): Promise<Decision | undefined> {
+  async #runJob(job: Job, state: GroupState, priority: ElectionPriority): Promise<Decision | undefined> {
     const { local, coordination, group, store, term } = this.#options;
     const { config, leader, revisions } = state;
     if (job === 'elect') {
@@ -231,7 +231,7 @@ export class MemberJobs implements Disposable {
     const { nodeId, coordination, group, idle } = this.#options;
     const { config, leader, revisions } = group.state as GroupState;
     const last = config?.members.find((member) => member.nodeId === leader?.nodeId && member.nodeId !== nodeId);
-    if (config === undefined || last === undefined || revisions.leader === this.#goneRevision) {
+    if (config === undefined || last === undefined || revisions.leader === this.#unresponsiveLeaderRevision) {
       return false;
     }
     const isAlive = coordination.monitor.isAlive(last.nodeId);
@@ -244,7 +244,7 @@ export class MemberJobs implements Disposable {
     } else if (leader?.lease !== undefined && isAlive === true) {
       continues = await this.#awaitPrimary(last, revisions.leader, limitMs);
     }
-    this.#goneRevision = continues ? this.#goneRevision : revisions.leader;
+    this.#unresponsiveLeaderRevision = continues ? this.#unresponsiveLeaderRevision : revisions.leader;
     return continues;
   }
 
@@ -255,7 +255,12 @@ export class MemberJobs implements Disposable {
     const hasChanged = () => group.state?.revisions.leader !== leaderRevision;
     const answer = answerInTime(runtime.timers, limitMs, 'the last primary', peers.ask(last, database, 'election'));
     const { position } = await answer.catch(() => ({ position: undefined }));
-    while (position !== undefined && !hasChanged() && leaderRevision !== this.#goneRevision && this.#nowMs < untilMs) {
+    while (
+      position !== undefined &&
+      !hasChanged() &&
+      leaderRevision !== this.#unresponsiveLeaderRevision &&
+      this.#nowMs < untilMs
+    ) {
       await changed(deferralMs);
     }
     return hasChanged();
@@ -275,7 +280,7 @@ export class MemberJobs implements Disposable {
     const decision = await elect(kind, askPurpose);
     const rule = decision === undefined ? 'not-eligible' : decision.refusal?.rule;
     if (askPurpose === 'election' && (rule === 'not-eligible' || rule === 'no-data')) {
-      this.#callCandidates(state);
+      this.#wakeCandidates(state);
     }
     return decision;
   }
@@ -292,7 +297,7 @@ export class MemberJobs implements Disposable {
   }
 
   /** A member that cannot become primary wakes those that can, because their databases may be idle. The next attempt repeats the calls. */
-  #callCandidates({ config }: GroupState): void {
+  #wakeCandidates({ config }: GroupState): void {
     const { peers, database, nodeId } = this.#options;
     for (const member of config?.members.filter((one) => one.nodeId !== nodeId && mayBeElected(one)) ?? []) {
       peers.ask(member, database, 'election').catch(() => {});

@@ -69,7 +69,7 @@ interface ElectionRequest {
 const witnessLimitMs = 200;
 
 /** Milliseconds for a primary to promise a later term. */
-const correctionLimitMs = 400;
+const fencingLimitMs = 400;
 
 /** Takes part in one group: follows the primary, answers candidates, becomes primary when allowed, and steps down in time. */
 export class Membership implements CoordinatedMembership, AsyncDisposable {
@@ -77,16 +77,16 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
   readonly #options: MembershipOptions;
   readonly #group: KnownGroup;
   readonly #candidacy: Candidacy;
-  readonly #known: LeaderTracker;
+  readonly #leaderTracker: LeaderTracker;
   readonly #idle: IdleGroup;
   readonly #jobs: MemberJobs;
   readonly #schedule: Schedule;
   readonly #registration: Disposable;
   #term: PrimaryTerm | undefined;
-  #confirmed = { term: 0, untilMs: -Infinity };
-  #tail: Promise<unknown> = Promise.resolve();
+  #endorsement = { term: 0, untilMs: -Infinity };
+  #queueTail: Promise<unknown> = Promise.resolve();
   /** Number of actions that are running or waiting in `#queueTail`. */
-  #actions = 0;
+  #pendingActions = 0;
   #isStepDue = false;
   #ticks = 0;
   /**
@@ -107,8 +107,8 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
     this.#group = new KnownGroup({ ...options, store: this.store, isActive: () => local?.isOpen ?? true });
     this.#idle = new IdleGroup(options);
     this.#candidacy = new Candidacy(runtime, options.onDecision);
-    this.#known = new LeaderTracker(runtime.timers, (leader) => {
-      leader && this.#candidacy.notePrimary(leader.term);
+    this.#leaderTracker = new LeaderTracker(runtime.timers, (leader) => {
+      leader && this.#candidacy.recordPrimary(leader.term);
       options.onLeader(leader);
     });
     this.#jobs = new MemberJobs({
@@ -129,7 +129,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
 
   /** The primary, as known to this member. */
   get leader(): KnownLeader | undefined {
-    return this.#known.leader;
+    return this.#leaderTracker.leader;
   }
 
   get config(): GroupConfig | undefined {
@@ -202,7 +202,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
     }
     this.#term?.lease.opened();
     this.#idle.opened();
-    this.leader && this.#idle.notePrimary();
+    this.leader && this.#idle.markAwake();
     this.#jobs.retryNow();
   }
 
@@ -274,7 +274,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
   get closeRule(): CloseRule {
     const { local, coordination } = this.#options;
     const { config } = this;
-    if (this.#actions > 0) {
+    if (this.#pendingActions > 0) {
       return 'not now';
     }
     if (config === undefined || this.leader === undefined) {
@@ -359,18 +359,21 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
 
   /** Endorses the primary of a term, which has a heartbeat, for some time. @throws QuorateError STALE_TERM */
   confirm(term: number, forMs: number): void {
-    const promised = Math.max(this.#options.local?.position()?.promisedTerm ?? 0, this.#known.leader?.term ?? 0);
+    const promised = Math.max(
+      this.#options.local?.position()?.promisedTerm ?? 0,
+      this.#leaderTracker.leader?.term ?? 0,
+    );
     if (term < promised) {
       throw new QuorateError('STALE_TERM', `this member follows term ${promised}, not ${term}`);
     }
-    this.#confirmed = { term, untilMs: this.#nowMs + forMs };
+    this.#endorsement = { term, untilMs: this.#nowMs + forMs };
   }
 
   /** Whether this member endorses a primary that cannot reach the coordinator and has not resigned since. */
   get #endorses(): boolean {
     const { term = 0 } = this.#group.state?.leader ?? {};
-    const isOver = this.#group.leaderStatus === 'resigned' && term >= this.#confirmed.term;
-    return !isOver && this.#confirmed.untilMs > this.#nowMs;
+    const isOver = this.#group.leaderStatus === 'resigned' && term >= this.#endorsement.term;
+    return !isOver && this.#endorsement.untilMs > this.#nowMs;
   }
 
   /**
@@ -406,7 +409,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
       } finally {
         this.reload();
         if (this.#term?.hasEnded === true) {
-          await this.#lose('it gave up or lost the primary role');
+          await this.#stepDown('it gave up or lost the primary role');
         }
       }
     });
@@ -457,9 +460,9 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
         // If attaching fails, a job of `MemberJobs` tries again.
         await term.lease
           .attach(state, nodeLease)
-          .catch((error: unknown) => this.#log(error, 'could not attach the lease'));
+          .catch((error: unknown) => this.#logFailure(error, 'could not attach the lease'));
       }
-      this.#learn({ member: self, term: number, isSelf: true });
+      this.#setLeader({ member: self, term: number, isSelf: true });
     });
   }
 
@@ -473,7 +476,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
         this.#planNext();
       }
     } catch (error) {
-      this.#log(error, 'could not read the state of the group');
+      this.#logFailure(error, 'could not read the state of the group');
       this.#wakeAt(this.#options.coordination.elections.planRetry('background'));
     }
     for (const resolve of this.#waiters ?? []) {
@@ -493,7 +496,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
     if (this.#term !== undefined) {
       await this.#continueAsPrimary(this.#term, state);
     }
-    if (this.#term !== undefined || this.#idle.rests(state)) {
+    if (this.#term !== undefined || this.#idle.closeIfIdle(state)) {
       return;
     }
     if (local?.role === 'primary') {
@@ -514,7 +517,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
     // A primary that was removed from its group resigns, so that the others need not wait for its lease to expire.
     await (hasEnded || self !== undefined ? undefined : term.resign().catch(() => {}));
     if (hasEnded || config === undefined || self === undefined) {
-      return await this.#lose(self === undefined ? 'it left the group' : 'another member became primary');
+      return await this.#stepDown(self === undefined ? 'it left the group' : 'another member became primary');
     }
     if (local?.isOpen && (coordination.leaseFor(config) === undefined || term.lease.isStalled)) {
       term.lease.useHeartbeat();
@@ -529,7 +532,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
       return await (leader && member && this.#follow(config, member, leader.term));
     }
     if (!this.#endorses) {
-      this.#learn(undefined);
+      this.#setLeader(undefined);
     }
     if (local?.isIdle) {
       // An idle copy waits for changes at the last primary, which knows whether the copy lacks transactions.
@@ -602,7 +605,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
 
   async #afterElection(decision: Decision, self: GroupMember): Promise<Decision> {
     if (decision.refusal === undefined) {
-      this.#learn({ member: self, term: decision.term as number, isSelf: true });
+      this.#setLeader({ member: self, term: decision.term as number, isSelf: true });
       return decision;
     }
     const term = this.#term;
@@ -635,11 +638,11 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
 
   async #follow(config: GroupConfig, member: GroupMember, term: number): Promise<void> {
     const { local } = this.#options;
-    this.#learn({ member, term, isSelf: false });
+    this.#setLeader({ member, term, isSelf: false });
     if (local === undefined || !(local.isOpen || local.isIdle)) {
       return;
     }
-    await this.#correct(member, term);
+    await this.#fenceStalePrimary(member, term);
     await local.follow(member);
     if (local.hasDiverged || local.isFormer(config.databaseId)) {
       const { transactions, file } = await local.rejoin();
@@ -652,30 +655,30 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
    * Fences a primary whose term is lower than one that this member has promised, by making it promise that term, too. A coordinator that
    * was restored from an old copy can name such a primary. Nobody would follow it, and the promise ends its term.
    */
-  async #correct(primary: GroupMember, term: number): Promise<void> {
+  async #fenceStalePrimary(primary: GroupMember, term: number): Promise<void> {
     const { peers, database, nodeId, local, runtime } = this.#options;
     const promisedTerm = () => local?.position()?.promisedTerm ?? 0;
     // During each election the map lags behind the promises, so only a direct read proves that the coordinator names the old term.
     if (promisedTerm() > term && local?.isOpen && (await this.#group.read()).leader?.term === term) {
       const answer = peers.promise(primary, database, promisedTerm(), nodeId);
-      await answerInTime(runtime.timers, correctionLimitMs, `the promise of ${primary.name}`, answer).catch(() => {});
+      await answerInTime(runtime.timers, fencingLimitMs, `the promise of ${primary.name}`, answer).catch(() => {});
     }
   }
 
   /** Records the current primary. Unless the lease of the previous one has expired, it gets time to answer pending requests. */
-  #learn(leader: Omit<KnownLeader, 'gone'> | undefined): void {
+  #setLeader(leader: Omit<KnownLeader, 'gone'> | undefined): void {
     const leaseMs = this.config?.failover.leaseMs ?? 0;
-    leader && this.#idle.notePrimary();
-    this.#known.learn(leader, this.#group.leaderStatus === 'expired' ? 0 : leaseMs);
+    leader && this.#idle.markAwake();
+    this.#leaderTracker.update(leader, this.#group.leaderStatus === 'expired' ? 0 : leaseMs);
   }
 
   /** Steps down; from here on, nothing is committed. */
-  async #lose(reason: string): Promise<void> {
+  async #stepDown(reason: string): Promise<void> {
     const { runtime, database, local } = this.#options;
     const term = this.#term;
     this.#term = undefined;
     if (term !== undefined) {
-      this.#learn(undefined);
+      this.#setLeader(undefined);
       runtime.logger[local?.isIdle ? 'debug' : 'warn'](
         { database, term: term.number },
         `stepping down as primary: ${reason}`,
@@ -684,18 +687,18 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
     }
   }
 
-  #log(thrown: unknown, message: string): void {
+  #logFailure(thrown: unknown, message: string): void {
     const { runtime, database } = this.#options;
     const { code, message: error } = asQuorateError(thrown);
     runtime.logger.warn({ database, code, error }, message);
   }
 
   #exclusively<T>(action: () => Promise<T>): Promise<T> {
-    this.#actions += 1;
-    const run = this.#tail.then(action).finally(() => {
-      this.#actions -= 1;
+    this.#pendingActions += 1;
+    const run = this.#queueTail.then(action).finally(() => {
+      this.#pendingActions -= 1;
     });
-    this.#tail = run.catch(() => {});
+    this.#queueTail = run.catch(() => {});
     return run;
   }
 
@@ -714,15 +717,15 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
     this.#jobs[Symbol.dispose]();
     this.#registration[Symbol.dispose]();
     const { coordination, database, nodeId } = this.#options;
-    const logged = (message: string) => (error: unknown) => this.#log(error, message);
+    const logged = (message: string) => (error: unknown) => this.#logFailure(error, message);
     await this.#exclusively(async () => {
       if (this.#needsResignation) {
         await this.#term?.resign().catch(logged('could not give up the primary role'));
       }
       // A failure here is harmless: without a lease the database commits nothing, and it reopens as a replica, whatever is on disk.
-      await this.#lose('the node is stopping').catch(logged('could not turn the database into a replica'));
+      await this.#stepDown('the node is stopping').catch(logged('could not turn the database into a replica'));
     });
-    this.#known[Symbol.dispose]();
+    this.#leaderTracker[Symbol.dispose]();
     if (!this.#isHalted && this.#group.state?.leader?.nodeId === nodeId && this.hasNodeLease) {
       await coordination.resignFrom(database);
     }

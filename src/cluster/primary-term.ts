@@ -36,7 +36,7 @@ interface PrimaryTermOptions {
 }
 
 /** How long a primary that becomes idle waits until everything is committed and replicated, and how often it checks, in milliseconds. */
-const restWaits = { limitMs: 1_000, tickMs: 5 };
+const idleWaits = { limitMs: 1_000, tickMs: 5 };
 /** How long writes may be paused while the group or its primary changes, and how often progress is checked, in milliseconds. */
 const changeWaits = { limitMs: 5_000, tickMs: 2 };
 /** Maximum time in milliseconds until the target of a switchover is connected. */
@@ -109,13 +109,13 @@ export class PrimaryTerm {
   async becomeIdle(): Promise<void> {
     const { local, runtime, config } = this.#options;
     try {
-      const txId = await local.pauseWrites(restWaits.limitMs, 'committed');
+      const txId = await local.pauseWrites(idleWaits.limitMs, 'committed');
       const isBehind = ({ nodeId }: GroupMember) => {
         const heldTxId = local.heldBy(nodeId);
         return heldTxId > 0 && heldTxId < txId;
       };
       const hasAll = () => config()?.members.some(isBehind) !== true;
-      if (!(await holdsInTime(runtime, restWaits, hasAll))) {
+      if (!(await holdsInTime(runtime, idleWaits, hasAll))) {
         throw new QuorateError('WAIT_TIMEOUT', 'a member has not caught up, so the database stays open');
       }
     } catch (error) {

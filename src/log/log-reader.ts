@@ -159,8 +159,9 @@ export class LogReader {
   #closeLeastRecentlyUsed(): void {
     const [oldest] = this.#open;
     if (this.#open.size > openSegmentLimit && oldest !== undefined) {
-      this.#open.delete(oldest[0]);
-      oldest[1].retire();
+      const [firstTxId, reader] = oldest;
+      this.#open.delete(firstTxId);
+      reader.retire();
     }
   }
 
@@ -250,7 +251,7 @@ class SegmentReader {
   readonly #handle: FileHandle;
   readonly #index = new SparseIndex();
   #header: SegmentHeader | undefined;
-  #users = 0;
+  #refCount = 0;
   #retired = false;
 
   constructor(files: FileSystem, entry: SegmentEntry) {
@@ -260,11 +261,11 @@ class SegmentReader {
 
   /** Runs `action` and keeps the file open until it has ended. */
   async use<T>(action: () => Promise<T>): Promise<T> {
-    this.#users += 1;
+    this.#refCount += 1;
     try {
       return await action();
     } finally {
-      this.#users -= 1;
+      this.#refCount -= 1;
       this.#closeWhenUnused();
     }
   }
@@ -342,7 +343,7 @@ class SegmentReader {
   }
 
   #closeWhenUnused(): void {
-    if (this.#retired && this.#users === 0) {
+    if (this.#retired && this.#refCount === 0) {
       this.#handle.closeSync();
     }
   }

@@ -142,7 +142,7 @@ export class NextSegment {
       const firstTxId = previous.txId + 1;
       const entry = { path: segmentPath(this.#directory, firstTxId), firstTxId };
       const segment = { handle, entry, header: decodeSegmentHeader(bytes, entry), sizeBytes: this.#filledBytes };
-      this.#forget();
+      this.#reset();
       return segment;
     });
   }
@@ -157,7 +157,7 @@ export class NextSegment {
 
   close(): void {
     this.#handle?.closeSync();
-    this.#forget();
+    this.#reset();
   }
 
   #fill(sizeBytes: number): FileHandle {
@@ -183,7 +183,7 @@ export class NextSegment {
     }
   }
 
-  #forget(): void {
+  #reset(): void {
     this.#handle = undefined;
     this.#filledBytes = 0;
   }

@@ -4,7 +4,7 @@ import type { AttachedReplica } from './types.ts';
 /** Maximum number of stored replicas, including disconnected ones; the one that was silent the longest is dropped first. */
 const maxRemembered = 1000;
 
-type Held = Pick<AttachedReplica, 'replicaId' | 'replicaName' | 'durableTxId' | 'appliedTxId' | 'isNode'>;
+type ReplicaProgress = Pick<AttachedReplica, 'replicaId' | 'replicaName' | 'durableTxId' | 'appliedTxId' | 'isNode'>;
 
 export type NamedReplica = Pick<AttachedReplica, 'replicaId' | 'replicaName'>;
 
@@ -12,10 +12,10 @@ export type NamedReplica = Pick<AttachedReplica, 'replicaId' | 'replicaName'>;
 type CountingRules = Pick<ReplicationSource, 'ackMembers' | 'countsNodesOnly'>;
 
 /** Whether the acknowledgements of a replica count. */
-export function counts(replica: NamedReplica & Pick<Held, 'isNode'>, rules: CountingRules): boolean {
+export function counts(replica: NamedReplica & Pick<ReplicaProgress, 'isNode'>, rules: CountingRules): boolean {
   const members = rules.ackMembers();
-  const isBelieved = replica.isNode || !rules.countsNodesOnly();
-  return isBelieved && (members.length === 0 || members.some((member) => isNamed(member, replica)));
+  const isTrusted = replica.isNode || !rules.countsNodesOnly();
+  return isTrusted && (members.length === 0 || members.some((member) => isNamed(member, replica)));
 }
 
 function isNamed(member: string, { replicaId, replicaName }: NamedReplica): boolean {
@@ -46,9 +46,9 @@ export function connectedReplicas(
  * counts. A replica that returns with less, for example with a new disk, counts with its new position.
  */
 export class Acknowledgements {
-  readonly #replicas = new Map<string, Held>();
+  readonly #replicas = new Map<string, ReplicaProgress>();
 
-  note({ replicaId, replicaName, durableTxId, appliedTxId, isNode }: Held): void {
+  update({ replicaId, replicaName, durableTxId, appliedTxId, isNode }: ReplicaProgress): void {
     this.#replicas.delete(replicaId);
     this.#replicas.set(replicaId, { replicaId, replicaName, durableTxId, appliedTxId, isNode });
     if (this.#replicas.size > maxRemembered) {
@@ -61,11 +61,11 @@ export class Acknowledgements {
   of(rules: CountingRules): { durable: number[]; applied: number[] } {
     const members = rules.ackMembers();
     const held = [...this.#replicas.values()].filter((replica) => counts(replica, rules));
-    const counted: Held[][] =
+    const counted: ReplicaProgress[][] =
       members.length === 0
         ? held.map((replica) => [replica])
         : members.map((member) => held.filter((replica) => isNamed(member, replica)));
-    const positions = (of: (replica: Held) => number) =>
+    const positions = (of: (replica: ReplicaProgress) => number) =>
       counted.map((same) => Math.max(0, ...same.map(of))).sort((a, b) => b - a);
     return {
       durable: positions(({ durableTxId }) => durableTxId),
@@ -75,7 +75,7 @@ export class Acknowledgements {
 }
 
 /** How often in a row a replica must be faster than the one ranked above it to overtake it. A single time may be chance. */
-const winsToPass = 3;
+const winsToOvertake = 3;
 
 interface Acknowledging {
   readonly durableTxId: number;
@@ -109,7 +109,7 @@ export class FastestReplicas<T extends Acknowledging> {
 
   #win(session: T, before: T, place: number): void {
     const wins = (this.#wins.get(session) ?? 0) + 1;
-    if (wins < winsToPass) {
+    if (wins < winsToOvertake) {
       this.#wins.set(session, wins);
     } else {
       this.#order.splice(place - 1, 2, session, before);

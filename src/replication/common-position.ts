@@ -14,7 +14,7 @@ import { genesisHash, type LogPosition } from '../log/interface.ts';
  */
 export async function commonPosition(source: ReplicationSource, ends: LogEnds): Promise<LogPosition> {
   requireInLog(source, ends.durable.txId);
-  if (await isHere(source, ends.durable)) {
+  if (await hasPosition(source, ends.durable)) {
     return ends.durable;
   }
   if (await mayBeBehind(source, ends.durable)) {
@@ -27,7 +27,7 @@ export async function commonPosition(source: ReplicationSource, ends: LogEnds): 
     );
   }
   requireInLog(source, ends.committed.txId);
-  if (!(await isHere(source, ends.committed))) {
+  if (!(await hasPosition(source, ends.committed))) {
     throw divergence(source, ends.committed);
   }
   return newestCommon(source, [...ends.between, ends.committed]);
@@ -70,7 +70,7 @@ async function newestCommon(source: ReplicationSource, newestFirst: readonly Log
   let high = newestFirst.length - 1;
   while (low < high) {
     const middle = (low + high) >> 1;
-    if (await isHere(source, newestFirst[middle] as LogPosition)) {
+    if (await hasPosition(source, newestFirst[middle] as LogPosition)) {
       high = middle;
     } else {
       low = middle + 1;
@@ -80,7 +80,7 @@ async function newestCommon(source: ReplicationSource, newestFirst: readonly Log
 }
 
 /** Whether the log of this source has a position, or begins directly after it. */
-export async function isHere(source: ReplicationSource, position: LogPosition): Promise<boolean> {
+export async function hasPosition(source: ReplicationSource, position: LogPosition): Promise<boolean> {
   if (position.txId === 0) {
     return true;
   }

@@ -44,7 +44,7 @@ export function decompressRecords(content: Uint8Array, previousHash: Uint8Array,
  * Estimates the compression ratio from samples: the compressed size as a fraction of the original size.
  * @param read returns a sample from a place between 0 and 1, before and after compression
  */
-export async function compressedShare(
+export async function estimateRatio(
   read: (place: number) => Promise<readonly [before: Uint8Array, after: Uint8Array]>,
 ): Promise<number> {
   let beforeBytes = 0;
@@ -58,12 +58,12 @@ export async function compressedShare(
 }
 
 /** Estimates the compression ratio of the log after a transaction. */
-export async function compressedLogShare(source: ReplicationSource, afterTxId: number): Promise<number> {
+export async function estimateLogRatio(source: ReplicationSource, afterTxId: number): Promise<number> {
   const count = source.exportableTxId() - afterTxId;
   if (count <= 0) {
     return 1;
   }
-  return await compressedShare(async (place) => {
+  return await estimateRatio(async (place) => {
     const { bytes } = await source.read(afterTxId + 1 + Math.floor(place * count), sampleBytes);
     return [bytes, await compressRecords(bytes)];
   });

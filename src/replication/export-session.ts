@@ -25,7 +25,7 @@ import { latestOperation } from '../sqlite/interface.ts';
 import { counts } from './acknowledgements.ts';
 import type { CoalescedHeartbeats } from './coalesced-heartbeats.ts';
 import { commonPosition, genesisPosition } from './common-position.ts';
-import { compressedLogShare, compressRecords } from './compression.ts';
+import { compressRecords, estimateLogRatio } from './compression.ts';
 import type { DirectBudget } from './direct/direct-budget.ts';
 import { DirectPath } from './direct/direct-path.ts';
 import { checkPromised, checkReadable, checkRepaired, commonVersion, latestOperationOf } from './handshake.ts';
@@ -79,9 +79,9 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
   /** Position of this stream in terms of `source.tipBytes()`. */
   #sentBytes = 0;
   /** Estimated size of the records on the network, as a fraction of their size in the log. It is 1 unless they are compressed. */
-  #sizeShare = 1;
+  #compressionRatio = 1;
   #sentCommit = 0;
-  #said = { term: 0, counts: false };
+  #lastHeartbeat = { term: 0, counts: false };
   /** When records were last sent, by the monotonic clock. */
   #sentAtMs = Number.NEGATIVE_INFINITY;
   /** Deadline for sending records that no client waits for, by the monotonic clock. */
@@ -166,17 +166,17 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
 
   onMessage({ message }: ExportTxRequest): void {
     if (message?.$case === 'start' && this.#start === undefined) {
-      this.#start = this.#checked(message.value);
+      this.#start = this.#validatedStart(message.value);
       this.sendPath();
       this.#run(message.value).catch((error: unknown) => this.close(asQuorateError(error)));
     } else if (message?.$case === 'acknowledgement' && this.#start !== undefined) {
-      this.#acknowledge(message.value);
+      this.#onAcknowledgement(message.value);
     } else {
       this.close(new QuorateError('PROTOCOL_ERROR', 'expected one start message on ExportTx, then acknowledgements'));
     }
   }
 
-  #checked(start: ExportStart): ExportStart {
+  #validatedStart(start: ExportStart): ExportStart {
     // A former primary may still list this database among its replicas. Entries for this database and its upstreams are dropped.
     const path = this.#options.path?.() ?? [];
     const indirect = start.indirectReplicas.filter(({ replicaId }) => !path.includes(replicaId));
@@ -189,8 +189,8 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
   }
 
   /** Handles an acknowledgement. One for more than was sent is a protocol error. */
-  #acknowledge({ durableTxId, appliedTxId }: Acknowledgement): void {
-    if (this.#isCut()) {
+  #onAcknowledgement({ durableTxId, appliedTxId }: Acknowledgement): void {
+    if (this.#endIfTruncated()) {
       return;
     }
     const sentTxId = this.#latestSentTxId;
@@ -219,7 +219,7 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
    * Ends the session if the log was truncated since it started, because some of the removed records may have been sent. Returns whether the
    * session has ended, for any reason.
    */
-  #isCut(): boolean {
+  #endIfTruncated(): boolean {
     if (!this.#ended && this.#options.source.cutCount() !== this.#cutCount) {
       this.close(
         new QuorateError('UNAVAILABLE', 'this upstream has truncated its log', {
@@ -273,9 +273,9 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
 
   async #run(start: ExportStart): Promise<void> {
     this.#cutCount = this.#options.source.cutCount();
-    const from = await this.#agree(start);
+    const from = await this.#negotiateStart(start);
     this.#sentBytes = await this.#options.source.bytesAt(from.txId);
-    this.#sizeShare = this.refreshes ? await compressedLogShare(this.#options.source, from.txId) : 1;
+    this.#compressionRatio = this.refreshes ? await estimateLogRatio(this.#options.source, from.txId) : 1;
     if (this.#ended) {
       return;
     }
@@ -285,7 +285,7 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
     this.#options.onProgress();
     this.#direct = this.#directPath(start);
     this.#unsubscribe = source.subscribe(() => this.#wake?.());
-    this.#send({ $case: 'started', value: this.#started(commonVersion(start), from) });
+    this.#send({ $case: 'started', value: this.#startedMessage(commonVersion(start), from) });
     this.#scheduleHeartbeats(start);
     await this.#stream();
   }
@@ -299,7 +299,7 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
       : new DirectPath({ source, runtime, address, budget, offer: (value) => this.#send({ $case: 'direct', value }) });
   }
 
-  async #agree(start: ExportStart): Promise<LogPosition> {
+  async #negotiateStart(start: ExportStart): Promise<LogPosition> {
     const { source } = this.#options;
     commonVersion(start);
     const { databaseId } = source;
@@ -325,7 +325,7 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
     return genesisPosition(databaseId);
   }
 
-  #started(protocol: number, from: LogPosition) {
+  #startedMessage(protocol: number, from: LogPosition) {
     const { source } = this.#options;
     return {
       protocol,
@@ -342,10 +342,10 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
     this.#commitSent(commit);
     const clockMs = Math.floor(runtime.clock.nowMs());
     const plainBytes = this.#sentTxId >= tip ? 0 : Math.max(0, source.tipBytes() - this.#sentBytes);
-    const unsentBytes = Math.ceil(plainBytes * this.#sizeShare);
+    const unsentBytes = Math.ceil(plainBytes * this.#compressionRatio);
     const awaited = source.awaited();
-    this.#said = { term, counts: this.#counts() };
-    return { tipTxId: tip, commitTxId: commit, clockMs, unsentBytes, awaited, ...this.#said };
+    this.#lastHeartbeat = { term, counts: this.#counts() };
+    return { tipTxId: tip, commitTxId: commit, clockMs, unsentBytes, awaited, ...this.#lastHeartbeat };
   }
 
   #counts(): boolean {
@@ -377,7 +377,7 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
    * primary may have committed more.
    */
   #sendHeartbeat(): void {
-    if (this.#writable && !this.#options.source.isLeaseExpired?.() && this.#hasNews()) {
+    if (this.#writable && !this.#options.source.isLeaseExpired?.() && this.#needsHeartbeat()) {
       this.#send({ $case: 'heartbeat', value: this.#heartbeat() });
     }
   }
@@ -387,21 +387,26 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
     const { source } = this.#options;
     const { tip, commit, term } = source.positions();
     const hasAll = this.#appliedTxId === tip && commit === tip && source.cutCount() === this.#cutCount;
-    const isKnown = hasAll && this.#said.term === term && this.#said.counts === this.#counts();
+    const isKnown = hasAll && this.#lastHeartbeat.term === term && this.#lastHeartbeat.counts === this.#counts();
     return isKnown && !source.isLeaseExpired?.() ? tip : undefined;
   }
 
   /** Whether a heartbeat is needed: no records were sent for an interval, some are still unsent, or the term or `counts` has changed. */
-  #hasNews(): boolean {
-    this.#countDirect();
+  #needsHeartbeat(): boolean {
+    this.#skipDirectlySent();
     const { source, limits, runtime } = this.#options;
     const { tip, term } = source.positions();
     const isSilent = runtime.clock.monotonicMs() - this.#sentAtMs >= limits.heartbeatIntervalMs;
-    return isSilent || this.#sentTxId < tip || this.#said.term !== term || this.#said.counts !== this.#counts();
+    return (
+      isSilent ||
+      this.#sentTxId < tip ||
+      this.#lastHeartbeat.term !== term ||
+      this.#lastHeartbeat.counts !== this.#counts()
+    );
   }
 
   /** Advances this stream's cursor past what the direct connection has sent. */
-  #countDirect(): void {
+  #skipDirectlySent(): void {
     const { txId = 0, bytes = 0, commitTxId = 0 } = this.#direct?.sent ?? {};
     if (txId > this.#sentTxId) {
       this.#sentTxId = txId;
@@ -416,16 +421,16 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
    * Offers a direct connection while clients wait for this replica alone, and ends it when another one is faster. When it closes with
    * unacknowledged records, the cursor goes back so that this stream resends them.
    */
-  async #arrangeDirect(direct: DirectPath): Promise<void> {
+  async #manageDirect(direct: DirectPath): Promise<void> {
     const { source, awaited, isFirst } = this.#options;
-    direct.noteTip(source.positions().tip);
+    direct.updateTip(source.positions().tip);
     if (!isFirst()) {
       direct.end();
     } else if (awaited() === 'this' && source.awaitedCount() === 1) {
-      direct.want(this.#durableTxId);
+      direct.offerIfDue(this.#durableTxId);
     }
-    this.#countDirect();
-    if (direct.hasLost(this.durableTxId)) {
+    this.#skipDirectlySent();
+    if (direct.consumeDisconnect(this.durableTxId)) {
       this.#sentTxId = this.durableTxId;
       this.#sentBytes = await source.bytesAt(this.#sentTxId);
     }
@@ -434,16 +439,16 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
   /** Sends new records, and the commit position when it moves without them. */
   async #stream(): Promise<void> {
     const { source, limits, runtime } = this.#options;
-    while (!this.#isCut()) {
+    while (!this.#endIfTruncated()) {
       if (this.#direct !== undefined) {
-        await this.#arrangeDirect(this.#direct);
+        await this.#manageDirect(this.#direct);
       }
       if (!this.#writable) {
-        await this.#changed();
+        await this.#waitForChange();
       } else if (this.#sentTxId < source.exportableTxId()) {
-        const restMs = this.#restMs();
-        if (restMs > 0) {
-          await this.#changed(restMs);
+        const delayMs = this.#sendDelayMs();
+        if (delayMs > 0) {
+          await this.#waitForChange(delayMs);
           continue;
         }
         this.#recordsDueMs = undefined;
@@ -457,7 +462,7 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
       } else if (this.#sentCommit < Math.min(source.positions().commit, this.#sentTxId)) {
         await this.#sendCommit();
       } else {
-        await this.#changed();
+        await this.#waitForChange();
       }
     }
   }
@@ -466,15 +471,15 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
    * Milliseconds to delay the next records, to batch them while clients wait for other replicas or a direct connection is ahead. Otherwise
    * a replica that is a whole batch behind gets them at once.
    */
-  #restMs(): number {
+  #sendDelayMs(): number {
     const { source, limits, runtime, awaited } = this.#options;
     if (this.#direct?.isAhead(this.durableTxId)) {
       return lingerMs;
     }
     const isBehind = source.tipBytes() - this.#sentBytes >= limits.exportBatchBytes;
-    const whom = awaited();
+    const awaitedReplica = awaited();
     // Between two writes of a single client, nobody waits for a moment. That must not end a delay that has begun.
-    const mayWait = whom === 'others' || (whom === 'none' && this.#recordsDueMs !== undefined);
+    const mayWait = awaitedReplica === 'others' || (awaitedReplica === 'none' && this.#recordsDueMs !== undefined);
     if (isBehind || !mayWait) {
       return 0;
     }
@@ -491,7 +496,7 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
     if (nowMs >= this.#commitDueMs || source.awaited()?.applied) {
       this.#send({ $case: 'heartbeat', value: this.#heartbeat() });
     } else {
-      await this.#changed(this.#commitDueMs - nowMs);
+      await this.#waitForChange(this.#commitDueMs - nowMs);
     }
   }
 
@@ -509,7 +514,7 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
       const awaited = source.awaited();
       this.#send({ $case: 'records', value: { records, more, commitTxId: commit, awaited, traces, compressed } });
       while (!this.#writable && more && !this.#ended) {
-        await this.#changed();
+        await this.#waitForChange();
       }
     }
   }
@@ -526,7 +531,7 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
   }
 
   /** Resolves when the log has moved, the peer accepts more, the session has ended, or after `limitMs`. */
-  async #changed(limitMs?: number): Promise<void> {
+  async #waitForChange(limitMs?: number): Promise<void> {
     const { promise, resolve } = Promise.withResolvers<void>();
     this.#wake = resolve;
     const timer = limitMs === undefined ? undefined : this.#options.runtime.timers.after(limitMs, resolve);

@@ -81,8 +81,8 @@ export class Exporter {
   ): ChannelListener<ExportTxRequest> {
     const { maxReplicas, snapshots, ...options } = this.#options;
     // Other replicas cannot use up the connections of group members.
-    const alike = [...this.#sessions].filter(({ isNode }) => isNode === user.isNode);
-    if (alike.length >= maxReplicas) {
+    const sameKind = [...this.#sessions].filter(({ isNode }) => isNode === user.isNode);
+    if (sameKind.length >= maxReplicas) {
       throw new QuorateError('OVERLOADED', `the limit of ${maxReplicas} connected replicas is reached`, {
         hint: 'Connect this replica to another replica, or raise max-replicas.',
       });
@@ -99,7 +99,7 @@ export class Exporter {
           this.reportConnected();
         }
       },
-      onProgress: () => this.#progress(session, user),
+      onProgress: () => this.#onProgress(session, user),
       awaited: () => this.#awaited(session),
       isFirst: () => this.#isFirst(session),
       directAddress,
@@ -138,7 +138,7 @@ export class Exporter {
     this.#sending.set(closing, request.replicaId);
     try {
       const either = AbortSignal.any([signal, closing.signal]);
-      const counted = this.#counted(request.replicaId, send);
+      const counted = this.#meteredSend(request.replicaId, send);
       // Snapshots in the backup from before a repair have the wrong content.
       const repair = this.#options.lastRepair?.();
       const backups = request.backups.filter(({ txId }) => repair === undefined || txId > repair.txId);
@@ -161,7 +161,7 @@ export class Exporter {
     }
   }
 
-  #counted(replicaId: string, send: SendSnapshotPart): SendSnapshotPart {
+  #meteredSend(replicaId: string, send: SendSnapshotPart): SendSnapshotPart {
     return (part) => {
       if (part.$case === 'end') {
         this.#options.onSnapshotSent?.(replicaId);
@@ -182,7 +182,7 @@ export class Exporter {
   }
 
   /** After a truncation, acknowledgements may refer to removed records, so they are reset. */
-  #acknowledged(): Acknowledgements {
+  #currentAcknowledgements(): Acknowledgements {
     const cutCount = this.#options.source.cutCount();
     if (cutCount !== this.#cutCount) {
       this.#cutCount = cutCount;
@@ -192,7 +192,7 @@ export class Exporter {
   }
 
   /** Passes the progress of a replica to the database. @throws QuorateError PERMISSION_DENIED */
-  #progress(session: ExportSession, user: ReplicaUser): void {
+  #onProgress(session: ExportSession, user: ReplicaUser): void {
     const { source } = this.#options;
     const replica = session.status();
     if (replica !== undefined) {
@@ -202,7 +202,7 @@ export class Exporter {
       if (session.refreshes) {
         return;
       }
-      this.#acknowledged().note(replica);
+      this.#currentAcknowledgements().update(replica);
       if (counts(replica, source)) {
         this.#fastest.acknowledged(session);
       }
@@ -231,7 +231,7 @@ export class Exporter {
 
   #reportAcknowledged(): void {
     const { source } = this.#options;
-    const { durable, applied } = this.#acknowledged().of(source);
+    const { durable, applied } = this.#currentAcknowledgements().of(source);
     source.acknowledge(durable, applied);
   }
 

@@ -159,8 +159,9 @@ function messageOf({ details, message }: ServiceError): string {
 function connectionError(error: ServiceError): QuorateError | undefined {
   const failure = tlsFailures.find(([text]) => text.test(error.details));
   if (failure !== undefined) {
+    const [, hint] = failure;
     const reason = error.details.split('\n')[0] ?? '';
-    return new QuorateError('TLS_FAILED', reason, { hint: failure[1], cause: error });
+    return new QuorateError('TLS_FAILED', reason, { hint, cause: error });
   }
   return closedAtOnce.test(error.details)
     ? new QuorateError('UNAVAILABLE', messageOf(error), { hint: closedHint, cause: error })

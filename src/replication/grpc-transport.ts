@@ -194,7 +194,7 @@ class GrpcStream<Out, In> implements MessageChannel<Out> {
     call.on('status', () => connection.release());
     call.on('data', (message: In) => this.#ended || this.#listener.onMessage(message));
     call.on('drain', () => this.#ended || this.#listener.onDrain());
-    call.on('error', (error) => this.#refuse(errorFromUpstream(error), token));
+    call.on('error', (error) => this.#onError(errorFromUpstream(error), token));
     call.on('end', () => this.#finish(undefined));
     for (const request of this.#early.splice(0)) {
       call.write(request);
@@ -252,7 +252,7 @@ class GrpcStream<Out, In> implements MessageChannel<Out> {
    * Ends the stream with an error. A rejected token is reported as UNAVAILABLE: it may only have expired, so the next attempt logs in
    * again.
    */
-  #refuse(error: QuorateError, token: string): void {
+  #onError(error: QuorateError, token: string): void {
     if (error.code !== 'UNAUTHENTICATED') {
       this.#finish(error);
       return;

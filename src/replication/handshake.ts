@@ -57,7 +57,10 @@ export function checkReadable(replica: ExportStart | undefined, records: Uint8Ar
  * The highest term that a replica has promised or has a record of; it refuses upstreams of a lower one.
  * @param discardsLog the log will be replaced, and its terms do not count. Default: false
  */
-export function latestTermOf(sink: Pick<ReplicationSink, 'promisedTerm' | 'positions'>, discardsLog = false): Term {
+export function latestTermOf(
+  sink: Pick<ReplicationSink, 'promisedTerm' | 'positions'>,
+  { discardsLog = false }: { readonly discardsLog?: boolean | undefined },
+): Term {
   return Math.max(sink.promisedTerm(), discardsLog ? 0 : sink.positions().term);
 }
 

@@ -26,7 +26,7 @@ import { type Runtime, Schedule } from '../runtime/interface.ts';
 import { latestOperation } from '../sqlite/interface.ts';
 import { parseTraceparent } from '../tracing/interface.ts';
 import { decompressRecords } from './compression.ts';
-import { DirectConnection, ReceivedRecords } from './direct/direct-connection.ts';
+import { DirectConnection, RecordDeduplicator } from './direct/direct-connection.ts';
 import { checkPath, commonVersion, latestTermOf, protocolVersions } from './handshake.ts';
 import { type LagMeter, newLagMeter } from './lag-meter.ts';
 import { acknowledgeMs, maxMessageTraces } from './limits.ts';
@@ -74,7 +74,7 @@ export interface ReplicaSessionOptions {
   /** Called with the replica ids of the upstream and of its upstreams, and with its versions; with none when it is refused as a loop. */
   readonly onUpstreamPath?: ((path: readonly string[], versions?: NodeVersions) => void) | undefined;
   /** Called with new positions of the upstream. `began` is true at the start of a stream, when all earlier positions become invalid. */
-  readonly onHeard?: ((lag: LagMeter, began: boolean) => void) | undefined;
+  readonly onHeard?: ((lag: LagMeter, stream: { readonly began: boolean }) => void) | undefined;
   /** Called when streaming starts. */
   readonly onStreaming?: (() => void) | undefined;
   /** Called once, with the error if there was one. */
@@ -98,7 +98,7 @@ export class ReplicaSession implements ChannelListener<ExportTxResponse> {
   #direct: DirectConnection | undefined;
   #offer: DirectOffer | undefined;
   /** Undefined before the first direct connection. */
-  #received: ReceivedRecords | undefined;
+  #deduplicator: RecordDeduplicator | undefined;
   /** Latest known term of the upstream. */
   #term = 0;
   #phase: 'starting' | 'preparing' | 'streaming' = 'starting';
@@ -131,7 +131,7 @@ export class ReplicaSession implements ChannelListener<ExportTxResponse> {
   async start(channel: ExportStream): Promise<void> {
     const { sink, database, identity, wantsSnapshot = false, coalesced } = this.#options;
     this.#channel = channel;
-    this.#watch();
+    this.#armWatchdog();
     try {
       // A snapshot will replace the content, so it need not match the upstream.
       const { durable, committed, between } = wantsSnapshot ? noEnds : await sink.ends();
@@ -144,7 +144,7 @@ export class ReplicaSession implements ChannelListener<ExportTxResponse> {
         between: between.map(positionMessage),
         replicaId: identity.replicaId,
         replicaName: identity.replicaName,
-        promisedTerm: latestTermOf(sink, this.#options.discardsLog),
+        promisedTerm: latestTermOf(sink, { discardsLog: this.#options.discardsLog }),
         acceptsSnapshot: this.#options.acceptsSnapshot === true,
         httpUrl: identity.httpUrl ?? '',
         refreshes: this.#options.maxLogBytes !== undefined,
@@ -170,9 +170,9 @@ export class ReplicaSession implements ChannelListener<ExportTxResponse> {
     this.#heardAtMs = this.#options.runtime.clock.monotonicMs();
     try {
       if (message?.$case === 'path') {
-        this.#learnPath(message.value);
+        this.#onPath(message.value);
       } else if (this.#phase === 'preparing') {
-        this.#keepEarly(response);
+        this.#bufferEarly(response);
       } else if ((message?.$case === 'started') !== (this.#phase === 'starting')) {
         throw new QuorateError('PROTOCOL_ERROR', 'expected one started message from the upstream, then records');
       } else if (message?.$case === 'started') {
@@ -193,7 +193,7 @@ export class ReplicaSession implements ChannelListener<ExportTxResponse> {
   }
 
   /** Buffers messages that were already in transit when the channel was paused. */
-  #keepEarly(response: ExportTxResponse): void {
+  #bufferEarly(response: ExportTxResponse): void {
     if (this.#early.length === maxEarlyMessages) {
       throw new QuorateError('PROTOCOL_ERROR', `the upstream sent ${maxEarlyMessages} messages to a paused replica`);
     }
@@ -204,7 +204,7 @@ export class ReplicaSession implements ChannelListener<ExportTxResponse> {
    * Checks the upstream's path for a loop. If two databases would follow each other, the one that detects it first stops and clears its
    * path, which breaks the loop for the other.
    */
-  #learnPath({ replicaIds: path, versions }: UpstreamPath): void {
+  #onPath({ replicaIds: path, versions }: UpstreamPath): void {
     const { identity, onUpstreamPath } = this.#options;
     try {
       checkPath(identity.replicaId, path);
@@ -217,7 +217,7 @@ export class ReplicaSession implements ChannelListener<ExportTxResponse> {
 
   onDrain(): void {
     this.#writable = true;
-    this.#acknowledge();
+    this.#scheduleAcknowledgement();
   }
 
   onEnd(error: QuorateError | undefined): void {
@@ -254,7 +254,7 @@ export class ReplicaSession implements ChannelListener<ExportTxResponse> {
       );
     }
     this.#term = started.term;
-    this.#checkTerm(latestTermOf(sink, this.#options.discardsLog));
+    this.#checkTerm(latestTermOf(sink, { discardsLog: this.#options.discardsLog }));
     if (this.#options.wantsSnapshot) {
       throw new QuorateError('SNAPSHOT_REQUIRED', 'a new copy of this database was requested');
     }
@@ -299,14 +299,14 @@ export class ReplicaSession implements ChannelListener<ExportTxResponse> {
       return;
     }
     this.#phase = 'streaming';
-    this.#unsubscribe = this.#options.sink.subscribe(() => this.#moved());
+    this.#unsubscribe = this.#options.sink.subscribe(() => this.#onSinkProgress());
     if (started.heartbeat !== undefined) {
       this.lag.started(started.heartbeat);
-      this.#options.onHeard?.(this.lag, true);
+      this.#options.onHeard?.(this.lag, { began: true });
       this.#options.sink.commitTo(started.heartbeat.commitTxId, this.#term);
     }
     this.#options.onStreaming?.();
-    this.#acknowledge();
+    this.#scheduleAcknowledgement();
     for (const response of this.#early.splice(0)) {
       this.onMessage(response);
     }
@@ -322,7 +322,7 @@ export class ReplicaSession implements ChannelListener<ExportTxResponse> {
     }
     this.#offer = undefined;
     this.#direct?.end();
-    this.#received ??= new ReceivedRecords(sink.positions().tip);
+    this.#deduplicator ??= new RecordDeduplicator(sink.positions().tip);
     try {
       this.#direct =
         openDirect &&
@@ -330,7 +330,7 @@ export class ReplicaSession implements ChannelListener<ExportTxResponse> {
           offer,
           connect: (listener) => openDirect(offer, listener),
           onRecords: (records) => this.#receiveDirectly(records, offer.term),
-          onEnd: () => this.#acknowledge(),
+          onEnd: () => this.#scheduleAcknowledgement(),
         });
     } catch {
       // Connecting can fail, for example while the certificate files are being replaced. All records still arrive over gRPC.
@@ -339,22 +339,22 @@ export class ReplicaSession implements ChannelListener<ExportTxResponse> {
 
   #receiveDirectly({ traces, ...message }: ReceivedDirectly, term: number): number {
     const known = (traces as readonly RecordTrace[]).map(([txId, traceparent]) => ({ txId, traceparent }));
-    this.#arrived({ ...message, awaited: awaitsDisk });
+    this.#onArrived({ ...message, awaited: awaitsDisk });
     this.#append({ ...message, awaited: awaitsDisk, traces: known }, term);
-    return this.#received?.lastTxId ?? 0;
+    return this.#deduplicator?.lastTxId ?? 0;
   }
 
   #receive(message: Records): void {
-    this.#arrived(message);
+    this.#onArrived(message);
     const records = this.#assembler.add(message);
     if (records !== undefined) {
       this.#append({ ...message, records }, this.#term);
     }
   }
 
-  #arrived({ records, commitTxId, awaited }: Pick<Records, 'commitTxId' | 'awaited'> & WithRecords): void {
+  #onArrived({ records, commitTxId, awaited }: Pick<Records, 'commitTxId' | 'awaited'> & WithRecords): void {
     this.lag.arrived(records.length, commitTxId);
-    this.#options.onHeard?.(this.lag, false);
+    this.#options.onHeard?.(this.lag, { began: false });
     this.#awaited = awaited;
   }
 
@@ -363,7 +363,7 @@ export class ReplicaSession implements ChannelListener<ExportTxResponse> {
    * @param term the term of the upstream
    */
   #append(message: Pick<Records, 'commitTxId' | 'awaited' | 'traces'> & WithRecords, term: number): void {
-    const records = this.#received === undefined ? message.records : this.#received.take(message.records);
+    const records = this.#deduplicator === undefined ? message.records : this.#deduplicator.filterNew(message.records);
     const sizeBytes = records?.length ?? 0;
     this.lag.stored(message.records.length - sizeBytes);
     if (records === undefined) {
@@ -374,12 +374,12 @@ export class ReplicaSession implements ChannelListener<ExportTxResponse> {
       this.#channel?.pause();
     }
     this.#options.sink.append(records, message.commitTxId, term, message.awaited, tracesOf(message)).then(
-      () => this.#stored(sizeBytes),
+      () => this.#onStored(sizeBytes),
       (error: unknown) => this.end(asQuorateError(error)),
     );
   }
 
-  #stored(sizeBytes: number): void {
+  #onStored(sizeBytes: number): void {
     const { receiveWindowBytes } = this.#options.limits;
     this.lag.stored(sizeBytes);
     const wasFull = this.#waitingBytes > receiveWindowBytes;
@@ -392,16 +392,16 @@ export class ReplicaSession implements ChannelListener<ExportTxResponse> {
 
   #onHeartbeat(heartbeat: Heartbeat): void {
     this.lag.heard(heartbeat);
-    this.#options.onHeard?.(this.lag, false);
+    this.#options.onHeard?.(this.lag, { began: false });
     this.#awaited = heartbeat.awaited;
     this.#term = Math.max(this.#term, heartbeat.term);
     this.#options.sink.commitTo(heartbeat.commitTxId, this.#term);
   }
 
-  #moved(): void {
+  #onSinkProgress(): void {
     const { sink } = this.#options;
     this.measure();
-    if (this.#isOver()) {
+    if (this.#endIfFenced()) {
       return;
     }
     const failure = sink.failure();
@@ -409,14 +409,14 @@ export class ReplicaSession implements ChannelListener<ExportTxResponse> {
       this.end(new QuorateError(failure.code, failure.message, { hint: failure.hint }));
       return;
     }
-    this.#acknowledge();
+    this.#scheduleAcknowledgement();
   }
 
   /**
    * Fences the upstream (I5): ends the session if this replica has promised a later term, whose candidate relies on the position reported
    * with that promise. Returns whether the session has ended, for any reason.
    */
-  #isOver(): boolean {
+  #endIfFenced(): boolean {
     try {
       this.#checkTerm(this.#options.sink.promisedTerm());
     } catch (error) {
@@ -426,8 +426,8 @@ export class ReplicaSession implements ChannelListener<ExportTxResponse> {
   }
 
   /** Acknowledges at once what clients of the upstream may be waiting for, and everything else after `acknowledgeMs`. */
-  #acknowledge(): void {
-    if (this.#isOver()) {
+  #scheduleAcknowledgement(): void {
+    if (this.#endIfFenced()) {
       return;
     }
     const { durable, applied } = this.#options.sink.positions();
@@ -436,17 +436,17 @@ export class ReplicaSession implements ChannelListener<ExportTxResponse> {
     const isKnown = this.#direct?.acknowledge(durable) === durable;
     const isDurableAwaited = !isKnown && (this.lag.upstream.counts || this.#awaited?.durable);
     if ((isDurable && isDurableAwaited) || (isApplied && this.#awaited?.applied)) {
-      this.#report();
+      this.#sendAcknowledgement();
     } else if (isDurable || isApplied) {
-      this.#schedule.within(acknowledgeMs, () => this.#report(), 'acknowledge');
+      this.#schedule.within(acknowledgeMs, () => this.#sendAcknowledgement(), 'acknowledge');
     }
   }
 
   /** Reports each change once, and only what is fsynced (invariant I3). */
-  #report(): void {
+  #sendAcknowledgement(): void {
     const { durable, applied } = this.#options.sink.positions();
     if (
-      this.#isOver() ||
+      this.#endIfFenced() ||
       !this.#writable ||
       (durable === this.#acknowledged.durable && applied === this.#acknowledged.applied)
     ) {
@@ -464,19 +464,19 @@ export class ReplicaSession implements ChannelListener<ExportTxResponse> {
    * Treats an upstream without a heartbeat for too long as dead, even if its socket is open. The timeout counts only if this thread was
    * responsive during its last quarter; otherwise messages of the upstream may just be unread.
    */
-  #watch(): void {
+  #armWatchdog(): void {
     const { runtime, limits } = this.#options;
     const { upstreamTimeoutMs } = limits;
     const quarterMs = upstreamTimeoutMs / 4;
     const untilLastQuarterMs = upstreamTimeoutMs - quarterMs - this.#silenceMs;
     const watchedAtMs = runtime.clock.monotonicMs();
     this.#schedule.after(untilLastQuarterMs > 0 ? Math.ceil(untilLastQuarterMs) : quarterMs, () => {
-      const wasFree = untilLastQuarterMs <= 0 && runtime.clock.monotonicMs() - watchedAtMs <= 2 * quarterMs;
-      if (wasFree && this.#silenceMs >= upstreamTimeoutMs) {
+      const wasResponsive = untilLastQuarterMs <= 0 && runtime.clock.monotonicMs() - watchedAtMs <= 2 * quarterMs;
+      if (wasResponsive && this.#silenceMs >= upstreamTimeoutMs) {
         const message = `no heartbeat from the upstream for ${upstreamTimeoutMs} ms`;
         this.end(new QuorateError('UNAVAILABLE', message, { details: { isSilent: true } }));
       } else {
-        this.#watch();
+        this.#armWatchdog();
       }
     });
   }

@@ -119,7 +119,7 @@ export class Replicator implements AsyncDisposable {
   /** Whether its acknowledgements counted when its last stream ended. */
   #wasSync: boolean;
   /** Releases this replica's slot for reconnecting, so that the next replica can use it. */
-  #endTurn: () => void = () => {};
+  #releaseReconnectSlot: () => void = () => {};
 
   constructor(options: ReplicatorOptions) {
     this.#options = options;
@@ -181,7 +181,7 @@ export class Replicator implements AsyncDisposable {
     this.#schedule[Symbol.dispose]();
     this.#session?.end();
     await this.#running;
-    this.#endTurn();
+    this.#releaseReconnectSlot();
     this.#enter('stopped', 'stopped by this node');
   }
 
@@ -212,7 +212,7 @@ export class Replicator implements AsyncDisposable {
       if (error.code === 'UNAVAILABLE' && this.#reconnect.signal.aborted) {
         continue;
       }
-      if (this.#schedule.hasEnded || !(await this.#pause(await this.#explained(error)))) {
+      if (this.#schedule.hasEnded || !(await this.#backOff(await this.#explained(error)))) {
         break;
       }
       this.#retries += 1;
@@ -253,8 +253,8 @@ export class Replicator implements AsyncDisposable {
       return this.#schedule.hasEnded ? error : await this.#follow();
     } catch (failure) {
       const reason = asQuorateError(failure);
-      const takesLog = !this.#schedule.hasEnded && refresh?.transfer.snapshotFailed(reason);
-      return takesLog ? await this.#follow() : reason;
+      const fallsBackToLog = !this.#schedule.hasEnded && refresh?.transfer.snapshotFailed(reason);
+      return fallsBackToLog ? await this.#follow() : reason;
     }
   }
 
@@ -320,7 +320,7 @@ export class Replicator implements AsyncDisposable {
         reached = true;
         onUpstreamPath?.(path, versions);
       },
-      onStreaming: () => this.#streaming(),
+      onStreaming: () => this.#onStreaming(),
       onEnd: ended.resolve,
     };
     try {
@@ -334,7 +334,7 @@ export class Replicator implements AsyncDisposable {
     } catch (error) {
       return asQuorateError(error);
     } finally {
-      this.#endTurn();
+      this.#releaseReconnectSlot();
       // The path of an upstream stays valid after a lost connection, but not if the upstream never answered.
       if (!reached) {
         onUpstreamPath?.([]);
@@ -358,8 +358,8 @@ export class Replicator implements AsyncDisposable {
     return { stream: { streamId, number, heardAtMs }, [Symbol.dispose]: () => subscription[Symbol.dispose]() };
   }
 
-  #streaming(): void {
-    this.#endTurn();
+  #onStreaming(): void {
+    this.#releaseReconnectSlot();
     this.#options.sharing?.noteStreaming();
     this.#settled.resolve();
     this.#backoff.reset();
@@ -396,7 +396,7 @@ export class Replicator implements AsyncDisposable {
   }
 
   /** Stores why a session ended and waits for the next attempt; false if there is none. */
-  async #pause(error: QuorateError): Promise<boolean> {
+  async #backOff(error: QuorateError): Promise<boolean> {
     const { runtime } = this.#options;
     this.#settled.resolve();
     const { code, message, hint } = error;
@@ -407,9 +407,9 @@ export class Replicator implements AsyncDisposable {
     if (state === 'diverged') {
       return false;
     }
-    const goesOn = await this.#schedule.pause(this.#delayMs(code));
-    if (goesOn && this.#sharing !== undefined) {
-      this.#endTurn = await this.#sharing.awaitTurn(this.#schedule.signal);
+    const continues = await this.#schedule.pause(this.#delayMs(code));
+    if (continues && this.#sharing !== undefined) {
+      this.#releaseReconnectSlot = await this.#sharing.awaitTurn(this.#schedule.signal);
     }
     return !this.#schedule.hasEnded;
   }

@@ -155,7 +155,7 @@ export class ScheduledReplicator implements AsyncDisposable {
     this.#recordFile.write(record);
     runtime.logger.info({ replica: identity.replicaName, ...record }, 'refreshed the replica');
     this.#ended(this.#startAfter(record.asOfMs));
-    this.#nextWaiters().resolve();
+    this.#detachWaiters().resolve();
   }
 
   #ended(nextAtMs: number): void {
@@ -172,11 +172,11 @@ export class ScheduledReplicator implements AsyncDisposable {
 
   #failed(error: QuorateError): void {
     this.#lastError = failureOf(error, this.#nowMs);
-    this.#nextWaiters().reject(error);
+    this.#detachWaiters().reject(error);
   }
 
   /** Returns the promise of the callers that have waited until now, and replaces it, so that later callers wait for another attempt. */
-  #nextWaiters(): PromiseWithResolvers<void> {
+  #detachWaiters(): PromiseWithResolvers<void> {
     const waiters = this.#attempt;
     this.#attempt = newAttempt();
     return waiters;
@@ -294,8 +294,8 @@ const minIntervalMs = 1000;
  * Replicas that are due at the same moment start within this share of the interval, and within this time in milliseconds, so that
  * they do not all start at once.
  */
-const spreadShare = 0.1;
-const maxSpreadMs = 5 * 60 * 1000;
+const jitterShare = 0.1;
+const maxJitterMs = 5 * 60 * 1000;
 
 /** When a replica is refreshed. Times are in milliseconds since 1970. */
 interface RefreshSchedule {
@@ -314,16 +314,16 @@ interface RefreshSchedule {
 export function parseSchedule(text: string): RefreshSchedule {
   const interval = /^every\s+(.+)$/i.exec(text.trim())?.[1];
   const next = interval === undefined ? cronTimes(text) : everyInterval(text, interval);
-  const spreadMs = (atMs: number, random: Random) =>
-    random.next() * Math.min((next(atMs) - atMs) * spreadShare, maxSpreadMs);
+  const jitterMs = (atMs: number, random: Random) =>
+    random.next() * Math.min((next(atMs) - atMs) * jitterShare, maxJitterMs);
   return {
     text,
     next: (afterMs, random) => {
       const atMs = next(afterMs);
       // Only cron times need jitter, because intervals begin at different moments anyway.
-      return interval === undefined ? atMs + spreadMs(atMs, random) : atMs;
+      return interval === undefined ? atMs + jitterMs(atMs, random) : atMs;
     },
-    makeUp: (nowMs, random) => nowMs + spreadMs(nowMs, random),
+    makeUp: (nowMs, random) => nowMs + jitterMs(nowMs, random),
   };
 }
 

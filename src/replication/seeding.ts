@@ -82,7 +82,7 @@ export class Seeding {
         if (message?.$case === 'end') {
           return await this.#install(message.value);
         }
-        await this.#take(message);
+        await this.#handleMessage(message);
       }
       throw new QuorateError('UNAVAILABLE', 'the upstream closed the stream before the snapshot was complete');
     } finally {
@@ -90,7 +90,7 @@ export class Seeding {
     }
   }
 
-  async #take(message: ExportSnapshotResponse['message']): Promise<void> {
+  async #handleMessage(message: ExportSnapshotResponse['message']): Promise<void> {
     switch (message?.$case) {
       case 'header':
         return await this.#begin(message.value);
@@ -106,7 +106,7 @@ export class Seeding {
   async #request(): Promise<ExportSnapshotRequest> {
     const { inbox, database, identity, sink, discardsLog, refresh, signal } = this.#options;
     const { snapshotId, bytes } = inbox.received();
-    this.#promisedTerm = latestTermOf(sink, discardsLog);
+    this.#promisedTerm = latestTermOf(sink, { discardsLog });
     return {
       ...protocolVersions,
       database,

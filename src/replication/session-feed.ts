@@ -64,7 +64,7 @@ export function createFeedRunner(): FeedRunner {
         {
           onUpstreamPath: (replicaIds, versions) => report({ kind: 'path', replicaIds, versions }),
           onStreaming: () => report({ kind: 'streaming' }),
-          onHeard: (lag, began) => {
+          onHeard: (lag, { began }) => {
             const nowMs = runtime.clock.monotonicMs();
             // A change of `counts` is never throttled, because coalesced heartbeats do not repeat it.
             if (began || nowMs - heardMs >= heardIntervalMs || lag.upstream.counts !== counts) {
@@ -136,13 +136,13 @@ export function feedSession(options: FeedSessionOptions, listener: SessionListen
 function openFeed({ feeds, ...options }: FeedSessionOptions, token: string, owner: FeedOwner): RunningFeed {
   const { upstream, identity, indirectReplicas, limits, repairGeneration, security, coalesced } = options;
   const { acceptsSnapshot, wantsSnapshot, discardsLog, maxLogBytes, awaitsChanges, latestOperation } = options;
-  const wishes = { acceptsSnapshot, wantsSnapshot, discardsLog, maxLogBytes, awaitsChanges, latestOperation };
+  const flags = { acceptsSnapshot, wantsSnapshot, discardsLog, maxLogBytes, awaitsChanges, latestOperation };
   const start: FeedStart = {
     upstream,
     identity,
     indirectReplicas,
     limits,
-    ...wishes,
+    ...flags,
     repairGeneration,
     security,
     coalesced,

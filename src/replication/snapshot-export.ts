@@ -16,8 +16,8 @@ import type {
   SnapshotRefresh,
 } from '../proto/interface.ts';
 import type { Runtime } from '../runtime/interface.ts';
-import { isHere } from './common-position.ts';
-import { compress, compressedShare, sampleBytes } from './compression.ts';
+import { hasPosition } from './common-position.ts';
+import { compress, estimateRatio, sampleBytes } from './compression.ts';
 import { checkPieceBytes, comparePieces, type FilePart } from './file-pieces.ts';
 import { checkPromised, commonVersion } from './handshake.ts';
 import { maxBackups } from './limits.ts';
@@ -26,7 +26,7 @@ import { maxBackups } from './limits.ts';
 export const snapshotFormat = 1;
 
 /** Minimum delay for the rate limit, in milliseconds. */
-const paceMs = 50;
+const minThrottleMs = 50;
 
 export interface SnapshotExportOptions {
   readonly source: ReplicationSource;
@@ -106,7 +106,7 @@ async function usableBackup(
   const { source } = options;
   for (const position of backups.slice(0, maxBackups)) {
     const isCommitted = position.txId <= source.positions().commit;
-    if (isCommitted && (await isHere(source, position))) {
+    if (isCommitted && (await hasPosition(source, position))) {
       const logBytes = source.tipBytes() - (await source.bytesAt(position.txId));
       return isLong(logBytes, options) ? undefined : position;
     }
@@ -125,7 +125,7 @@ function requireReceiver(signal: AbortSignal): void {
 async function differenceOf(lease: SnapshotLease, parts: readonly FilePart[]): Promise<SnapshotDifference> {
   const changed = parts.filter(({ isEqual }) => !isEqual);
   const changedBytes = changed.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
-  const share = await compressedShare(async (place) => {
+  const share = await estimateRatio(async (place) => {
     const content = await readSample(lease, changed, Math.floor(place * changedBytes));
     return [content, await compress(content)];
   });
@@ -220,7 +220,7 @@ async function sendPart(
     free = Buffer.from(content.buffer);
     offset += content.length;
     pacing.sentBytes += sent.length;
-    await keepRate(pacing, options);
+    await throttle(pacing, options);
     await pacing.pace.step();
   }
 }
@@ -248,12 +248,12 @@ function readPiece(
 }
 
 /** Waits as long as the rate limit requires. */
-async function keepRate({ sentBytes, beganMs }: Pacing, options: SnapshotExportOptions): Promise<void> {
+async function throttle({ sentBytes, beganMs }: Pacing, options: SnapshotExportOptions): Promise<void> {
   const { limits, runtime, signal } = options;
   if (limits.snapshotRateBytes > 0) {
     const dueMs = (sentBytes / limits.snapshotRateBytes) * 1000;
     const aheadMs = dueMs - (runtime.clock.monotonicMs() - beganMs);
-    if (aheadMs > paceMs) {
+    if (aheadMs > minThrottleMs) {
       await runtime.timers.sleep(aheadMs, signal);
     }
   }
@@ -284,17 +284,17 @@ function isLong(logBytes: number, { source, limits }: LongLogs): boolean {
 }
 
 /** Minimum sending time before a measurement, in milliseconds: much longer than the network latency. */
-const workMs = 100;
+const minSendMs = 100;
 
 /** Time without commits after which there are considered to be no writers, in milliseconds. */
 const quietMs = 1000;
 
 /** Maximum pause, in milliseconds. */
-const maxRestMs = 2000;
+const maxPauseMs = 2000;
 
 /** Minimum and maximum fraction of the time for sending a snapshot during writes; the minimum makes sure that it ends. */
-const minShare = 0.1;
-const maxShare = 0.9;
+const minDutyCycle = 0.1;
+const maxDutyCycle = 0.9;
 
 /** Weight of the newest measurement in the average. */
 const newestWeight = 0.2;
@@ -319,56 +319,56 @@ interface SnapshotPaceOptions {
 export class SnapshotPace {
   readonly #options: SnapshotPaceOptions;
   #beganMs: number;
-  #beganAt: number;
+  #commitsAtStart: number;
   #lastCommitMs = Number.NEGATIVE_INFINITY;
-  #workRate: number | undefined;
-  #restRate: number | undefined;
+  #rateWhileSending: number | undefined;
+  #rateWhilePaused: number | undefined;
 
   constructor(options: SnapshotPaceOptions) {
     this.#options = options;
     this.#beganMs = options.runtime.clock.monotonicMs();
-    this.#beganAt = options.committed();
+    this.#commitsAtStart = options.committed();
   }
 
   /** Call this after each piece; pauses if necessary. @throws QuorateError CANCELLED when the signal aborts */
   async step(): Promise<void> {
     const { runtime, tolerated, signal } = this.#options;
     const elapsedMs = runtime.clock.monotonicMs() - this.#beganMs;
-    if (tolerated >= 1 || elapsedMs < workMs) {
+    if (tolerated >= 1 || elapsedMs < minSendMs) {
       return;
     }
-    this.#workRate = mixed(this.#workRate, this.#endPhase());
+    this.#rateWhileSending = movingAverage(this.#rateWhileSending, this.#endPhase());
     if (runtime.clock.monotonicMs() - this.#lastCommitMs > quietMs) {
-      this.#workRate = undefined;
-      this.#restRate = undefined;
+      this.#rateWhileSending = undefined;
+      this.#rateWhilePaused = undefined;
       return;
     }
-    await runtime.timers.sleep(Math.min(elapsedMs * (1 / this.#share() - 1), maxRestMs), signal);
-    this.#restRate = mixed(this.#restRate, this.#endPhase());
+    await runtime.timers.sleep(Math.min(elapsedMs * (1 / this.#dutyCycle() - 1), maxPauseMs), signal);
+    this.#rateWhilePaused = movingAverage(this.#rateWhilePaused, this.#endPhase());
   }
 
   /** Starts a new phase; returns the commits per millisecond of the previous one. */
   #endPhase(): number {
     const nowMs = this.#options.runtime.clock.monotonicMs();
     const committed = this.#options.committed();
-    const rate = (committed - this.#beganAt) / (nowMs - this.#beganMs);
-    if (committed !== this.#beganAt) {
+    const rate = (committed - this.#commitsAtStart) / (nowMs - this.#beganMs);
+    if (committed !== this.#commitsAtStart) {
       this.#lastCommitMs = nowMs;
     }
     this.#beganMs = nowMs;
-    this.#beganAt = committed;
+    this.#commitsAtStart = committed;
     return rate;
   }
 
-  #share(): number {
-    if (this.#workRate === undefined || this.#restRate === undefined) {
-      return minShare;
+  #dutyCycle(): number {
+    if (this.#rateWhileSending === undefined || this.#rateWhilePaused === undefined) {
+      return minDutyCycle;
     }
-    const loss = 1 - this.#workRate / this.#restRate;
-    return loss > 0 ? Math.min(Math.max(this.#options.tolerated / loss, minShare), maxShare) : maxShare;
+    const loss = 1 - this.#rateWhileSending / this.#rateWhilePaused;
+    return loss > 0 ? Math.min(Math.max(this.#options.tolerated / loss, minDutyCycle), maxDutyCycle) : maxDutyCycle;
   }
 }
 
-function mixed(before: number | undefined, newest: number): number {
+function movingAverage(before: number | undefined, newest: number): number {
   return before === undefined ? newest : before + (newest - before) * newestWeight;
 }

@@ -51,22 +51,22 @@ export async function* receiveSnapshot(
 ): AsyncGenerator<ExportSnapshotResponse> {
   const worker = threads.take();
   const ended = Promise.withResolvers<void>();
-  const listen = (news: SnapshotEvent) => ('bytes' in news ? undefined : ended.resolve());
+  const listen = (event: SnapshotEvent) => ('bytes' in event ? undefined : ended.resolve());
   worker.on('message', listen);
   let isComplete = false;
   try {
     worker.postMessage(call);
     // The thread limits the number of messages that wait here.
     for await (const [message] of on(worker, 'message', { signal, close: ['exit'] })) {
-      const news = message as SnapshotEvent;
-      isComplete ||= !('bytes' in news);
-      if ('error' in news) {
-        throw QuorateError.deserialize(news.error);
+      const event = message as SnapshotEvent;
+      isComplete ||= !('bytes' in event);
+      if ('error' in event) {
+        throw QuorateError.deserialize(event.error);
       }
-      if ('end' in news) {
+      if ('end' in event) {
         return;
       }
-      const { buffer, byteOffset, length } = news.bytes;
+      const { buffer, byteOffset, length } = event.bytes;
       const response = decodeSnapshotMessage(Buffer.from(buffer, byteOffset, length));
       isComplete = response.message?.$case === 'end';
       yield response;

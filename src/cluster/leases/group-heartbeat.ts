@@ -75,7 +75,7 @@ export class GroupHeartbeat implements TermLease {
         await this.#renew();
       }
     } catch (error) {
-      if (isLost(error) && !this.#schedule.hasEnded) {
+      if (isLeaseLost(error) && !this.#schedule.hasEnded) {
         onLost();
         return;
       }
@@ -90,10 +90,10 @@ export class GroupHeartbeat implements TermLease {
     try {
       await answerInTime(runtime.timers, this.#leaseMs / 2, 'the coordinator', send(this.#count));
     } catch (error) {
-      if (isLost(error)) {
+      if (isLeaseLost(error)) {
         throw error;
       }
-      return await this.#askMembers(asQuorateError(error));
+      return await this.#requestConfirmations(asQuorateError(error));
     }
     this.#isPublished = true;
     this.#setFailsafe(undefined);
@@ -101,7 +101,7 @@ export class GroupHeartbeat implements TermLease {
   }
 
   /** Extends the lease without the coordinator. All members must confirm it, because any one that does not could be elected. */
-  async #askMembers(reason: QuorateError): Promise<void> {
+  async #requestConfirmations(reason: QuorateError): Promise<void> {
     const { runtime, confirm } = this.#options;
     const startMs = runtime.clock.monotonicMs();
     await answerInTime(runtime.timers, this.#leaseMs / 4, 'confirmation by all members', confirm(this.#leaseMs));
@@ -138,6 +138,6 @@ export class GroupHeartbeat implements TermLease {
   }
 }
 
-function isLost(error: unknown): boolean {
+function isLeaseLost(error: unknown): boolean {
   return isQuorateError(error) && error.code === 'LEASE_LOST';
 }

@@ -200,7 +200,7 @@ export class LeaseMonitor implements Disposable {
     if (this.silentMs(lease) <= leaseMs) {
       return false;
     }
-    if (!(await this.#answers(lease))) {
+    if (!(await this.#respondsToProbe(lease))) {
       return this.silentMs(lease) > leaseMs;
     }
     // While the coordinator was unreachable, that node could not have renewed its lease either.
@@ -208,7 +208,7 @@ export class LeaseMonitor implements Disposable {
     return silentMs > graceLeases * leaseMs;
   }
 
-  async #answers({ nodeId, entry }: LeaseState): Promise<boolean> {
+  async #respondsToProbe({ nodeId, entry }: LeaseState): Promise<boolean> {
     const { peers, runtime, slackMs } = this.#options;
     if (entry.state !== 'held') {
       return false;

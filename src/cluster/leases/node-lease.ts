@@ -124,7 +124,7 @@ export class NodeLease {
   }
 
   /** Call this when the database of a holder was opened. */
-  noteOpened(holder: LeaseHolder): void {
+  markOpen(holder: LeaseHolder): void {
     if (this.#holders.has(holder)) {
       this.#openHolders.add(holder);
     }
@@ -237,7 +237,7 @@ export class NodeLease {
       this.#setFailsafe(undefined);
     } catch (error) {
       this.#renewsSinceMs = Infinity;
-      await this.#askMembers(epoch, asQuorateError(error));
+      await this.#requestConfirmations(epoch, asQuorateError(error));
     }
   }
 
@@ -267,7 +267,7 @@ export class NodeLease {
   }
 
   /** Asks the other members to confirm the lease while the coordinator is unreachable, with one call for each node. */
-  async #askMembers(epoch: number, reason: QuorateError): Promise<void> {
+  async #requestConfirmations(epoch: number, reason: QuorateError): Promise<void> {
     const { peers, runtime, nodeId, leaseMs } = this.#options;
     if (epoch !== this.#epoch || this.#holders.size === 0) {
       return;
@@ -277,7 +277,7 @@ export class NodeLease {
     const untilMs = leaseEnd(this.#nowMs, leaseMs);
     this.#unopposedUntilMs = untilMs;
     const calls = [...others.values()].map(async (node) => {
-      await peers.confirmLease(node, confirmation).catch((error: unknown) => this.#refused(error));
+      await peers.confirmLease(node, confirmation).catch((error: unknown) => this.#onConfirmationRefused(error));
       if (epoch === this.#epoch) {
         this.#confirmedUntilMs.set(node.nodeId, Math.max(untilMs, this.#confirmedUntilMs.get(node.nodeId) ?? untilMs));
       }
@@ -296,7 +296,7 @@ export class NodeLease {
    * Rethrows the refusal of a confirmation. A member that has started without the coordinator knows no epochs, but can confirm single
    * groups from its promises on disk, so the open groups fall back to their own heartbeats.
    */
-  #refused(error: unknown): never {
+  #onConfirmationRefused(error: unknown): never {
     if (isQuorateError(error) && error.code === 'COORDINATOR_UNAVAILABLE') {
       const open = [...this.#holders].filter(({ isOpen }) => isOpen);
       for (const holder of open.length <= maxFallbacks ? open : []) {

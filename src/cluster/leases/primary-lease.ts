@@ -230,7 +230,7 @@ export class PrimaryLease implements LeaseHolder {
 
   /** Call this when the database was reopened. */
   opened(): void {
-    this.#nodeLease?.noteOpened(this);
+    this.#nodeLease?.markOpen(this);
     this.onChanged();
   }
 

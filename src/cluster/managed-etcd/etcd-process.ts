@@ -17,7 +17,7 @@ const maxSilentChecks = 5;
 /** This many failed starts in a row end the wait for the first answer. The predecessor may need a moment to free its ports. */
 const maxFailedStarts = 5;
 /** Replaces `maxFailedStarts` while a joining member cannot reach the others, which may be busy or restarting. */
-const maxUnreached = 12;
+const maxFailedJoins = 12;
 /** Milliseconds for a process to end by itself. */
 const stopMs = 10_000;
 
@@ -112,17 +112,17 @@ export class EtcdProcess implements AsyncDisposable {
         this.#options.onRemoved();
         return;
       }
-      this.#noteFailure(problem, refusal !== undefined);
+      this.#recordFailure(problem, { isRefused: refusal !== undefined });
     } while (await this.#schedule.pause(this.#damage === undefined ? this.#backoff.nextDelayMs() : restartMs.longest));
   }
 
-  #noteFailure(problem: QuorateError, isRefused: boolean): void {
+  #recordFailure(problem: QuorateError, { isRefused }: { readonly isRefused: boolean }): void {
     const { code, message: reason, hint } = problem;
     const message = isRefused ? 'etcd is not started' : 'etcd has ended; starting it again';
     this.#runtime.logger.warn({ code, reason, hint }, message);
     this.#damage ??= code === 'DATABASE_CORRUPT' ? problem : undefined;
     this.#failedStarts += 1;
-    const maxStarts = hasNotReachedOthers.test(reason) ? maxUnreached : maxFailedStarts;
+    const maxStarts = hasNotReachedOthers.test(reason) ? maxFailedJoins : maxFailedStarts;
     const isLasting = this.#failedStarts >= maxStarts;
     this.#lastingFailure = isLasting && !isRefused && code === 'COORDINATOR_UNAVAILABLE' ? problem : undefined;
     if (isRefused || this.#damage !== undefined || isLasting) {
@@ -150,7 +150,7 @@ export class EtcdProcess implements AsyncDisposable {
     // The other end is closed when the shell was killed.
     lifeline.on('error', () => {});
     const watch = new Schedule(this.#runtime.timers);
-    void this.#watch(child, watch);
+    void this.#runWatchdog(child, watch);
     const reason = await new Promise<string>((resolve) => {
       child.once('exit', (code, signal) => resolve(signal ?? `exit code ${code}`));
       child.once('error', ({ message }) => resolve(message));
@@ -162,7 +162,7 @@ export class EtcdProcess implements AsyncDisposable {
     return problemOf(errors.last ?? reason);
   }
 
-  async #watch(child: ChildProcess, watch: Schedule): Promise<void> {
+  async #runWatchdog(child: ChildProcess, watch: Schedule): Promise<void> {
     let hasAnswered = false;
     for (let silent = 0; silent < maxSilentChecks; ) {
       if (!(await watch.pause(hasAnswered ? checkMs.running : checkMs.starting))) {
@@ -172,14 +172,14 @@ export class EtcdProcess implements AsyncDisposable {
       silent = answer === 'silent' ? silent + 1 : 0;
       if (answer === 'answers' && !hasAnswered && !watch.hasEnded) {
         hasAnswered = true;
-        this.#noteAnswer();
+        this.#markHealthy();
       }
     }
     this.#runtime.logger.error({ processId: child.pid }, 'etcd does not answer; killing it');
     child.kill('SIGKILL');
   }
 
-  #noteAnswer(): void {
+  #markHealthy(): void {
     this.#problem = undefined;
     this.#lastingFailure = undefined;
     this.#failedStarts = 0;

@@ -7,7 +7,7 @@ import type { Administration } from './etcd-program.ts';
 /** A file is rewritten when it is larger than this, and less than half of it is used. */
 const minDefragmentBytes = 64 * 1024 * 1024;
 /** Cooldown in milliseconds after space was freed. If the data really is that large, repeating it at once would be in vain. */
-const spacePauseMs = 60_000;
+const freeSpaceCooldownMs = 60_000;
 /** Milliseconds between two snapshots, and how many are kept. */
 const snapshots = { everyMs: 6 * 60 * 60_000, kept: 4 } as const;
 const partialSuffix = '.partial';
@@ -39,7 +39,7 @@ export class EtcdUpkeep {
   async freeSpace(own: EtcdAddress, others: readonly OtherMember[]): Promise<void> {
     const { clock, logger } = this.#runtime;
     const alarms = await this.#administration.spaceAlarms(own);
-    if (clock.monotonicMs() < this.#spaceFreedAtMs + spacePauseMs) {
+    if (clock.monotonicMs() < this.#spaceFreedAtMs + freeSpaceCooldownMs) {
       return;
     }
     if (alarms.length > 0) {
@@ -65,7 +65,7 @@ export class EtcdUpkeep {
   async #defragment(address: EtcdAddress, alarms: readonly bigint[]): Promise<void> {
     const { clock, logger } = this.#runtime;
     const status = await this.#administration.status(address);
-    if (alarms.length > 0 || isWasteful(status)) {
+    if (alarms.length > 0 || isFragmented(status)) {
       this.#spaceFreedAtMs = clock.monotonicMs();
       await this.#administration.defragment(address);
       const { dbSize: after } = await this.#administration.status(address);
@@ -108,6 +108,6 @@ export class EtcdUpkeep {
   }
 }
 
-function isWasteful({ dbSize, dbSizeInUse }: etcd.StatusResponse): boolean {
+function isFragmented({ dbSize, dbSizeInUse }: etcd.StatusResponse): boolean {
   return dbSize > minDefragmentBytes && dbSizeInUse < dbSize / 2n;
 }

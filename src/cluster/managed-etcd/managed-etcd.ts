@@ -23,8 +23,8 @@ import {
   flagsOf,
   type ManagedEtcdOptions,
   programOf,
-  tellOfMove,
   urlOf,
+  warnIfAddressMissing,
 } from './member-options.ts';
 import { newClusterToken, setDataAside } from './restored-data.ts';
 
@@ -50,21 +50,21 @@ interface NewMember {
 }
 
 /** Milliseconds between two maintenance rounds. */
-const tendMs = 2_000;
+const maintenanceIntervalMs = 2_000;
 /** How long a change of the members is retried while others join or leave, and the delay between attempts, in milliseconds. */
-const placeMs = { limitMs: 30_000, tickMs: 200 } as const;
+const memberChangeWaits = { limitMs: 30_000, tickMs: 200 } as const;
 /** A node without a member fills a vacancy only after this many rounds in a row, so that a new node that is joining comes first. */
-const freeLooks = 3;
+const minVacantRounds = 3;
 /**
  * A member is replaced when it is missing from this many lists in a row. One list proves nothing, because the member that answers may lag.
  */
 const maxAbsences = 3;
 /** A member is stuck if it runs but serves no client for this many rounds in a row, while the others have a leader. */
-const maxStuckLooks = 15;
+const maxStuckRounds = 15;
 /** A member is compared with the others once in this many rounds. */
-const looksPerComparison = 3;
+const roundsPerComparison = 3;
 /** Milliseconds before a node tries again to fill a vacancy, after its member could not start. */
-const placeRetryMs = 60_000;
+const vacancyRetryMs = 60_000;
 
 /**
  * Flags that make a member the only one. After a kill, its store can have writes that its log has not marked as committed, and a forced
@@ -88,16 +88,16 @@ export class ManagedEtcd implements AsyncDisposable {
   readonly #liveness: LivenessCheck;
   /** Undefined while this node only uses the members of others. */
   #process: RunningEtcd | undefined;
-  #isTending = false;
+  #isMaintaining = false;
   /** Whether the member of this node has no data yet, and still needs the stored invitation. */
-  #isBeginning = false;
-  #freeLooks = 0;
+  #isJoining = false;
+  #vacantRounds = 0;
   /** How many lists of the members in a row have lacked the member of this node. */
   #absences = 0;
   /** Rounds in a row in which this node's member seemed stuck. Undefined once it has served a client, or was replaced. */
-  #stuckLooks: number | undefined = 0;
-  #looks = 0;
-  #nextPlaceAtMs = -Infinity;
+  #stuckRounds: number | undefined = 0;
+  #rounds = 0;
+  #nextFillAtMs = -Infinity;
   #addresses: readonly EtcdAddress[];
 
   private constructor(
@@ -110,7 +110,7 @@ export class ManagedEtcd implements AsyncDisposable {
     this.#runtime = runtime;
     this.#file = file;
     this.#schedule = new Schedule(runtime.timers);
-    this.#liveness = new LivenessCheck(options, (answer) => this.#noteVersion(answer));
+    this.#liveness = new LivenessCheck(options, (answer) => this.#storeClusterVersion(answer));
     this.#addresses = this.#currentAddresses();
     this.#administration = programOf(options).administer(() => this.#addresses, runtime);
     this.#upkeep = new EtcdUpkeep(this.#administration, path.join(options.directory, 'snapshots'), runtime);
@@ -120,9 +120,9 @@ export class ManagedEtcd implements AsyncDisposable {
   #start(moreFlags: readonly string[] = []): RunningEtcd {
     const process = {
       flags: [...flagsOf(this.#options, this.#file.content?.begin), ...moreFlags],
-      refuseStart: () => this.#unsuitability(),
+      refuseStart: () => this.#installedVersionProblem(),
       check: () => this.#liveness.run(),
-      onRemoved: () => this.#noteRemoval(),
+      onRemoved: () => this.#markRemoved(),
     };
     return programOf(this.#options).start(process, this.#runtime);
   }
@@ -133,7 +133,7 @@ export class ManagedEtcd implements AsyncDisposable {
    * installed; ADDRESS_IN_USE, INVALID_ARGUMENT; for a new member, everything that keeps it from starting
    */
   static async open(options: ManagedEtcdOptions, runtime: Runtime): Promise<ManagedEtcd> {
-    tellOfMove(options.host, runtime);
+    warnIfAddressMissing(options.host, runtime);
     const file = new MemberFile(options.directory, runtime);
     const isNew = prepare(options, file, runtime);
     if (!file.content?.removed) {
@@ -141,12 +141,12 @@ export class ManagedEtcd implements AsyncDisposable {
     }
     const opened = new ManagedEtcd(options, file, runtime);
     const problem = await opened.#process?.begunUnless(options.signal);
-    if (problem !== undefined && (isNew || isMistake(problem) || problem.code === 'CANCELLED')) {
+    if (problem !== undefined && (isNew || isConfigurationError(problem) || problem.code === 'CANCELLED')) {
       await opened[Symbol.asyncDispose]();
       throw problem;
     }
-    opened.#schedule.every(tendMs, () => void opened.#tend());
-    await opened.#tend();
+    opened.#schedule.every(maintenanceIntervalMs, () => void opened.#runMaintenance());
+    await opened.#runMaintenance();
     return opened;
   }
 
@@ -166,12 +166,12 @@ export class ManagedEtcd implements AsyncDisposable {
     const { directory, clientPort } = options;
     const file = new MemberFile(directory, runtime);
     // An unsuitable program could damage good data, which would then count as unusable.
-    const unsuitability = versionProblem(
+    const incompatibility = versionProblem(
       await programOf(options).version(),
       hasData(directory, runtime) ? file.content?.clusterVersion : undefined,
     );
-    if (unsuitability !== undefined) {
-      throw unsuitability;
+    if (incompatibility !== undefined) {
+      throw incompatibility;
     }
     const hosts = otherHosts.map((host) => ({ name: host, clientUrl: urlOf(host, clientPort) }));
     await requireNoMajority(options, [...(file.content?.members ?? []), ...hosts], runtime);
@@ -180,7 +180,7 @@ export class ManagedEtcd implements AsyncDisposable {
       return undefined;
     } catch (thrown) {
       const problem = asQuorateError(thrown);
-      if (isMistake(problem) || problem.code === 'DISK_FULL') {
+      if (isConfigurationError(problem) || problem.code === 'DISK_FULL') {
         throw problem;
       }
       runtime.files.makeDirectorySync(directory);
@@ -214,7 +214,7 @@ export class ManagedEtcd implements AsyncDisposable {
     if (problem !== undefined) {
       throw problem;
     }
-    await recovered.#patiently('this node cannot be the only member', () => recovered.#beginGeneration());
+    await recovered.#retryUntilDone('this node cannot be the only member', () => recovered.#beginGeneration());
   }
 
   /**
@@ -234,7 +234,7 @@ export class ManagedEtcd implements AsyncDisposable {
     for (let written = 0; written < writesUntilSnapshot; written += 1) {
       await this.#administration.storeLineage({ generation, owner });
     }
-    this.#file.noteGeneration(generation);
+    this.#file.setGeneration(generation);
     return { answer: undefined };
   }
 
@@ -292,7 +292,7 @@ export class ManagedEtcd implements AsyncDisposable {
    * @throws QuorateError MEMBER_EXISTS if that one still runs; COORDINATOR_UNAVAILABLE
    */
   async addMember(member: NewMember): Promise<EtcdInvitation> {
-    return await this.#patiently(`no place for ${member.name}`, async (isLate) => {
+    return await this.#retryUntilDone(`no place for ${member.name}`, async (isLate) => {
       const members = await this.#administration.list();
       const former = members.find(({ name, peerUrls }) => name === member.name || peerUrls.includes(member.peerUrl));
       if (former !== undefined) {
@@ -300,7 +300,7 @@ export class ManagedEtcd implements AsyncDisposable {
         await this.#administration.remove(former.ID);
         return undefined;
       }
-      if (members.length >= this.#maxVoters || !(await this.#suits(member))) {
+      if (members.length >= this.#maxVoters || !(await this.#hasCompatibleVersion(member))) {
         return { answer: { initialCluster: '', endpoints: this.endpoints() } };
       }
       const learner = members.find(({ isLearner }) => isLearner);
@@ -310,7 +310,7 @@ export class ManagedEtcd implements AsyncDisposable {
         };
       }
       // etcd has only one learner at a time. One that does not run has nothing to lose, and its node can take a free place later.
-      if (await this.#follows(knownMember(learner))) {
+      if (await this.#isFollowingLeader(knownMember(learner))) {
         await this.#administration.promote(learner.ID);
       } else if (isLate()) {
         await this.#administration.remove(learner.ID);
@@ -323,7 +323,7 @@ export class ManagedEtcd implements AsyncDisposable {
    * Whether the etcd version of a new node may run in this cluster.
    * @throws QuorateError COORDINATOR_UNAVAILABLE while the members have not agreed on a version
    */
-  async #suits({ name, version }: NewMember): Promise<boolean> {
+  async #hasCompatibleVersion({ name, version }: NewMember): Promise<boolean> {
     if (version === undefined) {
       return true;
     }
@@ -339,13 +339,13 @@ export class ManagedEtcd implements AsyncDisposable {
   }
 
   /** Why the installed etcd must not run as a member of this cluster; undefined if it may. */
-  async #unsuitability(): Promise<QuorateError | undefined> {
+  async #installedVersionProblem(): Promise<QuorateError | undefined> {
     const { host, clientPort } = this.#options;
     const others = this.#addresses.filter((address) => address.host !== host || address.port !== clientPort);
     try {
       const program = programOf(this.#options);
-      const [installed, told] = await Promise.all([program.version(), program.askClusterVersion(others)]);
-      return versionProblem(installed, told ?? this.#file.content?.clusterVersion);
+      const [installed, reported] = await Promise.all([program.version(), program.askClusterVersion(others)]);
+      return versionProblem(installed, reported ?? this.#file.content?.clusterVersion);
     } catch (error) {
       return asQuorateError(error);
     }
@@ -353,7 +353,7 @@ export class ManagedEtcd implements AsyncDisposable {
 
   /** Takes a member out for good. @throws QuorateError MEMBER_NOT_FOUND, COORDINATOR_UNAVAILABLE */
   async removeMember(name: string): Promise<void> {
-    await this.#patiently(`cannot remove ${name}`, async () => {
+    await this.#retryUntilDone(`cannot remove ${name}`, async () => {
       const found = (await this.#administration.list()).find((member) => member.name === name);
       if (found === undefined) {
         throw new QuorateError('MEMBER_NOT_FOUND', `the managed etcd has no member ${name}`);
@@ -365,13 +365,13 @@ export class ManagedEtcd implements AsyncDisposable {
   }
 
   /** Retries an attempt until it has an answer or the time is up, because etcd refuses changes while members join or have just started. */
-  async #patiently<Answer>(
+  async #retryUntilDone<Answer>(
     failure: string,
     attempt: (isLate: () => boolean) => Promise<{ readonly answer: Answer } | undefined>,
   ): Promise<Answer> {
     const { clock, timers } = this.#runtime;
-    const endMs = clock.monotonicMs() + placeMs.limitMs;
-    const isLate = () => clock.monotonicMs() > endMs - placeMs.limitMs / 2;
+    const endMs = clock.monotonicMs() + memberChangeWaits.limitMs;
+    const isLate = () => clock.monotonicMs() > endMs - memberChangeWaits.limitMs / 2;
     for (;;) {
       let cause: unknown;
       try {
@@ -388,13 +388,13 @@ export class ManagedEtcd implements AsyncDisposable {
       if (clock.monotonicMs() > endMs) {
         throw unavailable(failure, cause as EtcdError | undefined);
       }
-      await timers.sleep(placeMs.tickMs, this.#schedule.signal);
+      await timers.sleep(memberChangeWaits.tickMs, this.#schedule.signal);
     }
   }
 
   /** @throws QuorateError MEMBER_EXISTS */
   async #requireDead(member: etcd.Member): Promise<void> {
-    if (await this.#answers(member)) {
+    if (await this.#isRunning(member)) {
       const message = `${member.name} is a member of the managed etcd and runs, at ${member.clientUrls[0]}`;
       throw new QuorateError('MEMBER_EXISTS', message);
     }
@@ -404,14 +404,14 @@ export class ManagedEtcd implements AsyncDisposable {
    * Whether a learner runs and knows a leader. etcd would also promote one that was lost a moment ago, and with only one other voter, that
    * would cost the cluster its majority.
    */
-  async #follows({ id, clientUrl }: KnownMember): Promise<boolean> {
+  async #isFollowingLeader({ id, clientUrl }: KnownMember): Promise<boolean> {
     const asked = clientUrl === '' ? undefined : this.#administration.status(this.#addressOf(clientUrl));
     const status = await asked?.catch(() => undefined);
     return status?.header?.memberId.toString(16) === id && status.leader !== 0n;
   }
 
   /** Whether a member runs. The id in the answer is compared, because another member may have taken over its address. */
-  async #answers({ ID, clientUrls: [clientUrl] }: etcd.Member): Promise<boolean> {
+  async #isRunning({ ID, clientUrls: [clientUrl] }: etcd.Member): Promise<boolean> {
     const asked = clientUrl === undefined ? undefined : this.#administration.status(this.#addressOf(clientUrl));
     return (await asked?.catch(() => undefined))?.header?.memberId === ID;
   }
@@ -427,39 +427,39 @@ export class ManagedEtcd implements AsyncDisposable {
     return this.#options.maxVoters ?? 3;
   }
 
-  #noteRemoval(): void {
+  #markRemoved(): void {
     this.#runtime.logger.warn({}, 'this node is no member of the managed etcd any more, and only uses the others');
     this.#process = undefined;
-    this.#stuckLooks = undefined;
+    this.#stuckRounds = undefined;
     this.#file.write({ members: this.#file.content?.members ?? [], removed: true });
     this.#addresses = this.#currentAddresses();
   }
 
   /** Runs one maintenance round, unless the previous one is still running. */
-  async #tend(): Promise<void> {
-    if (this.#isTending) {
+  async #runMaintenance(): Promise<void> {
+    if (this.#isMaintaining) {
       return;
     }
-    this.#isTending = true;
+    this.#isMaintaining = true;
     try {
       const isAnswered = await this.#refresh();
       if (!isAnswered || this.#file.content?.generation === undefined) {
         await this.#searchCluster();
       }
       if (this.#process === undefined) {
-        return await this.#takeFreePlace();
+        return await this.#fillVacancy();
       }
       const reason = this.#reasonToReplace;
-      await (reason === undefined ? this.#tendMember() : this.#giveUpMember(reason));
+      await (reason === undefined ? this.#maintainMember() : this.#giveUpMember(reason));
     } catch (error) {
       // Errors are normal while there is no majority, or a member has not caught up. The next round tries again.
       this.#runtime.logger.debug({ reason: reasonOf(error as EtcdError) }, 'cannot look after etcd now');
     } finally {
-      this.#isTending = false;
+      this.#isMaintaining = false;
     }
   }
 
-  async #tendMember(): Promise<void> {
+  async #maintainMember(): Promise<void> {
     const own = this.#ownAddress;
     const { leader, header } = await this.#ownStatus(own);
     const isLeader = leader !== 0n && leader === header?.memberId;
@@ -474,7 +474,7 @@ export class ManagedEtcd implements AsyncDisposable {
       return await this.#giveUpMember('its content differs from that of the other members');
     }
     if (isLeader) {
-      await this.#lead(own);
+      await this.#maintainCluster(own);
     }
     if (!this.#own?.learner) {
       await this.#upkeep.keepSnapshots(own);
@@ -483,8 +483,8 @@ export class ManagedEtcd implements AsyncDisposable {
 
   /** Compares this node's member with the others. False in rounds without a comparison, and if the member does not answer. */
   async #isFoundDiverged(): Promise<boolean> {
-    this.#looks += 1;
-    if (this.#looks % looksPerComparison !== 0 || this.#own?.learner !== false) {
+    this.#rounds += 1;
+    if (this.#rounds % roundsPerComparison !== 0 || this.#own?.learner !== false) {
       return false;
     }
     const voters = this.#others.filter(({ learner }) => !learner).map(({ clientUrl }) => this.#addressOf(clientUrl));
@@ -498,12 +498,12 @@ export class ManagedEtcd implements AsyncDisposable {
   async #ownStatus(own: EtcdAddress): Promise<etcd.StatusResponse> {
     try {
       const status = await this.#administration.status(own);
-      this.#stuckLooks = undefined;
+      this.#stuckRounds = undefined;
       return status;
     } catch (error) {
-      if (this.#stuckLooks !== undefined) {
+      if (this.#stuckRounds !== undefined) {
         const isStuck = this.#process?.problem === undefined && (await this.#othersHaveLeader());
-        this.#stuckLooks = isStuck ? this.#stuckLooks + 1 : 0;
+        this.#stuckRounds = isStuck ? this.#stuckRounds + 1 : 0;
       }
       throw error;
     }
@@ -528,7 +528,7 @@ export class ManagedEtcd implements AsyncDisposable {
       // Without a majority, its own etcd answers no client, and another cluster sends it no removal.
       return 'the others have founded a cluster without it';
     }
-    if ((this.#stuckLooks ?? 0) >= maxStuckLooks) {
+    if ((this.#stuckRounds ?? 0) >= maxStuckRounds) {
       // This happens when a majority from old disk images has forgotten entries that this member has committed.
       return 'it runs, but does not follow the leader';
     }
@@ -543,7 +543,7 @@ export class ManagedEtcd implements AsyncDisposable {
     await this.#removeOwnMember();
     this.#runtime.logger.warn({ reason }, 'this node gives up its member of the managed etcd');
     await this.#process?.[Symbol.asyncDispose]();
-    this.#noteRemoval();
+    this.#markRemoved();
   }
 
   /**
@@ -555,33 +555,34 @@ export class ManagedEtcd implements AsyncDisposable {
     const isOwn = (member: etcd.Member) =>
       member.name === name || (member.name === '' && member.peerUrls.includes(urlOf(host, peerPort)));
     const own = (await this.#administration.list()).find(isOwn);
-    if (own !== undefined && (own.clientUrls.includes(urlOf(host, clientPort)) || !(await this.#answers(own)))) {
+    if (own !== undefined && (own.clientUrls.includes(urlOf(host, clientPort)) || !(await this.#isRunning(own)))) {
       await this.#administration.remove(own.ID);
     }
   }
 
   /** Starts a member on this node when the cluster has fewer than it may have, to restore its fault tolerance. */
-  async #takeFreePlace(): Promise<void> {
+  async #fillVacancy(): Promise<void> {
     const members = this.#file.content?.members ?? [];
-    const hasPlace = members.length > 0 && members.length < this.#maxVoters && !members.some(({ learner }) => learner);
+    const hasVacancy =
+      members.length > 0 && members.length < this.#maxVoters && !members.some(({ learner }) => learner);
     // A node without a process can still be listed, if its folder is an old copy that lacks the member that it has had since.
     const isListed = this.#own !== undefined;
-    const mayServe = (hasPlace || isListed) && (await this.#mayServe());
-    this.#freeLooks = mayServe ? this.#freeLooks + 1 : 0;
-    if (this.#freeLooks < freeLooks || this.#runtime.clock.monotonicMs() < this.#nextPlaceAtMs) {
+    const mayServe = (hasVacancy || isListed) && (await this.#mayServe());
+    this.#vacantRounds = mayServe ? this.#vacantRounds + 1 : 0;
+    if (this.#vacantRounds < minVacantRounds || this.#runtime.clock.monotonicMs() < this.#nextFillAtMs) {
       return;
     }
     if (isListed) {
       return await this.#removeOwnMember();
     }
-    const unsuitability = await this.#unsuitability();
-    if (unsuitability !== undefined) {
-      return this.#postponePlace(unsuitability);
+    const incompatibility = await this.#installedVersionProblem();
+    if (incompatibility !== undefined) {
+      return this.#postponeFill(incompatibility);
     }
     const { name, host, peerPort, directory } = this.#options;
     const peerUrl = urlOf(host, peerPort);
     const begin = this.#invitation(name, peerUrl, await this.#administration.add(peerUrl));
-    this.#isBeginning = true;
+    this.#isJoining = true;
     try {
       this.#runtime.files.removeSync(dataFolder(directory));
       this.#file.write({ members, begin });
@@ -591,10 +592,10 @@ export class ManagedEtcd implements AsyncDisposable {
       this.#process = this.#start();
       const problem = await this.#process.begun;
       if (problem !== undefined && !this.#schedule.hasEnded) {
-        await this.#leavePlace(peerUrl, problem);
+        await this.#undoFill(peerUrl, problem);
       }
     } finally {
-      this.#isBeginning = false;
+      this.#isJoining = false;
     }
   }
 
@@ -607,13 +608,13 @@ export class ManagedEtcd implements AsyncDisposable {
     }
   }
 
-  #postponePlace({ code, message, hint }: QuorateError): void {
+  #postponeFill({ code, message, hint }: QuorateError): void {
     this.#runtime.logger.warn({ code, hint }, `cannot run a member of the managed etcd here: ${message}`);
-    this.#nextPlaceAtMs = this.#runtime.clock.monotonicMs() + placeRetryMs;
+    this.#nextFillAtMs = this.#runtime.clock.monotonicMs() + vacancyRetryMs;
   }
 
-  async #leavePlace(peerUrl: string, problem: QuorateError): Promise<void> {
-    this.#postponePlace(problem);
+  async #undoFill(peerUrl: string, problem: QuorateError): Promise<void> {
+    this.#postponeFill(problem);
     await this.#process?.[Symbol.asyncDispose]();
     this.#process = undefined;
     this.#file.write({ members: this.#file.content?.members ?? [], removed: true });
@@ -641,16 +642,16 @@ export class ManagedEtcd implements AsyncDisposable {
       generation > known || (generation === known && ownClusterId !== undefined && clusterId !== ownClusterId);
     const newer = found.find(isNewer);
     const latest = newer ?? found.find(({ generation }) => generation === known);
-    if (latest === undefined || this.#schedule.hasEnded || this.#isBeginning) {
+    if (latest === undefined || this.#schedule.hasEnded || this.#isJoining) {
       return;
     }
     if (newer !== undefined && this.#process !== undefined && !this.#isListedIn(newer)) {
       await this.#process[Symbol.asyncDispose]();
-      this.#noteRemoval();
+      this.#markRemoved();
     }
-    this.#file.noteGeneration(latest.generation);
+    this.#file.setGeneration(latest.generation);
     if (newer !== undefined || ownClusterId === undefined) {
-      this.#noteMembers(latest.members);
+      this.#updateMembers(latest.members);
     }
   }
 
@@ -670,7 +671,7 @@ export class ManagedEtcd implements AsyncDisposable {
   }
 
   /** Does the maintenance for the whole cluster, which only the node of etcd's leader does. */
-  async #lead(own: EtcdAddress): Promise<void> {
+  async #maintainCluster(own: EtcdAddress): Promise<void> {
     await this.#promote().catch(() => {});
     const others = this.#others.map(({ id, clientUrl, learner }) => ({
       id: BigInt(`0x${id}`),
@@ -688,15 +689,15 @@ export class ManagedEtcd implements AsyncDisposable {
   /** Reads the list of members. Returns false if no member answers; the stored list then stays. */
   async #refresh(): Promise<boolean> {
     const members = await this.#administration.list().catch(() => undefined);
-    if (members !== undefined && !this.#schedule.hasEnded && !this.#isBeginning) {
-      this.#noteMembers(members);
+    if (members !== undefined && !this.#schedule.hasEnded && !this.#isJoining) {
+      this.#updateMembers(members);
     }
     return members !== undefined;
   }
 
-  #noteMembers(members: readonly etcd.Member[]): void {
+  #updateMembers(members: readonly etcd.Member[]): void {
     const known = members.map(knownMember);
-    this.#file.note(known);
+    this.#file.setMembers(known);
     const { name, host, peerPort } = this.#options;
     const isListed = known.some((member) => member.name === name || member.peerUrl === urlOf(host, peerPort));
     this.#absences = isListed || this.#process === undefined ? 0 : this.#absences + 1;
@@ -726,7 +727,7 @@ export class ManagedEtcd implements AsyncDisposable {
     if (
       learner !== undefined &&
       voters < usefulVoters(members.length, this.#maxVoters) &&
-      (await this.#follows(learner))
+      (await this.#isFollowingLeader(learner))
     ) {
       await this.#administration.promote(BigInt(`0x${learner.id}`));
     }
@@ -749,10 +750,10 @@ export class ManagedEtcd implements AsyncDisposable {
   }
 
   /** Stores the version of the cluster, so that the next start can check the installed etcd even if no other member answers. */
-  #noteVersion(answer: string): void {
+  #storeClusterVersion(answer: string): void {
     const version = clusterVersionIn(answer);
     if (version !== undefined && !this.#schedule.hasEnded) {
-      this.#file.noteVersion(version);
+      this.#file.setClusterVersion(version);
     }
   }
 
@@ -815,7 +816,7 @@ function hasData(directory: string, { files }: Runtime): boolean {
 }
 
 /** Whether an error is a mistake in the configuration, which somebody has to correct before etcd can run. */
-function isMistake({ code }: QuorateError): boolean {
+function isConfigurationError({ code }: QuorateError): boolean {
   return code === 'ADDRESS_IN_USE' || code === 'INVALID_ARGUMENT';
 }
 

@@ -74,17 +74,17 @@ export class MemberFile {
   }
 
   /** Stores the current members. A failed write is tolerated, because the node needs the file only while no member answers. */
-  note(members: readonly KnownMember[]): void {
+  setMembers(members: readonly KnownMember[]): void {
     const { removed, clusterVersion } = this.#content ?? {};
     const kept = { ...(removed && { removed }), ...(clusterVersion && { clusterVersion }), ...this.#generation };
     this.#update({ ...kept, members: [...members] });
   }
 
-  noteVersion(clusterVersion: string): void {
+  setClusterVersion(clusterVersion: string): void {
     this.#update({ members: [], ...this.#content, clusterVersion });
   }
 
-  noteGeneration(generation: number): void {
+  setGeneration(generation: number): void {
     this.#update({ members: [], ...this.#content, generation });
   }
 

@@ -99,7 +99,7 @@ export function urlOf(host: string, port: number): string {
 /**
  * Warns if this machine does not have the advertised address. After a move, the node would otherwise only report that it reaches nobody.
  */
-export function tellOfMove(host: string, { logger }: Runtime): void {
+export function warnIfAddressMissing(host: string, { logger }: Runtime): void {
   const own = ownAddresses().map(({ address }) => address);
   if (net.isIP(host) !== 0 && !isLoopback(host) && own.length > 0 && !own.includes(host)) {
     const hint =

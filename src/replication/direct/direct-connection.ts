@@ -51,7 +51,7 @@ interface DirectConnectionOptions {
 export class DirectConnection {
   readonly #channel: FrameChannel;
   readonly #options: DirectConnectionOptions;
-  #isProven = false;
+  #isAuthenticated = false;
   #hasEnded = false;
   /** The last record that has arrived here, and the last one that was acknowledged here. */
   #receivedTxId = 0;
@@ -60,10 +60,10 @@ export class DirectConnection {
   constructor(options: DirectConnectionOptions) {
     this.#options = options;
     this.#channel = options.connect({
-      onFrame: (content) => (this.#isProven ? this.#receive(content) : this.#checkProof(content)),
+      onFrame: (content) => (this.#isAuthenticated ? this.#receive(content) : this.#checkProof(content)),
       onEnd: () => {
         this.#hasEnded = true;
-        if (this.#isProven) {
+        if (this.#isAuthenticated) {
           options.onEnd();
         }
       },
@@ -77,7 +77,7 @@ export class DirectConnection {
     if (proof.length !== expected.length || !timingSafeEqual(proof, expected)) {
       throw new QuorateError('UNAUTHENTICATED', 'the port belongs to another program than the upstream');
     }
-    this.#isProven = true;
+    this.#isAuthenticated = true;
   }
 
   #receive(content: Uint8Array): void {
@@ -103,7 +103,7 @@ export class DirectConnection {
 }
 
 /** Deduplicates the records that a replica receives over gRPC and over its direct connection, so that each is logged once, in order. */
-export class ReceivedRecords {
+export class RecordDeduplicator {
   lastTxId: number;
 
   constructor(lastTxId: number) {
@@ -114,7 +114,7 @@ export class ReceivedRecords {
    * Returns those of some consecutive records that were not received before; undefined if there are none.
    * @throws QuorateError PROTOCOL_ERROR when they are malformed, or others are missing before them
    */
-  take(records: Uint8Array): Uint8Array | undefined {
+  filterNew(records: Uint8Array): Uint8Array | undefined {
     const range = { afterTxId: this.lastTxId, throughTxId: Number.POSITIVE_INFINITY, pieceBytes: records.length };
     for (const { bytes, firstTxId, lastTxId } of splitRecords(records, range)) {
       if (firstTxId !== this.lastTxId + 1) {

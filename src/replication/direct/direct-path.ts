@@ -8,7 +8,7 @@ const firstRetryMs = 1_000;
 const longestRetryMs = 10 * 60_000;
 
 /** A connection that has lasted this many milliseconds resets the backoff between offers. */
-const steadyMs = 60_000;
+const stableConnectionMs = 60_000;
 
 /** A database is busy if it logs this many transactions within this time, in milliseconds. */
 export const busyTransactions = 20;
@@ -37,7 +37,7 @@ export class DirectPath implements BudgetedConnection {
   /** The last record that an earlier connection has sent. */
   #sentBefore = 0;
   /** True while there is no connection or offer: before the first one, and after `consumeDisconnect` has reported its end. */
-  #isOver = true;
+  #isDisconnected = true;
   #tipTxId = 0;
   /** Start of the period in which transactions are counted, and the last transaction before it. */
   #period = { sinceMs: Number.NEGATIVE_INFINITY, txId: 0 };
@@ -58,7 +58,7 @@ export class DirectPath implements BudgetedConnection {
   }
 
   /** Call this when the log may have grown. */
-  noteTip(txId: number): void {
+  updateTip(txId: number): void {
     if (txId !== this.#tipTxId) {
       this.#tipTxId = txId;
       this.usedAtMs = this.#options.runtime.clock.monotonicMs();
@@ -81,7 +81,7 @@ export class DirectPath implements BudgetedConnection {
     const txId = this.#positions.get('sent');
     const bytes = this.#positions.get('sentBytes');
     const commitTxId = this.#positions.get('sentCommit');
-    return this.#isOver ? undefined : { txId, bytes, commitTxId };
+    return this.#isDisconnected ? undefined : { txId, bytes, commitTxId };
   }
 
   /** The last record that was acknowledged over the present connection. */
@@ -95,12 +95,12 @@ export class DirectPath implements BudgetedConnection {
   }
 
   /** Offers a connection to a replica that has these records, unless it has one, could not use it lately, or the node has too many. */
-  want(durableTxId: number): void {
+  offerIfDue(durableTxId: number): void {
     const nowMs = this.#options.runtime.clock.monotonicMs();
-    if (this.#isOver && nowMs >= this.#nextOfferMs && this.#isAdmitted()) {
+    if (this.#isDisconnected && nowMs >= this.#nextOfferMs && this.#isAdmitted()) {
       this.#offeredAtMs = nowMs;
       this.#sentBefore = this.sentTxId;
-      this.#isOver = false;
+      this.#isDisconnected = false;
       this.#positions = new DirectPositions();
       this.confirmed(durableTxId);
       void this.#offer(this.#positions);
@@ -134,15 +134,15 @@ export class DirectPath implements BudgetedConnection {
   /**
    * True if the connection has closed with unacknowledged records after `durableTxId`, which gRPC must resend. Reports each closure once.
    */
-  hasLost(durableTxId: number): boolean {
-    if (this.#isOver || !this.#positions.hasEnded) {
+  consumeDisconnect(durableTxId: number): boolean {
+    if (this.#isDisconnected || !this.#positions.hasEnded) {
       return false;
     }
     const nowMs = this.#options.runtime.clock.monotonicMs();
-    if (nowMs - this.#offeredAtMs >= steadyMs) {
+    if (nowMs - this.#offeredAtMs >= stableConnectionMs) {
       this.#backoff.reset();
     }
-    this.#isOver = true;
+    this.#isDisconnected = true;
     this.#nextOfferMs = nowMs + this.#backoff.nextDelayMs();
     return this.#positions.get('sent') > durableTxId;
   }
