@@ -32,7 +32,7 @@ import {
 
 /** What has changed in the map. */
 export interface MapChange {
-  /** Whether everything was read. The other fields then name all that exists, and all that existed before. */
+  /** Whether the map was loaded anew. The other fields then name everything that exists, and everything that existed before. */
   readonly isComplete: boolean;
   readonly databases: ReadonlySet<string>;
   readonly leases: readonly LeaseName[];
@@ -51,7 +51,7 @@ const maxConcurrentReads = 32;
 /** How long `catchUp` waits for the watch, and how often it checks, in milliseconds. */
 const catchUpWaits = { limitMs: 10_000, tickMs: 2 };
 
-/** Written to learn when the watch has delivered everything before. */
+/** `catchUp` writes this key. When the watch delivers that revision, it has delivered all earlier changes. */
 const barrierKey = 'barrier';
 
 const nodePrefixes = [nodesPrefix, epochsPrefix, beatsPrefix];
@@ -67,7 +67,7 @@ export class ClusterMap implements Disposable {
   /** The revisions of direct reads that are ahead of the watch, by database. */
   readonly #readAhead = new Map<string, number>();
   /** Groups whose state in the map may be older than one that a member has seen. */
-  readonly #doubtful = new Set<string>();
+  readonly #possiblyStale = new Set<string>();
   /** The entries under `nodePrefixes`, by key. */
   readonly #nodeEntries = new Map<string, CoordinatorEntry>();
   readonly #nodes = new Map<string, NodeEntry>();
@@ -75,7 +75,7 @@ export class ClusterMap implements Disposable {
   readonly #leases = new Map<string, LeaseState>();
   #mirror: Disposable | undefined;
   #revision = 0;
-  /** How often everything was read. */
+  /** Number of complete loads so far. */
   #loads = 0;
 
   constructor(
@@ -116,9 +116,9 @@ export class ClusterMap implements Disposable {
     return record.state;
   }
 
-  /** Whether `group` may return an older state than an earlier `read` did. Another `read` settles that. */
-  isDoubtful(database: string): boolean {
-    return this.#doubtful.has(database);
+  /** Whether `group` may return an older state than an earlier `read` did. Another `read` clears this. */
+  mayBeStale(database: string): boolean {
+    return this.#possiblyStale.has(database);
   }
 
   node(nodeId: string): NodeEntry | undefined {
@@ -160,11 +160,12 @@ export class ClusterMap implements Disposable {
       found.filter(({ key }) => isMapped(key)).map((entry) => [splitGroupKey(entry.key).name, entry]),
     );
     if (loads === this.#loads) {
-      this.#doubtful.delete(database);
+      this.#possiblyStale.delete(database);
       this.#merge(database, entries, revision);
     } else {
-      // The answer may come from before a restore of the coordinator, so its revision cannot be compared with that of the map.
-      this.#doubtful.add(database);
+      // The map was reloaded meanwhile. The answer may come from before a restore of the coordinator, so its revision cannot be compared
+      // with that of the map.
+      this.#possiblyStale.add(database);
     }
     return groupStateOf(entries);
   }
@@ -219,7 +220,7 @@ export class ClusterMap implements Disposable {
     this.#revision = revision;
     for (const [database, readRevision] of this.#readAhead) {
       if (isComplete && readRevision > revision) {
-        this.#doubtful.add(database);
+        this.#possiblyStale.add(database);
       }
       if (isComplete || readRevision < revision) {
         this.#readAhead.delete(database);

@@ -1,3 +1,25 @@
+/**
+ * How a member of a group becomes its primary.
+ *
+ * The obvious approach is a lock in the coordinator: whoever acquires it after the lease has expired is primary. That fails in two ways.
+ * The coordinator does not hold the log, so the winner may lack acknowledged writes. And an old primary that was paused or cut off may
+ * still be collecting acknowledgements for writes that the winner would never see.
+ *
+ * So the coordinator only chooses one candidate for each term, and the members fence the old primary:
+ * 1. Ask. The candidate asks the other members for their view. It stops if the old primary is alive or too few answer, and for the duration
+ *    of one lease it defers to a better candidate. Nothing has changed yet, so a candidate that fails here has fenced nobody.
+ * 2. Acquire. It writes itself into the coordinator, on condition that the group has not changed. The revision of that commit, added to the
+ *    group's `termBase`, is the new term, so no two candidates get the same one (I5).
+ * 3. Promise. Members durably promise the term, and report the end of their log. From then on they acknowledge nothing of a lower term
+ *    (I5). If each write needs W of N members, the candidate needs promises of N − W + 1, including its own. The two sets overlap, so the
+ *    old primary cannot get W acknowledgements any more, and one of the promising members has every acknowledged write.
+ * 4. Fetch. The candidate copies what it lacks from the most advanced of these logs, by term and then by transaction number (I1).
+ * 5. Lead. Only now does its database accept writes.
+ *
+ * A candidate that fails after step 2 resigns, so that the next one need not wait for its lease to expire. Only a forced failover and the
+ * option max-lag accept fewer promises, and with them the loss of writes. `promotion-rules.ts` computes the quorums, and docs/failover.md
+ * lists the reasons for a refusal.
+ */
 import { asQuorateError, type QuorateError } from '../errors/interface.ts';
 import { answerInTime, type Backoff, createBackoff, isoTime, type Runtime } from '../runtime/interface.ts';
 import type { GroupState } from './group-state.ts';
@@ -39,11 +61,11 @@ const backoffMs = { initial: 100, max: 5_000 };
 export const flapping = { primaries: 15, withinMs: 30_000 } as const;
 
 /** Rules whose failures are retried with backoff; for the others, the member only waits for the situation to change. */
-const failures: ReadonlySet<Rule> = new Set(['promises', 'fetch', 'failed']);
+const rulesWithBackoff: ReadonlySet<Rule> = new Set(['promises', 'fetch', 'failed']);
 
 type CandidacyContext = Omit<ElectionContext, 'runtime' | 'isFlapping' | 'defers'>;
 
-/** Runs the elections of one member: when it may start one, and with which result. */
+/** What one member remembers between its elections: the backoff after a refusal, whether the group is flapping, and the last result. */
 export class Candidacy {
   readonly #runtime: Runtime;
   readonly #onDecision: (decision: Decision) => void;
@@ -53,7 +75,7 @@ export class Candidacy {
   #primaries: readonly { readonly term: number; readonly sinceMs: number }[] = [];
   #lastOutcome = '';
   #last: Decision | undefined;
-  /** Since when this member has left the role to a better candidate, and the revision of the term that is to be replaced. */
+  /** Since when this member has deferred to a better candidate, and the revision of the term that is to be replaced. */
   #deferral: { readonly sinceMs: number; readonly termRevision: number } | undefined;
 
   /** @param onDecision called for each election whose result differs from the previous one */
@@ -68,8 +90,8 @@ export class Candidacy {
     return this.#notBeforeMs;
   }
 
-  /** Records a new primary. */
-  notePrimary(term: number): void {
+  /** Records a new primary, to detect flapping. */
+  recordPrimary(term: number): void {
     if (this.#primaries.at(-1)?.term !== term) {
       const primary = { term, sinceMs: this.#runtime.clock.monotonicMs() };
       this.#primaries = [...this.#primaries, primary].slice(-flapping.primaries);
@@ -95,16 +117,19 @@ export class Candidacy {
     // The better candidate has the duration of a lease to win its own election.
     const defers = nowMs - sinceMs < state.config.failover.leaseMs;
     const election = new Election({ ...context, runtime: this.#runtime, isFlapping: this.#isFlapping, defers });
-    const decision = this.#continued(await election.run(), self);
+    const decision = this.#withEarlierAttempt(await election.run(), self);
     if (!context.dryRun) {
       this.#deferral = decision.refusal?.rule === 'better-member' ? { sinceMs, termRevision } : this.#deferral;
-      this.#note(decision, continuesAfterIdle(context) || state.leader?.idleAt !== undefined);
+      this.#recordDecision(decision, { wakesGroup: continuesAfterIdle(context) || state.leader?.idleAt !== undefined });
     }
     return decision;
   }
 
-  /** A failed attempt leaves this member as the last primary. What counts is who was it before, and what was lost since then. */
-  #continued(decision: Decision, { nodeId }: GroupMember): Decision {
+  /**
+   * Carries the facts about the old primary over from a failed attempt. An attempt that has acquired the role leaves this member as the
+   * last primary in the coordinator, so the next decision would otherwise name the wrong predecessor and hide lost transactions.
+   */
+  #withEarlierAttempt(decision: Decision, { nodeId }: GroupMember): Decision {
     const before = this.#last;
     if (before?.refusal === undefined || decision.previousLeader !== nodeId) {
       return decision;
@@ -122,26 +147,26 @@ export class Candidacy {
     };
   }
 
-  #note(decision: Decision, wakesGroup: boolean): void {
+  #recordDecision(decision: Decision, { wakesGroup }: { readonly wakesGroup: boolean }): void {
     const { refusal, previousTerm } = decision;
     this.#last = decision;
     const outcome = refusal === undefined ? '' : `${refusal.rule} after ${previousTerm}`;
-    // When a group wakes, nothing has failed.
+    // An election that wakes an idle group is no failover, so its success is not reported.
     const isExpected = refusal === undefined && wakesGroup;
     if (!isExpected && (refusal === undefined || outcome !== this.#lastOutcome)) {
       this.#onDecision(decision);
     }
     this.#lastOutcome = outcome;
-    this.#pace(refusal?.rule);
+    this.#scheduleRetry(refusal?.rule);
   }
 
-  #pace(refusal: Rule | undefined): void {
+  #scheduleRetry(refusal: Rule | undefined): void {
     if (refusal === undefined) {
       this.#backoff.reset();
       return;
     }
     const { clock, random } = this.#runtime;
-    const waitMs = failures.has(refusal) ? this.#backoff.nextDelayMs() : random.next() * backoffMs.initial;
+    const waitMs = rulesWithBackoff.has(refusal) ? this.#backoff.nextDelayMs() : random.next() * backoffMs.initial;
     this.#notBeforeMs = clock.monotonicMs() + waitMs;
   }
 }
@@ -159,11 +184,11 @@ interface ElectionContext {
   readonly silentMs: number;
   /** Whether the primary has changed too often recently. */
   readonly isFlapping: boolean;
-  /** Whether this member currently endorses the old primary. */
+  /** Whether this member has promised the old primary, which cannot reach the coordinator, not to replace it yet. */
   readonly endorses: boolean;
-  /** Whether this member leaves the role to a better candidate. */
+  /** Whether this member still defers to a better candidate. */
   readonly defers: boolean;
-  /** Whether the lease of a node has ended. The election waits for such a member only if the answers of the others are too few. */
+  /** Whether the lease of a member's node has ended. The election asks such a member only if the answers of the others are too few. */
   readonly isAway: (member: GroupMember) => boolean;
   readonly askPurpose: AskPurpose | undefined;
   /** Extra milliseconds for the answers of members. */
@@ -180,9 +205,9 @@ interface ElectionContext {
 export interface AcquiredRole {
   readonly revision: number;
   readonly term: number;
-  /** Monotonic time before it was acquired. */
+  /** Monotonic time just before the role was acquired. The first lease counts from here. */
   readonly sinceMs: number;
-  /** What the coordinator names as its lease; without one, it needs heartbeats. */
+  /** The node lease that the entry in the coordinator names. Without one, the primary must send heartbeats. */
   readonly lease: LeaseEpoch | undefined;
 }
 
@@ -219,8 +244,8 @@ function hasData({ member, view }: Answer): boolean {
 }
 
 /**
- * The base with which the next term is above one that was promised. Revisions alone ensure that, unless the coordinator was restored
- * from a copy or replaced by another one.
+ * Returns a `termBase` with which the next term is higher than `promisedTerm`. The group's own base is enough, because revisions only grow,
+ * unless the coordinator was restored from a copy or replaced by another one.
  */
 export function termBaseAbove(promisedTerm: number, { config, revisions }: GroupState): number {
   const termBase = config?.termBase ?? 0;
@@ -228,10 +253,7 @@ export function termBaseAbove(promisedTerm: number, { config, revisions }: Group
   return isAbove ? termBase : promisedTerm + unknownTerms;
 }
 
-/**
- * One attempt of this member to become primary, by the rules of docs/failover.md: no member hears the old primary, this member
- * acquires the role in the coordinator, enough members promise the new term, and this member has the longest log.
- */
+/** One attempt of this member to become primary, in the steps that the top of this file describes. */
 class Election {
   readonly #context: ElectionContext;
   readonly #numbers: PromotionNumbers;
@@ -269,7 +291,7 @@ class Election {
     } catch (error) {
       const rule = error instanceof Refused ? error.rule : 'failed';
       const message = error instanceof Refused ? error.message : asQuorateError(error).message;
-      await this.#giveUp();
+      await this.#releaseRole();
       return this.#decision({ rule, message });
     }
   }
@@ -323,7 +345,7 @@ class Election {
       return [...answers, ...(await this.#askAll(away))];
     }
     for (const member of away) {
-      this.#note(member, 'UNAVAILABLE: the lease of its node has ended');
+      this.#recordAnswer(member, 'UNAVAILABLE: the lease of its node has ended');
     }
     return answers;
   }
@@ -340,18 +362,18 @@ class Election {
             `the answer of ${member.name}`,
             peers.ask(member, database, askPurpose),
           );
-          this.#note(member, describeView(view), view.position);
+          this.#recordAnswer(member, describeView(view), view.position);
           return { member, view, error: undefined };
         } catch (error) {
           const failure = asQuorateError(error);
-          this.#note(member, `${failure.code}: ${failure.message}`);
+          this.#recordAnswer(member, `${failure.code}: ${failure.message}`);
           return { member, view: undefined, error: failure };
         }
       }),
     );
   }
 
-  #note(member: GroupMember, answer: string, position?: MemberPosition): void {
+  #recordAnswer(member: GroupMember, answer: string, position?: MemberPosition): void {
     const { nodeId, name } = member;
     this.#votes.set(nodeId, { nodeId, name, answer, ...(position && { position: recordedPosition(position) }) });
   }
@@ -397,7 +419,7 @@ class Election {
       if (view?.leads !== undefined) {
         throw new Refused('leader-alive', `${member.name} is primary of term ${view.leads.term} with a valid lease`);
       }
-      // The end of an epoch was decided for the whole node, after asking it.
+      // Under a node lease, recent messages prove nothing: the end of the epoch was decided for the whole node, after probing it.
       const hadNodeLease = this.#context.state.leader?.lease !== undefined;
       if (!hadNodeLease && view?.hears !== undefined && view.hears.ageMs < this.#config.failover.leaseMs) {
         throw new Refused(
@@ -476,21 +498,24 @@ class Election {
             call,
           );
           promised.push({ member, position });
-          this.#promised(member, position);
+          this.#recordPromise(member, position);
         } catch (error) {
-          this.#promised(member, undefined, asQuorateError(error));
+          this.#recordPromise(member, undefined, asQuorateError(error));
         }
       });
-    await this.#settled(missing, () => this.#countData(promised) >= this.#countData(this.#reachable()));
+    await this.#awaitEnough(
+      missing,
+      () => this.#countDataMembers(promised) >= this.#countDataMembers(this.#reachable()),
+    );
     const { answers: needed, dataMembers } = this.#numbers;
-    const count = this.#countData(promised);
+    const count = this.#countDataMembers(promised);
     if (count < needed && this.#context.kind !== 'forced' && !this.#mayLoseSome) {
       throw new Refused('promises', `${count} of ${dataMembers} members promised term ${term}, ${needed} are needed`);
     }
     return promised;
   }
 
-  /** Members that answered before; the election does not wait for the others. */
+  /** This member, and those that reported a position when they were asked. The election does not wait for promises of the others. */
   #reachable(): { readonly member: GroupMember }[] {
     const { self } = this.#context;
     const hasAnswered = ({ nodeId }: GroupMember) =>
@@ -498,23 +523,23 @@ class Election {
     return this.#config.members.filter(hasAnswered).map((member) => ({ member }));
   }
 
-  #countData(candidates: readonly { readonly member: GroupMember }[]): number {
+  #countDataMembers(candidates: readonly { readonly member: GroupMember }[]): number {
     return candidates.filter(({ member }) => countsForAcks(member)).length;
   }
 
-  /** Resolves when all calls have ended, or as soon as enough is known. */
-  async #settled(calls: readonly Promise<void>[], isEnough: () => boolean): Promise<void> {
+  /** Resolves when all calls have ended, or as soon as `isEnough` holds. */
+  async #awaitEnough(calls: readonly Promise<void>[], isEnough: () => boolean): Promise<void> {
     await new Promise<void>((resolve) => {
-      const look = () => isEnough() && resolve();
-      look();
+      const check = () => isEnough() && resolve();
+      check();
       for (const call of calls) {
-        void call.then(look);
+        void call.then(check);
       }
       void Promise.all(calls).then(() => resolve());
     });
   }
 
-  #promised(member: GroupMember, position: MemberPosition | undefined, error?: QuorateError): void {
+  #recordPromise(member: GroupMember, position: MemberPosition | undefined, error?: QuorateError): void {
     const { nodeId, name } = member;
     const before = this.#votes.get(nodeId);
     const answer = error === undefined ? (before?.answer ?? '') : `${error.code}: ${error.message}`;
@@ -522,7 +547,7 @@ class Election {
     this.#votes.set(nodeId, { nodeId, name, answer, promised: error === undefined, ...(known && { position: known }) });
   }
 
-  /** The longest log contains everything that was acknowledged, so this member must fetch all of it. */
+  /** Copies the missing records from the most advanced log among the promises, which has every acknowledged write (I1). */
   async #fetch(promises: readonly Candidate[]): Promise<void> {
     const { local, runtime } = this.#context;
     const best = promises.reduce((one, other) => (isAhead(other.position, one.position) ? other : one));
@@ -531,12 +556,12 @@ class Election {
     }
     this.#isFetching = true;
     await local.follow(best.member);
-    let arrived = { txId: 0, atMs: runtime.clock.monotonicMs() };
+    let lastProgress = { txId: 0, atMs: runtime.clock.monotonicMs() };
     for (let mine = this.#ownPosition(); isAhead(best.position, mine); mine = this.#ownPosition()) {
       const nowMs = runtime.clock.monotonicMs();
-      if (mine.durable.txId !== arrived.txId) {
-        arrived = { txId: mine.durable.txId, atMs: nowMs };
-      } else if (nowMs > arrived.atMs + fetchLimitMs) {
+      if (mine.durable.txId !== lastProgress.txId) {
+        lastProgress = { txId: mine.durable.txId, atMs: nowMs };
+      } else if (nowMs > lastProgress.atMs + fetchLimitMs) {
         throw new Refused('fetch', `received no data from ${best.member.name} for ${fetchLimitMs} ms`);
       }
       await runtime.timers.sleep(fetchTickMs);
@@ -549,7 +574,7 @@ class Election {
   }
 
   /** Releases the role, so that others need not wait for the lease to expire. */
-  async #giveUp(): Promise<void> {
+  async #releaseRole(): Promise<void> {
     const { store, self, runtime, local, state } = this.#context;
     if (this.#acquiredRevision === undefined) {
       return;
@@ -562,7 +587,7 @@ class Election {
       resigned: true,
       tipTxId: local.position()?.durable.txId ?? 0,
       atMs: runtime.clock.nowMs(),
-      // Unless it has become primary, nothing was committed since then.
+      // The idle position is still the end of the log, unless this member has begun to lead and may have committed since.
       idleAt: this.#timings['lead'] === undefined ? idleAt : undefined,
     };
     await store.resign(this.#acquiredRevision, heartbeat).catch(() => {});
@@ -584,7 +609,7 @@ class Election {
 
   #decision(refusal: Decision['refusal']): Decision {
     const { kind, state, self, silentMs } = this.#context;
-    const isShort = this.#answered > 0 && this.#answered < this.#numbers.answers;
+    const hasTooFewAnswers = this.#answered > 0 && this.#answered < this.#numbers.answers;
     return {
       database: this.#config.database,
       kind,
@@ -602,7 +627,7 @@ class Election {
       answered: this.#answered,
       mayLose: this.#mayLose,
       isLossUnknown:
-        isShort && state.leader?.lease !== undefined && state.leader.nodeId !== self.nodeId ? true : undefined,
+        hasTooFewAnswers && state.leader?.lease !== undefined && state.leader.nodeId !== self.nodeId ? true : undefined,
       timings: this.#timings,
     };
   }

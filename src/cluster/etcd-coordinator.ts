@@ -90,8 +90,8 @@ export class EtcdCoordinator implements Coordinator {
   }
 
   /**
-   * A commit without a response may have succeeded, so it is sent only once, to a member that has just proved to have a
-   * majority.
+   * A commit without a response may have succeeded, so it is never retried. It is sent once, to a member that has just answered a
+   * linearizable read and therefore has a majority.
    */
   async commit(
     conditions: readonly CoordinatorCondition[],
@@ -133,7 +133,7 @@ export class EtcdCoordinator implements Coordinator {
     }
     const inDoubt = failureKind(error) === 'elsewhere';
     if (inDoubt) {
-      this.#session.leave(member);
+      this.#session.switchFrom(member);
     }
     return etcdUnavailable(new Map([[member.name, error]]), { inDoubt });
   }

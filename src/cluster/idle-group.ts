@@ -18,8 +18,8 @@ interface IdleGroupOptions {
 const useLimitMs = 1_000;
 
 /**
- * Whether the primary of a group must resign when its database closes, although it has a node lease. If writes need no replica, only the
- * last transaction that it names then lets another member take over without loss.
+ * Whether the primary of a group must resign when its database closes, although it has a node lease. If writes need no replica, another
+ * member can take over without loss only because the resignation names the last transaction.
  */
 export function needsIdlePosition(config: GroupConfig): boolean {
   const { holders, dataMembers } = promotionNumbers(config);
@@ -33,48 +33,51 @@ export function needsIdlePosition(config: GroupConfig): boolean {
  */
 export class IdleGroup {
   readonly #options: IdleGroupOptions;
-  /** Whether this member has known a primary since its database was opened. If not, a request has opened it and needs one. */
+  /**
+   * Whether this member has known a primary since its database was opened. If not, a request has opened the database and needs a primary,
+   * so it must not be closed again.
+   */
   #wasAwake = false;
-  #isResting = false;
+  #isClosing = false;
 
   constructor(options: IdleGroupOptions) {
     this.#options = options;
   }
 
-  /** Whether the database is being closed with its group. */
-  get isResting(): boolean {
-    return this.#isResting;
+  /** Whether the database is being closed because its group is idle. */
+  get isClosing(): boolean {
+    return this.#isClosing;
   }
 
-  notePrimary(): void {
+  markAwake(): void {
     this.#wasAwake = true;
   }
 
-  /** Takes part again. Returns false if this member was not idle. */
+  /** Cancels the closing of the database. Returns false if it was not being closed. */
   resume(): boolean {
-    const wasResting = this.#isResting;
-    this.#wasAwake &&= !wasResting;
-    this.#isResting = false;
-    return wasResting;
+    const wasClosing = this.#isClosing;
+    this.#wasAwake &&= !wasClosing;
+    this.#isClosing = false;
+    return wasClosing;
   }
 
   /** Call this when the database was opened. */
   opened(): void {
     this.#wasAwake = false;
-    this.#isResting = false;
+    this.#isClosing = false;
   }
 
-  /** Whether the group is idle, and this member lacks nothing but has not closed its database yet. Reports it once. */
-  rests(state: GroupState): boolean {
+  /** Calls `onIdle` once if the group is idle and this member has all its transactions. Returns whether the database is being closed. */
+  closeIfIdle(state: GroupState): boolean {
     const { local, onIdle } = this.#options;
     const idleAt = state.leader?.idleAt;
     if (onIdle === undefined || idleAt === undefined || local?.isOpen !== true) {
-      this.#isResting = false;
-    } else if (!this.#isResting && this.#wasAwake && isDeepStrictEqual(local.position()?.durable, idleAt)) {
-      this.#isResting = true;
+      this.#isClosing = false;
+    } else if (!this.#isClosing && this.#wasAwake && isDeepStrictEqual(local.position()?.durable, idleAt)) {
+      this.#isClosing = true;
       onIdle();
     }
-    return this.#isResting;
+    return this.#isClosing;
   }
 
   /** Whether another member has used the database in the last `unusedMs` milliseconds. */
@@ -83,7 +86,8 @@ export class IdleGroup {
     const isUsedBy = async (member: GroupMember) => {
       const call = peers.ask(member, database, 'status');
       const answer = answerInTime(runtime.timers, useLimitMs, `the answer of ${member.name}`, call);
-      // One that does not answer wakes the group when it needs the database. Previous releases always need it.
+      // A member that does not answer counts as not using the database, and wakes the group when it needs it. Earlier versions send no
+      // `unusedMs`, and always count as using it.
       return await answer.then((view) => (view.unusedMs ?? 0) < unusedMs).catch(() => false);
     };
     const others = members.filter((member) => member.nodeId !== nodeId);

@@ -23,7 +23,7 @@ interface MemberJobsOptions {
   readonly group: KnownGroup;
   readonly idle: IdleGroup;
   readonly candidacy: Pick<Candidacy, 'notBeforeMs'>;
-  /** The following are those of the `Membership`. */
+  /** This and the following functions lead back to the `Membership` that owns the jobs. */
   readonly term: () => PrimaryTerm | undefined;
   readonly elect: (kind: ElectionKind, askPurpose: AskPurpose | undefined) => Promise<Decision | undefined>;
   readonly exclusively: <T>(action: () => Promise<T>) => Promise<T>;
@@ -47,7 +47,7 @@ const deferralMs = 200;
 /** Decides what one member has to change in the coordinator, and when. The changes run in the node's `ElectionQueue`. */
 export class MemberJobs implements Disposable {
   readonly #options: MemberJobsOptions;
-  /** Like the following time, by the monotonic clock. */
+  /** Until when a client counts as waiting for a primary. All times here are by the monotonic clock. */
   #requestedUntilMs = -Infinity;
   #retryAtMs = -Infinity;
   /** The revisions of the group when a job last ran. */
@@ -55,9 +55,9 @@ export class MemberJobs implements Disposable {
   #isAskedByCandidate = false;
   /** Whether the database has been idle since the group last had a primary. */
   #wasIdle: boolean;
-  /** Revision of the entry of a last primary that was asked to continue, and has not. */
-  #goneRevision = 0;
-  /** A last primary that fails to continue writes another entry. It is not asked again before this time. */
+  /** Revision of the `leader` entry whose primary was asked to continue and did not. That primary is not waited for again. */
+  #unresponsiveLeaderRevision = 0;
+  /** Earliest time to wake the last primary again. A failed attempt rewrites its entry, so the revision alone would not stop a loop. */
   #nextWakeMs = -Infinity;
   #hasEnded = false;
 
@@ -89,17 +89,17 @@ export class MemberJobs implements Disposable {
     }
   }
 
-  /** See `Membership.askedByCandidate`. That candidate is the last primary or has asked it, so this member does not wait for it. */
+  /** See `Membership.askedByCandidate`. That candidate is the last primary or has already asked it, so this member skips that wait. */
   askedByCandidate(): void {
     this.retryNow();
     this.#isAskedByCandidate = true;
-    this.#goneRevision = this.#options.group.state?.revisions.leader ?? 0;
+    this.#unresponsiveLeaderRevision = this.#options.group.state?.revisions.leader ?? 0;
   }
 
   /** Call this when a job that has failed may now succeed. */
   retryNow(): void {
     this.#retryAtMs = -Infinity;
-    this.#goneRevision = 0;
+    this.#unresponsiveLeaderRevision = 0;
     this.#options.wake();
   }
 
@@ -154,14 +154,15 @@ export class MemberJobs implements Disposable {
 
   #jobWithoutTerm(state: GroupState, nodeLease: NodeLease | undefined): Job | undefined {
     const { coordination, group, idle, nodeId } = this.#options;
-    // Others never see such a group become vacant while the epoch lasts, and earlier versions cannot read its entry.
+    // The entry names this node's lease, but the term is gone. This node must resign: others never see the group become vacant while the
+    // epoch lasts, and earlier versions cannot read the entry.
     const ownEpoch = state.leader?.nodeId === nodeId ? state.leader.lease : undefined;
     if (ownEpoch !== undefined && (nodeLease === undefined || coordination.holds(ownEpoch))) {
       return 'resign a lost term';
     }
-    // A node without a valid lease would lead hundreds of groups with heartbeats.
+    // A node waits until its lease is valid. Otherwise it could win hundreds of groups, and would need a heartbeat for each.
     const couldLead = nodeLease === undefined || nodeLease.current !== undefined;
-    return group.isVacant && this.isInUse && couldLead && !idle.isResting ? 'elect' : undefined;
+    return group.isVacant && this.isInUse && couldLead && !idle.isClosing ? 'elect' : undefined;
   }
 
   readonly #run = async (priority: ElectionPriority): Promise<void> => {
@@ -183,23 +184,26 @@ export class MemberJobs implements Disposable {
     wake();
   };
 
-  /** A member that waits for a better candidate keeps its place in the queue, which bounds the elections that it causes on other nodes. */
+  /**
+   * Runs the next job. A member that defers to a better candidate keeps its slot in the queue meanwhile, which bounds the number of
+   * elections that it causes on other nodes.
+   */
   async #attempt(priority: ElectionPriority): Promise<void> {
     const { group, term, exclusively, changed } = this.#options;
     if (this.#nextJob() === 'elect' && (await this.#lastPrimaryContinues())) {
       return;
     }
-    const carryOut = async () => {
+    const runNextJob = async () => {
       const state = await group.load(term()?.acquiredRevision);
       const job = state !== undefined && (term()?.lease.recognizes(state) ?? true) ? this.#nextJob() : undefined;
-      return state && job && (await this.#carryOut(job, state, priority));
+      return state && job && (await this.#runJob(job, state, priority));
     };
-    while ((await exclusively(carryOut))?.refusal?.rule === 'better-member') {
+    while ((await exclusively(runNextJob))?.refusal?.rule === 'better-member') {
       await changed(deferralMs);
     }
   }
 
-  async #carryOut(job: Job, state: GroupState, priority: ElectionPriority): Promise<Decision | undefined> {
+  async #runJob(job: Job, state: GroupState, priority: ElectionPriority): Promise<Decision | undefined> {
     const { local, coordination, group, store, term } = this.#options;
     const { config, leader, revisions } = state;
     if (job === 'elect') {
@@ -227,7 +231,7 @@ export class MemberJobs implements Disposable {
     const { nodeId, coordination, group, idle } = this.#options;
     const { config, leader, revisions } = group.state as GroupState;
     const last = config?.members.find((member) => member.nodeId === leader?.nodeId && member.nodeId !== nodeId);
-    if (config === undefined || last === undefined || revisions.leader === this.#goneRevision) {
+    if (config === undefined || last === undefined || revisions.leader === this.#unresponsiveLeaderRevision) {
       return false;
     }
     const isAlive = coordination.monitor.isAlive(last.nodeId);
@@ -240,7 +244,7 @@ export class MemberJobs implements Disposable {
     } else if (leader?.lease !== undefined && isAlive === true) {
       continues = await this.#awaitPrimary(last, revisions.leader, limitMs);
     }
-    this.#goneRevision = continues ? this.#goneRevision : revisions.leader;
+    this.#unresponsiveLeaderRevision = continues ? this.#unresponsiveLeaderRevision : revisions.leader;
     return continues;
   }
 
@@ -251,7 +255,12 @@ export class MemberJobs implements Disposable {
     const hasChanged = () => group.state?.revisions.leader !== leaderRevision;
     const answer = answerInTime(runtime.timers, limitMs, 'the last primary', peers.ask(last, database, 'election'));
     const { position } = await answer.catch(() => ({ position: undefined }));
-    while (position !== undefined && !hasChanged() && leaderRevision !== this.#goneRevision && this.#nowMs < untilMs) {
+    while (
+      position !== undefined &&
+      !hasChanged() &&
+      leaderRevision !== this.#unresponsiveLeaderRevision &&
+      this.#nowMs < untilMs
+    ) {
       await changed(deferralMs);
     }
     return hasChanged();
@@ -271,14 +280,14 @@ export class MemberJobs implements Disposable {
     const decision = await elect(kind, askPurpose);
     const rule = decision === undefined ? 'not-eligible' : decision.refusal?.rule;
     if (askPurpose === 'election' && (rule === 'not-eligible' || rule === 'no-data')) {
-      this.#callCandidates(state);
+      this.#wakeCandidates(state);
     }
     return decision;
   }
 
   /**
-   * Members that cannot win must not keep each other busy and their databases open. So an attempt for another candidate causes no further
-   * ones, and a repetition that nobody waits for opens nothing.
+   * Chooses what a question does to the members that are asked. Members that cannot win must not keep each other busy and their databases
+   * open. So an attempt that another candidate has caused starts no further elections, and a retry that nobody waits for opens no database.
    */
   #askPurpose(priority: ElectionPriority): AskPurpose | undefined {
     if (priority === 'peer') {
@@ -288,7 +297,7 @@ export class MemberJobs implements Disposable {
   }
 
   /** A member that cannot become primary wakes those that can, because their databases may be idle. The next attempt repeats the calls. */
-  #callCandidates({ config }: GroupState): void {
+  #wakeCandidates({ config }: GroupState): void {
     const { peers, database, nodeId } = this.#options;
     for (const member of config?.members.filter((one) => one.nodeId !== nodeId && mayBeElected(one)) ?? []) {
       peers.ask(member, database, 'election').catch(() => {});

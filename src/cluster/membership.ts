@@ -1,10 +1,10 @@
 /**
- * The part of one node in one group.
+ * The state machine of one node in one group.
  *
- * A node has a membership for each of its groups, also for thousands of idle ones. A membership takes a step when its group, a lease or
- * its database has changed, and at intervals only while that database is open. A step does only what is local: it follows the primary, or
- * steps down. Whatever changes the coordinator, above all an election, is a job (`MemberJobs`) in the node's queue, because a failure
- * causes it in many groups at once. Steps, jobs and commands of one membership run one at a time.
+ * A node has a membership for each of its groups, also for thousands of idle ones. A membership takes a step when its group, a lease or its
+ * database has changed, and at intervals only while that database is open. A step does only what is local: it follows the primary, or steps
+ * down. Whatever changes the coordinator, above all an election, is a job (`MemberJobs`) in the node's queue, because a failure causes it
+ * in many groups at once. Steps, jobs and commands of one membership run one at a time.
  */
 import { asQuorateError, QuorateError } from '../errors/interface.ts';
 import { answerInTime, type Runtime, Schedule } from '../runtime/interface.ts';
@@ -69,7 +69,7 @@ interface ElectionRequest {
 const witnessLimitMs = 200;
 
 /** Milliseconds for a primary to promise a later term. */
-const correctionLimitMs = 400;
+const fencingLimitMs = 400;
 
 /** Takes part in one group: follows the primary, answers candidates, becomes primary when allowed, and steps down in time. */
 export class Membership implements CoordinatedMembership, AsyncDisposable {
@@ -77,19 +77,22 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
   readonly #options: MembershipOptions;
   readonly #group: KnownGroup;
   readonly #candidacy: Candidacy;
-  readonly #known: LeaderTracker;
+  readonly #leaderTracker: LeaderTracker;
   readonly #idle: IdleGroup;
   readonly #jobs: MemberJobs;
   readonly #schedule: Schedule;
   readonly #registration: Disposable;
   #term: PrimaryTerm | undefined;
-  #confirmed = { term: 0, untilMs: -Infinity };
-  #tail: Promise<unknown> = Promise.resolve();
-  /** Number of actions that run or wait in `#tail`. */
-  #actions = 0;
+  #endorsement = { term: 0, untilMs: -Infinity };
+  #queueTail: Promise<unknown> = Promise.resolve();
+  /** Number of actions that are running or waiting in `#queueTail`. */
+  #pendingActions = 0;
   #isStepDue = false;
   #ticks = 0;
-  /** Whether this member was the primary of a group with learners at its last step. They should not wait for the next one. */
+  /**
+   * Whether this member was the primary of a group with learners at its last step. If so, `onLeading` is called at every tick, so that
+   * learners are promoted soon.
+   */
   #promotesLearners = false;
   /** Functions that end the waits of `changed`. */
   #waiters: Set<() => void> | undefined;
@@ -104,8 +107,8 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
     this.#group = new KnownGroup({ ...options, store: this.store, isActive: () => local?.isOpen ?? true });
     this.#idle = new IdleGroup(options);
     this.#candidacy = new Candidacy(runtime, options.onDecision);
-    this.#known = new LeaderTracker(runtime.timers, (leader) => {
-      leader && this.#candidacy.notePrimary(leader.term);
+    this.#leaderTracker = new LeaderTracker(runtime.timers, (leader) => {
+      leader && this.#candidacy.recordPrimary(leader.term);
       options.onLeader(leader);
     });
     this.#jobs = new MemberJobs({
@@ -126,7 +129,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
 
   /** The primary, as known to this member. */
   get leader(): KnownLeader | undefined {
-    return this.#known.leader;
+    return this.#leaderTracker.leader;
   }
 
   get config(): GroupConfig | undefined {
@@ -176,7 +179,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
     return this.#options.runtime.clock.monotonicMs();
   }
 
-  /** Takes a step soon. */
+  /** Schedules a step, unless one is already waiting. */
   wake(): void {
     if (!this.#isStepDue && !this.#schedule.hasEnded) {
       this.#isStepDue = true;
@@ -184,7 +187,9 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
     }
   }
 
-  /** The same with the current state of the group, after this node has had it changed. */
+  /**
+   * Like `wake`, but the step reads the group from the coordinator, because the map may not yet show a change that this node has caused.
+   */
   reload(): void {
     this.#group.expectChange();
     this.wake();
@@ -197,7 +202,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
     }
     this.#term?.lease.opened();
     this.#idle.opened();
-    this.leader && this.#idle.notePrimary();
+    this.leader && this.#idle.markAwake();
     this.#jobs.retryNow();
   }
 
@@ -212,7 +217,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
     this.#jobs.request();
   }
 
-  /** Call this when another member wants a primary. This one makes one attempt, ahead of other groups. */
+  /** Call this when another member wants a primary. This member then makes one attempt, ahead of the node's other groups. */
   askedByCandidate(): void {
     this.#jobs.askedByCandidate();
   }
@@ -245,7 +250,8 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
     // Nothing tells a membership that its replica has diverged, so an open database takes steps by itself.
     const isStepDue = this.#ticks % ticksPerStep === 0 || term?.lease.isWithdrawn === true;
     const { local, onLeading } = this.#options;
-    // This cannot wait for a step, which may be waiting for that writer. Heartbeats stop while it is stalled, unlike the node's lease.
+    // Changing to a heartbeat lets the lease of a stalled writer expire, while the node's lease goes on. This cannot be left to a step,
+    // which may itself be waiting for that writer.
     if (hasBusyWriter && term?.lease.nodeLease !== undefined && term.lease.isStalled) {
       term.lease.useHeartbeat();
     }
@@ -268,7 +274,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
   get closeRule(): CloseRule {
     const { local, coordination } = this.#options;
     const { config } = this;
-    if (this.#actions > 0) {
+    if (this.#pendingActions > 0) {
       return 'not now';
     }
     if (config === undefined || this.leader === undefined) {
@@ -289,7 +295,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
   async view(): Promise<MemberView> {
     const { nodeId, local } = this.#options;
     const { leader, config } = this.#group.state ?? {};
-    // A former member may still serve replicas.
+    // A primary that has left the group may still stream to replicas. Reporting that as a live primary would block the election.
     const hasLeft = leader !== undefined && config?.members.some((one) => one.nodeId === leader.nodeId) === false;
     const leads = this.#term?.isValid ? { term: this.#term.number } : undefined;
     const heard = local === undefined ? await this.#askPrimary() : local.heard();
@@ -304,7 +310,9 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
     };
   }
 
-  /** Whether a witness hears the primary. It has no stream from it, so it asks, unless the node's lease tells. */
+  /**
+   * Whether a witness hears the primary. A witness has no replication stream, so it asks the primary, or goes by the beats of a node lease.
+   */
   async #askPrimary(): Promise<MemberView['hears']> {
     const { peers, runtime, database } = this.#options;
     if (this.leader === undefined || this.hasNodeLease) {
@@ -319,7 +327,10 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
     }
   }
 
-  /** @throws QuorateError STALE_TERM; UNAVAILABLE while this member endorses another primary */
+  /**
+   * Durably promises a term to a candidate (I5), and returns the end of this member's log.
+   * @throws QuorateError STALE_TERM; UNAVAILABLE while this member endorses another primary
+   */
   async promise(term: number, candidate: string): Promise<MemberPosition> {
     const { local } = this.#options;
     this.#requireVote();
@@ -348,18 +359,21 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
 
   /** Endorses the primary of a term, which has a heartbeat, for some time. @throws QuorateError STALE_TERM */
   confirm(term: number, forMs: number): void {
-    const promised = Math.max(this.#options.local?.position()?.promisedTerm ?? 0, this.#known.leader?.term ?? 0);
+    const promised = Math.max(
+      this.#options.local?.position()?.promisedTerm ?? 0,
+      this.#leaderTracker.leader?.term ?? 0,
+    );
     if (term < promised) {
       throw new QuorateError('STALE_TERM', `this member follows term ${promised}, not ${term}`);
     }
-    this.#confirmed = { term, untilMs: this.#nowMs + forMs };
+    this.#endorsement = { term, untilMs: this.#nowMs + forMs };
   }
 
   /** Whether this member endorses a primary that cannot reach the coordinator and has not resigned since. */
   get #endorses(): boolean {
     const { term = 0 } = this.#group.state?.leader ?? {};
-    const isOver = this.#group.leaderStatus === 'resigned' && term >= this.#confirmed.term;
-    return !isOver && this.#confirmed.untilMs > this.#nowMs;
+    const isOver = this.#group.leaderStatus === 'resigned' && term >= this.#endorsement.term;
+    return !isOver && this.#endorsement.untilMs > this.#nowMs;
   }
 
   /**
@@ -370,7 +384,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
     const decision = await this.#exclusively(async () => {
       await this.#options.local?.wake();
       await this.#group.read();
-      // It may have noticed the vacancy itself and become primary already.
+      // This member may have noticed the vacancy itself and become primary already.
       return this.#term === undefined ? await this.#elect(kind, { dryRun }) : this.#candidacy.last;
     });
     this.wake();
@@ -395,7 +409,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
       } finally {
         this.reload();
         if (this.#term?.hasEnded === true) {
-          await this.#lose('it gave up or lost the primary role');
+          await this.#stepDown('it gave up or lost the primary role');
         }
       }
     });
@@ -443,12 +457,12 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
       if (nodeLease?.current === undefined) {
         this.#startHeartbeat(term);
       } else {
-        // After a failure, a job repeats this.
+        // If attaching fails, a job of `MemberJobs` tries again.
         await term.lease
           .attach(state, nodeLease)
-          .catch((error: unknown) => this.#log(error, 'could not attach the lease'));
+          .catch((error: unknown) => this.#logFailure(error, 'could not attach the lease'));
       }
-      this.#learn({ member: self, term: number, isSelf: true });
+      this.#setLeader({ member: self, term: number, isSelf: true });
     });
   }
 
@@ -462,7 +476,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
         this.#planNext();
       }
     } catch (error) {
-      this.#log(error, 'could not read the state of the group');
+      this.#logFailure(error, 'could not read the state of the group');
       this.#wakeAt(this.#options.coordination.elections.planRetry('background'));
     }
     for (const resolve of this.#waiters ?? []) {
@@ -482,7 +496,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
     if (this.#term !== undefined) {
       await this.#continueAsPrimary(this.#term, state);
     }
-    if (this.#term !== undefined || this.#idle.rests(state)) {
+    if (this.#term !== undefined || this.#idle.closeIfIdle(state)) {
       return;
     }
     if (local?.role === 'primary') {
@@ -500,10 +514,10 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
     const { config } = state;
     const { self } = this.#group;
     const hasEnded = term.hasEnded || !term.lease.recognizes(state);
-    // The others need not wait for the end of its lease.
+    // A primary that was removed from its group resigns, so that the others need not wait for its lease to expire.
     await (hasEnded || self !== undefined ? undefined : term.resign().catch(() => {}));
     if (hasEnded || config === undefined || self === undefined) {
-      return await this.#lose(self === undefined ? 'it left the group' : 'another member became primary');
+      return await this.#stepDown(self === undefined ? 'it left the group' : 'another member became primary');
     }
     if (local?.isOpen && (coordination.leaseFor(config) === undefined || term.lease.isStalled)) {
       term.lease.useHeartbeat();
@@ -518,10 +532,10 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
       return await (leader && member && this.#follow(config, member, leader.term));
     }
     if (!this.#endorses) {
-      this.#learn(undefined);
+      this.#setLeader(undefined);
     }
     if (local?.isIdle) {
-      // The last primary knows whether this copy lacks something.
+      // An idle copy waits for changes at the last primary, which knows whether the copy lacks transactions.
       await (member === undefined || member.nodeId === nodeId ? undefined : local.follow(member));
     }
   }
@@ -583,7 +597,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
     }
   }
 
-  /** The other members wait for the first heartbeat, so it does not wait for those of other groups. */
+  /** Sends the first heartbeat at once, without batching it with those of other groups, because the other members are waiting for it. */
   #startHeartbeat(term: PrimaryTerm): void {
     term.lease.useHeartbeat();
     this.store.flush();
@@ -591,7 +605,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
 
   async #afterElection(decision: Decision, self: GroupMember): Promise<Decision> {
     if (decision.refusal === undefined) {
-      this.#learn({ member: self, term: decision.term as number, isSelf: true });
+      this.#setLeader({ member: self, term: decision.term as number, isSelf: true });
       return decision;
     }
     const term = this.#term;
@@ -624,11 +638,11 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
 
   async #follow(config: GroupConfig, member: GroupMember, term: number): Promise<void> {
     const { local } = this.#options;
-    this.#learn({ member, term, isSelf: false });
+    this.#setLeader({ member, term, isSelf: false });
     if (local === undefined || !(local.isOpen || local.isIdle)) {
       return;
     }
-    await this.#correct(member, term);
+    await this.#fenceStalePrimary(member, term);
     await local.follow(member);
     if (local.hasDiverged || local.isFormer(config.databaseId)) {
       const { transactions, file } = await local.rejoin();
@@ -638,33 +652,33 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
   }
 
   /**
-   * Tells a primary of a later term that this member has promised. A coordinator that was restored from an old copy can name one that
-   * has been replaced since; nobody follows it, and the promise ends its term.
+   * Fences a primary whose term is lower than one that this member has promised, by making it promise that term, too. A coordinator that
+   * was restored from an old copy can name such a primary. Nobody would follow it, and the promise ends its term.
    */
-  async #correct(primary: GroupMember, term: number): Promise<void> {
+  async #fenceStalePrimary(primary: GroupMember, term: number): Promise<void> {
     const { peers, database, nodeId, local, runtime } = this.#options;
     const promisedTerm = () => local?.position()?.promisedTerm ?? 0;
-    // The map lags behind the promises of each election.
+    // During each election the map lags behind the promises, so only a direct read proves that the coordinator names the old term.
     if (promisedTerm() > term && local?.isOpen && (await this.#group.read()).leader?.term === term) {
       const answer = peers.promise(primary, database, promisedTerm(), nodeId);
-      await answerInTime(runtime.timers, correctionLimitMs, `the promise of ${primary.name}`, answer).catch(() => {});
+      await answerInTime(runtime.timers, fencingLimitMs, `the promise of ${primary.name}`, answer).catch(() => {});
     }
   }
 
-  /** A primary that still has its lease may also answer pending requests. */
-  #learn(leader: Omit<KnownLeader, 'gone'> | undefined): void {
+  /** Records the current primary. Unless the lease of the previous one has expired, it gets time to answer pending requests. */
+  #setLeader(leader: Omit<KnownLeader, 'gone'> | undefined): void {
     const leaseMs = this.config?.failover.leaseMs ?? 0;
-    leader && this.#idle.notePrimary();
-    this.#known.learn(leader, this.#group.leaderStatus === 'expired' ? 0 : leaseMs);
+    leader && this.#idle.markAwake();
+    this.#leaderTracker.update(leader, this.#group.leaderStatus === 'expired' ? 0 : leaseMs);
   }
 
   /** Steps down; from here on, nothing is committed. */
-  async #lose(reason: string): Promise<void> {
+  async #stepDown(reason: string): Promise<void> {
     const { runtime, database, local } = this.#options;
     const term = this.#term;
     this.#term = undefined;
     if (term !== undefined) {
-      this.#learn(undefined);
+      this.#setLeader(undefined);
       runtime.logger[local?.isIdle ? 'debug' : 'warn'](
         { database, term: term.number },
         `stepping down as primary: ${reason}`,
@@ -673,18 +687,18 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
     }
   }
 
-  #log(thrown: unknown, message: string): void {
+  #logFailure(thrown: unknown, message: string): void {
     const { runtime, database } = this.#options;
     const { code, message: error } = asQuorateError(thrown);
     runtime.logger.warn({ database, code, error }, message);
   }
 
   #exclusively<T>(action: () => Promise<T>): Promise<T> {
-    this.#actions += 1;
-    const run = this.#tail.then(action).finally(() => {
-      this.#actions -= 1;
+    this.#pendingActions += 1;
+    const run = this.#queueTail.then(action).finally(() => {
+      this.#pendingActions -= 1;
     });
-    this.#tail = run.catch(() => {});
+    this.#queueTail = run.catch(() => {});
     return run;
   }
 
@@ -703,15 +717,15 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
     this.#jobs[Symbol.dispose]();
     this.#registration[Symbol.dispose]();
     const { coordination, database, nodeId } = this.#options;
-    const logged = (message: string) => (error: unknown) => this.#log(error, message);
+    const logged = (message: string) => (error: unknown) => this.#logFailure(error, message);
     await this.#exclusively(async () => {
       if (this.#needsResignation) {
         await this.#term?.resign().catch(logged('could not give up the primary role'));
       }
-      // Without a lease it commits nothing, and it will reopen as a replica, whatever is stored on disk.
-      await this.#lose('the node is stopping').catch(logged('could not turn the database into a replica'));
+      // A failure here is harmless: without a lease the database commits nothing, and it reopens as a replica, whatever is on disk.
+      await this.#stepDown('the node is stopping').catch(logged('could not turn the database into a replica'));
     });
-    this.#known[Symbol.dispose]();
+    this.#leaderTracker[Symbol.dispose]();
     if (!this.#isHalted && this.#group.state?.leader?.nodeId === nodeId && this.hasNodeLease) {
       await coordination.resignFrom(database);
     }

@@ -87,7 +87,7 @@ export class LogReader {
     return batch?.end;
   }
 
-  /** Clears all cached state. Call this after the log was truncated. */
+  /** Clears the cached list of segments and closes their files. Call this after the log was truncated. */
   forget(): void {
     this.#entries = undefined;
     for (const reader of this.#open.values()) {
@@ -106,7 +106,10 @@ export class LogReader {
     this.close();
   }
 
-  /** Lists the files and retries if something is missing: the log may have a new segment, or lost one. */
+  /**
+   * Runs an attempt. If it fails or finds nothing, lists the files again and retries once, because a segment may have been added or
+   * removed.
+   */
   async #withCurrentFiles<T>(attempt: () => Promise<T | undefined>): Promise<T | undefined> {
     try {
       const result = await attempt();
@@ -156,8 +159,9 @@ export class LogReader {
   #closeLeastRecentlyUsed(): void {
     const [oldest] = this.#open;
     if (this.#open.size > openSegmentLimit && oldest !== undefined) {
-      this.#open.delete(oldest[0]);
-      oldest[1].retire();
+      const [firstTxId, reader] = oldest;
+      this.#open.delete(firstTxId);
+      reader.retire();
     }
   }
 
@@ -223,7 +227,7 @@ const firstReadBytes = 64 * 1024;
 /** Largest read, except for a longer frame, in bytes. */
 const maxReadBytes = 512 * 1024;
 
-/** How much more than the wanted records the first read takes, because of the frames around them: a factor, and bytes. */
+/** The first read is larger than the wanted records, to cover the frames around them: by this factor, plus these bytes. */
 const frameShare = 1.25;
 const minReadBytes = 4 * 1024;
 
@@ -247,7 +251,7 @@ class SegmentReader {
   readonly #handle: FileHandle;
   readonly #index = new SparseIndex();
   #header: SegmentHeader | undefined;
-  #users = 0;
+  #refCount = 0;
   #retired = false;
 
   constructor(files: FileSystem, entry: SegmentEntry) {
@@ -257,11 +261,11 @@ class SegmentReader {
 
   /** Runs `action` and keeps the file open until it has ended. */
   async use<T>(action: () => Promise<T>): Promise<T> {
-    this.#users += 1;
+    this.#refCount += 1;
     try {
       return await action();
     } finally {
-      this.#users -= 1;
+      this.#refCount -= 1;
       this.#closeWhenUnused();
     }
   }
@@ -291,7 +295,8 @@ class SegmentReader {
   async *frames(fromTxId: TxId, wantedBytes: number): AsyncGenerator<LoadedFrame, void, undefined> {
     const { checksum } = await this.header();
     let offset = this.#index.startFor(fromTxId) ?? segmentHeaderBytes;
-    // Who wants more than one read gives a limit, not what there is. Large buffers make the garbage collector run often.
+    // A large `wantedBytes` is only a limit, and there may be far less to read. The first read is then small, because large buffers make
+    // the garbage collector run often.
     const firstBytes = Math.ceil(minReadBytes + wantedBytes * frameShare);
     let window: Window = await this.#readWindow(offset, firstBytes > maxReadBytes ? firstReadBytes : firstBytes);
     for (;;) {
@@ -338,7 +343,7 @@ class SegmentReader {
   }
 
   #closeWhenUnused(): void {
-    if (this.#retired && this.#users === 0) {
+    if (this.#retired && this.#refCount === 0) {
       this.#handle.closeSync();
     }
   }

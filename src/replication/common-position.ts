@@ -1,3 +1,4 @@
+/** Compares two logs by their hash chains: where a replica can continue, and where two histories have diverged. */
 import type { LogEnds, ReplicationSource } from '../database/interface.ts';
 import { QuorateError } from '../errors/interface.ts';
 import { genesisHash, type LogPosition } from '../log/interface.ts';
@@ -13,7 +14,7 @@ import { genesisHash, type LogPosition } from '../log/interface.ts';
  */
 export async function commonPosition(source: ReplicationSource, ends: LogEnds): Promise<LogPosition> {
   requireInLog(source, ends.durable.txId);
-  if (await isHere(source, ends.durable)) {
+  if (await hasPosition(source, ends.durable)) {
     return ends.durable;
   }
   if (await mayBeBehind(source, ends.durable)) {
@@ -26,7 +27,7 @@ export async function commonPosition(source: ReplicationSource, ends: LogEnds): 
     );
   }
   requireInLog(source, ends.committed.txId);
-  if (!(await isHere(source, ends.committed))) {
+  if (!(await hasPosition(source, ends.committed))) {
     throw divergence(source, ends.committed);
   }
   return newestCommon(source, [...ends.between, ends.committed]);
@@ -61,15 +62,15 @@ function requireInLog(source: ReplicationSource, txId: number): void {
 }
 
 /**
- * Binary search for the newest common position. The last one is common, and everything older than a common position is common,
- * too.
+ * Binary search for the newest position that this source has, too. The last one in the list is known to be common, and so is everything
+ * older than a common position.
  */
 async function newestCommon(source: ReplicationSource, newestFirst: readonly LogPosition[]): Promise<LogPosition> {
   let low = 0;
   let high = newestFirst.length - 1;
   while (low < high) {
     const middle = (low + high) >> 1;
-    if (await isHere(source, newestFirst[middle] as LogPosition)) {
+    if (await hasPosition(source, newestFirst[middle] as LogPosition)) {
       high = middle;
     } else {
       low = middle + 1;
@@ -79,7 +80,7 @@ async function newestCommon(source: ReplicationSource, newestFirst: readonly Log
 }
 
 /** Whether the log of this source has a position, or begins directly after it. */
-export async function isHere(source: ReplicationSource, position: LogPosition): Promise<boolean> {
+export async function hasPosition(source: ReplicationSource, position: LogPosition): Promise<boolean> {
   if (position.txId === 0) {
     return true;
   }
@@ -154,7 +155,7 @@ export async function findForkPoint(own: HashedHistory, other: HashedHistory): P
   return { commonTxId: low, certain, firstDifferentTxId: low < lastShared ? low + 1 : undefined };
 }
 
-/** Ascending, evenly spread, the last one being `high`. */
+/** Transaction numbers to compare: evenly spread above `low`, ascending, and ending with `high`. */
 function probesBetween(low: number, high: number): number[] {
   const count = Math.min(probesPerRound, high - low);
   return Array.from({ length: count }, (_, i) => low + Math.ceil(((high - low) * (i + 1)) / count));

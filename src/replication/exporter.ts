@@ -35,7 +35,7 @@ export interface ExporterOptions {
   readonly waiting?: (() => readonly AttachedReplica[]) | undefined;
   /** Former and expected replicas, for the names of the missing ones. */
   readonly known?: (() => readonly NamedReplica[]) | undefined;
-  /** Called when a replica has promised a higher term than this database's: another node is primary or is becoming primary. */
+  /** Called when a replica has promised a higher term than this database's, which means that another node is or is becoming primary. */
   readonly onHigherTerm?: ((term: number) => void) | undefined;
   /** The last repair that the content includes. Replicas without it must copy a snapshot. */
   readonly lastRepair?: (() => RepairPoint | undefined) | undefined;
@@ -81,8 +81,8 @@ export class Exporter {
   ): ChannelListener<ExportTxRequest> {
     const { maxReplicas, snapshots, ...options } = this.#options;
     // Other replicas cannot use up the connections of group members.
-    const alike = [...this.#sessions].filter(({ isNode }) => isNode === user.isNode);
-    if (alike.length >= maxReplicas) {
+    const sameKind = [...this.#sessions].filter(({ isNode }) => isNode === user.isNode);
+    if (sameKind.length >= maxReplicas) {
       throw new QuorateError('OVERLOADED', `the limit of ${maxReplicas} connected replicas is reached`, {
         hint: 'Connect this replica to another replica, or raise max-replicas.',
       });
@@ -99,7 +99,7 @@ export class Exporter {
           this.reportConnected();
         }
       },
-      onProgress: () => this.#progress(session, user),
+      onProgress: () => this.#onProgress(session, user),
       awaited: () => this.#awaited(session),
       isFirst: () => this.#isFirst(session),
       directAddress,
@@ -111,7 +111,7 @@ export class Exporter {
   #awaited(session: ExportSession): AwaitedReplica {
     const count = this.#options.source.awaitedCount();
     if (count === 0) {
-      // What clients wait for is sent directly, and this thread does not know of it.
+      // This thread does not see clients that wait for a direct connection, so any other replica that has one counts as awaited.
       return [...this.#connected].some((other) => other !== session && other.isDirect) ? 'others' : 'none';
     }
     return this.#fastest.includes(session, count) ? 'this' : 'others';
@@ -138,7 +138,7 @@ export class Exporter {
     this.#sending.set(closing, request.replicaId);
     try {
       const either = AbortSignal.any([signal, closing.signal]);
-      const counted = this.#counted(request.replicaId, send);
+      const counted = this.#meteredSend(request.replicaId, send);
       // Snapshots in the backup from before a repair have the wrong content.
       const repair = this.#options.lastRepair?.();
       const backups = request.backups.filter(({ txId }) => repair === undefined || txId > repair.txId);
@@ -161,7 +161,7 @@ export class Exporter {
     }
   }
 
-  #counted(replicaId: string, send: SendSnapshotPart): SendSnapshotPart {
+  #meteredSend(replicaId: string, send: SendSnapshotPart): SendSnapshotPart {
     return (part) => {
       if (part.$case === 'end') {
         this.#options.onSnapshotSent?.(replicaId);
@@ -182,7 +182,7 @@ export class Exporter {
   }
 
   /** After a truncation, acknowledgements may refer to removed records, so they are reset. */
-  #acknowledged(): Acknowledgements {
+  #currentAcknowledgements(): Acknowledgements {
     const cutCount = this.#options.source.cutCount();
     if (cutCount !== this.#cutCount) {
       this.#cutCount = cutCount;
@@ -192,17 +192,17 @@ export class Exporter {
   }
 
   /** Passes the progress of a replica to the database. @throws QuorateError PERMISSION_DENIED */
-  #progress(session: ExportSession, user: ReplicaUser): void {
+  #onProgress(session: ExportSession, user: ReplicaUser): void {
     const { source } = this.#options;
     const replica = session.status();
     if (replica !== undefined) {
-      // First, since it throws if the identity belongs to another user.
+      // `hold` comes first, because it throws if the identity belongs to another user, whose acknowledgements must not count.
       const { refreshes, latestOperation, indirectReplicas } = session;
       source.hold({ ...replica, refreshes, latestOperation, indirectReplicas }, user);
       if (session.refreshes) {
         return;
       }
-      this.#acknowledged().note(replica);
+      this.#currentAcknowledgements().update(replica);
       if (counts(replica, source)) {
         this.#fastest.acknowledged(session);
       }
@@ -221,7 +221,7 @@ export class Exporter {
     this.reportConnected();
   }
 
-  /** Call this when other replicas wait. */
+  /** Tells the database how many counted replicas are connected, and which are missing. Call this when `waiting` has changed. */
   reportConnected(): void {
     const { source, known = () => [], waiting = () => [] } = this.#options;
     const replicas = [...[...this.#connected].flatMap((session) => session.status() ?? []), ...waiting()];
@@ -231,7 +231,7 @@ export class Exporter {
 
   #reportAcknowledged(): void {
     const { source } = this.#options;
-    const { durable, applied } = this.#acknowledged().of(source);
+    const { durable, applied } = this.#currentAcknowledgements().of(source);
     source.acknowledge(durable, applied);
   }
 

@@ -187,14 +187,14 @@ class GrpcStream<Out, In> implements MessageChannel<Out> {
     }
     const connection = this.#takeConnection();
     this.#connection = connection;
-    // The channel has the address and the credentials.
+    // The address and credentials given here are ignored, because the channel has its own.
     const client = new ReplicationClient('', credentials.createInsecure(), { channelOverride: connection.channel });
     const call = this.#start(client, bearer(token));
     this.#call = call;
     call.on('status', () => connection.release());
     call.on('data', (message: In) => this.#ended || this.#listener.onMessage(message));
     call.on('drain', () => this.#ended || this.#listener.onDrain());
-    call.on('error', (error) => this.#refuse(errorFromUpstream(error), token));
+    call.on('error', (error) => this.#onError(errorFromUpstream(error), token));
     call.on('end', () => this.#finish(undefined));
     for (const request of this.#early.splice(0)) {
       call.write(request);
@@ -237,7 +237,8 @@ class GrpcStream<Out, In> implements MessageChannel<Out> {
     if (error?.details?.['isSilent'] === true) {
       this.#connection?.retire();
     } else if (isOpen && this.#transport.connections !== undefined) {
-      // An HTTP/2 server closes a connection on which more than 33 streams a second are reset, and with it all other streams.
+      // The stream is ended gracefully, not cancelled: an HTTP/2 server closes a connection on which more than 33 streams a second are
+      // reset, and with it all other streams.
       const timer = createNodeRuntime().timers.after(closingMs, () => call.cancel());
       call.once('status', () => timer.cancel());
       call.resume().end();
@@ -247,8 +248,11 @@ class GrpcStream<Out, In> implements MessageChannel<Out> {
     this.#connection?.release();
   }
 
-  /** An expired token does not mean that the password is wrong; the next attempt logs in with it. */
-  #refuse(error: QuorateError, token: string): void {
+  /**
+   * Ends the stream with an error. A rejected token is reported as UNAVAILABLE: it may only have expired, so the next attempt logs in
+   * again.
+   */
+  #onError(error: QuorateError, token: string): void {
     if (error.code !== 'UNAUTHENTICATED') {
       this.#finish(error);
       return;

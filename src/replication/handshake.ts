@@ -1,3 +1,4 @@
+/** The checks that a replica and its upstream make on each other: protocol version, kinds of operations, terms, repairs and loops. */
 import type { RepairPoint, ReplicationSink, ReplicationSource } from '../database/interface.ts';
 import { QuorateError } from '../errors/interface.ts';
 import { decodeRecords, type Term } from '../log/interface.ts';
@@ -56,7 +57,10 @@ export function checkReadable(replica: ExportStart | undefined, records: Uint8Ar
  * The highest term that a replica has promised or has a record of; it refuses upstreams of a lower one.
  * @param discardsLog the log will be replaced, and its terms do not count. Default: false
  */
-export function latestTermOf(sink: Pick<ReplicationSink, 'promisedTerm' | 'positions'>, discardsLog = false): Term {
+export function latestTermOf(
+  sink: Pick<ReplicationSink, 'promisedTerm' | 'positions'>,
+  { discardsLog = false }: { readonly discardsLog?: boolean | undefined },
+): Term {
   return Math.max(sink.promisedTerm(), discardsLog ? 0 : sink.positions().term);
 }
 

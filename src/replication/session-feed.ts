@@ -1,4 +1,7 @@
-/** Module for the writer's thread: runs replica sessions there. */
+/**
+ * Runs a replica session either on the current thread (`localSession`) or on the thread of the database's writer (`feedSession`), where
+ * records reach the log without passing through the node's thread. The writer's thread loads this module and calls `createFeedRunner`.
+ */
 
 import type { ReplicationLimits } from '../config/interface.ts';
 import type { FeedOwner, FeedRunner, Feeds, ReplicationSink, RunningFeed, Upstream } from '../database/interface.ts';
@@ -61,9 +64,9 @@ export function createFeedRunner(): FeedRunner {
         {
           onUpstreamPath: (replicaIds, versions) => report({ kind: 'path', replicaIds, versions }),
           onStreaming: () => report({ kind: 'streaming' }),
-          onHeard: (lag, began) => {
+          onHeard: (lag, { began }) => {
             const nowMs = runtime.clock.monotonicMs();
-            // Coalesced heartbeats do not repeat whether the replica counts.
+            // A change of `counts` is never throttled, because coalesced heartbeats do not repeat it.
             if (began || nowMs - heardMs >= heardIntervalMs || lag.upstream.counts !== counts) {
               heardMs = nowMs;
               counts = lag.upstream.counts;
@@ -133,13 +136,13 @@ export function feedSession(options: FeedSessionOptions, listener: SessionListen
 function openFeed({ feeds, ...options }: FeedSessionOptions, token: string, owner: FeedOwner): RunningFeed {
   const { upstream, identity, indirectReplicas, limits, repairGeneration, security, coalesced } = options;
   const { acceptsSnapshot, wantsSnapshot, discardsLog, maxLogBytes, awaitsChanges, latestOperation } = options;
-  const wishes = { acceptsSnapshot, wantsSnapshot, discardsLog, maxLogBytes, awaitsChanges, latestOperation };
+  const flags = { acceptsSnapshot, wantsSnapshot, discardsLog, maxLogBytes, awaitsChanges, latestOperation };
   const start: FeedStart = {
     upstream,
     identity,
     indirectReplicas,
     limits,
-    ...wishes,
+    ...flags,
     repairGeneration,
     security,
     coalesced,

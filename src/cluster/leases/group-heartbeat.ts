@@ -10,7 +10,7 @@ export interface GroupHeartbeatOptions {
   readonly untilMs: number;
   /** Writes a heartbeat to the coordinator. @throws QuorateError LEASE_LOST */
   readonly send: (count: number) => Promise<void>;
-  /** Sends a heartbeat that waits for those of other groups. */
+  /** Sends the batched heartbeats of this node at once. */
   readonly flush: () => void;
   /** Resolves when all other members endorse this primary for some milliseconds. */
   readonly confirm: (forMs: number) => Promise<unknown>;
@@ -75,7 +75,7 @@ export class GroupHeartbeat implements TermLease {
         await this.#renew();
       }
     } catch (error) {
-      if (isLost(error) && !this.#schedule.hasEnded) {
+      if (isLeaseLost(error) && !this.#schedule.hasEnded) {
         onLost();
         return;
       }
@@ -90,18 +90,18 @@ export class GroupHeartbeat implements TermLease {
     try {
       await answerInTime(runtime.timers, this.#leaseMs / 2, 'the coordinator', send(this.#count));
     } catch (error) {
-      if (isLost(error)) {
+      if (isLeaseLost(error)) {
         throw error;
       }
-      return await this.#askMembers(asQuorateError(error));
+      return await this.#requestConfirmations(asQuorateError(error));
     }
     this.#isPublished = true;
     this.#setFailsafe(undefined);
     this.#extend(startMs);
   }
 
-  /** Only if all members confirm can no other member become primary. */
-  async #askMembers(reason: QuorateError): Promise<void> {
+  /** Extends the lease without the coordinator. All members must confirm it, because any one that does not could be elected. */
+  async #requestConfirmations(reason: QuorateError): Promise<void> {
     const { runtime, confirm } = this.#options;
     const startMs = runtime.clock.monotonicMs();
     await answerInTime(runtime.timers, this.#leaseMs / 4, 'confirmation by all members', confirm(this.#leaseMs));
@@ -130,7 +130,7 @@ export class GroupHeartbeat implements TermLease {
     }
   }
 
-  /** A timer can fire a fraction of a millisecond early. */
+  /** Calls `onExpired` at the end of the lease. It checks the time again, because a timer can fire a fraction of a millisecond early. */
   #awaitExpiry(): void {
     const { runtime, onExpired } = this.#options;
     const leftMs = () => this.#untilMs - runtime.clock.monotonicMs();
@@ -138,6 +138,6 @@ export class GroupHeartbeat implements TermLease {
   }
 }
 
-function isLost(error: unknown): boolean {
+function isLeaseLost(error: unknown): boolean {
   return isQuorateError(error) && error.code === 'LEASE_LOST';
 }

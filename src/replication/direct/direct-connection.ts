@@ -16,7 +16,7 @@ import { splitRecords } from '../../log/interface.ts';
 import type { DirectOffer } from '../../proto/interface.ts';
 import { type ConnectionSecurity, socketSecurity } from '../../tls/interface.ts';
 
-/** How long a connection may take, in milliseconds: the port is not open for longer. */
+/** Time limit for connecting, in milliseconds. The upstream does not keep the port open for longer. */
 const connectMs = 5_000;
 
 /** Connects to the port of an offer. @throws QuorateError INVALID_ARGUMENT, TLS_FAILED, IO_ERROR */
@@ -38,9 +38,9 @@ export function connectDirectly(
 interface DirectConnectionOptions {
   readonly offer: DirectOffer;
   readonly connect: (listener: FrameListener) => FrameChannel;
-  /** Takes records and returns the last one. Throws to end the connection. */
+  /** Handles received records and returns the number of the last one. Throws to end the connection. */
   readonly onRecords: (records: ReturnType<typeof decodeDirectRecords>) => number;
-  /** Called after it has worked. */
+  /** Called when the connection ends, if the upstream had authenticated itself on it. */
   readonly onEnd: () => void;
 }
 
@@ -51,7 +51,7 @@ interface DirectConnectionOptions {
 export class DirectConnection {
   readonly #channel: FrameChannel;
   readonly #options: DirectConnectionOptions;
-  #isProven = false;
+  #isAuthenticated = false;
   #hasEnded = false;
   /** The last record that has arrived here, and the last one that was acknowledged here. */
   #receivedTxId = 0;
@@ -60,10 +60,10 @@ export class DirectConnection {
   constructor(options: DirectConnectionOptions) {
     this.#options = options;
     this.#channel = options.connect({
-      onFrame: (content) => (this.#isProven ? this.#receive(content) : this.#checkProof(content)),
+      onFrame: (content) => (this.#isAuthenticated ? this.#receive(content) : this.#checkProof(content)),
       onEnd: () => {
         this.#hasEnded = true;
-        if (this.#isProven) {
+        if (this.#isAuthenticated) {
           options.onEnd();
         }
       },
@@ -71,13 +71,13 @@ export class DirectConnection {
     this.#channel.send(options.offer.secret.subarray(0, proofBytes));
   }
 
-  /** Only the upstream knows the second half of the secret. */
+  /** Authenticates the upstream: only it knows the second half of the secret. */
   #checkProof(proof: Uint8Array): void {
     const expected = this.#options.offer.secret.subarray(proofBytes);
     if (proof.length !== expected.length || !timingSafeEqual(proof, expected)) {
       throw new QuorateError('UNAUTHENTICATED', 'the port belongs to another program than the upstream');
     }
-    this.#isProven = true;
+    this.#isAuthenticated = true;
   }
 
   #receive(content: Uint8Array): void {
@@ -102,8 +102,8 @@ export class DirectConnection {
   }
 }
 
-/** The records that a replica gets over both connections: each is taken once, in order. */
-export class ReceivedRecords {
+/** Deduplicates the records that a replica receives over gRPC and over its direct connection, so that each is logged once, in order. */
+export class RecordDeduplicator {
   lastTxId: number;
 
   constructor(lastTxId: number) {
@@ -111,10 +111,10 @@ export class ReceivedRecords {
   }
 
   /**
-   * The new ones of consecutive records; undefined if there are none.
+   * Returns those of some consecutive records that were not received before; undefined if there are none.
    * @throws QuorateError PROTOCOL_ERROR when they are malformed, or others are missing before them
    */
-  take(records: Uint8Array): Uint8Array | undefined {
+  filterNew(records: Uint8Array): Uint8Array | undefined {
     const range = { afterTxId: this.lastTxId, throughTxId: Number.POSITIVE_INFINITY, pieceBytes: records.length };
     for (const { bytes, firstTxId, lastTxId } of splitRecords(records, range)) {
       if (firstTxId !== this.lastTxId + 1) {

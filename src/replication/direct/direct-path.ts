@@ -7,8 +7,8 @@ import type { BudgetedConnection, DirectBudget } from './direct-budget.ts';
 const firstRetryMs = 1_000;
 const longestRetryMs = 10 * 60_000;
 
-/** After a connection of this length, the delay is short again, in milliseconds. */
-const steadyMs = 60_000;
+/** A connection that has lasted this many milliseconds resets the backoff between offers. */
+const stableConnectionMs = 60_000;
 
 /** A database is busy if it logs this many transactions within this time, in milliseconds. */
 export const busyTransactions = 20;
@@ -32,12 +32,12 @@ export class DirectPath implements BudgetedConnection {
   readonly #backoff: Backoff;
   #offeredAtMs = 0;
   #nextOfferMs = Number.NEGATIVE_INFINITY;
-  /** Of the present connection, or the last one. */
+  /** The positions of the present connection, or of the last one, shared with the writer's thread. */
   #positions = new DirectPositions();
   /** The last record that an earlier connection has sent. */
   #sentBefore = 0;
-  /** Whether the end of the connection was noticed. */
-  #isOver = true;
+  /** True while there is no connection or offer: before the first one, and after `consumeDisconnect` has reported its end. */
+  #isDisconnected = true;
   #tipTxId = 0;
   /** Start of the period in which transactions are counted, and the last transaction before it. */
   #period = { sinceMs: Number.NEGATIVE_INFINITY, txId: 0 };
@@ -58,7 +58,7 @@ export class DirectPath implements BudgetedConnection {
   }
 
   /** Call this when the log may have grown. */
-  noteTip(txId: number): void {
+  updateTip(txId: number): void {
     if (txId !== this.#tipTxId) {
       this.#tipTxId = txId;
       this.usedAtMs = this.#options.runtime.clock.monotonicMs();
@@ -73,12 +73,15 @@ export class DirectPath implements BudgetedConnection {
     return Math.max(this.#sentBefore, this.#positions.get('sent'));
   }
 
-  /** What need not be sent over gRPC; undefined after the end of the connection. The writer stores the transaction last. */
+  /**
+   * What the writer has sent directly, so that gRPC need not; undefined after the end of the connection. The writer stores `txId` last, so
+   * it is read first.
+   */
   get sent(): { readonly txId: number; readonly bytes: number; readonly commitTxId: number } | undefined {
     const txId = this.#positions.get('sent');
     const bytes = this.#positions.get('sentBytes');
     const commitTxId = this.#positions.get('sentCommit');
-    return this.#isOver ? undefined : { txId, bytes, commitTxId };
+    return this.#isDisconnected ? undefined : { txId, bytes, commitTxId };
   }
 
   /** The last record that was acknowledged over the present connection. */
@@ -92,12 +95,12 @@ export class DirectPath implements BudgetedConnection {
   }
 
   /** Offers a connection to a replica that has these records, unless it has one, could not use it lately, or the node has too many. */
-  want(durableTxId: number): void {
+  offerIfDue(durableTxId: number): void {
     const nowMs = this.#options.runtime.clock.monotonicMs();
-    if (this.#isOver && nowMs >= this.#nextOfferMs && this.#isAdmitted()) {
+    if (this.#isDisconnected && nowMs >= this.#nextOfferMs && this.#isAdmitted()) {
       this.#offeredAtMs = nowMs;
       this.#sentBefore = this.sentTxId;
-      this.#isOver = false;
+      this.#isDisconnected = false;
       this.#positions = new DirectPositions();
       this.confirmed(durableTxId);
       void this.#offer(this.#positions);
@@ -118,7 +121,7 @@ export class DirectPath implements BudgetedConnection {
         offer({ port, secret: Buffer.from(secret), term: source.positions().term });
       }
     } catch {
-      // The port is in use, or the database is not a primary any more. gRPC does the same.
+      // The port is in use, or the database is not a primary any more. The replica still gets all records over gRPC.
       positions.end();
     }
   }
@@ -128,16 +131,18 @@ export class DirectPath implements BudgetedConnection {
     this.#positions.end();
   }
 
-  /** Returns once for each connection that has ended whether gRPC must send records after `durableTxId` again. */
-  hasLost(durableTxId: number): boolean {
-    if (this.#isOver || !this.#positions.hasEnded) {
+  /**
+   * True if the connection has closed with unacknowledged records after `durableTxId`, which gRPC must resend. Reports each closure once.
+   */
+  consumeDisconnect(durableTxId: number): boolean {
+    if (this.#isDisconnected || !this.#positions.hasEnded) {
       return false;
     }
     const nowMs = this.#options.runtime.clock.monotonicMs();
-    if (nowMs - this.#offeredAtMs >= steadyMs) {
+    if (nowMs - this.#offeredAtMs >= stableConnectionMs) {
       this.#backoff.reset();
     }
-    this.#isOver = true;
+    this.#isDisconnected = true;
     this.#nextOfferMs = nowMs + this.#backoff.nextDelayMs();
     return this.#positions.get('sent') > durableTxId;
   }
