@@ -62,6 +62,7 @@ export {
   importDatabase,
 } from './import/import.ts';
 export type { ConsumerRow, LogNeeds } from './log-needs.ts';
+export type { ComparedRows, TakeRest } from './merge/apply-round.ts';
 export { ownersTableSql } from './merge/client-rules.ts';
 export { certainOffsetMs, onHubClock } from './merge/clock-offset.ts';
 export { addWritersSql, conflictsTableSql, membersTableSql } from './merge/conflict-log.ts';
@@ -75,6 +76,8 @@ export {
   valuesText,
   type Writer,
 } from './merge/conflicts.ts';
+export type { CopyProgress } from './merge/hub-change-applier.ts';
+export { HubChangeApplier, maxUnstored, type TakenRows } from './merge/hub-change-applier.ts';
 export { type TakenPositions, takenPositions } from './merge/hub-changes.ts';
 export type { HubReplica } from './merge/hub-file.ts';
 export {
@@ -110,10 +113,7 @@ export {
 } from './merge/record-merger.ts';
 export type { PlainRow, RowConflict, RowFunction } from './merge/row-resolver.ts';
 export { resolversTableSql, tablesWithRules } from './merge/row-resolver.ts';
-export type { CopyProgress } from './merge/row-taker.ts';
-export { maxUnstored, RowTaker, type TakenRows } from './merge/row-taker.ts';
 export { type BrokenRule, brokenRuleIn } from './merge/table-rules.ts';
-export type { ComparedRows, TakeRest } from './merge/take-round.ts';
 export { hubNameOf, isPartial, type MultiPart, sourceOf, sourcesOf } from './multi-part.ts';
 export { RawText } from './operations/byte-reader.ts';
 export {

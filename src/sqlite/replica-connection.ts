@@ -6,7 +6,7 @@ import type { RepairOutcome, WantedRow } from './apply/row-repair.ts';
 import { restoreTriggers, suspendTriggers } from './apply/suspended-triggers.ts';
 import { compactFile } from './files/compaction.ts';
 import { opened } from './files/database-file.ts';
-import { copyingStatement } from './merge/row-taker.ts';
+import { copyingStatement } from './merge/hub-change-applier.ts';
 import type { RecordDescriber } from './operations/readable-operations.ts';
 import { openForWriting, translated, WritingConnection } from './writing-connection.ts';
 

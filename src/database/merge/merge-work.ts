@@ -4,6 +4,7 @@ import { decodeRecords, readRange } from '../../log/interface.ts';
 import {
   continuesMerged,
   endPart,
+  HubChangeApplier,
   type HubReplica,
   isRefusal,
   type MemberRecord,
@@ -15,7 +16,6 @@ import {
   type PrimaryConnection,
   type RecordHistory,
   RecordMerger,
-  RowTaker,
   type TakenRows,
   type TakeRest,
   transactionOf,
@@ -60,7 +60,7 @@ export class MergeWork {
   #merger: RecordMerger | undefined;
   #positions: MergePositions | undefined;
   /** By the name of the source; see `HubLocation` for `opening`. */
-  readonly #takers = new Map<string, { readonly opening: number; readonly taker: RowTaker }>();
+  readonly #appliers = new Map<string, { readonly opening: number; readonly applier: HubChangeApplier }>();
   readonly #functions: ResolverFunctions;
   /** Whether the hub has refused some of several transactions. After that, this must not undo the whole group again. */
   #hasRefused = false;
@@ -175,7 +175,7 @@ export class MergeWork {
       connection.beginClient(undefined, isFirst);
       const records: HubReplica['records'] = (...range) => readRange(runtime.files, hub.logDirectory, ...range);
       const take = () => {
-        report = this.#takerOf(connection, hub).take({ ...hub, records }, rest);
+        report = this.#applierOf(connection, hub).apply({ ...hub, records }, rest);
       };
       // No client of a publication waits for the end of a large transaction.
       hub.isPublished ? duringLongWork(positions, take) : take();
@@ -233,17 +233,17 @@ export class MergeWork {
     return this.#merger;
   }
 
-  #takerOf(connection: PrimaryConnection, { opening, source }: HubLocation): RowTaker {
+  #applierOf(connection: PrimaryConnection, { opening, source }: HubLocation): HubChangeApplier {
     this.#follow(connection);
     const name = source?.name ?? '';
-    const known = this.#takers.get(name);
+    const known = this.#appliers.get(name);
     if (known?.opening === opening) {
-      return known.taker;
+      return known.applier;
     }
-    known?.taker[Symbol.dispose]();
-    const taker = new RowTaker(connection.merging, this.#options.history, this.#options.databaseId);
-    this.#takers.set(name, { opening, taker });
-    return taker;
+    known?.applier[Symbol.dispose]();
+    const applier = new HubChangeApplier(connection.merging, this.#options.history, this.#options.databaseId);
+    this.#appliers.set(name, { opening, applier });
+    return applier;
   }
 
   #follow(connection: PrimaryConnection): void {
@@ -260,10 +260,10 @@ export class MergeWork {
   }
 
   #forget(): void {
-    for (const { taker } of this.#takers.values()) {
-      taker[Symbol.dispose]();
+    for (const { applier } of this.#appliers.values()) {
+      applier[Symbol.dispose]();
     }
-    this.#takers.clear();
+    this.#appliers.clear();
     this.#merger = undefined;
     this.#positions = undefined;
   }

@@ -38,11 +38,11 @@ export class ChangeFilter implements Disposable {
   >();
   #readTables: ReadTables = () => new Map();
   /** Requested names that no table has had since the start. */
-  #awaited: ReadonlySet<string> = new Set();
+  #notYetCreated: ReadonlySet<string> = new Set();
   /** The requested names of tables that had another one at the start, or have one now. By `StreamedTable.id`. */
   readonly #renamed = new Map<number, string>();
   /** Tables with their requested names instead of the ones that they had. */
-  readonly #shown = new WeakMap<StreamedTable, StreamedTable>();
+  readonly #aliased = new WeakMap<StreamedTable, StreamedTable>();
 
   constructor({ tables, where = {}, ignoreDrops = false }: ChangeFilterOptions) {
     const names = [...(tables ?? []), ...(typeof where === 'string' ? [] : Object.keys(where))];
@@ -60,9 +60,9 @@ export class ChangeFilter implements Disposable {
   start(tables: StreamedTables, readTables: ReadTables): void {
     this.#readTables = readTables;
     this.#renamed.clear();
-    this.#awaited = new Set([...this.#names.keys()].filter((name) => findFolded(tables, name) === undefined));
-    for (const name of this.#awaited) {
-      const shape = this.#today(name);
+    this.#notYetCreated = new Set([...this.#names.keys()].filter((name) => findFolded(tables, name) === undefined));
+    for (const name of this.#notYetCreated) {
+      const shape = this.#currentTable(name);
       if (shape === undefined) {
         throw new QuorateError('INVALID_ARGUMENT', `no such table: ${name}`, {
           hint: 'Changes are streamed from ordinary tables, not from views and virtual tables. Use the names that tables have now.',
@@ -84,19 +84,19 @@ export class ChangeFilter implements Disposable {
     for (const table of before.values()) {
       const to = next.get(table.id);
       if (to?.foldedName !== table.shape.foldedName) {
-        this.#leave(table, to, has(table));
+        this.#onDropOrRename(table, to, has(table));
       }
     }
-    this.#awaited = new Set([...this.#awaited].filter((name) => findFolded(after, name) === undefined));
+    this.#notYetCreated = new Set([...this.#notYetCreated].filter((name) => findFolded(after, name) === undefined));
   }
 
   /** @param to the table with its new name; undefined if it was dropped */
-  #leave(table: StreamedTable, to: TableShape | undefined, isKnown: boolean): void {
+  #onDropOrRename(table: StreamedTable, to: TableShape | undefined, isKnown: boolean): void {
     const isIncluded = this.includes(table);
     if (isIncluded && isKnown && !this.#ignoresDrops) {
-      throw this.#lost(table.shape, to);
+      throw this.#dropOrRenameError(table.shape, to);
     }
-    if (to !== undefined && this.#awaited.has(to.foldedName)) {
+    if (to !== undefined && this.#notYetCreated.has(to.foldedName)) {
       this.#renamed.set(table.id, to.foldedName);
     } else if (to !== undefined && isIncluded && this.#names.has(this.#requestedName(table))) {
       this.#renamed.set(table.id, this.#requestedName(table));
@@ -104,10 +104,12 @@ export class ChangeFilter implements Disposable {
   }
 
   /** The log has no rows of a table that was dropped, and the consumer has those of a renamed one under its old name. */
-  #lost({ name, foldedName }: TableShape, to: TableShape | undefined): QuorateError {
+  #dropOrRenameError({ name, foldedName }: TableShape, to: TableShape | undefined): QuorateError {
     const details = { table: name };
     const isAnother =
-      to === undefined || this.#today(to.foldedName) === undefined || this.#today(foldedName) !== undefined;
+      to === undefined ||
+      this.#currentTable(to.foldedName) === undefined ||
+      this.#currentTable(foldedName) !== undefined;
     if (this.#tables !== undefined && !isAnother) {
       return new QuorateError('INVALID_ARGUMENT', `table ${name} was renamed to ${to.name}`, {
         hint: 'Use the new name, and continue at the same position.',
@@ -125,7 +127,7 @@ export class ChangeFilter implements Disposable {
   }
 
   /** A table that the file has now. */
-  #today(name: string): TableShape | undefined {
+  #currentTable(name: string): TableShape | undefined {
     return [...this.#readTables().values()].find((shape) => shape.foldedName === name && isStreamed(shape));
   }
 
@@ -139,7 +141,7 @@ export class ChangeFilter implements Disposable {
 
   /** Whether a table is included, or may be after later records were read. */
   mayInclude(table: StreamedTable): boolean {
-    return this.#awaited.size > 0 || this.includes(table);
+    return this.#notYetCreated.size > 0 || this.includes(table);
   }
 
   /** Whether the table is included, and the row matches before or after the change, or may do so. */
@@ -152,15 +154,15 @@ export class ChangeFilter implements Disposable {
   }
 
   /** The change as the consumer knows its table: with the requested name. */
-  shown(event: RowEvent): RowEvent {
+  withRequestedName(event: RowEvent): RowEvent {
     const { table } = event;
     const name = this.#names.get(this.#renamed.get(table.id) ?? '');
     if (name === undefined) {
       return event;
     }
-    const shown = this.#shown.get(table) ?? { ...table, shape: { ...table.shape, name } };
-    this.#shown.set(table, shown);
-    return { ...event, table: shown };
+    const aliased = this.#aliased.get(table) ?? { ...table, shape: { ...table.shape, name } };
+    this.#aliased.set(table, aliased);
+    return { ...event, table: aliased };
   }
 
   #condition(table: StreamedTable): RowExpression | undefined {
@@ -177,22 +179,22 @@ export class ChangeFilter implements Disposable {
     if (known?.shape === shape) {
       return known.condition;
     }
-    const condition = this.#fitting(name, shape, sql);
+    const condition = this.#compileCondition(name, shape, sql);
     known?.condition?.[Symbol.dispose]();
     this.#conditions.set(name, { shape, condition });
     return condition;
   }
 
   /** @throws QuorateError INVALID_ARGUMENT if the condition fits the table neither at that time nor now */
-  #fitting(name: string, shape: TableShape, sql: string): RowExpression | undefined {
+  #compileCondition(name: string, shape: TableShape, sql: string): RowExpression | undefined {
     try {
       return conditionOf(shape, sql);
     } catch (error) {
-      const today = this.#today(name);
-      if (today === undefined || today.sql === shape.sql) {
+      const current = this.#currentTable(name);
+      if (current === undefined || current.sql === shape.sql) {
         throw error;
       }
-      conditionOf(today, sql)[Symbol.dispose]();
+      conditionOf(current, sql)[Symbol.dispose]();
       return undefined;
     }
   }

@@ -172,7 +172,7 @@ export class ChangeReader implements Disposable {
       const event = this.#event(change);
       const needed = this.#existing === undefined ? event : this.#existing.restrict(event);
       if (needed !== undefined && this.#filter.selects(needed)) {
-        yield this.#filter.shown(needed);
+        yield this.#filter.withRequestedName(needed);
       }
     }
   }
@@ -184,7 +184,9 @@ export class ChangeReader implements Disposable {
     const tables = [...this.#followed().current.values()].filter((table) => this.#filter.includes(table));
     const { events, position } = translated(() => existing.read(tables, limitBytes));
     return {
-      events: events.filter((event) => this.#filter.selects(event)).map((event) => this.#filter.shown(event)),
+      events: events
+        .filter((event) => this.#filter.selects(event))
+        .map((event) => this.#filter.withRequestedName(event)),
       position,
     };
   }
@@ -322,8 +324,8 @@ const pageSize = 200;
  */
 class RowStates implements Disposable {
   readonly #limitBytes: number;
-  readonly #held = new Map<string, RowState>();
-  #heldBytes = 0;
+  readonly #inMemory = new Map<string, RowState>();
+  #inMemoryBytes = 0;
   #file: StateFile | undefined;
 
   /** @param limitBytes of memory */
@@ -334,46 +336,46 @@ class RowStates implements Disposable {
   /** The state of a row. Changes of it must be made before the next call. */
   get(id: string): RowState | undefined {
     // Without updates, this saves hashing each id.
-    const held = this.#held.size === 0 ? undefined : this.#held.get(id);
-    if (held !== undefined || this.#file === undefined) {
-      return held;
+    const inMemory = this.#inMemory.size === 0 ? undefined : this.#inMemory.get(id);
+    if (inMemory !== undefined || this.#file === undefined) {
+      return inMemory;
     }
     const stored = this.#file.read(id);
     return stored && this.add(id, stored);
   }
 
   add(id: string, state: RowState): RowState {
-    if (this.#heldBytes > this.#limitBytes) {
+    if (this.#inMemoryBytes > this.#limitBytes) {
       this.#file ??= new StateFile();
-      this.#release(this.#file);
+      this.#spill(this.#file);
     }
-    return this.#hold(id, state);
+    return this.#keepInMemory(id, state);
   }
 
   /** Some incomplete states; none if all are complete. The caller completes them before the next call. */
   incomplete(): RowState[] {
     if (this.#file === undefined) {
-      return [...this.#held.values()].filter(({ isComplete }) => !isComplete);
+      return [...this.#inMemory.values()].filter(({ isComplete }) => !isComplete);
     }
-    this.#release(this.#file);
-    return this.#file.incomplete().map(([id, state]) => this.#hold(id, state));
+    this.#spill(this.#file);
+    return this.#file.incomplete().map(([id, state]) => this.#keepInMemory(id, state));
   }
 
-  #hold(id: string, state: RowState): RowState {
-    this.#held.set(id, state);
-    this.#heldBytes += sizeOf(state);
+  #keepInMemory(id: string, state: RowState): RowState {
+    this.#inMemory.set(id, state);
+    this.#inMemoryBytes += sizeOf(state);
     return state;
   }
 
-  #release(file: StateFile): void {
-    file.write(this.#held);
-    this.#held.clear();
-    this.#heldBytes = 0;
+  #spill(file: StateFile): void {
+    file.write(this.#inMemory);
+    this.#inMemory.clear();
+    this.#inMemoryBytes = 0;
   }
 
   clear(): void {
-    this.#held.clear();
-    this.#heldBytes = 0;
+    this.#inMemory.clear();
+    this.#inMemoryBytes = 0;
     this.#file?.[Symbol.dispose]();
     this.#file = undefined;
   }

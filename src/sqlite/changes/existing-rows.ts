@@ -76,7 +76,7 @@ export class ExistingRows implements Disposable {
   /** Call this when the consumer has the rows up to a position. */
   move(position: RowsPosition): void {
     this.#position = position;
-    this.#forgetComparison();
+    this.#disposeComparison();
   }
 
   /** What a consumer needs to know of a change; undefined for nothing. */
@@ -128,7 +128,7 @@ export class ExistingRows implements Disposable {
 
   #compared(table: StreamedTable, key: Uint8Array): KeyComparison {
     if (this.#comparison?.table !== table) {
-      this.#forgetComparison();
+      this.#disposeComparison();
       const { keyColumns } = table.shape;
       const parameters = decodeValues(key, keyColumns.length);
       const { condition } = bound(keyColumns, '<=', parameters);
@@ -137,13 +137,13 @@ export class ExistingRows implements Disposable {
     return this.#comparison as KeyComparison;
   }
 
-  #forgetComparison(): void {
+  #disposeComparison(): void {
     this.#comparison?.expression[Symbol.dispose]();
     this.#comparison = undefined;
   }
 
   [Symbol.dispose](): void {
-    this.#forgetComparison();
+    this.#disposeComparison();
   }
 }
 

@@ -27,12 +27,12 @@ type TableColumns = Pick<TableShape, 'name' | 'keyColumns' | 'valueColumns'> & {
   readonly source?: string | undefined;
 };
 
-function placeOf({ schema = 'main', name }: TableColumns): string {
+function qualifiedName({ schema = 'main', name }: TableColumns): string {
   return `${schema}.${quoteIdentifier(name)}`;
 }
 
 /** Number of columns whose marks fit into one number for JavaScript's bit operators. */
-const markedTogether = 30;
+const columnsPerBitmap = 30;
 
 /**
  * The select list for columns: numbers with a bit for each column that contains text, then the values with text as blob, since
@@ -44,23 +44,25 @@ function exactColumns(columns: readonly ColumnShape[]): string {
 
 /** @param names of columns, in SQL */
 function exactCells(names: readonly string[]): string {
-  const marks: string[] = [];
-  for (let first = 0; first < names.length; first += markedTogether) {
-    const group = names.slice(first, first + markedTogether);
-    marks.push(group.map((name, bit) => `((typeof(${name}) = 'text') << ${bit})`).join(' | '));
+  const bitmaps: string[] = [];
+  for (let first = 0; first < names.length; first += columnsPerBitmap) {
+    const group = names.slice(first, first + columnsPerBitmap);
+    bitmaps.push(group.map((name, bit) => `((typeof(${name}) = 'text') << ${bit})`).join(' | '));
   }
-  return [...marks, ...names.map((name) => `iif(typeof(${name}) = 'text', CAST(${name} AS BLOB), ${name})`)].join(', ');
+  return [...bitmaps, ...names.map((name) => `iif(typeof(${name}) = 'text', CAST(${name} AS BLOB), ${name})`)].join(
+    ', ',
+  );
 }
 
 /** Decodes values from a row with this select list. */
 function decode(cells: readonly SqlValue[], first: number, count: number): StoredValue[] {
   const values = new Array<StoredValue>(count);
-  const markCells = Math.ceil(cells.length / (markedTogether + 1));
+  const bitmapCells = Math.ceil(cells.length / (columnsPerBitmap + 1));
   for (let i = 0; i < count; i++) {
     const column = first + i;
-    const marks = Number(cells[Math.floor(column / markedTogether)]);
-    const value = cells[markCells + column] as SqlValue;
-    const isText = (marks & (1 << (column % markedTogether))) !== 0;
+    const bitmap = Number(cells[Math.floor(column / columnsPerBitmap)]);
+    const value = cells[bitmapCells + column] as SqlValue;
+    const isText = (bitmap & (1 << (column % columnsPerBitmap))) !== 0;
     values[i] = isText ? new RawText(value as Uint8Array) : value;
   }
   return values;
@@ -84,11 +86,11 @@ export function bound(
     return { condition: 'true', parameters: [] };
   }
   const names = columns.map((column) => quoteIdentifier(column.name)).join(', ');
-  const marks = key
+  const placeholders = key
     .map((value, i) => (value instanceof RawText ? 'CAST(? AS TEXT)' : '?') + collateClause(columns[i]))
     .join(', ');
   const parameters = key.map((value) => (value instanceof RawText ? value.bytes : value));
-  return { condition: `(${names}) ${operator} (${marks})`, parameters };
+  return { condition: `(${names}) ${operator} (${placeholders})`, parameters };
 }
 
 /** The row with this key, compared with the collations of the columns. */
@@ -105,7 +107,7 @@ export function readRowWith(
 ): StoredRow | undefined {
   const columns = exactColumns([...table.keyColumns, ...table.valueColumns]);
   const { condition, parameters } = bound(where, '=', values);
-  const sql = `SELECT ${columns} FROM ${placeOf(table)} WHERE ${condition}`;
+  const sql = `SELECT ${columns} FROM ${qualifiedName(table)} WHERE ${condition}`;
   const row = db.prepare(sql, { readBigInts: true, returnArrays: true }).get(...parameters);
   return row === undefined ? undefined : decodeRow(row as unknown as readonly SqlValue[], table);
 }
@@ -122,7 +124,7 @@ export class RowReader {
     this.#db = db;
     this.#table = table;
     const columns = exactColumns([...table.keyColumns, ...table.valueColumns]);
-    this.#select = `SELECT ${columns} FROM ${placeOf(table)} WHERE`;
+    this.#select = `SELECT ${columns} FROM ${qualifiedName(table)} WHERE`;
   }
 
   /** The row with exactly this key. A collation may also match a key with other bytes, which is another row. */
@@ -190,7 +192,7 @@ function* select(db: DatabaseSync, table: TableColumns, { after, through }: KeyI
   const lower = bound(keys, '>', after?.slice(-keys.length));
   const upper = bound(keys, '<=', through?.slice(-keys.length));
   const where = `WHERE ${first.condition} AND ${lower.condition} AND ${upper.condition}`;
-  const sql = `SELECT ${columns} FROM ${placeOf(table)} ${where} ORDER BY ${order}`;
+  const sql = `SELECT ${columns} FROM ${qualifiedName(table)} ${where} ORDER BY ${order}`;
   const statement = db.prepare(sql, { readBigInts: true, returnArrays: true });
   const parameters = [...first.parameters, ...lower.parameters, ...upper.parameters];
   yield* statement.iterate(...parameters) as Iterable<unknown> as Iterable<SqlValue[]>;

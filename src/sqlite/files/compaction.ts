@@ -12,7 +12,7 @@ export const compactionMarker: Uint8Array = Buffer.from('VACUUM'.padEnd(markerId
 /** How earlier versions have logged it. */
 export const compactionSql = 'VACUUM';
 
-const keeperPrefix = `${internalPrefix}rowid_`;
+const rowidIndexPrefix = `${internalPrefix}rowid_`;
 
 /** Tables with implicit rowids and without an index. */
 const unkeyedSql = `
@@ -66,7 +66,7 @@ export function compactFile(db: DatabaseSync): void {
   try {
     dropRowidKeepers(db);
     for (const [i, { name }] of db.prepare(unkeyedSql).all().entries()) {
-      db.exec(`CREATE INDEX main.${keeperPrefix}${i} ON ${quoteIdentifier(name as string)} (1) WHERE 0`);
+      db.exec(`CREATE INDEX main.${rowidIndexPrefix}${i} ON ${quoteIdentifier(name as string)} (1) WHERE 0`);
     }
     db.exec('COMMIT');
     db.exec('VACUUM');
@@ -80,11 +80,13 @@ export function compactFile(db: DatabaseSync): void {
 
 /** Drops the indexes that keep rowids during a compaction. */
 export function dropRowidKeepers(db: DatabaseSync): void {
-  const list = db.prepare(`SELECT name FROM main.sqlite_schema WHERE type = 'index' AND name GLOB '${keeperPrefix}*'`);
+  const list = db.prepare(
+    `SELECT name FROM main.sqlite_schema WHERE type = 'index' AND name GLOB '${rowidIndexPrefix}*'`,
+  );
   const names = list.all().map(({ name }) => quoteIdentifier(name as string));
   if (names.length > 0) {
     db.exec(
-      `SAVEPOINT ${keeperPrefix}; ${names.map((name) => `DROP INDEX main.${name};`).join('')} RELEASE ${keeperPrefix}`,
+      `SAVEPOINT ${rowidIndexPrefix}; ${names.map((name) => `DROP INDEX main.${name};`).join('')} RELEASE ${rowidIndexPrefix}`,
     );
   }
 }

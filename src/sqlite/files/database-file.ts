@@ -78,16 +78,16 @@ export interface MakeshiftAccess {
 export function openReadable<T>(path: string, open: (location: string, access?: MakeshiftAccess) => T): T {
   try {
     // On a read-only disk, SQLite might open the file normally, but then conflict with a later writer.
-    return isReadOnlyStorage(path) ? openMakeshift(path, open) : open(path);
+    return isReadOnlyStorage(path) ? openWithoutSharedMemory(path, open) : open(path);
   } catch (error) {
     if (!lacksSharedMemory(error)) {
       throw error;
     }
-    return openMakeshift(path, open);
+    return openWithoutSharedMemory(path, open);
   }
 }
 
-function openMakeshift<T>(path: string, open: (location: string, access: MakeshiftAccess) => T): T {
+function openWithoutSharedMemory<T>(path: string, open: (location: string, access: MakeshiftAccess) => T): T {
   const url = pathToFileURL(path).href;
   try {
     return open(`${url}?readonly_shm=1`, { check: () => {} });

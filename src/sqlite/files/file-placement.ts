@@ -8,13 +8,13 @@ import { openDatabaseFile } from './database-file.ts';
 const busy = 5;
 
 /** Files that SQLite keeps next to a database file, and applies to any file with that name when it is next opened. */
-function companionsOf(filePath: string): string[] {
+function sidecarFilesOf(filePath: string): string[] {
   return ['-journal', '-wal', '-shm'].map((suffix) => `${filePath}${suffix}`);
 }
 
 /** Removes a database file that is not open, with its journal and WAL. */
 export function removeDatabaseFile(filePath: string): void {
-  for (const file of [...companionsOf(filePath), filePath]) {
+  for (const file of [...sidecarFilesOf(filePath), filePath]) {
     nodeFileSystem.removeSync(file);
   }
 }
@@ -27,7 +27,7 @@ export function requireFreePath(filePath: string): void {
   if (nodeFileSystem.existsSync(filePath)) {
     throw new QuorateError('INVALID_ARGUMENT', `${filePath} already exists`, { hint: 'Choose another file name.' });
   }
-  const left = companionsOf(filePath).find((file) => nodeFileSystem.existsSync(file));
+  const left = sidecarFilesOf(filePath).find((file) => nodeFileSystem.existsSync(file));
   if (left !== undefined) {
     throw new QuorateError('INVALID_ARGUMENT', `${left} exists, and SQLite would apply it to the new file`, {
       hint: 'It may contain the last changes of a database that was moved. Choose another file name, or delete it.',
@@ -44,7 +44,7 @@ export function placeDatabaseFile(from: string, to: string): void {
     requireUnused(to);
   }
   // Remove these first: after a crash in between, the old database lacks its last changes, but nothing is applied to the new one.
-  for (const file of companionsOf(to)) {
+  for (const file of sidecarFilesOf(to)) {
     nodeFileSystem.removeSync(file);
   }
   nodeFileSystem.renameSync(from, to);

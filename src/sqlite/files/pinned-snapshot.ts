@@ -89,10 +89,10 @@ interface ComparedRow extends StoredRow {
   readonly generated?: readonly StoredValue[];
 }
 
-const nothing = new Uint8Array(0);
+const noBytes = new Uint8Array(0);
 
 /** Rows are buffered up to this size before they are hashed. */
-const hashedAtOnceBytes = 64 * 1024;
+const hashBufferBytes = 64 * 1024;
 
 /** A connection that is prepared to pin a snapshot quickly, because the writer is blocked until then. */
 export class SnapshotConnection implements Disposable {
@@ -114,7 +114,7 @@ export class SnapshotConnection implements Disposable {
       try {
         return opened(openDatabaseFile(path, { readOnly: true }), (db) => new SnapshotConnection(db));
       } catch (error) {
-        throw isCannotOpen(error) ? changing(error) : error;
+        throw isCannotOpen(error) ? reopeningError(error) : error;
       }
     });
   }
@@ -132,7 +132,7 @@ export class SnapshotConnection implements Disposable {
   }
 }
 
-function changing(cause: unknown): QuorateError {
+function reopeningError(cause: unknown): QuorateError {
   return new QuorateError('UNAVAILABLE', 'the database is currently being opened, closed or replaced', {
     cause,
     hint: 'Retry in a moment.',
@@ -195,7 +195,7 @@ export class PinnedSnapshot implements Disposable {
       const ranges: RangeDigest[] = [];
       let range = new RangeHash(after);
       let totalBytes = 0;
-      for (const row of this.#read(table, { after, through: nothing })) {
+      for (const row of this.#read(table, { after, through: noBytes })) {
         if (range.rows >= limits.rangeRows || range.sizeBytes >= limits.rangeBytes) {
           const ended = range.end(range.lastKey());
           ranges.push(ended);
@@ -207,7 +207,7 @@ export class PinnedSnapshot implements Disposable {
         }
         range.add(row);
       }
-      return [...ranges, range.end(nothing)];
+      return [...ranges, range.end(noBytes)];
     });
   }
 
@@ -241,8 +241,8 @@ export class PinnedSnapshot implements Disposable {
           key: encodeValues(key),
           readableKey: readableValues(table.keyColumns, key),
           digest: sha256(row),
-          generatedDigest: generated === undefined ? nothing : sha256(encodeValues(generated)),
-          row: content ? row : nothing,
+          generatedDigest: generated === undefined ? noBytes : sha256(encodeValues(generated)),
+          row: content ? row : noBytes,
         });
       }
       return { rows, done: true };
@@ -293,7 +293,7 @@ class ValueHash {
       // The session extension treats -0.0 as equal to 0.0, so in shadow tables the sign of zero is not replicated.
       this.writer.stored(isShadow && value === 0 ? 0 : value);
     }
-    if (this.writer.length >= hashedAtOnceBytes) {
+    if (this.writer.length >= hashBufferBytes) {
       this.#flush();
     }
   }
@@ -338,7 +338,7 @@ class RangeHash extends ValueHash {
 
   end(through: Uint8Array): RangeDigest {
     const { rows, sizeBytes } = this;
-    const generatedDigest = this.#generated?.digest() ?? nothing;
+    const generatedDigest = this.#generated?.digest() ?? noBytes;
     return { after: this.#after, through, rows, sizeBytes, digest: this.digest(), generatedDigest };
   }
 }

@@ -122,7 +122,7 @@ export class FileLock implements Disposable {
     // and a lock file elsewhere those that start before that.
     const substitute = locked(substitutePath(filePath), 'BEGIN EXCLUSIVE');
     try {
-      return new FileLock([substitute, locked(filePath, 'BEGIN; SELECT 1 FROM sqlite_schema', true)]);
+      return new FileLock([substitute, locked(filePath, 'BEGIN; SELECT 1 FROM sqlite_schema', { readOnly: true })]);
     } catch (error) {
       substitute.close();
       throw error;
@@ -141,7 +141,7 @@ function substitutePath(filePath: string): string {
   return path.join(os.tmpdir(), `quorate-${name}.lock`);
 }
 
-function locked(filePath: string, lock: string, readOnly = false): DatabaseSync {
+function locked(filePath: string, lock: string, { readOnly = false } = {}): DatabaseSync {
   let connection: DatabaseSync | undefined;
   try {
     connection = new DatabaseSync(filePath, { timeout: 0, readOnly });

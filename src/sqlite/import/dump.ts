@@ -158,7 +158,7 @@ function* virtualContent(source: ImportSource, table: TableShape): Generator<str
     yield `INSERT INTO ${name} (${name}) VALUES (${quoteString('rebuild')});`;
     return;
   }
-  yield* inserts(table.name, source.shownRows(table, isText || module === 'geopoly'));
+  yield* inserts(table.name, source.virtualTableRows(table, { withRowid: isText || module === 'geopoly' }));
 }
 
 /** The table named by `content=`, empty for none; undefined when the full-text table stores its text itself. */
@@ -283,7 +283,7 @@ export class LoadFile implements Disposable {
 }
 
 /** Size of one piece of the file, in bytes. */
-const pieceBytes = 256 * 1024;
+const chunkBytes = 256 * 1024;
 
 /**
  * The bytes of a plain SQLite file with the content of another one, for sending it to a server. Its application may continue to
@@ -293,21 +293,21 @@ const pieceBytes = 256 * 1024;
 export async function* importContent(filePath: string): AsyncGenerator<Uint8Array> {
   using scratch = ScratchFolder.create();
   const copyPath = scratch.file('copy.sqlite');
-  await copyMoment(filePath, copyPath);
+  await copyConsistently(filePath, copyPath);
   const copy = nodeFileSystem.openSync(copyPath, 'read');
   try {
     const sizeBytes = copy.sizeSync();
     for (let position = 0; position < sizeBytes; ) {
-      const piece = new Uint8Array(Math.min(pieceBytes, sizeBytes - position));
-      position += await copy.read(piece, position);
-      yield piece;
+      const chunk = new Uint8Array(Math.min(chunkBytes, sizeBytes - position));
+      position += await copy.read(chunk, position);
+      yield chunk;
     }
   } finally {
     copy.closeSync();
   }
 }
 
-async function copyMoment(filePath: string, copyPath: string): Promise<void> {
+async function copyConsistently(filePath: string, copyPath: string): Promise<void> {
   using source = ImportSource.open(filePath, { content: false });
   try {
     await source.copyTo(copyPath);

@@ -19,7 +19,7 @@ import { moduleRefusal } from '../statements/statement-authorizer.ts';
 import type { SqlValue } from '../types.ts';
 import { translated } from '../writing-connection.ts';
 
-interface ShownRow {
+interface VirtualTableRow {
   readonly columns: readonly string[];
   readonly values: readonly SqlValue[];
 }
@@ -107,7 +107,7 @@ export class ImportSource implements Disposable {
   }
 
   /** Rows of a virtual table as a query returns them, optionally with the rowid first. */
-  *shownRows(table: TableShape, withRowid: boolean): Generator<ShownRow> {
+  *virtualTableRows(table: TableShape, { withRowid }: { readonly withRowid: boolean }): Generator<VirtualTableRow> {
     const found = this.#db.prepare("SELECT name FROM pragma_table_xinfo(?, 'main') WHERE hidden = 0").all(table.name);
     const columns = [...(withRowid ? ['rowid'] : []), ...found.map(({ name }) => name as string)];
     const list = columns.map(quoteIdentifier).join(', ');
@@ -223,13 +223,13 @@ class SourceFile implements Disposable {
       throw new QuorateError('INVALID_ARGUMENT', 'the file is empty', { hint: 'Use the path of a SQLite file.' });
     }
     try {
-      return new SourceFile(beginReading(real, true));
+      return new SourceFile(beginReading(real, { readOnly: true }));
     } catch (error) {
       const code = resultCodeOf(error);
       if (code === resultCodes.readOnly || code === resultCodes.cannotOpen) {
         return SourceFile.#openRecovered(real);
       }
-      throw explained(error);
+      throw openError(error);
     }
   }
 
@@ -239,10 +239,10 @@ class SourceFile implements Disposable {
       for (const suffix of ['', '-journal', '-wal']) {
         scratch.copy(`${real}${suffix}`, `recovered${suffix}`);
       }
-      return new SourceFile(beginReading(scratch.file('recovered'), false), scratch);
+      return new SourceFile(beginReading(scratch.file('recovered'), { readOnly: false }), scratch);
     } catch (error) {
       scratch[Symbol.dispose]();
-      throw explained(error);
+      throw openError(error);
     }
   }
 
@@ -253,14 +253,14 @@ class SourceFile implements Disposable {
 }
 
 /** The first read pins the snapshot, and fails if the file is not a database. */
-function beginReading(path: string, readOnly: boolean): DatabaseSync {
+function beginReading(path: string, { readOnly }: { readonly readOnly: boolean }): DatabaseSync {
   return opened(openDatabaseFile(path, { readOnly, timeout: defaultBusyTimeoutMs }), (db) => {
     db.exec('BEGIN; SELECT count(*) FROM sqlite_schema');
     return db;
   });
 }
 
-function explained(cause: unknown): QuorateError {
+function openError(cause: unknown): QuorateError {
   switch (resultCodeOf(cause)) {
     case resultCodes.notADatabase:
       return new QuorateError('DATABASE_CORRUPT', 'the file is not a SQLite database, or it is encrypted', {

@@ -96,10 +96,10 @@ function* chunks(
     connection.begin({ foreignKeys: false });
     connection.beginClient();
     const endBytes = progress.bytes + chunkBytes;
-    for (let taken = 0; next.done !== true && taken < chunkSteps && progress.bytes < endBytes; taken++) {
+    for (let count = 0; next.done !== true && count < chunkSteps && progress.bytes < endBytes; count++) {
       progress = perform(connection, importer, next.value, progress);
       next = source.next();
-      if (taken % progressSteps === 0) {
+      if (count % progressSteps === 0) {
         onProgress();
       }
     }
@@ -223,7 +223,7 @@ export async function adoptFile({ sourcePath, targetPath, position, maxValueByte
   }
   await source.copyTo(targetPath);
   translated(() => {
-    useOwnPages(targetPath);
+    normalizePageLayout(targetPath);
     using db = openForWriting(targetPath, { primary: true });
     db.exec('BEGIN IMMEDIATE');
     new StateTable(db).write(position);
@@ -233,7 +233,7 @@ export async function adoptFile({ sourcePath, targetPath, position, maxValueByte
 }
 
 /** Limits and measurements assume the page size of new databases. Files that shrink by themselves write more for each transaction. */
-function useOwnPages(filePath: string): void {
+function normalizePageLayout(filePath: string): void {
   using db = openDatabaseFile(filePath, { defensive: false });
   const { page_size: size } = db.prepare('PRAGMA page_size').get() ?? {};
   const { auto_vacuum: shrinks } = db.prepare('PRAGMA auto_vacuum').get() ?? {};

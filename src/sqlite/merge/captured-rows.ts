@@ -44,14 +44,18 @@ export interface MergeConnection {
   noteSequence(table: string): unknown;
 }
 
-interface Taking {
+interface ApplyContext {
   readonly connection: MergeConnection;
   /** Of the hub; `published` if this database is a publication. */
   readonly snapshot: { readonly published?: unknown };
 }
 
 /** Keeps the key of a row that a subscriber no longer sees, because the row may still exist. */
-export function retireKey({ connection, snapshot }: Taking, table: TableShape, [key]: readonly StoredValue[]): void {
+export function retireKey(
+  { connection, snapshot }: ApplyContext,
+  table: TableShape,
+  [key]: readonly StoredValue[],
+): void {
   const isSubscriber = connection.catalogue.current.tables.has(publicationTable) && snapshot.published === undefined;
   if (isSubscriber && connection.capture.keys?.retire(table, key)) {
     connection.noteSequence(table.name);

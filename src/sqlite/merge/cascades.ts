@@ -11,7 +11,7 @@ export class Cascades {
   /** The effects of all changes of the member; read when needed. */
   #expected: ReadonlySet<string> | undefined;
   /** How often actions on the hub have made each update among them. */
-  readonly #made = new Map<string, number>();
+  readonly #appliedUpdates = new Map<string, number>();
 
   /** @param hasUnseen whether others have written what a change affects, and the member had not seen that */
   constructor(memberChanges: () => Iterable<TableChange>, hasUnseen: (change: TableChange) => boolean) {
@@ -29,7 +29,7 @@ export class Cascades {
     this.#expected ??= new Set(Array.from(this.#memberChanges(), effectOf));
     if (this.#expected.has(effect) && !this.#hasUnseen(cascaded)) {
       if (change.kind === rowItems.update) {
-        this.#made.set(effect, (this.#made.get(effect) ?? 0) + 1);
+        this.#appliedUpdates.set(effect, (this.#appliedUpdates.get(effect) ?? 0) + 1);
       }
       return undefined;
     }
@@ -51,10 +51,10 @@ export class Cascades {
 
   /** Returns once whether an action has already made this update. The log has it before the change of the parent, so it has waited. */
   hasMade(change: TableChange): boolean {
-    const effect = this.#made.size === 0 ? '' : effectOf(change);
-    const count = this.#made.get(effect) ?? 0;
+    const effect = this.#appliedUpdates.size === 0 ? '' : effectOf(change);
+    const count = this.#appliedUpdates.get(effect) ?? 0;
     if (count > 0) {
-      this.#made.set(effect, count - 1);
+      this.#appliedUpdates.set(effect, count - 1);
     }
     return count > 0;
   }

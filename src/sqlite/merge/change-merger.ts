@@ -74,7 +74,7 @@ export class ChangeMerger {
 
   merge(): void {
     for (const { table, change } of this.#changes) {
-      this.#take(table, change);
+      this.#applyOrPark(table, change);
     }
     this.#parked.retry((table, change) => this.#apply(table, change));
     this.#exchangeParked();
@@ -90,10 +90,10 @@ export class ChangeMerger {
   }
 
   /** Applies a change, or keeps it for later. */
-  #take(table: TableShape, change: RowChange): void {
-    const follows = this.#parked.hasRow(table, change);
-    const cause = follows ? undefined : this.#apply(table, change);
-    if (follows || cause !== undefined) {
+  #applyOrPark(table: TableShape, change: RowChange): void {
+    const isBehindParked = this.#parked.hasRow(table, change);
+    const cause = isBehindParked ? undefined : this.#apply(table, change);
+    if (isBehindParked || cause !== undefined) {
       this.#parked.add({ table, change, cause });
     }
   }
@@ -113,9 +113,9 @@ export class ChangeMerger {
     if (outcome === true) {
       return undefined;
     }
-    const respelled = change.kind === rowItems.insert ? undefined : this.#respelled(table, change);
-    if (respelled !== undefined) {
-      return this.#apply(table, respelled);
+    const collationMatch = change.kind === rowItems.insert ? undefined : this.#withHubKey(table, change);
+    if (collationMatch !== undefined) {
+      return this.#apply(table, collationMatch);
     }
     switch (change.kind) {
       case rowItems.insert:
@@ -134,16 +134,16 @@ export class ChangeMerger {
   }
 
   /** The same change for the row whose key differs only for its collation, if the hub has no row with exactly its key. */
-  #respelled(table: TableShape, change: MergedChange): MergedChange | undefined {
-    const isMissing = table.keyedByPrimaryKey && this.#current(table, change) === undefined;
+  #withHubKey(table: TableShape, change: MergedChange): MergedChange | undefined {
+    const isMissing = table.keyedByPrimaryKey && this.#hubRow(table, change) === undefined;
     const found = isMissing ? this.#withEqualKey(table, change) : undefined;
-    return found && { ...change, key: found.key, isRespelled: true };
+    return found && { ...change, key: found.key, isCollationMatch: true };
   }
 
   /** Applies a change whose rowid may belong to another row only if it fits without merging. */
   #applyExactly(table: TableShape, change: MergedChange): QuorateError | undefined {
-    const isTaken = change.kind === rowItems.insert && this.#rows.read(table, change.key) !== undefined;
-    const outcome = !isTaken && this.#write(table, change);
+    const isOccupied = change.kind === rowItems.insert && this.#rows.read(table, change.key) !== undefined;
+    const outcome = !isOccupied && this.#write(table, change);
     if (outcome === false) {
       this.conflicts.push(renumberedRow(table.name, { table, change }));
     }
@@ -159,16 +159,16 @@ export class ChangeMerger {
     const fromOffset = buffer.length;
     const outcome = this.#rows.attempt(table, change);
     if (outcome === true && change.kind === rowItems.update) {
-      this.#resolver.noteUpdate(table, change);
+      this.#resolver.trackUpdate(table, change);
     }
     if (outcome === true && mayCascade) {
-      this.#noteCascade(identityOf(table, change.key), fromOffset);
+      this.#logCascadeConflicts(identityOf(table, change.key), fromOffset);
     }
     return outcome;
   }
 
   /** Writes a change that matches the current row, and logs what is lost by that. */
-  #settle(table: TableShape, change: MergedChange, lost: readonly Conflict[]): QuorateError | undefined {
+  #writeResolved(table: TableShape, change: MergedChange, lost: readonly Conflict[]): QuorateError | undefined {
     const outcome = this.#write(table, change);
     if (typeof outcome === 'object') {
       return outcome;
@@ -178,25 +178,25 @@ export class ChangeMerger {
   }
 
   /** The row on the hub that a change is about. A rowid identifies no row that has a key. */
-  #current(table: TableShape, { key }: RowChange): StoredRow | undefined {
+  #hubRow(table: TableShape, { key }: RowChange): StoredRow | undefined {
     const row = this.#rows.read(table, key);
     return row && declaredKeyOf(table, row) === undefined ? row : undefined;
   }
 
   #mergeUpdate(table: TableShape, change: MergedChange, unseen: UnseenChanges | undefined): QuorateError | undefined {
-    const current = this.#current(table, change);
+    const current = this.#hubRow(table, change);
     const { key, rowid, isReinserted: isRewritten } = change;
     if (isRewritten && current === undefined) {
       return this.#apply(table, { ...wholeRow(rowItems.insert, { key, values: change.after }), rowid });
     }
     if (isRewritten && unseen?.isReplaced) {
-      this.#resolver.noteJoined({ table, key });
+      this.#resolver.trackJoin({ table, key });
     } else if (findsOtherRow(change, unseen) || (unseen?.isReplaced && !this.#resolver.updateWins(table))) {
-      return this.#updateDeleted(table, change, false);
+      return this.#updateDeleted(table, change, { isRestored: false });
     }
     if (current === undefined) {
       const isWhole = change.changed.length === table.valueColumns.length;
-      return this.#updateDeleted(table, change, isWhole && this.#resolver.updateWins(table));
+      return this.#updateDeleted(table, change, { isRestored: isWhole && this.#resolver.updateWins(table) });
     }
     const values = change.changed.map((column, i) => {
       const before = change.before[i] ?? null;
@@ -206,12 +206,18 @@ export class ChangeMerger {
     });
     const { written, conflicts, confirm } = this.#resolver.resolve({ table, key }, values);
     // A new key removes the row that somebody else has created under the old one.
-    const removed = isRekeyed(change) && unseen?.isNew ? [this.#deletionOf(table, current)] : [];
-    return this.#settle(table, { ...change, ...updateOf(change, written) }, [...removed, ...conflicts]) ?? confirm();
+    const removed = isRekeyed(change) && unseen?.isNew ? [this.#deletionConflict(table, current)] : [];
+    return (
+      this.#writeResolved(table, { ...change, ...updateOf(change, written) }, [...removed, ...conflicts]) ?? confirm()
+    );
   }
 
-  #updateDeleted(table: MergedShape, change: MergedChange, isRestored: boolean): QuorateError | undefined {
-    const writers = this.#resolver.writersOf({ table, key: change.key }, isRestored);
+  #updateDeleted(
+    table: MergedShape,
+    change: MergedChange,
+    { isRestored }: { isRestored: boolean },
+  ): QuorateError | undefined {
+    const writers = this.#resolver.writersOf({ table, key: change.key }, { isMemberKept: isRestored });
     // An inferred key is that of another row now.
     const key =
       table.stored !== undefined && change.inferredFrom !== undefined
@@ -220,12 +226,12 @@ export class ChangeMerger {
     const conflict = { table: table.name, key, writers };
     if (!isRestored) {
       this.conflicts.push({ ...conflict, rule: 'deleted', kept: null, lost: valuesAfter(table, change) });
-      this.#resolver.noteRefused({ table, change });
+      this.#resolver.trackRefusal({ table, change });
       return undefined;
     }
     const row = { key: isRekeyed(change) ? change.newKey : change.key, values: change.after };
     const kept = wholeValues(table, row);
-    return this.#settle(table, wholeRow(rowItems.insert, row), [
+    return this.#writeResolved(table, wholeRow(rowItems.insert, row), [
       { ...conflict, rule: 'update-wins', kept, lost: null },
     ]);
   }
@@ -235,27 +241,31 @@ export class ChangeMerger {
     if (unseen?.isReplaced || findsOtherRow(change, unseen)) {
       return undefined;
     }
-    const current = this.#current(table, change);
+    const current = this.#hubRow(table, change);
     if (current === undefined) {
       return this.#deleteMissing(known, change);
     }
     const row = { table, key: current.key };
-    const isChanged = this.#current(known, change)?.values.some((value, i) => !isSame(value, change.before[i]));
-    const isTouched = isChanged || unseen !== undefined;
+    const isChanged = this.#hubRow(known, change)?.values.some((value, i) => !isSame(value, change.before[i]));
+    const isChangedByOthers = isChanged || unseen !== undefined;
     // The member has deleted its own new row, and has never seen the one that it was merged with.
     const isNewer = unseen?.isJoined && !unseen.hasOwnValues && this.#resolver.isEarlier(row);
-    if (isNewer || (isTouched && this.#resolver.updateWins(table))) {
+    if (isNewer || (isChangedByOthers && this.#resolver.updateWins(table))) {
       this.conflicts.push({
         table: table.name,
         key: readableValues(table.keyColumns, current.key),
         rule: isNewer ? 'later' : 'update-wins',
         kept: wholeValues(table, current),
         lost: null,
-        writers: this.#resolver.writersOf(row, false),
+        writers: this.#resolver.writersOf(row, { isMemberKept: false }),
       });
       return undefined;
     }
-    return this.#settle(table, wholeRow(rowItems.delete, current), isTouched ? [this.#deletionOf(table, current)] : []);
+    return this.#writeResolved(
+      table,
+      wholeRow(rowItems.delete, current),
+      isChangedByOthers ? [this.#deletionConflict(table, current)] : [],
+    );
   }
 
   /** A row that nobody has deleted still exists if a rebuild has given it another key. The log does not say which. */
@@ -269,20 +279,20 @@ export class ChangeMerger {
   }
 
   /** The conflict of a row that others have written, and the member removes. */
-  #deletionOf(table: TableShape, { key, values }: StoredRow): Conflict {
+  #deletionConflict(table: TableShape, { key, values }: StoredRow): Conflict {
     return {
       table: table.name,
       key: readableValues(table.keyColumns, key),
       rule: 'deleted',
       kept: null,
       lost: wholeValues(table, { key, values }),
-      writers: this.#resolver.writersOf({ table, key }, true),
+      writers: this.#resolver.writersOf({ table, key }, { isMemberKept: true }),
     };
   }
 
   /** Two inserts of the same key. Without other rules, the later one wins as a whole. */
   #mergeInsert(table: TableShape, change: MergedChange, outcome: false | QuorateError): QuorateError | undefined {
-    const current = this.#current(table, change) ?? this.#withEqualKey(table, change);
+    const current = this.#hubRow(table, change) ?? this.#withEqualKey(table, change);
     if (current === undefined) {
       return outcome === false ? undefined : outcome;
     }
@@ -291,13 +301,13 @@ export class ChangeMerger {
     }
     const row = { table, key: current.key };
     const isLatest = this.#resolver.isLatest(row);
-    this.#resolver.noteJoined(row);
+    this.#resolver.trackJoin(row);
     const values = change.after.map((after, column) => {
       return { column, found: current.values[column] ?? null, before: undefined, after, isUnseen: true };
     });
     const { written, conflicts, confirm } = this.#resolver.resolve(row, values);
-    const isSpelledAlike = isSameKey(change.key, current.key);
-    const newKey = isLatest && !isSpelledAlike ? change.key : [];
+    const hasIdenticalKey = isSameKey(change.key, current.key);
+    const newKey = isLatest && !hasIdenticalKey ? change.key : [];
     const update = updateOf({ flags: newKey.length > 0 ? changeFlags.rekeyed : 0, key: current.key, newKey }, written);
     const keptKey = isLatest ? change.key : current.key;
     const key = readableValues(table.keyColumns, keptKey);
@@ -306,13 +316,13 @@ export class ChangeMerger {
     const lost = conflicts.map(
       (one): Conflict => ({ ...one, key, kept: whole(one.kept, one), lost: whole(one.lost, one) }),
     );
-    if (!isSpelledAlike) {
+    if (!hasIdenticalKey) {
       const spelling = readableValues(table.keyColumns, isLatest ? current.key : change.key);
-      const writers = this.#resolver.writersOf(row, isLatest);
+      const writers = this.#resolver.writersOf(row, { isMemberKept: isLatest });
       lost.push({ table: table.name, key, rule: 'later', kept: key, lost: spelling, writers });
     }
     // Later changes of members of earlier versions name only their own rowid.
-    return this.#settle(table, { ...update, rowid: isLatest ? change.rowid : undefined }, lost) ?? confirm();
+    return this.#writeResolved(table, { ...update, rowid: isLatest ? change.rowid : undefined }, lost) ?? confirm();
   }
 
   /** The row whose key is the same for the collations of its columns, such as NOCASE. */
@@ -344,8 +354,8 @@ export class ChangeMerger {
     for (const changes of this.#parked.rows) {
       this.#refuse(changes);
       for (const { table, change } of changes) {
-        if (change.kind !== rowItems.insert || this.#current(table, change) === undefined) {
-          this.#resolver.noteRefused({ table, change });
+        if (change.kind !== rowItems.insert || this.#hubRow(table, change) === undefined) {
+          this.#resolver.trackRefusal({ table, change });
         }
       }
     }
@@ -363,7 +373,7 @@ export class ChangeMerger {
       this.conflicts.push(...changes.map((each) => renumberedRow(table.name, each)));
       return;
     }
-    const current = this.#current(table, change);
+    const current = this.#hubRow(table, change);
     const isDeletion = last.change.kind === rowItems.delete;
     if (isDeletion && current === undefined) {
       return;
@@ -392,7 +402,7 @@ export class ChangeMerger {
    * Logs the rows that the deletion or the new key of a parent has changed, unless the transaction of the member has changed them in
    * the same way.
    */
-  #noteCascade(parent: string, fromOffset: number): void {
+  #logCascadeConflicts(parent: string, fromOffset: number): void {
     for (const { table, change } of capturedSince(this.#connection, fromOffset)) {
       const cascaded = byPrimaryKey(table, change);
       if (identityOf(cascaded.table, cascaded.change.key) === parent) {
@@ -400,7 +410,10 @@ export class ChangeMerger {
       }
       const conflict = this.#cascades.conflictOf(cascaded);
       if (conflict !== undefined) {
-        const writers = this.#resolver.writersOf({ table: cascaded.table, key: cascaded.change.key }, true);
+        const writers = this.#resolver.writersOf(
+          { table: cascaded.table, key: cascaded.change.key },
+          { isMemberKept: true },
+        );
         this.conflicts.push({ ...conflict, writers });
       }
     }
@@ -408,7 +421,7 @@ export class ChangeMerger {
 }
 
 /** Whether a key that was read from the hub leads to a row that others have created since, for example with the rowid of a deleted one. */
-function findsOtherRow({ inferredFrom, isRespelled }: MergedChange, unseen: UnseenChanges | undefined): boolean {
-  const isCreated = (inferredFrom !== undefined && unseen?.isNew) || (isRespelled && unseen?.isInserted);
+function findsOtherRow({ inferredFrom, isCollationMatch }: MergedChange, unseen: UnseenChanges | undefined): boolean {
+  const isCreated = (inferredFrom !== undefined && unseen?.isNew) || (isCollationMatch && unseen?.isInserted);
   return isCreated === true && unseen?.isJoined !== true;
 }

@@ -35,7 +35,7 @@ export class ClientRules {
   readonly #owners: OwnerCheck | undefined;
   readonly #subscription: SubscriptionCheck;
   /** On a hub: tables with hidden rowids that statements have dropped or renamed, by their folded names. Some may have been undone. */
-  readonly #departed = new Map<string, TableShape>();
+  readonly #droppedOrRenamed = new Map<string, TableShape>();
 
   constructor(db: DatabaseSync, catalogue: TableCatalogue, part: MultiPart) {
     this.#db = db;
@@ -53,7 +53,7 @@ export class ClientRules {
     }
     for (const table of this.#part.kind === 'hub' ? before.tables.values() : []) {
       if (!after.tables.has(table.name) && hasHiddenRowid(table)) {
-        this.#departed.set(table.foldedName, table);
+        this.#droppedOrRenamed.set(table.foldedName, table);
       }
     }
   }
@@ -69,20 +69,20 @@ export class ClientRules {
     const connection = { db: this.#db, catalogue: this.#catalogue, run };
     const successors = tableSuccessors(writer.bytes.subarray(0, length));
     followTables(connection, successors);
-    for (const [before, table] of this.#departed) {
+    for (const [before, table] of this.#droppedOrRenamed) {
       const successor = successors.get(before);
       if (successor !== undefined && (successor.isRebuilt || foldCase(successor.name ?? '') !== before)) {
         retireRowids(connection, table);
       }
     }
-    this.#departed.clear();
+    this.#droppedOrRenamed.clear();
   }
 
   /** Call this at the end of a transaction. @throws QuorateError UNSUPPORTED_STATEMENT */
   checkOwners({ isMerging }: ClientTransaction, { writer, length }: CaptureBuffer): void {
     if (isMerging) {
-      this.#owners?.forget();
-      this.#subscription.forget();
+      this.#owners?.invalidate();
+      this.#subscription.invalidate();
     } else if (length > 0) {
       this.#refusePublication();
       const operations = writer.bytes.subarray(0, length);
@@ -175,7 +175,7 @@ class OwnerCheck {
   }
 
   /** Call this when a transaction has taken rows of the hub. */
-  forget(): void {
+  invalidate(): void {
     this.#owners = undefined;
   }
 
@@ -258,7 +258,7 @@ function ownedByOther(table: string, owner: unknown, hub: string): QuorateError 
   });
 }
 
-interface Known {
+interface CachedPublication {
   readonly publication: Publication;
   readonly schema: SchemaSnapshot;
   readonly rows: PublishedRows;
@@ -268,7 +268,7 @@ interface Known {
 class SubscriptionCheck {
   readonly #db: DatabaseSync;
   readonly #catalogue: TableCatalogue;
-  #known: Known | undefined;
+  #cached: CachedPublication | undefined;
   #isCurrent = false;
 
   constructor(db: DatabaseSync, catalogue: TableCatalogue) {
@@ -277,7 +277,7 @@ class SubscriptionCheck {
   }
 
   /** Call this when a transaction has taken rows of the publication. */
-  forget(): void {
+  invalidate(): void {
     this.#isCurrent = false;
   }
 
@@ -301,17 +301,17 @@ class SubscriptionCheck {
     }
   }
 
-  #read(): Known {
+  #read(): CachedPublication {
     const schema = this.#catalogue.current;
-    if (this.#known !== undefined && this.#isCurrent && this.#known.schema === schema) {
-      return this.#known;
+    if (this.#cached !== undefined && this.#isCurrent && this.#cached.schema === schema) {
+      return this.#cached;
     }
     const publication = readPublication(this.#db, this.#catalogue) as Publication;
     this.#isCurrent = true;
-    if (this.#known?.schema !== schema || !isDeepStrictEqual(publication, this.#known.publication)) {
-      this.#known = { publication, schema, rows: this.#rowsOf(publication) };
+    if (this.#cached?.schema !== schema || !isDeepStrictEqual(publication, this.#cached.publication)) {
+      this.#cached = { publication, schema, rows: this.#rowsOf(publication) };
     }
-    return this.#known;
+    return this.#cached;
   }
 
   #rowsOf(publication: Publication): PublishedRows {

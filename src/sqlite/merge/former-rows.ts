@@ -82,14 +82,14 @@ export class FormerRows {
 }
 
 /** Number of records that are read together, because a log can only be read forwards. */
-const readTogether = 256;
+const readChunkRecords = 256;
 
 function* newestFirst(history: RecordHistory, lastTxId: number): Generator<SourceRecord> {
   const firstTxId = Math.max(1, history.firstTxId);
-  for (let end = Math.min(lastTxId, history.lastTxId); end >= firstTxId; end -= readTogether) {
+  for (let end = Math.min(lastTxId, history.lastTxId); end >= firstTxId; end -= readChunkRecords) {
     const records: SourceRecord[] = [];
     let bytes = 0;
-    for (const record of history.records(Math.max(firstTxId, end - readTogether + 1))) {
+    for (const record of history.records(Math.max(firstTxId, end - readChunkRecords + 1))) {
       records.push(record);
       bytes += record.operations.length;
       if (record.txId >= end) {

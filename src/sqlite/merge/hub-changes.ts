@@ -19,9 +19,9 @@ import {
 import { tableSuccessors } from '../schema/table-successors.ts';
 import { foldCase } from '../sql/tokenizer.ts';
 import type { HubReplica, HubSnapshot } from './hub-file.ts';
+import { alterationsIn, alteredNamesIn } from './hub-schema-applier.ts';
 import { decodeMerge, type MergeOperation } from './merge-positions.ts';
 import { identityOf, keyedShape } from './row-identity.ts';
-import { alterationsIn, remadeIn } from './schema-taker.ts';
 import type { SourceSchemas, TranslatedTable } from './source-schemas.ts';
 
 interface ChangeSource {
@@ -32,13 +32,13 @@ interface ChangeSource {
   /** Size that each row adds to its record. */
   readonly rowBytes: number;
   /** Whether to look for all ALTER statements. */
-  readonly ofTables: boolean;
+  readonly needsAlterations: boolean;
   /** Whether new rows of the hub fit into the tables of this database. */
   readonly isSameSchema: boolean;
   /** Id of this database. */
   readonly databaseId: Uint8Array;
   /** The transactions of this database. */
-  readonly shown: ShownHistory;
+  readonly ownHistory: ShownHistory;
   /** The rows that they have changed since the first position. */
   readonly pending: Pick<PendingRows, 'has' | 'after'>;
   /** The last one that the hub had merged at the first position. */
@@ -49,12 +49,12 @@ interface ChangeSource {
 export class HubChanges {
   readonly #source: ChangeSource;
   readonly #reader = new RowChangeReader();
-  #size = 0;
+  #sizeBytes = 0;
   /** Rows that may differ here. */
   readonly rows = new Set<string>();
   /** The content of those that were new in the last record that names them, unless clients of this database have changed them. */
   readonly inserted = new Map<string, StoredRow>();
-  /** See `remadeIn`. */
+  /** See `alteredNamesIn`. */
   readonly remade = new Set<string>();
   /** Folded names of the tables that were dropped or rebuilt. If they exist, their hidden rowids have changed. */
   readonly renumbered = new Set<string>();
@@ -89,21 +89,21 @@ export class HubChanges {
   }
 
   #read(start: Position): void {
-    const { hub, snapshot, maxBytes, ofTables } = this.#source;
+    const { hub, snapshot, maxBytes, needsAlterations } = this.#source;
     const { txId: lastTxId, term: lastTerm } = snapshot.position;
     for (const record of start.txId === lastTxId ? [] : hub.records(start.txId + 1, snapshot.position)) {
-      this.alterations.push(...(ofTables ? alterationsIn(record.operations) : []));
-      if (this.#size < maxBytes) {
+      this.alterations.push(...(needsAlterations ? alterationsIn(record.operations) : []));
+      if (this.#sizeBytes < maxBytes) {
         this.#add(record);
         this.through = { txId: record.txId, term: record.term };
-      } else if (!ofTables) {
+      } else if (!needsAlterations) {
         break;
       }
     }
     if (this.through.txId === lastTxId) {
       this.through = { txId: lastTxId, term: lastTerm };
     }
-    if (this.#size > 2 * maxBytes) {
+    if (this.#sizeBytes > 2 * maxBytes) {
       // It takes several transactions, which read these records again. Then most of the new rows exist.
       this.inserted.clear();
     }
@@ -111,12 +111,12 @@ export class HubChanges {
 
   #add({ operations, schemaHash }: SourceRecord): void {
     const { snapshot, isSameSchema } = this.#source;
-    this.#size += operations.length;
+    this.#sizeBytes += operations.length;
     const own = mergeOf(operations, this.#source.databaseId);
-    if (own !== undefined && this.#isSame(own)) {
+    if (own !== undefined && this.#trackOwnMerge(own)) {
       return;
     }
-    const remade = remadeIn(operations);
+    const remade = alteredNamesIn(operations);
     for (const name of remade) {
       this.remade.add(name);
     }
@@ -135,32 +135,32 @@ export class HubChanges {
         const id = rowId(table.name, key);
         this.rows.add(id);
         const isNew = isCurrent && change.kind === rowItems.insert && !this.#source.pending.has(id);
-        if (isNew && this.#size <= 2 * this.#source.maxBytes) {
+        if (isNew && this.#sizeBytes <= 2 * this.#source.maxBytes) {
           this.inserted.set(id, { key: [...key], values: [...change.after] });
         } else {
           this.inserted.delete(id);
         }
-        this.#size += this.#source.rowBytes;
+        this.#sizeBytes += this.#source.rowBytes;
       }
     }
   }
 
   /** Whether transactions of this database have changed nothing else on the hub. */
-  #isSame({ after: { merged }, alteredFrom }: MergeOperation): boolean {
-    const { shown } = this.#source;
+  #trackOwnMerge({ after: { merged }, alteredFrom }: MergeOperation): boolean {
+    const { ownHistory } = this.#source;
     // After a failover, this database may have lost them.
-    const isShown = locate(merged, shown) === 'shown';
-    if (isShown) {
+    const isInOwnHistory = locate(merged, ownHistory) === 'shown';
+    if (isInOwnHistory) {
       this.merged = merged;
-    } else if (alteredFrom > 0 && locate({ ...merged, txId: alteredFrom }, shown) === 'shown') {
+    } else if (alteredFrom > 0 && locate({ ...merged, txId: alteredFrom }, ownHistory) === 'shown') {
       throw new Error('only a part of them is lost');
     }
     const from = Math.max(alteredFrom, this.#source.pending.after);
-    const through = Math.min(merged.txId, shown.appliedTxId);
+    const through = Math.min(merged.txId, ownHistory.appliedTxId);
     for (let txId = from; alteredFrom > 0 && txId <= through; txId++) {
       this.altered.add(txId);
     }
-    return isShown && alteredFrom === 0;
+    return isInOwnHistory && alteredFrom === 0;
   }
 }
 
@@ -268,7 +268,7 @@ export class PendingRows {
    * @param maxBytes size of the records after which it stops; then it returns false, and another call goes on
    */
   read(txId: number, maxBytes: number = Number.POSITIVE_INFINITY): boolean {
-    if (txId < this.#after || !this.#continues()) {
+    if (txId < this.#after || !this.#isLastReadInLog()) {
       this.#rows.clear();
       this.#postponed.clear();
       this.#displaced.clear();
@@ -296,7 +296,7 @@ export class PendingRows {
     this.#last = { txId, timeMs, timeCounter };
     if (mergePayload(operations) !== undefined) {
       // The hub's rows were taken.
-      return this.#isRestoring ? this.#restoreTaken(record) : undefined;
+      return this.#isRestoring ? this.#restoreDisplaced(record) : undefined;
     }
     for (const { table, change } of rowChanges(operations, this.#reader)) {
       for (const key of keysOf(change)) {
@@ -315,7 +315,7 @@ export class PendingRows {
   }
 
   /** Taking rows changes a pending one only by displacing it. It must go on following the hub, because its own content is gone. */
-  #restoreTaken({ txId, operations }: SourceRecord): void {
+  #restoreDisplaced({ txId, operations }: SourceRecord): void {
     this.#restoredTxId = txId;
     for (const { table, change } of this.#rows.size === 0 ? [] : rowChanges(operations, this.#reader)) {
       this.displace(rowId(table.name, change.key));
@@ -336,7 +336,7 @@ export class PendingRows {
   }
 
   /** Whether the log still has the last record that was read: a rollback may have replaced it. */
-  #continues(): boolean {
+  #isLastReadInLog(): boolean {
     const { txId, timeMs, timeCounter } = this.#last;
     if (this.#after < 0 || txId > this.#history.lastTxId) {
       return false;

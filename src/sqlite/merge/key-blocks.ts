@@ -20,7 +20,7 @@ const blockLength = 1000;
 const periodLength = blockLength * 64;
 
 /** Stores in sqlite_sequence that a table has had this key. The database must have an AUTOINCREMENT table. */
-export function noteKey(db: DatabaseSync, table: string, key: number): void {
+export function raiseSequence(db: DatabaseSync, table: string, key: number): void {
   const update = db.prepare('UPDATE main.sqlite_sequence SET seq = max(seq, ?) WHERE name = ?');
   if (Number(update.run(key, table).changes) === 0) {
     db.prepare('INSERT INTO main.sqlite_sequence (name, seq) VALUES (?, ?)').run(table, key);
@@ -57,8 +57,8 @@ export class KeyBlocks {
     this.#db = db;
     this.#catalogue = catalogue;
     this.#slot = slot;
-    db.function(keyFunction, (table) => this.#take(table as number));
-    db.function(keyAboveFunction, (table, above) => this.#take(table as number, above as number | null));
+    db.function(keyFunction, (table) => this.#allocate(table as number));
+    db.function(keyAboveFunction, (table, above) => this.#allocate(table as number, above as number | null));
   }
 
   /** See `withKeys`. */
@@ -85,7 +85,7 @@ export class KeyBlocks {
   /** A free rowid for a row that Quorate itself inserts next. */
   next({ number }: TableShape): bigint {
     this.begin();
-    return BigInt(this.#take(number));
+    return BigInt(this.#allocate(number));
   }
 
   /** Call this for each new key of a row, also for explicit ones. */
@@ -117,16 +117,16 @@ export class KeyBlocks {
     if (keyedByPrimaryKey || Math.floor(number / blockLength) % 64 !== this.#slot) {
       return false;
     }
-    noteKey(this.#db, name, number);
+    raiseSequence(this.#db, name, number);
     return true;
   }
 
   /** @param above the largest explicit key of the same statement */
-  #take(table: number, above: number | null = null): number {
+  #allocate(table: number, above: number | null = null): number {
     let keys = this.#tables.get(table);
     if (keys === undefined) {
       const shape = this.#catalogue.shape(table);
-      keys = this.#free(shape, Math.max(this.#highest(shape), this.#deleted.get(table) ?? 0) + 1);
+      keys = this.#nextFreeRange(shape, Math.max(this.#highest(shape), this.#deleted.get(table) ?? 0) + 1);
       this.#deleted.delete(table);
       this.#tables.set(table, keys);
     }
@@ -138,20 +138,20 @@ export class KeyBlocks {
       keys.next = above + 1;
     }
     if (keys.next >= keys.end) {
-      keys = this.#free(this.#catalogue.shape(table), keys.next);
+      keys = this.#nextFreeRange(this.#catalogue.shape(table), keys.next);
       this.#tables.set(table, keys);
     }
     return keys.next++;
   }
 
   /** The next free numbers from here on. If a later row has a number in that block, they start after all rows. */
-  #free(table: TableShape, from: number): FreeKeys {
-    const keys = this.#ownFrom(from);
+  #nextFreeRange(table: TableShape, from: number): FreeKeys {
+    const keys = this.#ownRangeFrom(from);
     const key = quoteIdentifier(table.keyColumns[0]?.name ?? '');
     const later = this.#db
       .prepare(`SELECT 1 FROM main.${quoteIdentifier(table.name)} WHERE ${key} >= ? AND ${key} < ? LIMIT 1`)
       .get(keys.first, keys.end);
-    const free = later === undefined ? keys : this.#ownFrom(this.#highest(table) + 1);
+    const free = later === undefined ? keys : this.#ownRangeFrom(this.#highest(table) + 1);
     if (free.end > Number.MAX_SAFE_INTEGER) {
       throw new QuorateError('UNSUPPORTED_STATEMENT', `table ${table.name} has no free automatic key below 2^53`, {
         hint: 'Insert rows with explicit keys.',
@@ -161,7 +161,7 @@ export class KeyBlocks {
     return free;
   }
 
-  #ownFrom(from: number): FreeKeys {
+  #ownRangeFrom(from: number): FreeKeys {
     const own = from - (from % periodLength) + this.#slot * blockLength;
     const start = from < own + blockLength ? own : own + periodLength;
     // Like SQLite, start with 1.
@@ -227,7 +227,7 @@ function readInsert(sql: string, tables: KeyBlocks): Insert | undefined {
   if (into === undefined || isWord(tokens[0], 'EXPLAIN')) {
     return undefined;
   }
-  const nameOf = (i: number) => identifierOf(sql, tokens[i] ?? nothing);
+  const nameOf = (i: number) => identifierOf(sql, tokens[i] ?? emptyToken);
   const isQualified = tokens[into + 2]?.text === '.';
   const name = into + (isQualified ? 3 : 1);
   const table = isQualified && foldCase(nameOf(into + 1)) !== 'main' ? undefined : tables.table(nameOf(name));
@@ -245,7 +245,7 @@ function readInsert(sql: string, tables: KeyBlocks): Insert | undefined {
   return { sql, tokens, table, names, list, source, rest };
 }
 
-const nothing: Token = { kind: 'symbol', text: '', start: 0, end: 0 };
+const emptyToken: Token = { kind: 'symbol', text: '', start: 0, end: 0 };
 
 function isWord(token: Token | undefined, text: string): boolean {
   return token?.kind === 'word' && token.text === text;

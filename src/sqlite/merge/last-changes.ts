@@ -10,7 +10,7 @@ import { addChanges, type Change, changeOf, type RowChanges, RowHistoryReader, r
 import type { SourceSchemas, TranslatedTable } from './source-schemas.ts';
 
 /** The last change of a row that a member has made. */
-interface OwnChange extends MemberView {
+interface MemberChange extends MemberView {
   /** The transaction of this database that has merged it. */
   readonly txId: number;
 }
@@ -57,22 +57,22 @@ export class LastChanges {
   /** The row that changed last is the last one. */
   #rows = new Map<string, RowChanges>();
   /** By the row, followed by the id of the member. */
-  #own = new Map<string, OwnChange>();
+  #memberChanges = new Map<string, MemberChange>();
   /** The records from this one … */
-  #from = 0;
+  #fromTxId = 0;
   /** … to this one were read. */
-  #through = -1;
+  #throughTxId = -1;
   /** The time of that record. One that replaces it after a rollback has another. */
   #throughTime: ChangeTime = unknownTime;
   /** All earlier records were logged at this time or before. */
-  #start: ChangeTime = unknownTime;
+  #startTime: ChangeTime = unknownTime;
   /** The last change that was noted instead of read. */
-  #lastNote: Change | undefined;
+  #lastTracked: Change | undefined;
   /** Those of the transaction that is being merged, for its record. */
   readonly #notes: MergeNote[] = [];
   #olderBytes = 0;
   /** Whether older records cannot be read, because there is too much in them. */
-  #isFull = false;
+  #isOverBudget = false;
   #schema: SchemaSnapshot | undefined;
   #rollbacks = 0;
 
@@ -83,11 +83,11 @@ export class LastChanges {
 
   /**
    * What others have changed in a row that a member has changed. Undefined if there is nothing, or the log no longer shows it.
-   * @param takenTxId the transaction of this database up to which the member had taken rows
+   * @param appliedTxId the transaction of this database up to which the member had taken rows
    */
-  unseen(row: string, takenTxId: number, member: Uint8Array): UnseenChanges | undefined {
-    const { seenTxId, joinedTxId, isRefused } = this.#noteOwn(row, takenTxId, member);
-    this.#reachBack(() => this.#from <= seenTxId + 1);
+  unseen(row: string, appliedTxId: number, member: Uint8Array): UnseenChanges | undefined {
+    const { seenTxId, joinedTxId, isRefused } = this.#trackMemberChange(row, appliedTxId, member);
+    this.#readOlderUntil(() => this.#fromTxId <= seenTxId + 1);
     const changes = this.#rows.get(row);
     if (changes?.isGone) {
       // If the row exists, the transaction that is being merged has created it.
@@ -116,30 +116,35 @@ export class LastChanges {
    * Notes a change of a member for its later ones: it keeps its own content of a row until the hub has merged the change, so it does not see
    * more until then.
    */
-  #noteOwn(row: string, takenTxId: number, member: Uint8Array, news: Partial<OwnChange> = {}): OwnChange {
-    this.#follow();
-    this.#reachBack(() => this.#from <= takenTxId + 1);
-    const found = this.#own.get(ownId(row, member));
-    const isHeld = found !== undefined && found.txId > takenTxId;
-    const before = isHeld ? found : { seenTxId: takenTxId, joinedTxId: 0, isRefused: false };
-    const own = { ...before, txId: this.#options.history.lastTxId + 1, ...news };
-    this.#setOwn(row, member, own);
+  #trackMemberChange(
+    row: string,
+    appliedTxId: number,
+    member: Uint8Array,
+    overrides: Partial<MemberChange> = {},
+  ): MemberChange {
+    this.#catchUp();
+    this.#readOlderUntil(() => this.#fromTxId <= appliedTxId + 1);
+    const found = this.#memberChanges.get(memberRowId(row, member));
+    const isStillPending = found !== undefined && found.txId > appliedTxId;
+    const before = isStillPending ? found : { seenTxId: appliedTxId, joinedTxId: 0, isRefused: false };
+    const own = { ...before, txId: this.#options.history.lastTxId + 1, ...overrides };
+    this.#setMemberChange(row, member, own);
     return own;
   }
 
   /** Logs only views of joined and refused rows, and their end: nearly every change has one of the others. */
-  #setOwn(row: string, member: Uint8Array, own: OwnChange): void {
-    const id = ownId(row, member);
-    if (isOfOtherRow(own) || isOfOtherRow(this.#own.get(id))) {
-      this.#note(row, { kind: 'view', ...own });
+  #setMemberChange(row: string, member: Uint8Array, own: MemberChange): void {
+    const id = memberRowId(row, member);
+    if (isOfOtherRow(own) || isOfOtherRow(this.#memberChanges.get(id))) {
+      this.#addNote(row, { kind: 'view', ...own });
     }
-    this.#own.delete(id);
-    this.#own.set(id, own);
-    const [oldest] = this.#own.size > this.#options.maxRows ? this.#own.keys() : [];
-    this.#own.delete(oldest ?? '');
+    this.#memberChanges.delete(id);
+    this.#memberChanges.set(id, own);
+    const [oldest] = this.#memberChanges.size > this.#options.maxRows ? this.#memberChanges.keys() : [];
+    this.#memberChanges.delete(oldest ?? '');
   }
 
-  #note(row: string, content: NoteContent): void {
+  #addNote(row: string, content: NoteContent): void {
     const table = this.#options.connection.catalogue.current.tables.get(tableOf(row));
     if (table !== undefined) {
       this.#notes.push({ table: referenceOf(table), row, content });
@@ -147,27 +152,30 @@ export class LastChanges {
   }
 
   /** Removes and returns what was noted since the last call, and must be logged with the merged transaction. */
-  takeNotes(): readonly MergeNote[] {
+  drainNotes(): readonly MergeNote[] {
     return this.#notes.splice(0);
   }
 
   /** Notes that a row of a member is merged with another one that has the same key. */
-  noteJoined(row: string, takenTxId: number, member: Uint8Array, time: ChangeTime): void {
-    this.#noteOwn(row, takenTxId, member, { joinedTxId: this.#options.history.lastTxId + 1, isRefused: false });
-    this.noteInsertedAgain(row, takenTxId, member, time);
+  trackJoin(row: string, appliedTxId: number, member: Uint8Array, time: ChangeTime): void {
+    this.#trackMemberChange(row, appliedTxId, member, {
+      joinedTxId: this.#options.history.lastTxId + 1,
+      isRefused: false,
+    });
+    this.trackReinsert(row, appliedTxId, member, time);
   }
 
   /** Notes that the hub has refused to give a key to a row of a member. Its later changes under that key are not about the hub's row. */
-  noteRefused(row: string, takenTxId: number, member: Uint8Array): void {
-    this.#noteOwn(row, takenTxId, member, { isRefused: true });
+  trackRefusal(row: string, appliedTxId: number, member: Uint8Array): void {
+    this.#trackMemberChange(row, appliedTxId, member, { isRefused: true });
   }
 
   /** Notes an insert of a member that has become an update of an existing row, so that deletions of others know of it. */
-  noteInsertedAgain(row: string, takenTxId: number, member: Uint8Array, time: ChangeTime): void {
+  trackReinsert(row: string, appliedTxId: number, member: Uint8Array, time: ChangeTime): void {
     const joined = this.#openChange(time, member);
-    const last = this.#find(row, undefined, () => this.#from <= takenTxId + 1) ?? joined;
+    const last = this.#find(row, undefined, () => this.#fromTxId <= appliedTxId + 1) ?? joined;
     addChanges(this.#rows, row, { last, joined });
-    this.#note(row, { kind: 'inserted' });
+    this.#addNote(row, { kind: 'inserted' });
   }
 
   /**
@@ -175,14 +183,16 @@ export class LastChanges {
    * shows it.
    */
   lastChange(row: string, column: number | undefined, since: ChangeTime): ChangeTime | undefined {
-    const isKnown = () => this.#from <= 1 || !isLater(this.#start, since);
+    const isKnown = () => this.#fromTxId <= 1 || !isLater(this.#startTime, since);
     return this.#find(row, column, isKnown) ?? (isKnown() ? undefined : unknownTime);
   }
 
   /** Whether it is known why the hub lacks a row of a member: somebody has deleted it or changed its key, or the hub has refused it. */
   explainsMissing(row: string, member: Uint8Array): boolean {
     this.#find(row, undefined, () => false);
-    return this.#rows.get(row)?.isGone === true || this.#own.get(ownId(row, member))?.isRefused === true;
+    return (
+      this.#rows.get(row)?.isGone === true || this.#memberChanges.get(memberRowId(row, member))?.isRefused === true
+    );
   }
 
   /** The last change of a column, however old it is; undefined if the log no longer shows it. */
@@ -200,26 +210,26 @@ export class LastChanges {
   }
 
   /** Notes that the open transaction of a member has written values that the hub has already: its row changes do not show that. */
-  noteSame(row: string, columns: readonly number[], time: ChangeTime, source: Uint8Array): void {
+  trackEqualWrite(row: string, columns: readonly number[], time: ChangeTime, source: Uint8Array): void {
     addChanges(this.#rows, row, written(this.#openChange(time, source), columns));
-    this.#note(row, { kind: 'same', columns });
+    this.#addNote(row, { kind: 'same', columns });
   }
 
   /** Notes that the open transaction of a member has given a row a new key. Its later changes name that key. */
-  noteRekeyed(row: string, newRow: string, time: ChangeTime, member: Uint8Array): void {
+  trackRekey(row: string, newRow: string, time: ChangeTime, member: Uint8Array): void {
     const change = this.#openChange(time, member);
     addChanges(this.#rows, newRow, rekeyed(change, this.#rows.get(row)?.columns));
-    const own = this.#own.get(ownId(row, member));
+    const own = this.#memberChanges.get(memberRowId(row, member));
     if (own !== undefined) {
-      this.#setOwn(newRow, member, { ...own, joinedTxId: 0, isRefused: false });
+      this.#setMemberChange(newRow, member, { ...own, joinedTxId: 0, isRefused: false });
     }
   }
 
   /** A change of the transaction that is being merged. */
   #openChange({ timeMs, timeCounter }: ChangeTime, source: Uint8Array): Change {
     const time = { timeMs, timeCounter };
-    this.#lastNote = { txId: this.#options.history.lastTxId + 1, ...time, source, logged: time };
-    return this.#lastNote;
+    this.#lastTracked = { txId: this.#options.history.lastTxId + 1, ...time, source, logged: time };
+    return this.#lastTracked;
   }
 
   #find(row: string, column: number | undefined, isEnough: () => boolean): Change | undefined {
@@ -229,13 +239,13 @@ export class LastChanges {
         ? latestOf([last, whole, ...(columns?.values() ?? [])])
         : (columns?.get(column) ?? whole);
     };
-    this.#follow();
-    this.#reachBack(() => find() !== undefined || isEnough());
+    this.#catchUp();
+    this.#readOlderUntil(() => find() !== undefined || isEnough());
     return find();
   }
 
   /** Reads new records. It starts again if a rollback has removed some that it has read. */
-  #follow(): void {
+  #catchUp(): void {
     const { connection, history, maxRows } = this.#options;
     const { rollbacks, catalogue } = connection;
     const { lastTxId } = history;
@@ -243,33 +253,33 @@ export class LastChanges {
     this.#rollbacks = rollbacks;
     if (this.#schema === undefined || !isIntact) {
       this.#rows.clear();
-      this.#lastNote = undefined;
-      this.#from = lastTxId + 1;
-      this.#start = unknownTime;
+      this.#lastTracked = undefined;
+      this.#fromTxId = lastTxId + 1;
+      this.#startTime = unknownTime;
       this.#olderBytes = 0;
-      this.#isFull = false;
-      this.#through = lastTxId;
+      this.#isOverBudget = false;
+      this.#throughTxId = lastTxId;
       this.#throughTime = this.#changeAt(lastTxId)?.logged ?? unknownTime;
     }
     if (this.#schema?.tables !== catalogue.current.tables) {
-      this.#translate(this.#schema, catalogue.current);
+      this.#followSchemaChange(this.#schema, catalogue.current);
     }
-    if (this.#through < lastTxId) {
-      for (const record of history.records(this.#through + 1)) {
+    if (this.#throughTxId < lastTxId) {
+      for (const record of history.records(this.#throughTxId + 1)) {
         this.#reader.add(this.#rows, record);
         this.#throughTime = { timeMs: record.timeMs, timeCounter: record.timeCounter };
       }
-      this.#forget(maxRows);
-      this.#through = lastTxId;
+      this.#evict(maxRows);
+      this.#throughTxId = lastTxId;
     }
   }
 
   /** Whether the log still has the last record that was read, and the transaction of the last note. */
   #isInLog(): boolean {
-    const { txId = 0, source } = this.#lastNote ?? {};
-    const isNoteRead = source === undefined || txId <= this.#through;
-    const isReadInLog = isDeepStrictEqual(this.#changeAt(this.#through)?.logged, this.#throughTime);
-    return isReadInLog && (isNoteRead || isBy(source, this.#changeAt(txId)));
+    const { txId = 0, source } = this.#lastTracked ?? {};
+    const isTrackedRead = source === undefined || txId <= this.#throughTxId;
+    const isReadInLog = isDeepStrictEqual(this.#changeAt(this.#throughTxId)?.logged, this.#throughTime);
+    return isReadInLog && (isTrackedRead || isBy(source, this.#changeAt(txId)));
   }
 
   /** Who has made a transaction, and when; undefined if the log does not have it. */
@@ -279,7 +289,7 @@ export class LastChanges {
   }
 
   /** Gives everything the names and positions that it has after a change of the schema. */
-  #translate(before: SchemaSnapshot | undefined, current: SchemaSnapshot): void {
+  #followSchemaChange(before: SchemaSnapshot | undefined, current: SchemaSnapshot): void {
     this.#schema = current;
     const tables = new Map(
       Array.from(before?.tables.values() ?? [], (shape) => {
@@ -294,7 +304,7 @@ export class LastChanges {
           return found.table === undefined ? [] : [[found.table.name + row.slice(name.length), change(value, found)]];
         }),
       );
-    this.#own = rename(this.#own, (own) => own);
+    this.#memberChanges = rename(this.#memberChanges, (own) => own);
     this.#rows = rename(this.#rows, (changes, found) => {
       const columns = [...(changes.columns ?? [])].map(
         ([column, change]) => [this.#reader.positionOf(found, column), change] as const,
@@ -304,26 +314,26 @@ export class LastChanges {
   }
 
   /** Removes the rows that changed first. */
-  #forget(maxRows: number): void {
+  #evict(maxRows: number): void {
     for (const [row, { last }] of this.#rows) {
       if (this.#rows.size <= maxRows) {
         return;
       }
       this.#rows.delete(row);
-      // `noteJoined` moves a row to the end without a newer change.
-      if (last.txId >= this.#from) {
-        this.#from = last.txId + 1;
-        this.#start = last.logged;
+      // `trackJoin` moves a row to the end without a newer change.
+      if (last.txId >= this.#fromTxId) {
+        this.#fromTxId = last.txId + 1;
+        this.#startTime = last.logged;
       }
     }
   }
 
   /** Reads older records until they are enough, as far as that is possible. */
-  #reachBack(isEnough: () => boolean): void {
+  #readOlderUntil(isEnough: () => boolean): void {
     const { firstTxId } = this.#options.history;
     // Each step reads twice as many records as the one before.
-    for (let step = 1; this.#from > firstTxId && !isEnough() && !this.#isFull; step *= 2) {
-      this.#isFull = !this.#readOlder(Math.max(firstTxId, this.#from - step));
+    for (let step = 1; this.#fromTxId > firstTxId && !isEnough() && !this.#isOverBudget; step *= 2) {
+      this.#isOverBudget = !this.#readOlder(Math.max(firstTxId, this.#fromTxId - step));
     }
   }
 
@@ -331,15 +341,15 @@ export class LastChanges {
   #readOlder(fromTxId: number): boolean {
     const { history, maxRows, maxBytes } = this.#options;
     const rows = new Map<string, RowChanges>();
-    const own = new Map<string, OwnChange>();
+    const own = new Map<string, MemberChange>();
     let start: ChangeTime | undefined;
     for (const record of history.records(fromTxId)) {
-      if (record.txId >= this.#from) {
+      if (record.txId >= this.#fromTxId) {
         break;
       }
       start ??= { timeMs: record.timeMs, timeCounter: record.timeCounter };
       this.#olderBytes += record.operations.length;
-      this.#addNotes(rows, own, record);
+      this.#replayNotes(rows, own, record);
       this.#reader.add(rows, record);
       if (this.#olderBytes > maxBytes || rows.size + this.#rows.size > maxRows) {
         return false;
@@ -349,14 +359,14 @@ export class LastChanges {
       addChanges(rows, row, changes);
     }
     this.#rows = rows;
-    this.#own = own.size === 0 ? this.#own : new Map([...own, ...this.#own]);
-    this.#from = fromTxId;
-    this.#start = start ?? this.#start;
+    this.#memberChanges = own.size === 0 ? this.#memberChanges : new Map([...own, ...this.#memberChanges]);
+    this.#fromTxId = fromTxId;
+    this.#startTime = start ?? this.#startTime;
     return true;
   }
 
   /** Repeats what was noted when an older record was merged. Newer records were merged through this object. */
-  #addNotes(rows: Map<string, RowChanges>, own: Map<string, OwnChange>, record: SourceRecord): void {
+  #replayNotes(rows: Map<string, RowChanges>, own: Map<string, MemberChange>, record: SourceRecord): void {
     let known: Change | undefined;
     for (const { table, row: logged, content } of notesIn(record.operations)) {
       const found = this.#options.schemas.find(table, record);
@@ -371,7 +381,7 @@ export class LastChanges {
       } else if (content.kind === 'inserted') {
         addChanges(rows, row, { last: rows.get(row)?.last ?? known, joined: known });
       } else {
-        own.set(ownId(row, known.source), { ...content, txId: record.txId });
+        own.set(memberRowId(row, known.source), { ...content, txId: record.txId });
       }
     }
   }
@@ -386,7 +396,7 @@ function written(change: Change, columns: readonly number[]): RowChanges {
   return { last: change, columns: new Map(columns.map((column) => [column, change])) };
 }
 
-function ownId(row: string, member: Uint8Array): string {
+function memberRowId(row: string, member: Uint8Array): string {
   return row + Buffer.from(member).toString('latin1');
 }
 

@@ -9,7 +9,7 @@ import { publicationSource, publicationTable } from '../publications/publication
 import { createInternalTables, hasTable, keyTable, mergeTable, StateTable } from '../schema/internal-schema.ts';
 import { translated } from '../writing-connection.ts';
 import type { MergeConnection } from './captured-rows.ts';
-import { noteKey } from './key-blocks.ts';
+import { raiseSequence } from './key-blocks.ts';
 import {
   type MergedTransaction,
   type MergePosition,
@@ -91,7 +91,7 @@ export interface LastKey {
   readonly key: number;
 }
 
-interface TakenHub {
+interface CopiedHub {
   /** Id of the hub's database. */
   readonly source: Uint8Array;
   readonly position: Position;
@@ -112,7 +112,7 @@ export function forgetKeys(file: string): void {
  * Marks the closed file of a new member as a copy of the hub's content at a position, so that its first round takes only later
  * changes.
  */
-export function startTaking(file: string, { source, position, lastKeys = [] }: TakenHub): void {
+export function startTaking(file: string, { source, position, lastKeys = [] }: CopiedHub): void {
   translated(() => {
     using db = openDatabaseFile(file);
     createInternalTables(db);
@@ -121,7 +121,7 @@ export function startTaking(file: string, { source, position, lastKeys = [] }: T
     const { txId, term } = new StateTable(db).read();
     new MergePositions(db).set(source, { merged: position, own: { txId, term } });
     for (const { table, key } of lastKeys) {
-      noteKey(db, table, key);
+      raiseSequence(db, table, key);
     }
   });
 }

@@ -26,10 +26,10 @@ import {
 } from './merge-positions.ts';
 import { type RowFunction, RowResolver } from './row-resolver.ts';
 import { SourceSchemas } from './source-schemas.ts';
-import { KnownLimits, type SubscriberLimits } from './subscriber-limits.ts';
+import { type SubscriberLimits, SubscriberLimitsCache } from './subscriber-limits.ts';
 
 /** Errors that a transaction would cause each time. */
-const refusals: ReadonlySet<ErrorCode> = new Set([
+const refusalCodes: ReadonlySet<ErrorCode> = new Set([
   'CONSTRAINT_VIOLATION',
   'TRANSACTION_TOO_LARGE',
   'SQL_ERROR',
@@ -49,7 +49,7 @@ const maxAttempts = 10;
 const maxNoteBytes = 1024 * 1024;
 
 /** Its message is the reason in the conflict log. */
-const overstepped = new QuorateError('CONSTRAINT_VIOLATION', 'publication');
+const publicationViolation = new QuorateError('CONSTRAINT_VIOLATION', 'publication');
 
 /** A transaction of a member. */
 export interface MemberRecord extends SourceRecord {
@@ -73,7 +73,7 @@ interface MergedRecords {
 
 /** Whether an error is caused by the content of a transaction, so that it would occur each time. */
 export function isRefusal({ code }: QuorateError): boolean {
-  return refusals.has(code);
+  return refusalCodes.has(code);
 }
 
 /**
@@ -81,17 +81,17 @@ export function isRefusal({ code }: QuorateError): boolean {
  * transaction, which takes half as long. Idempotency keys need transactions of their own.
  */
 export function mergedTogether(records: Iterable<MemberRecord>): MemberRecord[][] {
-  const groups: MemberRecord[][] = [];
+  const batches: MemberRecord[][] = [];
   let timeMs: number | undefined;
   for (const record of records) {
     const isKeyed = keyOf(record) !== undefined;
     if (isKeyed || record.timeMs !== timeMs) {
-      groups.push([]);
+      batches.push([]);
     }
-    groups.at(-1)?.push(record);
+    batches.at(-1)?.push(record);
     timeMs = isKeyed ? undefined : record.timeMs;
   }
-  return groups;
+  return batches;
 }
 
 /**
@@ -104,7 +104,7 @@ export function mergeRecords(
   merger: RecordMerger,
   { databaseId, records: received, scope, now, next, undoesGroup, checkRoom }: MergedRecords,
 ): CapturedTransaction {
-  merger.limit(scope);
+  merger.setScope(scope);
   const first = received.findIndex((record) => !merger.isKnown(databaseId, record));
   const records = first < 0 ? [] : received.slice(first);
   const [record] = records;
@@ -123,22 +123,22 @@ export function mergeRecords(
   const isRepeated = key !== undefined && connection.findKey(key, next.timeMs) !== undefined;
   const mergeOne = () => {
     merger.merge(databaseId, records, now);
-    for (let attempt = 1; merger.hasOverstepped(); attempt++) {
+    for (let attempt = 1; merger.hasNewViolations(); attempt++) {
       if (attempt === maxAttempts) {
-        throw overstepped;
+        throw publicationViolation;
       }
       connection.abortClient();
       connection.beginClient();
       merger.merge(databaseId, records, now);
     }
   };
-  const ways = [
+  const strategies = [
     () => (isRepeated ? merger.skip(databaseId, record, now, []) : mergeOne()),
     (cause: QuorateError) => merger.refuse(databaseId, record, now, cause),
-    (cause: QuorateError) => merger.skip(databaseId, record, now, [summary(record, cause)]),
+    (cause: QuorateError) => merger.skip(databaseId, record, now, [summaryConflict(record, cause)]),
   ];
   let cause = notTried;
-  for (const merge of ways) {
+  for (const merge of strategies) {
     connection.beginClient();
     try {
       merge(cause);
@@ -161,7 +161,7 @@ function keyOf({ operations }: SourceRecord): string | undefined {
 }
 
 /** The conflict of a transaction that is too large to be logged as lost. */
-function summary({ txId, operations }: SourceRecord, cause: QuorateError): Conflict {
+function summaryConflict({ txId, operations }: SourceRecord, cause: QuorateError): Conflict {
   const rows = [...rowChanges(operations)].length;
   return { table: '*', key: {}, rule: `transaction ${txId}: ${cause.message}`, kept: null, lost: { rows } };
 }
@@ -186,18 +186,18 @@ export class RecordMerger {
   #seen: { readonly position: Position; readonly txId: number } | undefined;
   readonly #history: RecordHistory;
   /** Position of the member before the transaction. */
-  #before: MergePosition = never;
+  #positionBefore: MergePosition = never;
   /** Display name of the member. */
-  #member = '';
+  #memberName = '';
   /** Finds a member by its id; prepared when needed. */
   #findMember: StatementSync | undefined;
   /** When the transaction counts as written. */
   #time: ChangeTime = { timeMs: 0, timeCounter: 0 };
   /** The conflicts of the changes that `#mergerOf` has left out. */
-  #leftOut: Conflict[] = [];
+  #excludedConflicts: Conflict[] = [];
   /** Only for subscribers of a publication. */
   #limits: SubscriberLimits | undefined;
-  readonly #knownLimits: KnownLimits;
+  readonly #limitsCache: SubscriberLimitsCache;
 
   /** @param rowFunction calls the functions that decide conflicts */
   constructor(connection: MergeConnection, history: RecordHistory, rowFunction?: RowFunction) {
@@ -211,21 +211,21 @@ export class RecordMerger {
     this.#state = new StateTable(connection.db);
     this.#log = new ConflictLog(connection);
     this.#positions = new MergePositions(connection.db);
-    this.#knownLimits = new KnownLimits(connection, history, rows);
+    this.#limitsCache = new SubscriberLimitsCache(connection, history, rows);
     this.#parts = { connection, rows, resolver: this.#resolver };
   }
 
   /** Call this first. @param scope a `SubscriberScope` as JSON, for a subscriber of a publication */
-  limit(scope: string | undefined): void {
-    this.#limits = scope === undefined ? undefined : this.#knownLimits.find(scope);
+  setScope(scope: string | undefined): void {
+    this.#limits = scope === undefined ? undefined : this.#limitsCache.find(scope);
   }
 
   /**
    * Whether the transaction of a subscriber has made rows that it may not write. Then it must be undone and merged again, which leaves
    * these out.
    */
-  hasOverstepped(): boolean {
-    return this.#limits?.hasOverstepped() === true;
+  hasNewViolations(): boolean {
+    return this.#limits?.hasNewViolations() === true;
   }
 
   /**
@@ -244,9 +244,9 @@ export class RecordMerger {
     }
     const [name, lastTxId, lastTerm, fingerprint] = member;
     const last = { txId: Number(lastTxId), term: Number(lastTerm), fingerprint: Number(fingerprint) };
-    this.#member = String(name);
-    this.#before = memberPosition(last);
-    this.#limits?.begin(this.#member);
+    this.#memberName = String(name);
+    this.#positionBefore = memberPosition(last);
+    this.#limits?.begin(this.#memberName);
     return term < last.term || (term === last.term && txId <= last.txId);
   }
 
@@ -269,7 +269,7 @@ export class RecordMerger {
         alteredFrom = record.txId;
       }
     }
-    this.#move(databaseId, records.at(-1) as SourceRecord, alteredFrom);
+    this.#advancePosition(databaseId, records.at(-1) as SourceRecord, alteredFrom);
   }
 
   /** Refuses a transaction as a whole, for example because it violates a deferred foreign key. */
@@ -279,7 +279,7 @@ export class RecordMerger {
     const merger = this.#mergerOf(record);
     merger.refuseAll(cause);
     this.#logConflicts(merger.conflicts);
-    this.#move(databaseId, record);
+    this.#advancePosition(databaseId, record);
   }
 
   /** Moves the position of the member past a transaction whose content cannot be logged, or whose client has repeated it. */
@@ -287,7 +287,7 @@ export class RecordMerger {
     this.#dropNotes();
     this.#begin(databaseId, record, now);
     this.#logConflicts(conflicts);
-    this.#move(databaseId, record);
+    this.#advancePosition(databaseId, record);
   }
 
   /** The merger of a record's changes, without those that no longer fit the schema or that a subscriber may not make. */
@@ -295,8 +295,8 @@ export class RecordMerger {
     const limits = this.#limits;
     const schemas = limits?.schemas ?? this.#schemas;
     const dated = { operations: record.operations, schemaHash: record.schemaHash, seenTxId: this.#seenTxId(record) };
-    const all = schemas.changesOf(dated, (...conflicts) => this.#leftOut.push(...conflicts));
-    const changes = limits?.allowed(all, this.#leftOut) ?? all;
+    const all = schemas.changesOf(dated, (...conflicts) => this.#excludedConflicts.push(...conflicts));
+    const changes = limits?.allowed(all, this.#excludedConflicts) ?? all;
     return new ChangeMerger(this.#parts, { changes, limits, logged: () => schemas.loggedChangesOf(dated, () => {}) });
   }
 
@@ -313,21 +313,21 @@ export class RecordMerger {
     this.#time = isLater(record, now) ? now : record;
     const seenTxId = this.#seenTxId(record);
     const txId = this.#history.lastTxId + 1;
-    this.#resolver.begin({ member: this.#member, databaseId, time: this.#time, seenTxId, txId });
-    this.#leftOut = [];
+    this.#resolver.begin({ member: this.#memberName, databaseId, time: this.#time, seenTxId, txId });
+    this.#excludedConflicts = [];
   }
 
   #logConflicts(conflicts: readonly Conflict[]): void {
-    for (const conflict of [...this.#leftOut, ...conflicts]) {
-      this.#log.add(this.#resolver.writer, this.#limits?.shown(conflict) ?? conflict);
+    for (const conflict of [...this.#excludedConflicts, ...conflicts]) {
+      this.#log.add(this.#resolver.writer, this.#limits?.redact(conflict) ?? conflict);
     }
   }
 
-  #move(databaseId: Uint8Array, record: SourceRecord, alteredFrom = record.txId): void {
+  #advancePosition(databaseId: Uint8Array, record: SourceRecord, alteredFrom = record.txId): void {
     const position = memberPosition(transactionOf(record));
-    const payload = this.#positions.move(databaseId, this.#before, position, { ...this.#time, alteredFrom });
+    const payload = this.#positions.move(databaseId, this.#positionBefore, position, { ...this.#time, alteredFrom });
     const { buffer } = this.#connection.capture;
-    const notes = this.#changes.takeNotes();
+    const notes = this.#changes.drainNotes();
     // Notes must not make a transaction too large.
     const maxBytes = Math.min(maxNoteBytes, (buffer.writer.limitBytes - buffer.length - payload.length) / 2);
     buffer.append(
@@ -338,7 +338,7 @@ export class RecordMerger {
 
   /** An attempt that was undone may have left some. */
   #dropNotes(): void {
-    this.#changes.takeNotes();
+    this.#changes.drainNotes();
   }
 }
 

@@ -111,9 +111,9 @@ export class RowHistoryReader {
     if (row.kind === rowItems.delete) {
       deleted.set(id, { rowid: row.key[0], values: [...row.before], changes: rows.get(id) });
     }
-    const isAgain = deletion !== undefined && row.kind === rowItems.insert;
-    const changed = isAgain ? valueChanges(deletion.values, row.after).map(({ column }) => column) : [];
-    if (!isAgain || (change.source === undefined && (deletion.rowid !== row.key[0] || changed.length === 0))) {
+    const isReinserted = deletion !== undefined && row.kind === rowItems.insert;
+    const changed = isReinserted ? valueChanges(deletion.values, row.after).map(({ column }) => column) : [];
+    if (!isReinserted || (change.source === undefined && (deletion.rowid !== row.key[0] || changed.length === 0))) {
       addChanges(rows, id, wholeChange(change, row));
     } else {
       const update = { last: change, columns: this.#columnsOf(found, changed, change) };
@@ -204,12 +204,12 @@ function joined(before: RowChanges, after: RowChanges): RowChanges {
     !after.isRekeyed &&
     before.whole?.txId === after.last.txId
   ) {
-    // The log can show the new key of `noteRekeyed` as an insert.
+    // The log can show the new key of `trackRekey` as an insert.
     return before;
   }
   // Deleted and inserted by one transaction, it is the same row. A key that moves goes to another one.
   const isOther = before.last.txId !== after.last.txId || before.isRekeyed === true || after.isRekeyed === true;
-  const isAgain = before.isGone === true && after.isGone !== true && isOther;
-  const deleted = after.deleted ?? (isAgain ? before.whole : before.deleted);
+  const isReinserted = before.isGone === true && after.isGone !== true && isOther;
+  const deleted = after.deleted ?? (isReinserted ? before.whole : before.deleted);
   return deleted === undefined ? after : { ...after, deleted };
 }

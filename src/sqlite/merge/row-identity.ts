@@ -36,7 +36,7 @@ export interface MergedChange extends RowChange {
   /** Only if the record lacks the key: the rowid in the record. The key was read from the row that has it on the hub. */
   readonly inferredFrom?: StoredValue | undefined;
   /** The record has another spelling of the key, which is the same for its collation. */
-  readonly isRespelled?: boolean;
+  readonly isCollationMatch?: boolean;
   /** Only if an update puts NULL into the key: the rowid that identifies the row from then on. */
   readonly rowidAsKey?: StoredValue | undefined;
   /** A rebuild may have given its rowid to another row. */

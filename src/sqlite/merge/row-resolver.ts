@@ -89,14 +89,17 @@ export class RowResolver {
 
   /**
    * Who has written both versions of a row, or of some columns.
-   * @param isMine whether the version of the member is kept
+   * @param isMemberKept whether the version of the member is kept
    */
-  writersOf({ table, key }: ContestedRow, isMine: boolean, columns?: readonly number[]): Writers {
+  writersOf(
+    { table, key }: ContestedRow,
+    { isMemberKept, columns }: { isMemberKept: boolean; columns?: readonly number[] },
+  ): Writers {
     const positions = columns?.map((column) => this.#position(table, column));
     const other = this.#changes.lastOther(identityOf(table, key), positions, this.#current.databaseId);
     const name = other && this.#nameOf(other);
     const writer = name ? { name, at: isoTime(other.timeMs), tx: other.txId } : undefined;
-    return isMine ? { kept: this.writer, lost: writer } : { kept: writer, lost: this.writer };
+    return isMemberKept ? { kept: this.writer, lost: writer } : { kept: writer, lost: this.writer };
   }
 
   /** What others have changed of the same values, and the member had not seen; undefined if there is nothing. */
@@ -113,30 +116,30 @@ export class RowResolver {
   }
 
   /** Call this for a row that the member has inserted, if there is another one with the same key. */
-  noteJoined({ table, key }: ContestedRow): void {
+  trackJoin({ table, key }: ContestedRow): void {
     const { databaseId, seenTxId, time } = this.#current;
     if (seenTxId !== undefined) {
-      this.#changes.noteJoined(identityOf(table, key), seenTxId, databaseId, time);
+      this.#changes.trackJoin(identityOf(table, key), seenTxId, databaseId, time);
     }
   }
 
   /** Call this when an update of the member is applied. */
-  noteUpdate(table: TableShape, change: MergedChange): void {
+  trackUpdate(table: TableShape, change: MergedChange): void {
     const { databaseId, seenTxId, time } = this.#current;
     const newRow = newIdentityOf(table, change);
     if (newRow !== undefined) {
-      this.#changes.noteRekeyed(identityOf(table, change.key), newRow, time, databaseId);
+      this.#changes.trackRekey(identityOf(table, change.key), newRow, time, databaseId);
     } else if (change.isReinserted && seenTxId !== undefined) {
-      this.#changes.noteInsertedAgain(identityOf(table, change.key), seenTxId, databaseId, time);
+      this.#changes.trackReinsert(identityOf(table, change.key), seenTxId, databaseId, time);
     }
   }
 
   /** Call this when a change of the member is lost that would have given a row its key: an update, or an insert that has met no row. */
-  noteRefused({ table, change }: TableChange): void {
+  trackRefusal({ table, change }: TableChange): void {
     const { databaseId, seenTxId } = this.#current;
     const newRow = change.kind === rowItems.insert ? identityOf(table, change.key) : newIdentityOf(table, change);
     if (newRow !== undefined && seenTxId !== undefined) {
-      this.#changes.noteRefused(newRow, seenTxId, databaseId);
+      this.#changes.trackRefusal(newRow, seenTxId, databaseId);
     }
   }
 
@@ -171,7 +174,7 @@ export class RowResolver {
     }
     const confirm = () => {
       for (const outcome of outcomes) {
-        this.#noteSame(row, outcome);
+        this.#trackEqualWrites(row, outcome);
       }
       return undefined;
     };
@@ -215,36 +218,36 @@ export class RowResolver {
   /** @param isWhole whether the group has all of its columns */
   #decide(rule: string, row: ContestedRow, values: readonly MergedValue[], isWhole: boolean): Outcome {
     const [first] = values;
-    const mine = values.map(({ after }) => after);
-    if (first === undefined || !values.some((value) => value.isUnseen || isOther(value))) {
-      return { rule, values, results: mine };
+    const memberValues = values.map(({ after }) => after);
+    if (first === undefined || !values.some((value) => value.isUnseen || hasChangedOnHub(value))) {
+      return { rule, values, results: memberValues };
     }
     const combined = combinedValue(rule, first);
     if (combined !== undefined) {
       return { rule, values, results: [combined] };
     }
-    const isAlike = values.every(({ found, after }) => isSame(found, after));
-    if (isFunctionRule(rule) && !isAlike) {
-      const results = isWhole ? this.#call(rule, row, values) : undefined;
+    const areEqual = values.every(({ found, after }) => isSame(found, after));
+    if (isFunctionRule(rule) && !areEqual) {
+      const results = isWhole ? this.#callResolver(rule, row, values) : undefined;
       return results ? { rule, values, results } : this.#decide('later', row, values, isWhole);
     }
     const columns = values.map(({ column }) => column);
-    const isMine = this.#wins(rule, row, columns);
-    return { rule, values, results: isMine ? mine : values.map(({ found }) => found), isMine };
+    const isMemberKept = this.#wins(rule, row, columns);
+    return { rule, values, results: isMemberKept ? memberValues : values.map(({ found }) => found), isMemberKept };
   }
 
   /** If both sides have written the same value, the one that wins is its writer for later conflicts with others. */
-  #noteSame({ table, key }: ContestedRow, { values, isMine = false }: Outcome): void {
-    const same = isMine ? values.filter((value) => isWritten(value) && isSame(value.found, value.after)) : [];
+  #trackEqualWrites({ table, key }: ContestedRow, { values, isMemberKept = false }: Outcome): void {
+    const same = isMemberKept ? values.filter((value) => isWritten(value) && isSame(value.found, value.after)) : [];
     if (same.length > 0) {
       const { time, databaseId } = this.#current;
       const columns = same.map(({ column }) => this.#position(table, column));
-      this.#changes.noteSame(identityOf(table, key), columns, time, databaseId);
+      this.#changes.trackEqualWrite(identityOf(table, key), columns, time, databaseId);
     }
   }
 
   /** Calls the function in a file. Undefined if it fails. */
-  #call(file: string, { table, key }: ContestedRow, values: readonly MergedValue[]): StoredValue[] | undefined {
+  #callResolver(file: string, { table, key }: ContestedRow, values: readonly MergedValue[]): StoredValue[] | undefined {
     const columns = values.map(({ column }) => table.valueColumns[column] ?? { name: '' });
     const named = (pick: (value: MergedValue) => StoredValue | undefined) => plainRow(columns, values.map(pick));
     const isNew = values.some(({ before }) => before === undefined);
@@ -276,8 +279,10 @@ export class RowResolver {
           .map((name) => name.trim())
       : [];
     const other = members.length === 0 ? undefined : this.#lastWriter(row, columns);
-    const [mine = 0, theirs = 0] = [this.#current.member, other].map((name) => [...members, name].indexOf(name));
-    return other === undefined || mine === theirs ? this.isLatest(row, columns) : mine < theirs;
+    const [memberRank = 0, otherRank = 0] = [this.#current.member, other].map((name) =>
+      [...members, name].indexOf(name),
+    );
+    return other === undefined || memberRank === otherRank ? this.isLatest(row, columns) : memberRank < otherRank;
   }
 
   /** The member with the current value of a column; undefined if the log no longer shows it. */
@@ -298,18 +303,18 @@ export class RowResolver {
   #lostValues(row: ContestedRow, { rule, values, results }: Outcome): Conflict[] {
     const { table, key } = row;
     const isCombined = values.every((value) => combinedValue(rule, value) !== undefined);
-    const isMineLost = values.some((value, i) => isWritten(value) && !isSame(value.after, results[i]));
-    const isOtherLost = values.some((value, i) => isOther(value) && !isSame(value.found, results[i]));
+    const isMemberLost = values.some((value, i) => isWritten(value) && !isSame(value.after, results[i]));
+    const isOtherLost = values.some((value, i) => hasChangedOnHub(value) && !isSame(value.found, results[i]));
     const columns = values.map(({ column }) => column);
     const named = (list: readonly StoredValue[]) => readableColumns(table, columns, list);
     const conflict = { table: table.name, key: readableValues(table.keyColumns, key), rule, kept: named(results) };
-    const lose = (isMine: boolean): Conflict => {
-      const { kept, lost } = this.writersOf(row, !isMine, columns);
+    const lose = (isMember: boolean): Conflict => {
+      const { kept, lost } = this.writersOf(row, { isMemberKept: !isMember, columns });
       // If both are lost, a function has written what is kept.
-      const writers = isMineLost && isOtherLost ? { lost } : { kept, lost };
-      return { ...conflict, lost: named(values.map(({ after, found }) => (isMine ? after : found))), writers };
+      const writers = isMemberLost && isOtherLost ? { lost } : { kept, lost };
+      return { ...conflict, lost: named(values.map(({ after, found }) => (isMember ? after : found))), writers };
     };
-    return isCombined ? [] : [...(isMineLost ? [lose(true)] : []), ...(isOtherLost ? [lose(false)] : [])];
+    return isCombined ? [] : [...(isMemberLost ? [lose(true)] : []), ...(isOtherLost ? [lose(false)] : [])];
   }
 
   #lastChange({ table, key }: ContestedRow, columns?: readonly number[]): ChangeTime | undefined {
@@ -334,7 +339,7 @@ function isWritten({ before, after, isRewritten = false }: MergedValue): boolean
 }
 
 /** Whether the hub has another value than the member saw. */
-function isOther({ before, found }: MergedValue): boolean {
+function hasChangedOnHub({ before, found }: MergedValue): boolean {
   return before === undefined || !isSame(before, found);
 }
 
@@ -343,7 +348,7 @@ interface Outcome {
   readonly values: readonly MergedValue[];
   readonly results: readonly StoredValue[];
   /** Whether the member has won, and not another writer. */
-  readonly isMine?: boolean;
+  readonly isMemberKept?: boolean;
 }
 
 /**
@@ -494,7 +499,7 @@ interface MergedValue {
   readonly isRewritten?: boolean | undefined;
 }
 
-const largest = 2n ** 63n - 1n;
+const maxInt64 = 2n ** 63n - 1n;
 
 /** The value that `sum`, `min` or `max` makes of both writes; undefined for another rule, or if the values do not allow it. */
 function combinedValue(
@@ -503,9 +508,9 @@ function combinedValue(
 ): StoredValue | undefined {
   if (rule === 'sum') {
     // Counters can start as NULL.
-    const there = found ?? 0n;
+    const onHub = found ?? 0n;
     const seen = before ?? 0n;
-    return isNumber(there) && isNumber(seen) && isNumber(after) ? sum(there, seen, after) : undefined;
+    return isNumber(onHub) && isNumber(seen) && isNumber(after) ? sum(onHub, seen, after) : undefined;
   }
   const order = rule === 'min' || rule === 'max' ? compare(after, found) : undefined;
   return order === undefined ? undefined : order < 0 === (rule === 'min') ? after : found;
@@ -518,7 +523,7 @@ function isNumber(value: StoredValue): value is number | bigint {
 function sum(found: number | bigint, before: number | bigint, after: number | bigint): number | bigint | undefined {
   if (typeof found === 'bigint' && typeof before === 'bigint' && typeof after === 'bigint') {
     const result = found + after - before;
-    return result <= largest && result >= -largest ? result : undefined;
+    return result <= maxInt64 && result >= -maxInt64 ? result : undefined;
   }
   const result = Number(found) + (Number(after) - Number(before));
   return Number.isFinite(result) ? result : undefined;

@@ -27,17 +27,17 @@ export class SameKeyRows {
   readonly #parts: SameKeyParts;
   readonly #hubRowids = new Map<TableShape, RowReader>();
   /** An earlier version would not look for rows that were left out if it became the primary of this member. */
-  readonly #mayLeaveOut: boolean;
+  readonly #maySkip: boolean;
 
   constructor(parts: SameKeyParts) {
     this.#parts = parts;
-    this.#mayLeaveOut = !parts.connection.hasEarlierReplicas();
+    this.#maySkip = !parts.connection.hasEarlierReplicas();
   }
 
   /** Whether a row of the hub must be left out. @param read reads it from the hub */
   isPending(id: string, read: () => StoredRow | undefined): boolean {
     const { rows, pending } = this.#parts;
-    const { table, keyed } = (this.#mayLeaveOut && pending.size > 0 && this.#tableOf(id)) || {};
+    const { table, keyed } = (this.#maySkip && pending.size > 0 && this.#tableOf(id)) || {};
     const row = table && read();
     const key = table && row && declaredKeyOf(table, row);
     if (keyed === undefined || key === undefined) {

@@ -71,7 +71,7 @@ interface DatedSchema {
   readonly seenTxId?: number | undefined;
 }
 
-type LoseChanges = (...conflicts: readonly Conflict[]) => void;
+type ConflictSink = (...conflicts: readonly Conflict[]) => void;
 
 type DatedOperations = Pick<SourceRecord, 'operations'> & DatedSchema;
 
@@ -108,7 +108,7 @@ export class SourceSchemas {
     this.#history = new SchemaHistory(connection.db);
   }
 
-  #follow(): SchemaSnapshot {
+  #currentSchema(): SchemaSnapshot {
     const { current } = this.#connection.catalogue;
     if (this.#current !== current) {
       this.#current = current;
@@ -123,7 +123,7 @@ export class SourceSchemas {
 
   /** The table that a record refers to, as it is now. */
   find(reference: TableReference, { schemaHash, seenTxId }: DatedSchema): TranslatedTable {
-    const current = this.#follow();
+    const current = this.#currentSchema();
     const last = this.#last;
     if (last?.reference === reference && last.schemaHash === schemaHash && last.seenTxId === seenTxId) {
       return last.found;
@@ -173,10 +173,10 @@ export class SourceSchemas {
 
   /**
    * The changes of a record, for the current tables and by primary keys. See `withJoinedUpdates` for rows that it has inserted again.
-   * @param lose called with the conflicts of changes whose table, column or row can no longer be found
+   * @param onConflict called with the conflicts of changes whose table, column or row can no longer be found
    */
-  changesOf(record: DatedOperations, lose: LoseChanges): TableChange[] {
-    return withJoinedUpdates(this.loggedChangesOf(record, lose), (table) => {
+  changesOf(record: DatedOperations, onConflict: ConflictSink): TableChange[] {
+    return withJoinedUpdates(this.loggedChangesOf(record, onConflict), (table) => {
       const unique = this.#uniqueColumns.get(table) ?? uniqueColumns(this.#connection.db, table);
       this.#uniqueColumns.set(table, unique);
       return unique;
@@ -184,7 +184,7 @@ export class SourceSchemas {
   }
 
   /** The same with each change as the record has it. */
-  loggedChangesOf(record: DatedOperations, lose: LoseChanges): TableChange[] {
+  loggedChangesOf(record: DatedOperations, onConflict: ConflictSink): TableChange[] {
     const changes: TableChange[] = [];
     const keys = new RowKeys(this.#storedKey);
     const { seenTxId } = record;
@@ -194,12 +194,12 @@ export class SourceSchemas {
     for (const { table: reference, change: logged } of rowChanges(record.operations, this.#reader)) {
       const translated = this.find(reference, record);
       if (translated.table === undefined || (logged.kind !== rowItems.insert && translated.hasOtherKey)) {
-        lose(unknownTable(reference.name, logged, translated.before));
+        onConflict(unknownTable(reference.name, logged, translated.before));
         continue;
       }
       const found = this.identify(translated, logged, keys.lookUp);
       keys.add(found, logged);
-      const change = mergeable({ translated, logged, found }, lose, formerValues);
+      const change = mergeable({ translated, logged, found }, onConflict, formerValues);
       if (change !== undefined) {
         changes.push(change);
       }
@@ -276,10 +276,10 @@ interface IdentifiedChange {
   readonly found: TableChange;
 }
 
-/** What can be merged of a change after migrations; undefined if its row can no longer be found. `lose` gets the rest. */
+/** What can be merged of a change after migrations; undefined if its row can no longer be found. `onConflict` gets the rest. */
 function mergeable(
   { translated, logged, found }: IdentifiedChange,
-  lose: LoseChanges,
+  onConflict: ConflictSink,
   formerValues: FormerValues,
 ): TableChange | undefined {
   const { before, dropped, rebuilt, formerLayout } = translated;
@@ -288,11 +288,11 @@ function mergeable(
   const isRenumbered = hasStaleRowid && rebuilt === 'yes' && logged.kind !== rowItems.insert;
   if (isRenumbered || (formerLayout !== undefined && !hasUsableKey(found))) {
     const known = logged.kind === rowItems.update && hasStaleRowid ? formerValues(before ?? table, logged) : undefined;
-    lose(renumberedRow(table.name, before === undefined ? found : byPrimaryKey(before, logged), known));
+    onConflict(renumberedRow(table.name, before === undefined ? found : byPrimaryKey(before, logged), known));
     return undefined;
   }
   if (dropped !== undefined) {
-    lose(...droppedColumns(dropped.table, translateChange(dropped, logged), found));
+    onConflict(...droppedColumns(dropped.table, translateChange(dropped, logged), found));
   }
   if (hasStaleRowid) {
     return { table, change: { ...change, hasStaleRowid } };

@@ -17,7 +17,7 @@ import { SourceSchemas } from './source-schemas.ts';
 /** Why a subscriber may not write a row. One that is not published does not exist for it. */
 type Refusal = 'hidden' | 'publication';
 
-interface Place {
+interface RowLocation {
   readonly table: TableShape;
   readonly key: readonly StoredValue[];
 }
@@ -43,7 +43,7 @@ export class SubscriberLimits {
   /** Conditions for the rows that the subscriber owns, by table. */
   #owned: ReadonlyMap<string, string> = new Map();
   /** Of the current transaction. */
-  readonly #written = new Map<string, Place>();
+  readonly #written = new Map<string, RowLocation>();
   readonly #refused = new Map<string, Refusal>();
 
   /** @param text a `SubscriberScope` as JSON */
@@ -105,16 +105,16 @@ export class SubscriberLimits {
   /** Why the subscriber may not write a row. Call this before the first change of each row. */
   refusalOf(table: TableShape, key: readonly StoredValue[]): Refusal | undefined {
     const id = identityOf(table, key);
-    const place = { table, key };
-    const refusal = this.#written.has(id) ? undefined : this.#currentRefusal(place);
-    this.#written.set(id, place);
+    const location = { table, key };
+    const refusal = this.#written.has(id) ? undefined : this.#currentRefusal(location);
+    this.#written.set(id, location);
     if (refusal !== undefined) {
       this.#refused.set(id, refusal);
     }
     return this.#refused.get(id);
   }
 
-  #currentRefusal({ table: { name, keyColumns }, key }: Place): Refusal | undefined {
+  #currentRefusal({ table: { name, keyColumns }, key }: RowLocation): Refusal | undefined {
     if (this.#rows.has(name, key, 'true', keyColumns) === false) {
       return 'hidden';
     }
@@ -142,10 +142,10 @@ export class SubscriberLimits {
    * Whether the merged changes have made rows that the subscriber may not write. Then the transaction must be merged again: `allowed` now
    * leaves them out.
    */
-  hasOverstepped(): boolean {
+  hasNewViolations(): boolean {
     const before = this.#refused.size;
-    for (const [id, place] of this.#written) {
-      if (!this.#refused.has(id) && this.#currentRefusal(place) !== undefined) {
+    for (const [id, location] of this.#written) {
+      if (!this.#refused.has(id) && this.#currentRefusal(location) !== undefined) {
         this.#refused.set(id, 'publication');
       }
     }
@@ -153,15 +153,15 @@ export class SubscriberLimits {
   }
 
   /** A conflict with what subscribers may see of it. */
-  shown(conflict: Conflict): Conflict {
+  redact(conflict: Conflict): Conflict {
     const { name, publication } = this.#scope;
     return hiddenRules.has(conflict.rule)
       ? conflict
-      : { ...conflict, rule: this.#shownRule(conflict), publication: conflictsOf(name, publication) };
+      : { ...conflict, rule: this.#redactedRule(conflict), publication: conflictsOf(name, publication) };
   }
 
   /** Constraints can name unpublished columns and values, and rules other members. */
-  #shownRule({ table, rule }: Conflict): string {
+  #redactedRule({ table, rule }: Conflict): string {
     const [, reason, details = ''] = /^([A-Z ]+ constraint failed)(?:: (.*))?$/s.exec(rule) ?? [];
     if (reason === undefined) {
       return plainRules.test(rule) ? rule : 'decided by the hub';
@@ -173,14 +173,14 @@ export class SubscriberLimits {
 }
 
 /** Number of publications, or older definitions of them, whose limits are kept. */
-const maxKnown = 50;
+const maxCachedLimits = 50;
 
 /** Keeps the limits of publications, because preparing them takes longer than merging a transaction. */
-export class KnownLimits {
+export class SubscriberLimitsCache {
   readonly #connection: MergeConnection;
   readonly #history: RecordHistory;
   readonly #rows: CapturedRows;
-  readonly #known = new Map<string, SubscriberLimits>();
+  readonly #cache = new Map<string, SubscriberLimits>();
 
   /** @param rows keeps statements for the tables of all limits */
   constructor(connection: MergeConnection, history: RecordHistory, rows: CapturedRows) {
@@ -191,16 +191,16 @@ export class KnownLimits {
 
   /** @param scope a `SubscriberScope` as JSON */
   find(scope: string): SubscriberLimits {
-    const known = this.#known.get(scope);
+    const known = this.#cache.get(scope);
     if (known !== undefined) {
       return known;
     }
-    if (this.#known.size === maxKnown) {
-      this.#known.clear();
+    if (this.#cache.size === maxCachedLimits) {
+      this.#cache.clear();
       this.#rows.close();
     }
     const limits = new SubscriberLimits(this.#connection, this.#history, scope);
-    this.#known.set(scope, limits);
+    this.#cache.set(scope, limits);
     return limits;
   }
 }
@@ -213,11 +213,11 @@ export class KnownLimits {
 function refusedChange({ table, change }: TableChange, refusal: Refusal | undefined): Conflict {
   const isDeletion = change.kind === rowItems.delete;
   const isGone = refusal === 'hidden' && change.kind !== rowItems.insert;
-  const shown = isGone ? { rule: 'deleted', kept: null } : { rule: 'publication', kept: {} };
+  const visible = isGone ? { rule: 'deleted', kept: null } : { rule: 'publication', kept: {} };
   return {
     table: table.name,
     key: readableValues(table.keyColumns, change.key),
-    ...(isGone && isDeletion ? { rule: 'not published', kept: {} } : shown),
+    ...(isGone && isDeletion ? { rule: 'not published', kept: {} } : visible),
     lost: isDeletion ? null : valuesAfter(table, change),
   };
 }

@@ -12,12 +12,12 @@ import type { TableShape } from '../schema/table-shape.ts';
 import { foldCase, quoteIdentifier, quoteString, tokenize } from '../sql/tokenizer.ts';
 import type { Statement } from '../types.ts';
 import { type CollectedSource, publicationTable } from './publication.ts';
-import { showViews } from './published-content.ts';
+import { replaceTempViews } from './published-content.ts';
 import { indexesOf, referencedColumns } from './published-schema.ts';
 
 /**
  * Such a database has this table instead of the definition of a publication. The row of a source without a table has its `progress`,
- * see `storeCopy`; the others have the statements of a `CollectedTable` as a JSON array.
+ * see `storeCopyProgress`; the others have the statements of a `CollectedTable` as a JSON array.
  */
 const collectionTableSql = `CREATE TABLE ${publicationTable} (
   source TEXT, "table" TEXT, statements TEXT, progress TEXT, PRIMARY KEY (source, "table")) WITHOUT ROWID`;
@@ -92,7 +92,7 @@ function sharedTable(
   for (const part of all.flat()) {
     const known = part.column === undefined ? part : (columns.get(part.column) ?? part);
     if (typeOf(known) !== typeOf(part)) {
-      throw different(`${name} has the column ${part.sql} in one source and ${known.sql} in another`);
+      throw incompatibleSources(`${name} has the column ${part.sql} in one source and ${known.sql} in another`);
     }
     if (part.column !== undefined) {
       columns.set(part.column, known);
@@ -102,7 +102,7 @@ function sharedTable(
     ({ column, sql }) => column === undefined && all.every((parts) => parts.some((part) => part.sql === sql)),
   );
   if (!constraints?.some(({ sql }) => sql.startsWith('PRIMARY KEY'))) {
-    throw different(`${name} does not have the same primary key in all sources`);
+    throw incompatibleSources(`${name} does not have the same primary key in all sources`);
   }
   const kept = parseDefinition(own?.sql ?? '').parts.filter((part) => {
     const wanted = columns.get(part.column ?? '');
@@ -118,7 +118,7 @@ function typeOf({ column, sql }: DefinitionPart): string {
   return column === undefined ? '' : `${affinityOf(type, false)} ${collation}`;
 }
 
-function different(message: string): QuorateError {
+function incompatibleSources(message: string): QuorateError {
   return new QuorateError('INVALID_ARGUMENT', `cannot collect these sources in one database: ${message}`, {
     hint: 'Change one of them, or collect it in another database. If they are the same now, remove the source that fails, and add it again.',
   });
@@ -173,20 +173,20 @@ function tableSql(db: DatabaseSync, copy: DatabaseSync, shape: TableShape, all: 
     // A key that is no column is the rowid.
     [quoteIdentifier(name), types.get(name) ?? 'INTEGER', collations.get(name) ?? ''].filter((word) => word).join(' '),
   );
-  const primaryKey = `PRIMARY KEY (${listed([sourceColumn, ...keys])})`;
+  const primaryKey = `PRIMARY KEY (${columnList([sourceColumn, ...keys])})`;
   const parts = [`"${sourceColumn}" TEXT`, ...columns, ...foreignKeysOf(shape, all), primaryKey];
   return `CREATE TABLE ${quoteIdentifier(shape.name)} (${parts.join(', ')}) WITHOUT ROWID`;
 }
 
 /** SQLite tells the collation of a column only in an index. */
 function collationsOf(copy: DatabaseSync, { name, sql }: TableShape, columns: readonly string[]): Map<string, string> {
-  copy.exec(`${sql}; CREATE INDEX collations ON ${quoteIdentifier(name)} (${listed(columns)})`);
+  copy.exec(`${sql}; CREATE INDEX collations ON ${quoteIdentifier(name)} (${columnList(columns)})`);
   const rows = copy.prepare("SELECT name, coll FROM pragma_index_xinfo('collations') WHERE key").all();
   copy.exec('DROP INDEX collations');
   return new Map(rows.map(({ name, coll }) => [String(name), coll === 'BINARY' ? '' : `COLLATE ${coll}`]));
 }
 
-function listed(columns: readonly string[]): string {
+function columnList(columns: readonly string[]): string {
   return columns.map(quoteIdentifier).join(', ');
 }
 
@@ -196,7 +196,7 @@ function foreignKeysOf({ foreignKeys }: TableShape, all: readonly TableShape[]):
     const referenced = parent && referencedColumns(key, parent);
     return referenced?.length === key.columns.length
       ? [
-          `FOREIGN KEY (${listed([...key.columns, sourceColumn])}) REFERENCES ${quoteIdentifier(parent?.name ?? '')} (${listed([...referenced, sourceColumn])})`,
+          `FOREIGN KEY (${columnList([...key.columns, sourceColumn])}) REFERENCES ${quoteIdentifier(parent?.name ?? '')} (${columnList([...referenced, sourceColumn])})`,
         ]
       : [];
   });
@@ -207,7 +207,7 @@ function uniqueIndexes(db: DatabaseSync, { name, keyedByPrimaryKey }: TableShape
   return rows.map((row) => {
     const columns = JSON.parse(String(row['columns'])) as string[];
     const index = quoteIdentifier(['unique', name, ...columns].join('_'));
-    return `CREATE UNIQUE INDEX ${index} ON ${quoteIdentifier(name)} (${listed([...columns, sourceColumn])})`;
+    return `CREATE UNIQUE INDEX ${index} ON ${quoteIdentifier(name)} (${columnList([...columns, sourceColumn])})`;
   });
 }
 
@@ -218,7 +218,7 @@ function withSource(sql: string): string {
   return isUnique ? `${sql.slice(0, -end.length)}, "${sourceColumn}"${end}` : sql;
 }
 
-interface Shown {
+interface SourceViews {
   readonly source: DatabaseSync;
   readonly sourceSchema: SchemaSnapshot;
   /** The schema of this database that it belongs to. */
@@ -237,7 +237,7 @@ interface Shown {
 export class CollectedContent implements PublishedRelations, CollectedRelations, Disposable {
   readonly definition: CollectedSource;
   readonly #own: Pick<MergeConnection, 'db' | 'catalogue'>;
-  #shown: Shown | undefined;
+  #views: SourceViews | undefined;
 
   /** @param own the database that collects the rows */
   constructor(definition: CollectedSource, own: Pick<MergeConnection, 'db' | 'catalogue'>) {
@@ -256,15 +256,15 @@ export class CollectedContent implements PublishedRelations, CollectedRelations,
   /** @throws QuorateError INVALID_ARGUMENT if the source does not fit the others */
   of(source: HubSnapshot): HubSnapshot {
     const { hash } = this.#own.catalogue.current.rows;
-    const { source: db, sourceSchema, schemaHash } = this.#shown ?? {};
+    const { source: db, sourceSchema, schemaHash } = this.#views ?? {};
     if (db !== source.db || sourceSchema !== source.catalogue.current || schemaHash !== hash) {
       this[Symbol.dispose]();
-      this.#shown = this.#show(source);
+      this.#views = this.#createViews(source);
     }
-    return { ...source, catalogue: (this.#shown as Shown).catalogue, published: this };
+    return { ...source, catalogue: (this.#views as SourceViews).catalogue, published: this };
   }
 
-  #show(source: HubSnapshot): Shown {
+  #createViews(source: HubSnapshot): SourceViews {
     const { db: own, catalogue } = this.#own;
     const stored = storedTables(own);
     const isOwn = (table: CollectedTable) => table.source === this.source;
@@ -276,10 +276,10 @@ export class CollectedContent implements PublishedRelations, CollectedRelations,
     return opened(memory, (db) => {
       createCollectedSchema(db, [...stored.filter((table) => !isOwn(table)), ...tables], catalogue);
       const wanted = new TableCatalogue(db);
-      const shown = [...wanted.current.tables.values()];
-      const views = shown.map((table) => this.#viewOf(table, tables));
-      showViews(source.db, views);
-      const nameOf = (name: string) => shown.find(({ foldedName }) => foldedName === foldCase(name))?.name ?? name;
+      const shapes = [...wanted.current.tables.values()];
+      const views = shapes.map((table) => this.#viewOf(table, tables));
+      replaceTempViews(source.db, views);
+      const nameOf = (name: string) => shapes.find(({ foldedName }) => foldedName === foldCase(name))?.name ?? name;
       return {
         source: source.db,
         sourceSchema: source.catalogue.current,
@@ -321,13 +321,13 @@ export class CollectedContent implements PublishedRelations, CollectedRelations,
   get isStored(): boolean {
     const stored = storedTables(this.#own.db).filter(({ source }) => source === this.source);
     const byName = (tables: readonly CollectedTable[] = []) => new Map(tables.map((table) => [table.name, table]));
-    return this.#change === undefined && isDeepStrictEqual(byName(stored), byName(this.#shown?.tables));
+    return this.#change === undefined && isDeepStrictEqual(byName(stored), byName(this.#views?.tables));
   }
 
   /** The row of this database that has the content of a row of the source. */
   ownRow(id: string): string {
     const table = tableOf(id);
-    return rowId(this.#shown?.names.get(table) ?? table, [this.source]) + id.slice(table.length + 1);
+    return rowId(this.#views?.names.get(table) ?? table, [this.source]) + id.slice(table.length + 1);
   }
 
   get collected(): CollectedRelations {
@@ -339,7 +339,7 @@ export class CollectedContent implements PublishedRelations, CollectedRelations,
   }
 
   [Symbol.dispose](): void {
-    this.#shown?.db.close();
-    this.#shown = undefined;
+    this.#views?.db.close();
+    this.#views = undefined;
   }
 }

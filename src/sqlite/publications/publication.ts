@@ -32,7 +32,7 @@ export interface CollectedSource {
 /** A publication contains its own definition in this table. */
 export const publicationTable = 'quorate_publication';
 
-/** `columns` is a JSON array, or NULL for all. `progress` belongs to `storeCopy`. */
+/** `columns` is a JSON array, or NULL for all. `progress` belongs to `storeCopyProgress`. */
 export const publicationTableSql = `CREATE TABLE ${publicationTable} (
   source TEXT NOT NULL, "table" TEXT NOT NULL PRIMARY KEY, columns TEXT, "where" TEXT, through TEXT, progress TEXT) WITHOUT ROWID`;
 

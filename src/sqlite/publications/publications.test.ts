@@ -5,7 +5,7 @@ import path from 'node:path';
 import { test } from 'node:test';
 import { RandomSource } from '../../../test/random-source.ts';
 import { patch } from '../../../test/simulation/mutation-tools.ts';
-import { TakeRound } from '../merge/take-round.ts';
+import { ApplyRound } from '../merge/apply-round.ts';
 import { MergeNode } from '../merge/testing/merge-node.ts';
 import { summarizeChanges } from '../operations/readable-operations.ts';
 import { ReplicaConnection } from '../replica-connection.ts';
@@ -236,8 +236,8 @@ test('an interrupted copy continues where it was, also when the source has chang
   shop.write("UPDATE customer SET region = 'asia' WHERE id = 2", 'DELETE FROM customer WHERE id = 3');
   shop.publication.restart();
   const continued: (readonly string[])[] = [];
-  using _ = patch(TakeRound.prototype, 'compare', (compare) => {
-    return function (this: TakeRound, comparison) {
+  using _ = patch(ApplyRound.prototype, 'compare', (compare) => {
+    return function (this: ApplyRound, comparison) {
       continued.push(comparison.tables);
       return compare.call(this, comparison);
     };

@@ -32,7 +32,7 @@ interface Parent {
   readonly relations: readonly Relation[];
 }
 
-interface Shown {
+interface SourceViews {
   readonly source: DatabaseSync;
   readonly sourceSchema: SchemaSnapshot;
   readonly db: DatabaseSync;
@@ -47,7 +47,7 @@ interface Shown {
 export class PublishedContent implements PublishedRelations, Disposable {
   readonly definition: Publication;
   readonly #own: DatabaseSync;
-  #shown: Shown | undefined;
+  #views: SourceViews | undefined;
   /** For finding children. */
   readonly #statements = new Map<string, StatementSync>();
 
@@ -63,20 +63,20 @@ export class PublishedContent implements PublishedRelations, Disposable {
 
   /** The published part of a snapshot. @throws QuorateError INVALID_ARGUMENT if the source no longer fits the publication */
   of(source: HubSnapshot): HubSnapshot {
-    if (this.#shown?.source !== source.db || this.#shown.sourceSchema !== source.catalogue.current) {
+    if (this.#views?.source !== source.db || this.#views.sourceSchema !== source.catalogue.current) {
       this[Symbol.dispose]();
-      this.#shown = this.#show(source);
+      this.#views = this.#createViews(source);
     }
-    return { ...source, catalogue: this.#shown.catalogue, published: this };
+    return { ...source, catalogue: this.#views.catalogue, published: this };
   }
 
-  #show(source: HubSnapshot): Shown {
+  #createViews(source: HubSnapshot): SourceViews {
     const tables = findTables(source, this.definition);
     const db = createPublishedSchema(source, tables);
     const catalogue = new TableCatalogue(db);
     const shapes = catalogue.current.tables;
     const views = tables.map((table) => viewOf(source.db, table, shapes.get(table.shape.name) as TableShape));
-    showViews(source.db, [definitionView(this.definition), ...views]);
+    replaceTempViews(source.db, [definitionView(this.definition), ...views]);
     const parents = tables.flatMap(({ shape }) => this.#parentOf(source.db, shape.name, tables, shapes) ?? []);
     const sourceSchema = source.catalogue.current;
     return {
@@ -133,7 +133,7 @@ export class PublishedContent implements PublishedRelations, Disposable {
   }
 
   #childrenOf(row: string, except: ReadonlySet<string>): string[] {
-    const parent = this.#shown?.parents.get(tableOf(row));
+    const parent = this.#views?.parents.get(tableOf(row));
     const relations = parent?.relations.filter(({ child }) => !except.has(child.name)) ?? [];
     const key = parent && relations.length > 0 ? keyIn(parent.table, row) : undefined;
     if (parent === undefined || key === undefined) {
@@ -154,14 +154,14 @@ export class PublishedContent implements PublishedRelations, Disposable {
     const { child } = relation;
     const { condition: isKey, parameters } = bound(parent.keyColumns, '=', key);
     const sql = childrenSql(schema, parent, isKey, relation);
-    const db = schema === 'main' ? this.#own : (this.#shown?.source as DatabaseSync);
+    const db = schema === 'main' ? this.#own : (this.#views?.source as DatabaseSync);
     const statement = this.#statements.get(sql) ?? prepareKeys(db, child, sql);
     this.#statements.set(sql, statement);
     return readKeys(statement, child, parameters).map((found) => rowId(child.name, found));
   }
 
   [Symbol.dispose](): void {
-    for (const { own, source } of this.#shown?.parents.values() ?? []) {
+    for (const { own, source } of this.#views?.parents.values() ?? []) {
       own.close();
       source.close();
     }
@@ -169,13 +169,13 @@ export class PublishedContent implements PublishedRelations, Disposable {
       closeStatement(statement);
     }
     this.#statements.clear();
-    this.#shown?.db.close();
-    this.#shown = undefined;
+    this.#views?.db.close();
+    this.#views = undefined;
   }
 }
 
 /** Replaces the TEMP views of a connection. */
-export function showViews(db: DatabaseSync, views: readonly string[]): void {
+export function replaceTempViews(db: DatabaseSync, views: readonly string[]): void {
   for (const { name } of db.prepare("SELECT name FROM temp.sqlite_schema WHERE type = 'view'").all()) {
     db.exec(`DROP VIEW temp.${quoteIdentifier(String(name))}`);
   }

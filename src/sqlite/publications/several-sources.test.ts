@@ -4,8 +4,8 @@ import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { test } from 'node:test';
 import { RandomSource } from '../../../test/random-source.ts';
-import { RowTaker, type TakenRows } from '../merge/row-taker.ts';
-import type { TakeRest } from '../merge/take-round.ts';
+import type { TakeRest } from '../merge/apply-round.ts';
+import { HubChangeApplier, type TakenRows } from '../merge/hub-change-applier.ts';
 import { MergeNode } from '../merge/testing/merge-node.ts';
 import { collectionStatements } from './collection.ts';
 import type { CollectedSource } from './publication.ts';
@@ -15,7 +15,7 @@ class Collection implements Disposable {
   readonly #directory = mkdtempSync(path.join(tmpdir(), 'quorate-collection-'));
   readonly sources = new Map<string, MergeNode>();
   readonly node: MergeNode;
-  readonly #takers = new Map<string, RowTaker>();
+  readonly #appliers = new Map<string, HubChangeApplier>();
   readonly #maxBytes: number;
 
   constructor(names: readonly string[], schema: readonly string[], maxBytes = 1_000_000) {
@@ -42,13 +42,14 @@ class Collection implements Disposable {
     const { node } = this;
     const hub = source.change === undefined ? (this.sources.get(source.name) as MergeNode) : node;
     const { connection, databaseId } = node;
-    const taker = this.#takers.get(source.name) ?? new RowTaker(connection.merging, node, databaseId, this.#maxBytes);
-    this.#takers.set(source.name, taker);
+    const applier =
+      this.#appliers.get(source.name) ?? new HubChangeApplier(connection.merging, node, databaseId, this.#maxBytes);
+    this.#appliers.set(source.name, applier);
     const records = (fromTxId: number) => hub.records(fromTxId);
     let taken: TakenRows | undefined;
     node.transact(() => {
       connection.beginClient();
-      taken = taker.take({ databaseId: hub.databaseId, file: hub.file, records, source }, rest);
+      taken = applier.apply({ databaseId: hub.databaseId, file: hub.file, records, source }, rest);
       return connection.endClient();
     }, false);
     return taken as TakenRows;
@@ -76,10 +77,10 @@ class Collection implements Disposable {
 
   /** As after a restart. */
   restart(): void {
-    for (const taker of this.#takers.values()) {
-      taker[Symbol.dispose]();
+    for (const applier of this.#appliers.values()) {
+      applier[Symbol.dispose]();
     }
-    this.#takers.clear();
+    this.#appliers.clear();
   }
 
   select(sql: string): PlainRow[] {

@@ -29,12 +29,12 @@ export function hasSubscribers({ tables }: Publication): boolean {
  * note that they have applied a conflict. Its other values are what the hub applies.
  */
 export function isReserved({ name, valueColumns }: TableShape, change: RowChange): boolean {
-  const isNote =
+  const isMarkedApplied =
     name === conflicts.name &&
     change.kind === rowItems.update &&
     change.newKey.length === 0 &&
     changedValues(change).every(({ column }) => valueColumns[column]?.name === 'applied_at');
-  return name.startsWith('quorate_') && !isNote;
+  return name.startsWith('quorate_') && !isMarkedApplied;
 }
 
 /**

@@ -38,7 +38,7 @@ export interface ChosenRow {
 const maxGroups = 20;
 
 /** SQLite limits the number of arguments. */
-const joinedTogether = 100;
+const maxConcatArguments = 100;
 
 /** The differing rows of one table, as a TEMP table of their keys. SQLite moves it to disk when it is large. */
 export class ChosenRows {
@@ -138,7 +138,7 @@ export class ChosenRows {
   }
 
   /** Leaves out rows that must stay. @param isUndo whether only those stay in the choice that one transaction has changed */
-  compareWith(changes: LaterChanges, isUndo: boolean): void {
+  compareWith(changes: LaterChanges, { isUndo }: { readonly isUndo: boolean }): void {
     this.#groups = undefined;
     if (isUndo) {
       changes.keepUndone(this.name);
@@ -245,8 +245,8 @@ function differs({ sql, isExact }: PairedColumn): string {
 
 function concatenated(flags: readonly string[]): string {
   const parts: string[] = [];
-  for (let i = 0; i < flags.length; i += joinedTogether) {
-    parts.push(`concat(${flags.slice(i, i + joinedTogether).join(', ')})`);
+  for (let i = 0; i < flags.length; i += maxConcatArguments) {
+    parts.push(`concat(${flags.slice(i, i + maxConcatArguments).join(', ')})`);
   }
   return `concat(${parts.join(', ')})`;
 }

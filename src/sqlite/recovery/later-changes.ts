@@ -21,22 +21,22 @@ export interface ChangeMeaning {
  * changed it since. `clash`: the same for columns that would be copied back. `gone`: the one that has deleted it. `added`: the one that has
  * put another row there.
  */
-const notes = ['undone', 'later', 'clash', 'gone', 'added'] as const;
+const marks = ['undone', 'later', 'clash', 'gone', 'added'] as const;
 
-type Note = (typeof notes)[number];
+type Mark = (typeof marks)[number];
 
 /** Name of the TEMP table in conditions. */
-const noted = '_quorate_noted';
+const marksAlias = '_quorate_noted';
 
 /** What some transactions have done to the rows of one table, as a TEMP table with keys of the log. */
 export class LaterChanges {
   readonly #db: DatabaseSync;
   readonly #pair: TablePair;
   readonly #name: string;
-  readonly #add: Readonly<Record<Note, StatementSync>>;
+  readonly #add: Readonly<Record<Mark, StatementSync>>;
   /** For deleted rows: keeps the hash of their values, and finds one that was inserted again. */
-  readonly #keep: StatementSync;
-  readonly #comeBack: StatementSync;
+  readonly #storeHash: StatementSync;
+  readonly #undelete: StatementSync;
   #hasDeleted = false;
   /** The columns that the undone transaction has updated, in SQL; undefined for all. */
   #columns: Set<string> | undefined;
@@ -48,10 +48,10 @@ export class LaterChanges {
     this.#columns = isUndo ? new Set() : undefined;
     const { live } = pair.logKey;
     const keys = numbered('k', live);
-    db.exec(`CREATE TABLE ${this.#name} (${keys}, ${notes}, content, PRIMARY KEY (${keys}))`);
+    db.exec(`CREATE TABLE ${this.#name} (${keys}, ${marks}, content, PRIMARY KEY (${keys}))`);
     const txId = `?${2 * live.length + 1}`;
-    const insert = (note: Note, then: string) =>
-      db.prepare(`INSERT INTO ${this.#name} (${keys}, ${note}) VALUES (${live.map((_, i) => keyParameter(i))}, ${txId})
+    const insert = (mark: Mark, then: string) =>
+      db.prepare(`INSERT INTO ${this.#name} (${keys}, ${mark}) VALUES (${live.map((_, i) => keyParameter(i))}, ${txId})
         ON CONFLICT (${keys}) DO UPDATE SET ${then}`);
     this.#add = {
       undone: insert('undone', 'undone = excluded.undone'),
@@ -62,8 +62,8 @@ export class LaterChanges {
       added: insert('added', 'added = coalesce(added, excluded.added)'),
     };
     const isRow = `(${keys}) = (${live.map((_, i) => keyParameter(i))}) AND gone > 0`;
-    this.#keep = db.prepare(`UPDATE ${this.#name} SET content = ${txId} WHERE ${isRow}`);
-    this.#comeBack = db.prepare(`UPDATE ${this.#name} SET gone = NULL WHERE ${isRow} AND content = ${txId}`);
+    this.#storeHash = db.prepare(`UPDATE ${this.#name} SET content = ${txId} WHERE ${isRow}`);
+    this.#undelete = db.prepare(`UPDATE ${this.#name} SET gone = NULL WHERE ${isRow} AND content = ${txId}`);
   }
 
   /** Whether the undone transaction has updated a column; true without such a transaction. */
@@ -71,25 +71,25 @@ export class LaterChanges {
     return this.#columns?.has(column) ?? true;
   }
 
-  note(table: TableReference, change: RowChange, { txId, isUndone, isNet, content }: ChangeMeaning): void {
+  track(table: TableReference, change: RowChange, { txId, isUndone, isNet, content }: ChangeMeaning): void {
     const { kind, flags, key, newKey } = change;
     if (key.length !== this.#pair.logKey.live.length) {
       return;
     }
-    const add = (note: Note, one: RowChange['key']) =>
-      this.#add[note].run(...one.flatMap((value): SqlValue[] => keyParameters(value)), txId);
+    const add = (mark: Mark, one: RowChange['key']) =>
+      this.#add[mark].run(...one.flatMap((value): SqlValue[] => keyParameters(value)), txId);
     // An update can be written as a deletion and an insertion.
     const isNew = kind === rowItems.insert && !isNet && (flags & changeFlags.replace) === 0;
     const columns = kind === rowItems.update && !isRekeyed(change) ? this.#changedColumns(table, change) : undefined;
     if (isUndone) {
       add('undone', key);
       isRekeyed(change) && add('undone', newKey);
-      this.#noteColumns(columns, isNew || kind === rowItems.delete);
+      this.#trackColumns(columns, isNew || kind === rowItems.delete);
     } else if (kind === rowItems.delete) {
       add('gone', key);
-      this.#keep.run(...key.flatMap(keyParameters), content());
+      this.#storeHash.run(...key.flatMap(keyParameters), content());
       this.#hasDeleted = true;
-    } else if (kind === rowItems.insert && this.#hasDeleted && this.#hasComeBack(key, content())) {
+    } else if (kind === rowItems.insert && this.#hasDeleted && this.#isReinserted(key, content())) {
       return;
     } else if (isNew) {
       add('added', key);
@@ -101,11 +101,11 @@ export class LaterChanges {
   }
 
   /** Whether a deleted row was inserted again with the same values, such as by a restore. */
-  #hasComeBack(key: RowChange['key'], content: Uint8Array): boolean {
-    return this.#comeBack.run(...key.flatMap(keyParameters), content).changes > 0;
+  #isReinserted(key: RowChange['key'], content: Uint8Array): boolean {
+    return this.#undelete.run(...key.flatMap(keyParameters), content).changes > 0;
   }
 
-  #noteColumns(columns: readonly string[] | undefined, isWholeRow: boolean): void {
+  #trackColumns(columns: readonly string[] | undefined, isWholeRow: boolean): void {
     if (columns === undefined && !isWholeRow) {
       this.#columns = undefined;
     }
@@ -124,16 +124,16 @@ export class LaterChanges {
   /** Keeps only those chosen rows that the undone transaction has changed. @param chosen TEMP table of `ChosenRows` */
   keepUndone(chosen: string): void {
     const isUndone = (['live', 'copy'] as const).map(
-      (side) => `EXISTS (${this.#of(side, '1')} AND ${noted}.undone IS NOT NULL)`,
+      (side) => `EXISTS (${this.#of(side, '1')} AND ${marksAlias}.undone IS NOT NULL)`,
     );
     this.#db.exec(`DELETE FROM ${chosen} AS chosen WHERE NOT (${isUndone.join(' OR ')})`);
   }
 
   /** Marks the chosen rows that a later transaction has changed. */
   markConflicts(chosen: string): void {
-    const changed = `iif(chosen.kind IN ('changed', 'unlinked'), ${noted}.clash, ${noted}.later)`;
-    const own = `nullif(max(coalesce(${changed}, 0), coalesce(${noted}.gone, 0)), 0)`;
-    const live = this.#of('live', `max(coalesce(${own}, 0), coalesce(${noted}.added, 0))`);
+    const changed = `iif(chosen.kind IN ('changed', 'unlinked'), ${marksAlias}.clash, ${marksAlias}.later)`;
+    const own = `nullif(max(coalesce(${changed}, 0), coalesce(${marksAlias}.gone, 0)), 0)`;
+    const live = this.#of('live', `max(coalesce(${own}, 0), coalesce(${marksAlias}.added, 0))`);
     const found = [
       `iif(chosen.kind = 'missing', 0, coalesce((${live}), 0))`,
       `iif(chosen.kind = 'new', 0, coalesce((${this.#of('copy', own)}), 0))`,
@@ -146,7 +146,7 @@ export class LaterChanges {
     const { live, copy, liveKey, copyKey, logKey } = this.#pair;
     const [table, row, key, prefix] =
       side === 'live' ? ([live, liveRow, liveKey, 'k'] as const) : ([copy, copyRow, copyKey, 'o'] as const);
-    return `SELECT ${value} FROM ${table} AS ${row} CROSS JOIN ${this.#name} AS ${noted}
-      ON ${hasKey(noted, numbered('k', logKey[side]), row, logKey[side])} WHERE ${equal(row, key, 'chosen', numbered(prefix, key))}`;
+    return `SELECT ${value} FROM ${table} AS ${row} CROSS JOIN ${this.#name} AS ${marksAlias}
+      ON ${hasKey(marksAlias, numbered('k', logKey[side]), row, logKey[side])} WHERE ${equal(row, key, 'chosen', numbered(prefix, key))}`;
   }
 }

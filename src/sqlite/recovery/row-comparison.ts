@@ -76,8 +76,8 @@ export class RowComparison implements Disposable {
   readonly #reader = new RowChangeReader({ keysOnly: true });
   #records = 0;
   readonly #presentNames: PresentNames;
-  readonly #followed: RecordedNames;
-  #noted = new RecordedNames([]);
+  readonly #historyNames: RecordedNames;
+  #conflictNames = new RecordedNames([]);
   /** By folded name. */
   readonly #later = new Map<string, LaterChanges>();
   /** Folded names of the tables that the undone transaction has changed or dropped; undefined if there is no such transaction. */
@@ -86,7 +86,7 @@ export class RowComparison implements Disposable {
   private constructor(tables: ComparedTables, names: PresentNames) {
     this.tables = tables;
     this.#presentNames = names;
-    this.#followed = new RecordedNames(names);
+    this.#historyNames = new RecordedNames(names);
     this.chosen = new Map([...tables.pairs].map(([name, pair], i) => [name, new ChosenRows(tables.db, pair, i)]));
   }
 
@@ -109,11 +109,11 @@ export class RowComparison implements Disposable {
     const meaning = { record: this.#records, content: () => this.#reader.contentHash() };
     translated(() => {
       for (const { table, change } of rowChanges(operations, this.#reader)) {
-        const { history, pair } = this.#chosenAt(this.#followed, table) ?? {};
+        const { history, pair } = this.#chosenAt(this.#historyNames, table) ?? {};
         history?.add(change, { ...meaning, isNet: this.#isNet(pair) });
       }
     });
-    return this.#followed.follow(schemaStatements(operations), changesRows(operations));
+    return this.#historyNames.follow(schemaStatements(operations), changesRows(operations));
   }
 
   /**
@@ -125,11 +125,11 @@ export class RowComparison implements Disposable {
     const statements = schemaStatements(operations);
     if (isUndone) {
       this.#undone = new Set(statements.flatMap((sql) => this.#droppedBy(sql)));
-      this.#noted = new RecordedNames(this.#presentNames);
+      this.#conflictNames = new RecordedNames(this.#presentNames);
     }
     translated(() => {
       for (const { table, change } of rowChanges(operations, this.#reader)) {
-        const pair = this.#chosenAt(this.#noted, table)?.pair;
+        const pair = this.#chosenAt(this.#conflictNames, table)?.pair;
         const name = foldCase(pair?.name ?? '');
         if (pair === undefined || pair.isDropped || !(isUndone || (this.#undone?.has(name) ?? true))) {
           continue;
@@ -140,10 +140,10 @@ export class RowComparison implements Disposable {
         this.#later.set(name, later);
         isUndone && this.#undone?.add(name);
         const content = () => this.#reader.contentHash();
-        later.note(table, change, { txId, isUndone, isNet: this.#isNet(pair), content });
+        later.track(table, change, { txId, isUndone, isNet: this.#isNet(pair), content });
       }
     });
-    return this.#noted.follow(statements, changesRows(operations));
+    return this.#conflictNames.follow(statements, changesRows(operations));
   }
 
   /** The table that a record names. */
@@ -198,14 +198,14 @@ export class RowComparison implements Disposable {
         rows.addSingle('new', condition(liveRow));
       }
     }
-    this.#compareLater(this.#undone !== undefined);
+    this.#compareLater({ isUndo: this.#undone !== undefined });
     addChildren(this.chosen);
-    this.#compareLater(false);
+    this.#compareLater({ isUndo: false });
   }
 
-  #compareLater(isUndo: boolean): void {
+  #compareLater({ isUndo }: { readonly isUndo: boolean }): void {
     for (const [name, later] of this.#later) {
-      this.chosen.get(name)?.compareWith(later, isUndo);
+      this.chosen.get(name)?.compareWith(later, { isUndo });
     }
   }
 
@@ -301,11 +301,11 @@ function readable(
   { key, live, copy, changedBy }: ChosenRow,
 ): DifferentRow {
   const isDifferent = (i: number) => live.length === 0 || copy.length === 0 || !isSame(live[i], copy[i]);
-  const shown = columns.flatMap((column, i) => (isDifferent(i) ? [[column.name, i] as const] : []));
+  const differing = columns.flatMap((column, i) => (isDifferent(i) ? [[column.name, i] as const] : []));
   const side = (values: readonly StoredValue[]) =>
     values.length === 0
       ? null
-      : Object.fromEntries(shown.map(([column, i]) => [column, readableValue(values[i] as StoredValue)]));
+      : Object.fromEntries(differing.map(([column, i]) => [column, readableValue(values[i] as StoredValue)]));
   return {
     table: name,
     kind: live.length === 0 ? 'missing' : copy.length === 0 ? 'new' : 'changed',

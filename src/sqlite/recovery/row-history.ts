@@ -63,7 +63,7 @@ export class RowHistory {
       return;
     }
     this.#statements ??= this.#prepare();
-    const { same, later, vacate, move, remove, comeBack } = this.#statements;
+    const { same, later, vacate, move, remove, undelete } = this.#statements;
     const old = key.flatMap(keyParameters);
     if ((flags & changeFlags.rekeyed) !== 0) {
       const next = newKey.flatMap(keyParameters);
@@ -78,7 +78,7 @@ export class RowHistory {
       this.#hasDeleted = true;
       this.#deleted = [...this.#deleted.slice(1 - maxReplaced), old];
       return;
-    } else if (kind === rowItems.insert && !(this.#hasDeleted && comeBack.run(...old, content()).changes > 0)) {
+    } else if (kind === rowItems.insert && !(this.#hasDeleted && undelete.run(...old, content()).changes > 0)) {
       const isUpdate = this.#hasPrimaryKey && (isNet || (flags & changeFlags.replace) !== 0);
       this.#insert(this.#statements, old, isUpdate ? record : undefined);
     }
@@ -122,7 +122,7 @@ export class RowHistory {
         `UPDATE ${this.#origins} SET (gone, content) = (?${2 * length + 1}, ?${2 * length + 2})
           WHERE (${keys}) = (${given()}) AND gone IS NULL`,
       ),
-      comeBack: this.#db.prepare(
+      undelete: this.#db.prepare(
         `UPDATE ${this.#origins} SET gone = NULL WHERE (${keys}) = (${given()}) AND gone > 0 AND content = ?${2 * length + 1}`,
       ),
       mark: this.#db.prepare(
@@ -198,7 +198,7 @@ interface OriginStatements {
   readonly move: StatementSync;
   readonly remove: StatementSync;
   /** Notes that a deleted row was inserted again with the same values, such as by a restore. */
-  readonly comeBack: StatementSync;
+  readonly undelete: StatementSync;
   readonly mark: StatementSync;
 }
 

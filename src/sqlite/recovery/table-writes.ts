@@ -47,7 +47,7 @@ export class TableWrites {
    */
   *free(): Generator<Write> {
     const freed = new Set<string>();
-    for (const names of this.#uniqueColumns().filter((columns) => this.#hasTaken(columns))) {
+    for (const names of this.#uniqueColumns().filter((columns) => this.#hasUniqueCollision(columns))) {
       const others = names.filter((name) => !freed.has(name) && !this.#isKey(name));
       yield* this.#prepare(others, (column) => this.#placeholder(column), 'changed', 'replaced', 'unlinked', 'new');
       for (const name of others) {
@@ -156,9 +156,9 @@ export class TableWrites {
         continue;
       }
       // Another row may have got the rowid since. Such rows come last, because they get the next free one.
-      const isTaken = `EXISTS (SELECT 1 FROM ${live} AS taken WHERE taken.${rowid} = ${copyRow}.${rowid})`;
-      yield* insert([rowid], `NOT ${isTaken}`);
-      yield* insert([], isTaken);
+      const isOccupied = `EXISTS (SELECT 1 FROM ${live} AS taken WHERE taken.${rowid} = ${copyRow}.${rowid})`;
+      yield* insert([rowid], `NOT ${isOccupied}`);
+      yield* insert([], isOccupied);
     }
     yield* this.#sequence();
   }
@@ -221,7 +221,7 @@ export class TableWrites {
   }
 
   /** Whether a live row has the values that another row gets back. */
-  #hasTaken(columns: readonly string[]): boolean {
+  #hasUniqueCollision(columns: readonly string[]): boolean {
     const { pair, name } = this.#rows;
     const match = equal(liveRow, columns, copyRow, columns);
     const from = `${name} AS chosen ${joined(pair, 'copy', 'chosen')} CROSS JOIN ${pair.live} AS ${liveRow} ON ${match}`;

@@ -15,16 +15,16 @@ import type { PrimaryOptions } from '../../primary-options.ts';
 import type { Publication } from '../../publications/publication.ts';
 import type { TableShape } from '../../schema/table-shape.ts';
 import type { CapturedTransaction } from '../../types.ts';
+import type { TakeRest } from '../apply-round.ts';
 import { CapturedRows } from '../captured-rows.ts';
 import { certainOffsetMs, type OffsetBounds, onHubClock } from '../clock-offset.ts';
+import { HubChangeApplier, type TakenRows } from '../hub-change-applier.ts';
 import { takenPositions } from '../hub-changes.ts';
 import { requireInLog } from '../member-history.ts';
 import { type ChangeTime, isLater, lastMerged, MergePositions } from '../merge-positions.ts';
 import { type LastKey, startTaking } from '../part.ts';
 import { type MemberRecord, mergeRecords, RecordMerger } from '../record-merger.ts';
 import { type RowFunction, tablesWithRules } from '../row-resolver.ts';
-import { RowTaker, type TakenRows } from '../row-taker.ts';
-import type { TakeRest } from '../take-round.ts';
 
 /** The content and the log of a database at one moment, as another node has them. */
 export interface NodeCopy {
@@ -56,7 +56,7 @@ export class MergeNode implements RecordHistory, NodeCopy, Disposable {
   /** For reading. */
   rows: CapturedRows;
   #merger: RecordMerger | undefined;
-  #taker: RowTaker | undefined;
+  #applier: HubChangeApplier | undefined;
   #positions: MergePositions;
   log: SourceRecord[] = [];
   firstTxId: number;
@@ -245,14 +245,14 @@ export class MergeNode implements RecordHistory, NodeCopy, Disposable {
     };
     // Some members take rows in small transactions.
     const maxBytes = this.slot === 2 ? 300 : 1_000_000;
-    this.#taker ??= new RowTaker(this.connection.merging, this, this.databaseId, maxBytes);
-    const taker = this.#taker;
+    this.#applier ??= new HubChangeApplier(this.connection.merging, this, this.databaseId, maxBytes);
+    const applier = this.#applier;
     this.#isPublication ||= publication !== undefined;
     const options = { publication, isPublished: this.#isPublication };
     let taken: TakenRows | undefined;
     this.transact(() => {
       this.connection.beginClient();
-      taken = taker.take({ databaseId: hub.databaseId, file: hub.file, ...options, records }, rest);
+      taken = applier.apply({ databaseId: hub.databaseId, file: hub.file, ...options, records }, rest);
       return this.connection.endClient();
     }, false);
     return taken as TakenRows;
@@ -260,8 +260,8 @@ export class MergeNode implements RecordHistory, NodeCopy, Disposable {
 
   /** Forgets everything that is only in memory. */
   restart(): void {
-    this.#taker?.[Symbol.dispose]();
-    this.#taker = undefined;
+    this.#applier?.[Symbol.dispose]();
+    this.#applier = undefined;
     this.#merger = undefined;
     if (this.slot !== 0) {
       this.connection.logFullRows(tablesWithRules(this.connection.merging));
@@ -321,8 +321,8 @@ export class MergeNode implements RecordHistory, NodeCopy, Disposable {
   }
 
   [Symbol.dispose](): void {
-    this.#taker?.[Symbol.dispose]();
-    this.#taker = undefined;
+    this.#applier?.[Symbol.dispose]();
+    this.#applier = undefined;
     this.connection.close();
   }
 }

@@ -1,12 +1,12 @@
 /** Defects that the simulations must notice. Each is planted until it is disposed of. */
 import { patch } from '../../../../test/simulation/mutation-tools.ts';
+import { ComparedChunk } from '../apply-round.ts';
 import { ClientRules } from '../client-rules.ts';
 import { PendingRows } from '../hub-changes.ts';
 import { LastChanges } from '../last-changes.ts';
 import { type ChangeTime, MergePositions } from '../merge-positions.ts';
 import { RecordMerger } from '../record-merger.ts';
 import { RowResolver } from '../row-resolver.ts';
-import { ComparedPart } from '../take-round.ts';
 
 /** The last time at which the hub has merged. */
 let mergedAt: ChangeTime = { timeMs: 0, timeCounter: 0 };
@@ -45,7 +45,7 @@ export const defects: Readonly<Record<string, () => Disposable>> = {
     );
     return stack;
   },
-  'deletions are forgotten with the old log of the hub': () => patch(ComparedPart.prototype, 'extra', () => () => []),
+  'deletions are forgotten with the old log of the hub': () => patch(ComparedChunk.prototype, 'extra', () => () => []),
   'the difference of a counter is added twice': () =>
     patch(RowResolver.prototype, 'resolve', (resolve) => {
       return function (this: RowResolver, row, values) {

@@ -41,17 +41,17 @@ interface RoundParts {
   /** Size of the changes after which no more rows are taken. Many small rows count as more. */
   readonly maxBytes: number;
   /** Whether to take everything in this transaction, however large it becomes. */
-  readonly isWhole: boolean;
+  readonly isAtomic: boolean;
 }
 
 /** Writing a row takes at least as long as this part of a full transaction. */
-export const rowShare = 1 / 16_384;
+export const rowCostFraction = 1 / 16_384;
 
 /** Number of rows that one transaction compares: clients wait meanwhile. */
 const maxCompared = 50_000;
 
 /** The same if it takes everything. Meanwhile, the source cannot reset its WAL. */
-const maxComparedWhole = 10_000_000;
+const maxComparedAtomic = 10_000_000;
 
 /** What has stopped being pending in a round. */
 export interface Released {
@@ -62,13 +62,13 @@ export interface Released {
 }
 
 /** A row of this database, by its table and key. */
-interface Place {
+interface RowLocation {
   readonly table: TableShape;
   readonly key: readonly StoredValue[];
 }
 
 /** Writes that follow the deletions of a part. */
-interface LaterWrites {
+interface DeferredWrites {
   readonly updates: (() => void)[];
   readonly inserts: (() => void)[];
 }
@@ -79,16 +79,16 @@ interface LaterWrites {
  * Pending rows keep their local content, unless a constraint is violated: then they show the hub's content until the hub has merged
  * them.
  */
-export class TakeRound {
+export class ApplyRound {
   readonly #parts: RoundParts;
   readonly #sameKey: SameKeyRows;
   /** Rows that have the hub's content. */
-  readonly #taken = new Set<string>();
+  readonly #applied = new Set<string>();
   /** Rows with foreign keys that were inserted or updated, in this order. */
-  readonly #written: string[] = [];
+  readonly #writtenChildren: string[] = [];
   /** Tables that have lost a row or a unique value, by their folded names. */
-  readonly #reduced = new Set<string>();
-  #reductions = 0;
+  readonly #tablesWithDeletions = new Set<string>();
+  #deletionCount = 0;
   readonly #readers = new Map<TableShape, RowReader>();
   readonly #unique = new Map<TableShape, ReadonlySet<number>>();
   readonly #orphanStatements = new Map<string, StatementSync>();
@@ -108,7 +108,7 @@ export class TakeRound {
    * The rows of the hub that may have been left out while these rows and keys were pending. Take them before the released rows.
    * @param replaced tables whose rows are all compared, and whose keys may have other columns now
    */
-  leftOutFor({ rows, keys }: Released, replaced: ReadonlySet<string>): string[] {
+  skippedRowsFor({ rows, keys }: Released, replaced: ReadonlySet<string>): string[] {
     const kept = keys.filter((key) => !replaced.has(tableOf(key)));
     return [...rows.flatMap((row) => this.#sameKey.ofRow(row)), ...kept.flatMap((key) => this.#sameKey.ofKey(key))];
   }
@@ -117,9 +117,9 @@ export class TakeRound {
    * Takes rows, except pending ones, until the transaction is large enough. Returns whether it has taken all.
    * @param inserted the content of new rows, which need not be the latest
    */
-  take(rows: Iterable<string>, inserted: ReadonlyMap<string, StoredRow> = new Map()): boolean {
-    const wanted = this.#insertSome(this.#withChildren(rows), inserted);
-    if (this.#parts.isWhole) {
+  apply(rows: Iterable<string>, inserted: ReadonlyMap<string, StoredRow> = new Map()): boolean {
+    const wanted = this.#insertNewRows(this.#withChildren(rows), inserted);
+    if (this.#parts.isAtomic) {
       this.#overwriteAll(wanted);
       return true;
     }
@@ -127,15 +127,15 @@ export class TakeRound {
   }
 
   /** Inserts new rows if possible. Returns the others, except pending ones. */
-  #insertSome(rows: Iterable<string>, inserted: ReadonlyMap<string, StoredRow>): string[] {
+  #insertNewRows(rows: Iterable<string>, inserted: ReadonlyMap<string, StoredRow>): string[] {
     const others: string[] = [];
     for (const id of rows) {
       const row = inserted.get(id);
       if (this.#parts.pending.postpone(id)) {
         continue;
       }
-      if (this.#sameKey.isPending(id, () => row ?? this.#onHubAt(id))) {
-        this.#leaveOut(id);
+      if (this.#sameKey.isPending(id, () => row ?? this.#readHubRow(id))) {
+        this.#skip(id);
       } else if (row === undefined || !this.#insertNew(id, row)) {
         others.push(id);
       }
@@ -144,18 +144,18 @@ export class TakeRound {
   }
 
   /** Deletes what this database has under the rowid of a row that is left out: the hub no longer has that. */
-  #leaveOut(id: string): void {
-    const place = this.#placeOf(id);
-    const local = place && this.#parts.rows.read(place.table, place.key);
-    if (place !== undefined && local !== undefined) {
+  #skip(id: string): void {
+    const location = this.#locationOf(id);
+    const local = location && this.#parts.rows.read(location.table, location.key);
+    if (location !== undefined && local !== undefined) {
       this.changes++;
-      this.#delete(place.table, local);
+      this.#delete(location.table, local);
     }
   }
 
   #delete(table: TableShape, row: StoredRow): void {
-    this.#reduced.add(table.foldedName);
-    this.#reductions += 1;
+    this.#tablesWithDeletions.add(table.foldedName);
+    this.#deletionCount += 1;
     this.#write(table, wholeRow(rowItems.delete, row));
   }
 
@@ -166,13 +166,13 @@ export class TakeRound {
       return false;
     }
     this.changes++;
-    this.#noteWritten(id, table);
+    this.#trackWrittenChild(id, table);
     return true;
   }
 
-  #noteWritten(id: string, { foreignKeys }: TableShape): void {
+  #trackWrittenChild(id: string, { foreignKeys }: TableShape): void {
     if (foreignKeys.length > 0) {
-      this.#written.push(id);
+      this.#writtenChildren.push(id);
     }
   }
 
@@ -188,7 +188,7 @@ export class TakeRound {
       if (this.#isFull) {
         return { tables, after: last };
       }
-      last = table?.kind === 'ordinary' ? this.#compareSome(table, last, others) : undefined;
+      last = table?.kind === 'ordinary' ? this.#compareChunk(table, last, others) : undefined;
     } while (last !== undefined);
     return this.compare(comparisonOf(others));
   }
@@ -197,28 +197,30 @@ export class TakeRound {
    * Takes the different ones of the next rows. Returns the last compared key; undefined at the end of the table.
    * @param later tables whose rows are all compared later
    */
-  #compareSome(table: TableShape, after: Comparison['after'], later: readonly string[]): Comparison['after'] {
+  #compareChunk(table: TableShape, after: Comparison['after'], later: readonly string[]): Comparison['after'] {
     const { connection, snapshot, maxBytes } = this.#parts;
-    const hub = { db: snapshot.db, table: this.#onHub(table) };
-    const part = new ComparedPart({ db: connection.db, table: this.#rowsOfHub(table) }, hub, after, maxBytes);
+    const hub = { db: snapshot.db, table: this.#hubTable(table) };
+    const part = new ComparedChunk({ db: connection.db, table: this.#rowsOfHub(table) }, hub, after, maxBytes);
     const { missing, changed } = part;
     this.compared += part.count;
     const different = this.#withChildren([...part.extra(), ...changed, ...missing.keys()], later);
-    this.#overwriteAll(this.#insertSome(different, missing));
+    this.#overwriteAll(this.#insertNewRows(different, missing));
     for (const row of missing.values()) {
-      this.#writtenBytes += sizeOf(row) + rowShare * maxBytes;
+      this.#writtenBytes += sizeOf(row) + rowCostFraction * maxBytes;
     }
     return part.last;
   }
 
   /** Whether the other rows must wait for the next transaction. */
   get #isFull(): boolean {
-    const { isWhole, maxBytes } = this.#parts;
-    return isWhole ? this.compared >= maxComparedWhole : this.compared >= maxCompared || this.#writtenBytes >= maxBytes;
+    const { isAtomic, maxBytes } = this.#parts;
+    return isAtomic
+      ? this.compared >= maxComparedAtomic
+      : this.compared >= maxCompared || this.#writtenBytes >= maxBytes;
   }
 
   /** Takes all pending rows of a table. */
-  takePending(table: string): void {
+  overwritePending(table: string): void {
     this.#overwriteAll(this.#withChildren([...this.#parts.pending].filter((row) => tableOf(row) === table)));
   }
 
@@ -247,13 +249,13 @@ export class TakeRound {
     if (this.#parts.snapshot.published !== undefined || (isComplete && pending.size === 0)) {
       return;
     }
-    for (let next = 0, known = -1; next < this.#written.length || known < this.#reductions; ) {
-      for (; next < this.#written.length; next++) {
-        this.#restoreParentsOf(this.#written[next] as string);
+    for (let next = 0, known = -1; next < this.#writtenChildren.length || known < this.#deletionCount; ) {
+      for (; next < this.#writtenChildren.length; next++) {
+        this.#restoreParentsOf(this.#writtenChildren[next] as string);
       }
-      known = this.#reductions;
+      known = this.#deletionCount;
       const isChild = ({ foreignKeys }: TableShape) =>
-        foreignKeys.some((key) => this.#reduced.has(foldCase(key.parent)));
+        foreignKeys.some((key) => this.#tablesWithDeletions.has(foldCase(key.parent)));
       const children = [...connection.catalogue.current.tables.values()].filter(isChild).map(({ name }) => name);
       for (const row of children.length === 0 ? [] : pending) {
         if (children.includes(tableOf(row))) {
@@ -270,25 +272,25 @@ export class TakeRound {
     }
   }
 
-  #placeOf(row: string): Place | undefined {
+  #locationOf(row: string): RowLocation | undefined {
     const table = this.#parts.connection.catalogue.current.tables.get(tableOf(row));
     const key = table?.kind === 'ordinary' ? keyIn(table, row) : undefined;
     return table && key && { table, key };
   }
 
-  #onHubAt(id: string): StoredRow | undefined {
-    const place = this.#placeOf(id);
-    return place && this.#reader(place.table).read(place.key);
+  #readHubRow(id: string): StoredRow | undefined {
+    const location = this.#locationOf(id);
+    return location && this.#reader(location.table).read(location.key);
   }
 
   #reader(table: TableShape): RowReader {
-    const reader = this.#readers.get(table) ?? new RowReader(this.#parts.snapshot.db, this.#onHub(table));
+    const reader = this.#readers.get(table) ?? new RowReader(this.#parts.snapshot.db, this.#hubTable(table));
     this.#readers.set(table, reader);
     return reader;
   }
 
   /** Where the hub's rows of a table are read. */
-  #onHub(table: TableShape): Parameters<typeof readRows>[1] {
+  #hubTable(table: TableShape): Parameters<typeof readRows>[1] {
     return { ...this.#rowsOfHub(table), schema: this.#parts.snapshot.published === undefined ? 'main' : 'temp' };
   }
 
@@ -307,7 +309,7 @@ export class TakeRound {
   #overwriteAll(rows: Iterable<string>): void {
     const all = [...rows];
     for (let next = 0; next < all.length; ) {
-      const some = all.slice(next, next + 1 / rowShare);
+      const some = all.slice(next, next + 1 / rowCostFraction);
       next += this.#overwrite(some, this.#writtenBytes + this.#parts.maxBytes);
     }
   }
@@ -317,28 +319,28 @@ export class TakeRound {
    * inserts last, so that unique values can move between rows.
    */
   #overwrite(rows: readonly string[], maxBytes = this.#parts.maxBytes): number {
-    const later: LaterWrites = { updates: [], inserts: [] };
-    const leftOut: string[] = [];
+    const later: DeferredWrites = { updates: [], inserts: [] };
+    const skipped: string[] = [];
     let count = 0;
     for (const id of rows) {
       if (count > 0 && this.#writtenBytes >= maxBytes) {
         break;
       }
       count += 1;
-      const place = this.#taken.has(id) ? undefined : this.#placeOf(id);
-      this.#taken.add(id);
-      leftOut.push(...(place !== undefined && this.#parts.pending.has(id) ? this.#sameKey.ofRow(id) : []));
+      const location = this.#applied.has(id) ? undefined : this.#locationOf(id);
+      this.#applied.add(id);
+      skipped.push(...(location !== undefined && this.#parts.pending.has(id) ? this.#sameKey.ofRow(id) : []));
       this.#parts.pending.displace(id);
-      if (place !== undefined) {
-        this.#replace(id, place, later);
+      if (location !== undefined) {
+        this.#replace(id, location, later);
       }
     }
     for (const write of [...later.updates, ...later.inserts]) {
       write();
     }
     this.#overwriteAll(
-      this.#insertSome(
-        leftOut.filter((id) => !this.#taken.has(id)),
+      this.#insertNewRows(
+        skipped.filter((id) => !this.#applied.has(id)),
         new Map(),
       ),
     );
@@ -346,14 +348,14 @@ export class TakeRound {
   }
 
   /** Deletes a row if it cannot be updated, and adds the write that gives it the hub's content. */
-  #replace(id: string, { table, key }: Place, later: LaterWrites): void {
+  #replace(id: string, { table, key }: RowLocation, later: DeferredWrites): void {
     const local = this.#parts.rows.read(table, key);
     const row = this.#reader(table).read(key);
     if (isSameRow(local, row)) {
       return;
     }
     this.changes++;
-    this.#writtenBytes += sizeOf(local) + sizeOf(row) + rowShare * this.#parts.maxBytes;
+    this.#writtenBytes += sizeOf(local) + sizeOf(row) + rowCostFraction * this.#parts.maxBytes;
     const update = local && row && this.#updateOf(table, local, row);
     if (local !== undefined && update === undefined) {
       this.#delete(table, local);
@@ -361,7 +363,7 @@ export class TakeRound {
     if (row === undefined) {
       retireKey(this.#parts, table, key);
     } else {
-      this.#noteWritten(id, table);
+      this.#trackWrittenChild(id, table);
       if (update === undefined) {
         later.inserts.push(() => this.#insert(table, row));
       } else {
@@ -401,11 +403,11 @@ export class TakeRound {
 
   #displace(table: TableShape, row: StoredRow, cause: QuorateError): void {
     const clashing = clashingRow(this.#parts.connection.db, table, row, cause.message);
-    const before = this.#taken.size;
+    const before = this.#applied.size;
     // SQLite does not say which row clashes in an index of an expression.
     const rows = clashing === undefined ? this.#differentRows(table) : [rowId(table.name, clashing.key)];
-    this.#overwriteAll(this.#withChildren(rows.filter((id) => !this.#taken.has(id))));
-    if (this.#taken.size === before) {
+    this.#overwriteAll(this.#withChildren(rows.filter((id) => !this.#applied.has(id))));
+    if (this.#applied.size === before) {
       throw cause;
     }
   }
@@ -420,21 +422,21 @@ export class TakeRound {
   /** Takes the missing parents of a taken row, or a pending row that lacks one. */
   #restoreParentsOf(row: string): void {
     for (;;) {
-      const place = this.#placeOf(row);
-      const missing = place?.table.foreignKeys.find((key) => this.#isOrphan(place, key));
-      if (place === undefined || missing === undefined) {
+      const location = this.#locationOf(row);
+      const missing = location?.table.foreignKeys.find((key) => this.#isOrphan(location, key));
+      if (location === undefined || missing === undefined) {
         return;
       }
       // A row of the hub has its parent there, so the parent was deleted here, or is not taken yet.
-      const wanted = this.#taken.has(row) ? this.#parentOnHub(place, missing) : row;
-      if (wanted === undefined || this.#taken.has(wanted)) {
+      const wanted = this.#applied.has(row) ? this.#parentOnHub(location, missing) : row;
+      if (wanted === undefined || this.#applied.has(wanted)) {
         return;
       }
       this.#overwrite([wanted]);
     }
   }
 
-  #isOrphan({ table, key }: Place, foreignKey: ForeignKeyShape): boolean {
+  #isOrphan({ table, key }: RowLocation, foreignKey: ForeignKeyShape): boolean {
     const { db } = this.#parts.connection;
     const { condition, parameters } = bound(table.keyColumns, '=', key);
     const sql = `${orphanSql(table, foreignKey, this.#parentOf(foreignKey))} AND ${condition}`;
@@ -448,7 +450,7 @@ export class TakeRound {
     return [...tables.values()].find(({ foldedName }) => foldedName === foldCase(parent));
   }
 
-  #parentOnHub({ table, key }: Place, foreignKey: ForeignKeyShape): string | undefined {
+  #parentOnHub({ table, key }: RowLocation, foreignKey: ForeignKeyShape): string | undefined {
     const parent = this.#parentOf(foreignKey);
     const child = this.#parts.rows.read(table, key);
     if (parent === undefined || child === undefined) {
@@ -503,7 +505,7 @@ export function continued(rest: TakeRest, stored: MergePosition | undefined): Ta
 }
 
 /** Whether nothing is left to take from a snapshot. */
-export function isAtEnd({ reached, comparison }: TakeRest, snapshot: HubSnapshot): boolean {
+export function isCaughtUp({ reached, comparison }: TakeRest, snapshot: HubSnapshot): boolean {
   return comparison === undefined && reached.txId === snapshot.position.txId;
 }
 
@@ -513,7 +515,7 @@ export function comparisonOf(tables: Iterable<string>): Comparison {
 }
 
 /** A comparison of everything that the hub has. */
-export function wholeComparison({ catalogue }: HubSnapshot): Comparison {
+export function fullComparison({ catalogue }: HubSnapshot): Comparison {
   return comparisonOf(catalogue.current.tables.keys());
 }
 
@@ -523,16 +525,16 @@ export function extended(comparison: Comparison | undefined, changed: ReadonlySe
 }
 
 /** Where one side has the rows of a table. */
-interface TablePlace {
+interface TableLocation {
   readonly db: DatabaseSync;
   readonly table: Parameters<typeof readRows>[1];
 }
 
 /** Number of rows of this database that are compared before the different ones are written. */
-const comparedTogether = 1000;
+const comparisonChunkRows = 1000;
 
 /** The next rows of a table, in this database and on the hub. */
-export class ComparedPart {
+export class ComparedChunk {
   /** Rows that only the hub has. */
   readonly missing = new Map<string, StoredRow>();
   /** Rows with another content on the hub. */
@@ -544,13 +546,13 @@ export class ComparedPart {
   readonly count: number;
 
   /** @param maxBytes size after which it ends */
-  constructor(own: TablePlace, hub: TablePlace, after: Comparison['after'], maxBytes: number) {
-    const ownRows = readSome(own, { after }, comparedTogether, maxBytes);
+  constructor(own: TableLocation, hub: TableLocation, after: Comparison['after'], maxBytes: number) {
+    const ownRows = readChunk(own, { after }, comparisonChunkRows, maxBytes);
     // If both sides are equal, this ends with the same row.
-    const hubRows = readSome(hub, { after, through: ownRows.last }, 2 * comparedTogether, 2 * maxBytes);
+    const hubRows = readChunk(hub, { after, through: ownRows.last }, 2 * comparisonChunkRows, 2 * maxBytes);
     const { name } = own.table;
     const isShorter = hubRows.last !== undefined && ownRows.rows.length > 0;
-    const { rows } = isShorter ? readSome(own, { after, through: hubRows.last }) : ownRows;
+    const { rows } = isShorter ? readChunk(own, { after, through: hubRows.last }) : ownRows;
     this.last = hubRows.last ?? ownRows.last;
     this.#extra = new Map(rows.map((row) => [rowId(name, row.key), row]));
     for (const row of hubRows.rows) {
@@ -572,25 +574,25 @@ export class ComparedPart {
   }
 }
 
-interface SomeRows {
+interface RowChunk {
   readonly rows: readonly StoredRow[];
   /** Key of the last one, if there may be more. */
   readonly last?: StoredRow['key'];
 }
 
 /** Reads rows up to a limit, at least one. */
-function readSome(
-  { db, table }: TablePlace,
+function readChunk(
+  { db, table }: TableLocation,
   interval: KeyInterval,
   maxRows = Number.POSITIVE_INFINITY,
   maxBytes = Number.POSITIVE_INFINITY,
-): SomeRows {
+): RowChunk {
   const plain = firstOf(readPlainRows(db, table, interval), maxRows, maxBytes);
-  return plain ?? (firstOf(readRows(db, table, interval), maxRows, maxBytes) as SomeRows);
+  return plain ?? (firstOf(readRows(db, table, interval), maxRows, maxBytes) as RowChunk);
 }
 
 /** Undefined if a row is. */
-function firstOf(all: Iterable<StoredRow | undefined>, maxRows: number, maxBytes: number): SomeRows | undefined {
+function firstOf(all: Iterable<StoredRow | undefined>, maxRows: number, maxBytes: number): RowChunk | undefined {
   const rows: StoredRow[] = [];
   let bytes = 0;
   for (const row of all) {

@@ -17,7 +17,7 @@ import type { HubSnapshot } from './hub-file.ts';
  * Gives a member the hub's schema. Tables come before the rows, indexes, triggers and views after them, because old rows may violate
  * a new UNIQUE index, and new rows an old one.
  */
-export class SchemaTaker {
+export class HubSchemaApplier {
   readonly #connection: MergeConnection;
   readonly #snapshot: HubSnapshot;
   /** Whether the schemas were equal at first. */
@@ -41,7 +41,7 @@ export class SchemaTaker {
    * @param logged the ALTER statements of the hub, which a publication does not repeat
    * @returns the tables whose rows must all be compared
    */
-  takeTables(logged: readonly string[]): ReadonlySet<string> {
+  applyTables(logged: readonly string[]): ReadonlySet<string> {
     if (this.isSame) {
       return new Set();
     }
@@ -98,9 +98,9 @@ export class SchemaTaker {
   }
 
   /** Creates the missing indexes, triggers and views. `clear` is called for a table whose rows violate a new index. */
-  takeOthers(clear: (table: string) => void): void {
+  applyOtherObjects(clear: (table: string) => void): void {
     if (this.#snapshot.published?.collected === undefined) {
-      this.#takePragmas();
+      this.#applyPragmas();
     }
     for (const { sql, tbl_name: table } of this.isSame ? [] : this.#difference().missing) {
       try {
@@ -115,7 +115,7 @@ export class SchemaTaker {
     }
   }
 
-  #takePragmas(): void {
+  #applyPragmas(): void {
     for (const name of ['user_version', 'application_id']) {
       const [own, wanted] = [this.#connection.db, this.#snapshot.db].map(
         (db) => db.prepare(`PRAGMA ${name}`).get()?.[name],
@@ -159,7 +159,7 @@ export function alterationsIn(operations: Uint8Array): string[] {
  * The names in the ALTER and DROP statements of a record, in lower case. These statements change rows that the record does not list, also
  * if the schema is the same again afterwards.
  */
-export function remadeIn(operations: Uint8Array): string[] {
+export function alteredNamesIn(operations: Uint8Array): string[] {
   return schemaStatements(operations)
     .filter((sql) => ['ALTER', 'DROP'].includes(firstKeyword(sql)))
     .flatMap((sql) => tokenize(sql).map((token) => foldCase(identifierOf(sql, token))));

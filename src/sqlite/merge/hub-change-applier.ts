@@ -10,9 +10,23 @@ import { publicationSource, publicationTable, readPublication } from '../publica
 import { PublishedContent } from '../publications/published-content.ts';
 import { StateTable } from '../schema/internal-schema.ts';
 import { quoteIdentifier } from '../sql/tokenizer.ts';
+import {
+  ApplyRound,
+  type ComparedRows,
+  type Comparison,
+  comparisonOf,
+  continued,
+  extended,
+  fullComparison,
+  isCaughtUp,
+  type Released,
+  rowCostFraction,
+  type TakeRest,
+} from './apply-round.ts';
 import { CapturedRows, type MergeConnection } from './captured-rows.ts';
 import { HubChanges, PendingRows } from './hub-changes.ts';
 import { HubFile, type HubReplica, type HubSnapshot } from './hub-file.ts';
+import { HubSchemaApplier } from './hub-schema-applier.ts';
 import { isOtherCopy, isSameTransaction, requireInLog, withLastShared } from './member-history.ts';
 import {
   isSamePosition,
@@ -27,21 +41,7 @@ import {
 } from './merge-positions.ts';
 import { hasHiddenRowid } from './row-identity.ts';
 import { tablesWithRules } from './row-resolver.ts';
-import { SchemaTaker } from './schema-taker.ts';
 import { SourceSchemas } from './source-schemas.ts';
-import {
-  type ComparedRows,
-  type Comparison,
-  comparisonOf,
-  continued,
-  extended,
-  isAtEnd,
-  type Released,
-  rowShare,
-  type TakeRest,
-  TakeRound,
-  wholeComparison,
-} from './take-round.ts';
 
 export interface TakenRows {
   /** Transaction of the hub up to which this database has its content. */
@@ -75,7 +75,7 @@ const rowNameBytes = 64;
  * A row changes here only when a client writes it, and then it is pending, or when it is taken. It changes on the hub only through
  * a record of the hub's log. So after each round, all rows that are not pending equal the hub's.
  */
-export class RowTaker implements Disposable {
+export class HubChangeApplier implements Disposable {
   readonly #connection: MergeConnection;
   readonly #history: RecordHistory;
   readonly #databaseId: Uint8Array;
@@ -85,11 +85,11 @@ export class RowTaker implements Disposable {
   readonly #state: StateTable;
   readonly #hub = new HubFile();
   readonly #maxBytes: number;
-  readonly #content: TakenContent;
+  readonly #content: SourceContent;
   /** Up to here, the source of a publication has changed nothing that is published. */
   #unchanged: { readonly since: number; readonly through: Position } | undefined;
   /** The last transaction that the hub has shown as merged, and that was found in the log of this member. */
-  #checked = noTransaction;
+  #verifiedMerged = noTransaction;
 
   /** @param databaseId of this database, 16 bytes */
   constructor(
@@ -103,67 +103,67 @@ export class RowTaker implements Disposable {
     this.#history = history;
     this.#databaseId = databaseId;
     this.#rows = new CapturedRows(connection);
-    this.#content = new TakenContent(connection);
+    this.#content = new SourceContent(connection);
     this.#pending = new PendingRows(history, new SourceSchemas(connection));
     this.#positions = new MergePositions(connection.db);
     this.#state = new StateTable(connection.db);
   }
 
   /** @param rest of the transaction before, if it has not taken everything */
-  take(hub: HubReplica, rest?: TakeRest): TakenRows {
+  apply(hub: HubReplica, rest?: TakeRest): TakenRows {
     const content = this.#content.find(hub);
     assertInvariant(content !== undefined || !hub.isPublished, 'a publication has a definition');
     if (hub.isRewound && rest === undefined) {
       this.#forgetPosition(hub);
     }
-    return this.#hub.read(hub.file, (snapshot) => this.#take(hub, content?.of(snapshot) ?? snapshot, rest));
+    return this.#hub.read(hub.file, (snapshot) => this.#applySnapshot(hub, content?.of(snapshot) ?? snapshot, rest));
   }
 
   /** Other transactions may have the numbers of those that were taken, so all rows must be compared. */
   #forgetPosition(hub: HubReplica): void {
     const before = this.#positions.find(positionId(hub));
     if (before !== undefined) {
-      this.#store(hub, before, { ...before, merged: unknownPosition });
+      this.#storePosition(hub, before, { ...before, merged: unknownPosition });
     }
   }
 
-  #take(hub: HubReplica, snapshot: HubSnapshot, rest: TakeRest | undefined): TakenRows {
+  #applySnapshot(hub: HubReplica, snapshot: HubSnapshot, rest: TakeRest | undefined): TakenRows {
     const before = this.#positions.find(positionId(hub));
     const termStarts = this.#state.termStarts();
     this.#requireOwnHistory(hub, snapshot, before);
     const mergedTxId = this.#mergedTxId(before, snapshot, termStarts);
     const mergedAtEnd = { txId: mergedTxId, term: termAt(mergedTxId, termStarts) };
-    const { isShort, lacksLog } = this.#checkLog(before, snapshot);
+    const { isLogTruncated, lacksLog } = this.#checkLog(before, snapshot);
     const start = rest
       ? continued(rest, before)
-      : this.#startOf(before, snapshot, isShort || hub.publication !== undefined || hub.isVerified);
+      : this.#startOf(before, snapshot, isLogTruncated || hub.publication !== undefined || hub.isVerified);
     if (isBehind(snapshot, start.reached)) {
-      return { ...nothing, hub: start.reached, merged: mergedAtEnd, pendingRows: this.#pending.size };
+      return { ...noChanges, hub: start.reached, merged: mergedAtEnd, pendingRows: this.#pending.size };
     }
     if (!this.#readPending(snapshot, Math.min(before?.own.txId ?? mergedTxId, mergedTxId))) {
-      return { ...nothing, hub: start.reached, merged: mergedAtEnd, pendingRows: this.#pending.size, rest: start };
+      return { ...noChanges, hub: start.reached, merged: mergedAtEnd, pendingRows: this.#pending.size, rest: start };
     }
-    const { rows, isTaken, next, merged } = this.#write({
+    const { rows, isAllApplied, next, merged } = this.#applyRound({
       hub,
       snapshot,
       start,
       lacksLog,
       mergedAtEnd,
-      isWhole: isWhole(hub, snapshot, before),
+      isAtomic: isAtomic(hub, snapshot, before),
       mergedBefore: before?.own ?? mergedAtEnd,
-      shown: { appliedTxId: this.#history.lastTxId, termStarts },
+      ownHistory: { appliedTxId: this.#history.lastTxId, termStarts },
     });
     const taken = { rows, compared: next.compared, hub: next.reached, merged, pendingRows: this.#pending.size };
-    const isSettled = isTaken && (next.comparison === undefined || !lacksLog);
+    const mayAdvanceOwn = isAllApplied && (next.comparison === undefined || !lacksLog);
     const after: MergePosition = {
       merged: next.comparison === undefined ? next.reached : unknownPosition,
-      own: isSettled ? this.#settled(merged, termStarts, snapshot) : (before?.own ?? merged),
+      own: mayAdvanceOwn ? this.#logRetentionPosition(merged, termStarts, snapshot) : (before?.own ?? merged),
     };
-    const progress = snapshot.published && this.#storeRest(before, next, snapshot);
+    const progress = snapshot.published && this.#storeProgress(before, next, snapshot);
     if (!this.#isUnchanged(before, next, snapshot)) {
-      this.#store(hub, before, after);
+      this.#storePosition(hub, before, after);
     }
-    const isComplete = isTaken && isAtEnd(next, snapshot);
+    const isComplete = isAllApplied && isCaughtUp(next, snapshot);
     return { ...taken, rest: isComplete ? undefined : next, progress };
   }
 
@@ -173,16 +173,17 @@ export class RowTaker implements Disposable {
   }
 
   /** Stores in a publication how far a comparison is. Undefined if it has ended, or would start again. */
-  #storeRest(before: MergePosition | undefined, next: TakeRest, snapshot: HubSnapshot): CopyProgress | undefined {
+  #storeProgress(before: MergePosition | undefined, next: TakeRest, snapshot: HubSnapshot): CopyProgress | undefined {
     const mayChange = next.comparison !== undefined || before?.merged.txId === unknownPosition.txId;
     const { source = '' } = snapshot.published ?? {};
-    return mayChange && storeCopy(this.#connection, source, next) ? copyProgress(snapshot, next) : undefined;
+    return mayChange && storeCopyProgress(this.#connection, source, next) ? copyProgress(snapshot, next) : undefined;
   }
 
   #startOf(before: MergePosition | undefined, snapshot: HubSnapshot, isCompared: boolean | undefined): TakeRest {
     const isInterrupted = before?.merged.txId === unknownPosition.txId && !isCompared;
     const { source } = snapshot.published ?? {};
-    const interrupted = isInterrupted && source !== undefined ? storedCopy(this.#connection, source) : undefined;
+    const interrupted =
+      isInterrupted && source !== undefined ? storedCopyProgress(this.#connection, source) : undefined;
     if (interrupted !== undefined) {
       return interrupted;
     }
@@ -190,8 +191,8 @@ export class RowTaker implements Disposable {
     const isKnown = through !== undefined && since === before?.merged.txId;
     return {
       reached: isKnown ? through : (before?.merged ?? unknownPosition),
-      comparison: isCompared ? wholeComparison(snapshot) : undefined,
-      compared: nothing.compared,
+      comparison: isCompared ? fullComparison(snapshot) : undefined,
+      compared: noChanges.compared,
     };
   }
 
@@ -201,15 +202,15 @@ export class RowTaker implements Disposable {
    */
   #isUnchanged(before: MergePosition | undefined, next: TakeRest, snapshot: HubSnapshot): boolean {
     const since = before?.merged.txId ?? unknownPosition.txId;
-    const isNear = since <= next.reached.txId && next.reached.txId - since < maxUnstored;
+    const isWithinLimit = since <= next.reached.txId && next.reached.txId - since < maxUnstored;
     const hasChanges = snapshot.published === undefined || this.#connection.capture.buffer.length > 0;
-    const isUnchanged = !hasChanges && isAtEnd(next, snapshot) && isNear;
+    const isUnchanged = !hasChanges && isCaughtUp(next, snapshot) && isWithinLimit;
     this.#unchanged = isUnchanged ? { since, through: next.reached } : undefined;
     return isUnchanged;
   }
 
   /** Stores the new position. The operation also marks the record as taken, so that it is not sent to the hub. */
-  #store(hub: HubReplica, before: MergePosition | undefined, next: MergePosition): void {
+  #storePosition(hub: HubReplica, before: MergePosition | undefined, next: MergePosition): void {
     // A source that is added or removed has none.
     const after = hub.source?.change === undefined ? next : never;
     const { db, capture, asReplication } = this.#connection;
@@ -227,16 +228,16 @@ export class RowTaker implements Disposable {
 
   /** @throws QuorateError DIVERGED if the hub has merged transactions of another copy of this member */
   #requireOwnHistory(hub: HubReplica, snapshot: HubSnapshot, before: MergePosition | undefined): void {
-    const merged = snapshot.published === undefined ? snapshot.merged(this.#databaseId) : this.#checked;
+    const merged = snapshot.published === undefined ? snapshot.merged(this.#databaseId) : this.#verifiedMerged;
     try {
-      if (!isSameTransaction(merged, this.#checked)) {
+      if (!isSameTransaction(merged, this.#verifiedMerged)) {
         requireInLog(merged, this.#history);
-        this.#checked = merged;
+        this.#verifiedMerged = merged;
       }
     } catch (error) {
       const member = { databaseId: this.#databaseId, history: this.#history };
-      const untaken = () => hub.records((before?.merged.txId ?? 0) + 1, snapshot.position);
-      throw isOtherCopy(error) ? withLastShared(error, member, untaken) : error;
+      const unappliedRecords = () => hub.records((before?.merged.txId ?? 0) + 1, snapshot.position);
+      throw isOtherCopy(error) ? withLastShared(error, member, unappliedRecords) : error;
     }
   }
 
@@ -248,7 +249,7 @@ export class RowTaker implements Disposable {
     if (snapshot.published !== undefined) {
       return this.#history.lastTxId;
     }
-    const mergedTxId = lastMerged(this.#checked, this.#history, termStarts);
+    const mergedTxId = lastMerged(this.#verifiedMerged, this.#history, termStarts);
     const { txId, term } = snapshot.position;
     const isLater = before !== undefined && before.merged.term === term && before.merged.txId <= txId;
     return isLater ? Math.max(mergedTxId, before.own.txId) : mergedTxId;
@@ -258,7 +259,7 @@ export class RowTaker implements Disposable {
    * The log need not be kept up to here. Without pending rows, that includes the record of this round, so that a member whose clients
    * only read does not keep all of its log. A publication needs none of it.
    */
-  #settled(merged: Position, termStarts: readonly TermStart[], { published }: HubSnapshot): Position {
+  #logRetentionPosition(merged: Position, termStarts: readonly TermStart[], { published }: HubSnapshot): Position {
     if (published !== undefined) {
       return never.own;
     }
@@ -267,30 +268,30 @@ export class RowTaker implements Disposable {
   }
 
   /**
-   * Finds out whether the log begins after changes whose result on the hub is not known here (`isShort`), or that the hub may lack
+   * Finds out whether the log begins after changes whose result on the hub is not known here (`isLogTruncated`), or that the hub may lack
    * (`lacksLog`). This is so on a replica that was copied before the hub had merged them, and has become primary since.
    */
   #checkLog(before: MergePosition | undefined, snapshot: HubSnapshot) {
     const { firstTxId } = this.#history;
     const { txId } = snapshot.merged(this.#databaseId);
     const isMember = before !== undefined && snapshot.published === undefined;
-    const isShort = isMember && before.own.txId + 1 < firstTxId;
-    return { isShort, lacksLog: isShort && txId + 1 < firstTxId };
+    const isLogTruncated = isMember && before.own.txId + 1 < firstTxId;
+    return { isLogTruncated, lacksLog: isLogTruncated && txId + 1 < firstTxId };
   }
 
   /** What the hub's log says since the round before. */
-  #read(begin: RoundStart, schema: SchemaTaker): ReadChanges {
-    const { hub, snapshot, start, mergedBefore, mergedAtEnd, shown } = begin;
-    const limits = begin.isWhole
+  #readHubChanges(begin: RoundStart, schema: HubSchemaApplier): ReadChanges {
+    const { hub, snapshot, start, mergedBefore, mergedAtEnd, ownHistory } = begin;
+    const limits = begin.isAtomic
       ? { maxBytes: this.#connection.capture.buffer.writer.limitBytes, rowBytes: rowNameBytes }
-      : { maxBytes: this.#maxBytes, rowBytes: rowShare * this.#maxBytes };
+      : { maxBytes: this.#maxBytes, rowBytes: rowCostFraction * this.#maxBytes };
     const changes = HubChanges.after(start.reached, {
       hub,
       snapshot,
-      shown,
+      ownHistory,
       merged: mergedBefore,
       ...limits,
-      ofTables: schema.hasOtherTables,
+      needsAlterations: schema.hasOtherTables,
       isSameSchema: schema.isSame && snapshot.published === undefined,
       databaseId: this.#databaseId,
       pending: this.#pending,
@@ -307,58 +308,64 @@ export class RowTaker implements Disposable {
     return { changes, merged, released, rows };
   }
 
-  #write(begin: RoundStart): RoundEnd {
-    const { snapshot, start, isWhole } = begin;
+  #applyRound(begin: RoundStart): RoundEnd {
+    const { snapshot, start, isAtomic } = begin;
     const connection = this.#connection;
     const maxBytes = this.#maxBytes;
-    const round = new TakeRound({ connection, rows: this.#rows, pending: this.#pending, snapshot, maxBytes, isWhole });
-    const schema = new SchemaTaker(connection, snapshot);
+    const round = new ApplyRound({
+      connection,
+      rows: this.#rows,
+      pending: this.#pending,
+      snapshot,
+      maxBytes,
+      isAtomic,
+    });
+    const schema = new HubSchemaApplier(connection, snapshot);
     try {
-      const { changes, merged, released, rows } = this.#read(begin, schema);
-      const changed = schema.takeTables(changes?.alterations ?? []);
-      const replaced = this.#hidePending(round, schema, changes, changed);
+      const { changes, merged, released, rows } = this.#readHubChanges(begin, schema);
+      const changed = schema.applyTables(changes?.alterations ?? []);
+      const replaced = this.#displacePending(round, schema, changes, changed);
       const { collected } = snapshot.published ?? {};
       if (begin.hub.publication !== undefined || collected?.isStored === false) {
         // The definition must be stored with the first rows that depend on it.
         round.compare(comparisonOf([publicationTable]));
       }
-      const first = [...round.leftOutFor(released, replaced), ...released.rows];
-      const isTaken = round.take(first.length === 0 ? rows : new Set([...first, ...rows]), changes?.inserted);
+      const first = [...round.skippedRowsFor(released, replaced), ...released.rows];
+      const isAllApplied = round.apply(first.length === 0 ? rows : new Set([...first, ...rows]), changes?.inserted);
       const remade = [...connection.catalogue.current.tables.values()].filter((table) =>
         changes?.remade.has(table.foldedName),
       );
       const uncertain = new Set([...changed, ...remade.map(({ name }) => name)]);
       // Children of rows that a publication has lost with their table are found only by comparing.
       const isLost = snapshot.published !== undefined && collected === undefined && schema.created.size > 0;
-      const wanted =
-        changes === undefined || isLost ? wholeComparison(snapshot) : extended(start.comparison, uncertain);
+      const wanted = changes === undefined || isLost ? fullComparison(snapshot) : extended(start.comparison, uncertain);
       const { comparison, compared } = compareRows(round, wanted, begin);
-      const reached = changes === undefined ? positionOf(snapshot) : isTaken ? changes.through : start.reached;
+      const reached = changes === undefined ? positionOf(snapshot) : isAllApplied ? changes.through : start.reached;
       const next = { reached, comparison, compared };
-      const isComplete = isTaken && isAtEnd(next, snapshot);
+      const isComplete = isAllApplied && isCaughtUp(next, snapshot);
       round.restoreParents(isComplete);
       if (isComplete) {
-        schema.takeOthers((table) => round.takePending(table));
-        takePositions(connection, this.#positions, snapshot);
+        schema.applyOtherObjects((table) => round.overwritePending(table));
+        copyMemberPositions(connection, this.#positions, snapshot);
       }
       connection.capture.buffer.fullRows = snapshot.published ? new Set() : tablesWithRules(connection);
-      return { rows: round.changes, isTaken, next, merged };
+      return { rows: round.changes, isAllApplied, next, merged };
     } finally {
       round.close();
     }
   }
 
   /** Lets pending rows show the hub's content where a migration has taken their place. Returns the tables in which it has. */
-  #hidePending(
-    round: TakeRound,
-    schema: SchemaTaker,
+  #displacePending(
+    round: ApplyRound,
+    schema: HubSchemaApplier,
     changes: HubChanges | undefined,
     changed: ReadonlySet<string>,
   ): ReadonlySet<string> {
     const replaced = new Set([...schema.created, ...renumberedTables(this.#connection, changes)]);
     for (const table of replaced) {
       this.#pending.forgetRemoved(table);
-      round.takePending(table);
+      round.overwritePending(table);
     }
     const { tables } = this.#connection.catalogue.current;
     const isRenamed = changed.size > 0 && [...this.#pending].some((row) => !tables.has(tableOf(row)));
@@ -375,7 +382,7 @@ export class RowTaker implements Disposable {
   }
 }
 
-const nothing = { rows: 0, compared: { rows: 0, different: 0 } };
+const noChanges = { rows: 0, compared: { rows: 0, different: 0 } };
 
 /** Marks a database whose rows must all be compared. No hub has this transaction. */
 const unknownPosition: Position = { txId: Number.MAX_SAFE_INTEGER, term: 0 };
@@ -396,7 +403,7 @@ function renumberedTables({ catalogue }: MergeConnection, changes: HubChanges | 
 
 /** Continues a comparison, and counts what it has found. */
 function compareRows(
-  round: TakeRound,
+  round: ApplyRound,
   wanted: Comparison | undefined,
   { lacksLog, start: { compared: before } }: RoundStart,
 ): Pick<TakeRest, 'comparison' | 'compared'> {
@@ -423,22 +430,22 @@ interface RoundStart {
   readonly hub: HubReplica;
   readonly snapshot: HubSnapshot;
   readonly start: TakeRest;
-  /** See `isWhole`. */
-  readonly isWhole: boolean;
+  /** See `isAtomic`. */
+  readonly isAtomic: boolean;
   /** Whether the log begins after changes that the hub may lack. */
   readonly lacksLog: boolean;
   /** The last transaction of this database that the hub had merged before the round, and at the position of the snapshot. */
   readonly mergedBefore: Position;
   readonly mergedAtEnd: Position;
   /** The transactions of this database. */
-  readonly shown: ShownHistory;
+  readonly ownHistory: ShownHistory;
 }
 
 interface RoundEnd {
   /** Number of changed rows. */
   readonly rows: number;
   /** Whether all released and changed rows were taken, and not only a part. */
-  readonly isTaken: boolean;
+  readonly isAllApplied: boolean;
   readonly next: TakeRest;
   /** The last transaction of this database whose result on the hub is known. */
   readonly merged: Position;
@@ -457,7 +464,7 @@ function isBehind({ position, termStarts }: HubSnapshot, reached: Position): boo
  * Whether one transaction takes everything, so that subscribers of a publication see each change as a whole. Its first copy and
  * comparisons for `quorate verify` go on row by row. In a member, clients would wait.
  */
-function isWhole(hub: HubReplica, { published }: HubSnapshot, before: MergePosition | undefined): boolean {
+function isAtomic(hub: HubReplica, { published }: HubSnapshot, before: MergePosition | undefined): boolean {
   const isCopied = before !== undefined && before.merged.txId !== unknownPosition.txId;
   return published !== undefined && isCopied && !hub.isVerified && !hub.isSplit;
 }
@@ -473,7 +480,11 @@ const membersTable = 'quorate_members';
  * Shows the subscribers of a publication which of their transactions the source has merged in its content. They take the rows of all
  * these transactions, because the publication does not know which of them have another result.
  */
-function takePositions({ db, catalogue, capture }: MergeConnection, own: MergePositions, source: HubSnapshot): void {
+function copyMemberPositions(
+  { db, catalogue, capture }: MergeConnection,
+  own: MergePositions,
+  source: HubSnapshot,
+): void {
   const members =
     source.published !== undefined && catalogue.current.tables.has(membersTable)
       ? db.prepare(`SELECT database_id FROM main.${membersTable}`).all()
@@ -489,7 +500,7 @@ function takePositions({ db, catalogue, capture }: MergeConnection, own: MergePo
 }
 
 /** What a database takes of its source, by its definition. */
-class TakenContent implements Disposable {
+class SourceContent implements Disposable {
   readonly #connection: MergeConnection;
   #current: PublishedContent | CollectedContent | undefined;
 
@@ -529,7 +540,7 @@ export interface CopyProgress {
  * Stores in the publication how far it has copied its rows, in the same transaction, so that it continues there after a restart or a
  * failover. Returns false if it must start again, because its definition is not compared yet.
  */
-function storeCopy(
+function storeCopyProgress(
   { db, run }: Pick<MergeConnection, 'db' | 'run'>,
   source: string,
   { reached, comparison, compared }: TakeRest,
@@ -553,7 +564,7 @@ export function copyingStatement(db: DatabaseSync): StatementSync | undefined {
 }
 
 /** Where an interrupted copy continues; undefined if it must start again. */
-function storedCopy({ db }: Pick<MergeConnection, 'db'>, source: string): TakeRest | undefined {
+function storedCopyProgress({ db }: Pick<MergeConnection, 'db'>, source: string): TakeRest | undefined {
   const sql = `SELECT progress FROM main.${publicationTable} WHERE source = ? AND progress IS NOT NULL`;
   const row = db.prepare(sql).get(source);
   if (row === undefined) {
