@@ -22,8 +22,8 @@ export interface ChangeFilterOptions {
 type ReadTables = () => ReadonlyMap<string, TableShape>;
 
 /**
- * Selects changes by table and content. A request has the names of today, but its token can be older: tables and columns may have been
- * created or renamed since.
+ * Selects the changes of a change stream by table and row content. A request uses the current names, but can resume at an older position,
+ * so tables and columns may have been created or renamed in between.
  */
 export class ChangeFilter implements Disposable {
   readonly #tables: ReadonlySet<string> | undefined;
@@ -31,7 +31,7 @@ export class ChangeFilter implements Disposable {
   readonly #names: ReadonlyMap<string, string>;
   readonly #where: string | ReadonlyMap<string, string>;
   readonly #ignoresDrops: boolean;
-  /** By requested name. */
+  /** The compiled row conditions, by the requested name of their table. */
   readonly #conditions = new Map<
     string,
     { readonly shape: TableShape; readonly condition: RowExpression | undefined }
@@ -90,7 +90,7 @@ export class ChangeFilter implements Disposable {
     this.#notYetCreated = new Set([...this.#notYetCreated].filter((name) => findFolded(after, name) === undefined));
   }
 
-  /** @param to the table with its new name; undefined if it was dropped */
+  /** Handles a table that loses its name. @param to the table with its new name; undefined if it was dropped */
   #onDropOrRename(table: StreamedTable, to: TableShape | undefined, isKnown: boolean): void {
     const isIncluded = this.includes(table);
     if (isIncluded && isKnown && !this.#ignoresDrops) {
@@ -103,7 +103,10 @@ export class ChangeFilter implements Disposable {
     }
   }
 
-  /** The log has no rows of a table that was dropped, and the consumer has those of a renamed one under its old name. */
+  /**
+   * The error that ends a stream because the consumer's copy would be wrong: the log has no deletions for a dropped table, and the consumer
+   * has the rows of a renamed table under its old name.
+   */
   #dropOrRenameError({ name, foldedName }: TableShape, to: TableShape | undefined): QuorateError {
     const details = { table: name };
     const isAnother =

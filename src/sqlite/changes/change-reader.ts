@@ -25,7 +25,7 @@ import {
   type StreamedTables,
 } from './streamed-tables.ts';
 
-/** Default memory for rows whose columns are collected, in bytes; more are kept in a temporary file. */
+/** Default memory for the rows whose missing columns are being collected, in bytes. Further rows spill to a temporary file. */
 const defaultMemoryBytes = 32 * 1024 * 1024;
 
 /**
@@ -113,7 +113,7 @@ export class ChangeReader implements Disposable {
   }
 
   /**
-   * Reads a record of the range for the first time. The changes are for `events`; pass over all of them.
+   * Reads a record of the range for the first time. The caller must consume all changes, and can pass them to `events`.
    * @throws QuorateError DIVERGED if a table was dropped, renamed or rebuilt, so that a copy would no longer equal it
    */
   *lookAhead({ operations }: CapturedTransaction): Generator<RecordChange> {
@@ -136,7 +136,7 @@ export class ChangeReader implements Disposable {
     }
   }
 
-  /** The same for a record that `lookAhead` has read: call it for all records of the range in order. */
+  /** Reads a record again after `lookAhead`. Call this for all records of the range, in order. */
   readAgain({ operations }: CapturedTransaction): Generator<RecordChange> {
     const versions = this.#versions;
     return this.#decoder.changes(operations, {
@@ -191,7 +191,10 @@ export class ChangeReader implements Disposable {
     };
   }
 
-  /** Call this after the range up to the content that the rows are from. `position`: undefined after the last row. */
+  /**
+   * Advances the position in the existing rows. Call this after the log was streamed up to the snapshot that they were read from.
+   * @param position undefined after the last row
+   */
   moveRows(position: RowsPosition | undefined): void {
     if (position === undefined) {
       this.#existing?.[Symbol.dispose]();
@@ -333,9 +336,9 @@ class RowStates implements Disposable {
     this.#limitBytes = limitBytes;
   }
 
-  /** The state of a row. Changes of it must be made before the next call. */
+  /** The state of a row. Modify it before the next call, which may spill it to the file. */
   get(id: string): RowState | undefined {
-    // Without updates, this saves hashing each id.
+    // The size check avoids hashing each id in a range without updates.
     const inMemory = this.#inMemory.size === 0 ? undefined : this.#inMemory.get(id);
     if (inMemory !== undefined || this.#file === undefined) {
       return inMemory;

@@ -1,3 +1,4 @@
+/** The initial snapshot of a change stream: the rows that exist when a consumer starts, interleaved with the changes from the log. */
 import type { DatabaseSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
 import { bound, readRows } from '../digest/stored-rows.ts';
@@ -79,7 +80,7 @@ export class ExistingRows implements Disposable {
     this.#disposeComparison();
   }
 
-  /** What a consumer needs to know of a change; undefined for nothing. */
+  /** Reduces a change to the part that concerns rows which the consumer has already; undefined if no part does. */
   restrict(event: RowEvent): RowEvent | undefined {
     const { table, before, after } = event;
     const hasBefore = before !== undefined && (this.#mayHaveMore || this.#isRead(table, before));
@@ -121,7 +122,7 @@ export class ExistingRows implements Disposable {
       return name <= last;
     }
     const { expression, parameters } = this.#compared(table, lastKey);
-    // The condition is only about the key. Other columns may not be NULL.
+    // The condition uses only the key, but unknown values of other columns need placeholders, because those columns may be NOT NULL.
     const others = values.map((value, i) => (value === undefined ? anyValue(table, i) : value));
     return expression.isTrue([...key, ...others], parameters);
   }

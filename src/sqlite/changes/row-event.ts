@@ -1,3 +1,4 @@
+/** The events of a change stream, and their encoding as JSON. */
 import type { StoredValue } from '../operations/byte-reader.ts';
 import { readableValue } from '../operations/row-image.ts';
 import type { StreamedTable } from './streamed-tables.ts';
@@ -5,7 +6,7 @@ import type { StreamedTable } from './streamed-tables.ts';
 /** A row at one moment. */
 export interface RowImage {
   readonly key: readonly StoredValue[];
-  /** Of the value columns; undefined for one that was dropped since, with its values. */
+  /** The values of the value columns. One is undefined if its column was dropped later, so that it can no longer be read. */
   readonly values: readonly (StoredValue | undefined)[];
 }
 

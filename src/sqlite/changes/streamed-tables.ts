@@ -1,3 +1,7 @@
+/**
+ * Decodes log records for change streams, and replays their schema statements so that each change has the columns that its table had at
+ * that time.
+ */
 import { QuorateError } from '../../errors/interface.ts';
 import { ByteReader, RawText, type StoredValue } from '../operations/byte-reader.ts';
 import { changeFlags, operationKinds, rowItems } from '../operations/operation-format.ts';
@@ -16,7 +20,7 @@ export interface StreamedTable {
   readonly shape: TableShape;
   /** For each value column, its place in the values of a `RowState`. A column keeps its place; a new one gets a new place. */
   readonly places: readonly number[];
-  /** Number of places that were ever given. */
+  /** Number of places that were ever assigned, including those of dropped columns. */
   readonly width: number;
 }
 
@@ -158,7 +162,7 @@ export function hasStreamedChanges(operations: Uint8Array): boolean {
 
 /** Decodes the changes of some tables in records. */
 export class RecordDecoder {
-  /** It remembers the last table, which most records have in common. */
+  /** The reader is reused because it caches the last table, which most records have in common. */
   readonly #reader = new RowChangeReader();
   readonly #isWanted: (table: StreamedTable) => boolean;
   #order = 0;
@@ -236,7 +240,7 @@ function rowId({ id }: StreamedTable, key: readonly StoredValue[]): string {
   return `${id}:${text}`;
 }
 
-/** A value without reference to the record that it is from. */
+/** Copies a value that is a view into a record, so that it stays valid and does not retain the record. */
 export function detached(value: StoredValue): StoredValue {
   if (value instanceof RawText) {
     return new RawText(Uint8Array.from(value.bytes));

@@ -1,3 +1,7 @@
+/**
+ * Reads rows with exactly the types and bytes that SQLite stores, for digests, comparisons and copies. node:sqlite alters text that has a
+ * NUL or invalid UTF-8, so text is read as bytes.
+ */
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { RawText, type StoredValue } from '../operations/byte-reader.ts';
 import { encodeValues, isSame } from '../operations/row-image.ts';
@@ -31,12 +35,12 @@ function qualifiedName({ schema = 'main', name }: TableColumns): string {
   return `${schema}.${quoteIdentifier(name)}`;
 }
 
-/** Number of columns whose marks fit into one number for JavaScript's bit operators. */
+/** Number of columns in one bitmap, which must fit JavaScript's 32-bit operators. */
 const columnsPerBitmap = 30;
 
 /**
- * The select list for columns: numbers with a bit for each column that contains text, then the values with text as blob, since
- * node:sqlite alters text that has a NUL or invalid UTF-8. Fewer cells are faster to read.
+ * The select list for columns: bitmaps with a bit for each column that contains text, then the values with text as blob, since node:sqlite
+ * alters text that has a NUL or invalid UTF-8. Fewer cells are faster to read.
  */
 function exactColumns(columns: readonly ColumnShape[]): string {
   return exactCells(columns.map(({ name }) => quoteIdentifier(name)));
@@ -206,7 +210,7 @@ export function* readRows(db: DatabaseSync, table: TableColumns, interval: KeyIn
 }
 
 /**
- * The same with strings instead of `RawText`, which takes a third of the time. Undefined instead of a row with a text that may not be
+ * Like `readRows`, but with strings instead of `RawText`, which takes a third of the time. Yields undefined for a row whose text may not be
  * exact as a string.
  */
 export function* readPlainRows(
@@ -223,7 +227,7 @@ export function* readPlainRows(
   }
 }
 
-/** A NUL shortens a string, and invalid UTF-8 becomes U+FFFD. */
+/** Whether all strings were read unaltered. A NUL would shorten a string, and invalid UTF-8 would become U+FFFD. */
 function isExact(values: readonly SqlValue[], textBytes: number): boolean {
   let bytes = 0;
   for (const value of values) {

@@ -1,3 +1,4 @@
+/** VACUUM for a replicated database: recognizes the statement, and compacts a file without changing its rowids. */
 import type { DatabaseSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
 import { markerIdBytes } from '../operations/operation-format.ts';
@@ -9,7 +10,7 @@ import type { Statement } from '../types.ts';
 /** How the log represents a VACUUM: a marker with this id, which replicas of earlier versions pass over. */
 export const compactionMarker: Uint8Array = Buffer.from('VACUUM'.padEnd(markerIdBytes, '\0'));
 
-/** How earlier versions have logged it. */
+/** The SQL by which earlier versions have logged a VACUUM. */
 export const compactionSql = 'VACUUM';
 
 const rowidIndexPrefix = `${internalPrefix}rowid_`;

@@ -1,3 +1,6 @@
+/**
+ * Operations on a SQLite file as a whole: opening it, also on a full or read-only disk, checkpointing its WAL, and checking its integrity.
+ */
 import { DatabaseSync, type DatabaseSyncOptions } from 'node:sqlite';
 import { pathToFileURL } from 'node:url';
 import { QuorateError } from '../../errors/interface.ts';
@@ -101,7 +104,7 @@ function openWithoutSharedMemory<T>(path: string, open: (location: string, acces
   }
 }
 
-/** A writer first creates the WAL. */
+/** Detects a writer during an `immutable` read, which takes no locks. A writer fills the WAL before it changes the database file. */
 function requireNoWal(path: string): void {
   if (nodeFileSystem.fileSizeSync(`${path}-wal`) > 0) {
     throw new QuorateError('UNAVAILABLE', 'the database was opened for writing during the read', {
@@ -137,12 +140,12 @@ export function runCheckpoint(db: DatabaseSync, mode: CheckpointMode): Checkpoin
 const walHeaderBytes = 32;
 const frameHeaderBytes = 24;
 
-/** Space is given back when a file has more than this share of what is free. */
+/** The WAL is truncated when its unused part exceeds this fraction of the free disk space. */
 const unusedShare = 1 / 8;
 
 /**
- * SQLite keeps the space of pages that were rolled back for its next ones. When little else is free, gives it back, so that a transaction
- * that did not fit leaves room for others. Call this on the only connection that writes, outside a transaction.
+ * Truncates the unused end of the WAL when the disk is nearly full. SQLite would keep the space of rolled-back pages for reuse; it is freed
+ * so that a transaction that did not fit leaves room for others. Call this on the only connection that writes, outside a transaction.
  */
 export function freeUndonePages(db: DatabaseSync): void {
   const file = db.location();

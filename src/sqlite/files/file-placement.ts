@@ -1,3 +1,7 @@
+/**
+ * Moves and removes SQLite files together with their journal and WAL. SQLite would apply a leftover one to a new file of the same name, and
+ * corrupt it.
+ */
 import path from 'node:path';
 import { QuorateError } from '../../errors/interface.ts';
 import { nodeFileSystem } from '../../runtime/interface.ts';
@@ -52,8 +56,8 @@ export function placeDatabaseFile(from: string, to: string): void {
 }
 
 /**
- * Checks that the file is unused: leaving WAL mode requires exclusive access. If it is not a database, SQLite knows no users of
- * it.
+ * Checks that the file is unused: leaving WAL mode requires exclusive access. Other errors are ignored, because SQLite cannot detect the
+ * users of a file that is not a database.
  */
 function requireUnused(filePath: string): void {
   try {

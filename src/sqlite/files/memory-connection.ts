@@ -5,7 +5,7 @@ import { PreparedStatement } from '../statements/prepared-statement.ts';
 import type { ProgramFunction } from '../statements/program-functions.ts';
 
 export interface MemoryOptions {
-  /** Of a SQLite file. Default: none. */
+  /** The bytes of a SQLite file to start with. By default, the database is empty. */
   readonly content?: Uint8Array | undefined;
   /** Whether statements that write are refused. Default false. */
   readonly readonly?: boolean | undefined;

@@ -1,3 +1,7 @@
+/**
+ * Digests of a database's content at one position, by which nodes prove that they are equal (I7). A comparison narrows down from the schema
+ * to ranges of keys to single rows, so that only digests and differing rows need to be transferred.
+ */
 import { createHash } from 'node:crypto';
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
@@ -180,7 +184,7 @@ export class PinnedSnapshot implements Disposable {
     });
   }
 
-  /** Continues to compute `logicalDigest`; undefined until it is complete. */
+  /** Runs the next step of `logicalDigest`. Returns undefined until the digest is complete. */
   digest(): Uint8Array | undefined {
     return translated(() => {
       this.#digest ??= digestSteps(this.#db);
@@ -381,12 +385,12 @@ export function logicalDigest(path: string): LogicalDigest {
     while (!step.done) {
       step = steps.next();
     }
-    // Another file than that of a Quorate database has no position.
+    // A plain SQLite file has no position.
     return { digest: step.value, txId: hasTable(db, stateTable) ? new StateTable(db).read().txId : 0 };
   });
 }
 
-/** The same in short steps, so that it can be cancelled. @param db has an open read transaction */
+/** Computes `logicalDigest` in short steps, so that it can be cancelled. @param db has an open read transaction */
 function* digestSteps(db: DatabaseSync): Generator<void, Uint8Array, void> {
   const catalogue = new TableCatalogue(db);
   const schema = catalogue.current.rows.all;

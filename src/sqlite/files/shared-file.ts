@@ -1,3 +1,4 @@
+/** Coordination between processes on one machine through SQLite's file locks: a small shared database, and an exclusive lock. */
 import { createHash } from 'node:crypto';
 import os from 'node:os';
 import path from 'node:path';

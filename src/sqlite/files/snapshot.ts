@@ -1,3 +1,4 @@
+/** Consistent copies of a database file that is in use: snapshots with Quorate's internal tables, and exports as plain SQLite files. */
 import { backup, type DatabaseSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
 import { restoreTriggers } from '../apply/suspended-triggers.ts';

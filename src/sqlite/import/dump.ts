@@ -1,3 +1,7 @@
+/**
+ * Converts between SQLite files and SQL dumps: writes a file as statements, and runs the statements of a dump into a temporary file that
+ * can then be imported.
+ */
 import type { DatabaseSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
 import { nodeFileSystem, ScratchFolder } from '../../runtime/interface.ts';
@@ -74,7 +78,7 @@ function* tableRows(source: ImportSource, table: TableShape): Generator<NamedRow
   }
 }
 
-/** One line for each row. */
+/** Multi-row INSERT statements of about `insertLength` characters, with one line for each row. */
 function* inserts(table: string, rows: Iterable<NamedRow>, ending = ''): Generator<string> {
   let names: readonly string[] = [];
   function* lines(): Generator<string> {
@@ -282,7 +286,7 @@ export class LoadFile implements Disposable {
   }
 }
 
-/** Size of one piece of the file, in bytes. */
+/** Size of the chunks in which a file is sent. */
 const chunkBytes = 256 * 1024;
 
 /**

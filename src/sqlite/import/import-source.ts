@@ -1,3 +1,4 @@
+/** Opens a SQLite file of another application for an import or dump, without changing it, and checks that its content can be replicated. */
 import { backup, type DatabaseSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
 import { nodeFileSystem, realFilePath, ScratchFolder } from '../../runtime/interface.ts';
@@ -29,7 +30,7 @@ export class ImportSource implements Disposable {
   readonly #file: SourceFile;
   readonly #db: DatabaseSync;
   readonly #catalogue: TableCatalogue;
-  /** Tables that an ordinary database does not have; earlier versions have exported them. */
+  /** The tables of multi-primary replication and publications, which are not imported. Exports of earlier versions contain them. */
   readonly #omitted: ReadonlySet<unknown>;
   #hasOlderRows = false;
 
@@ -66,7 +67,7 @@ export class ImportSource implements Disposable {
 
   /**
    * Whether an import would change nothing in the file: no value would be converted to the type of its column, and none would be refused.
-   * Only after a check of the content.
+   * The result is valid only if the file was opened with the check of its content.
    */
   isExact(maxValueBytes: number | undefined): boolean {
     const isLarge = this.#db.prepare('SELECT 1 FROM dbstat WHERE mx_payload > ? LIMIT 1');

@@ -1,3 +1,7 @@
+/**
+ * Imports a SQLite file into an empty database: either row by row through the log, or, if that would change nothing, by adopting a copy of
+ * the file.
+ */
 import { assertInvariant, QuorateError } from '../../errors/interface.ts';
 import { TableWriter, wholeRow } from '../apply/table-writer.ts';
 import { directWrite, type WriteSet } from '../capture/capture-strategy.ts';
@@ -27,7 +31,7 @@ export interface ImportProgress {
   readonly bytes: number;
 }
 
-/** A part of an import, in the open group transaction of the connection. */
+/** A part of an import, in the connection's open batch. */
 export interface ImportedChunk {
   readonly captured: CapturedTransaction;
   readonly progress: ImportProgress;
@@ -55,13 +59,12 @@ type Step =
   | { readonly table: string; readonly row: StoredRow };
 
 /**
- * Copies an existing SQLite file into an empty database, as transactions that are captured like any other: replicas receive it
- * through the log.
+ * Copies an existing SQLite file into an empty database, as transactions that are captured like any other: replicas receive it through the
+ * log.
  *
- * Each chunk is returned with the connection's group transaction open; the caller logs `captured` and commits, then asks for the
- * next one. No other client transaction may run before the iteration has ended: foreign keys and CHECK constraints are not
- * enforced meanwhile, because rows may be older than a constraint. Stopping early rolls back an uncommitted chunk; committed ones
- * stay.
+ * Each chunk is returned with the connection's batch open; the caller logs `captured` and commits, then asks for the next one. No other
+ * client transaction may run before the iteration has ended: foreign keys and CHECK constraints are not enforced meanwhile, because rows
+ * may be older than a constraint. Stopping early rolls back an uncommitted chunk; committed ones stay.
  *
  * @throws QuorateError DATABASE_EXISTS if the database is not empty; and the errors of `ImportSource.open` and of the statements
  */
@@ -232,7 +235,10 @@ export async function adoptFile({ sourcePath, targetPath, position, maxValueByte
   return true;
 }
 
-/** Limits and measurements assume the page size of new databases. Files that shrink by themselves write more for each transaction. */
+/**
+ * Rewrites a file with the default page size and without auto-vacuum. Limits assume that page size, and auto-vacuum writes more for each
+ * transaction.
+ */
 function normalizePageLayout(filePath: string): void {
   using db = openDatabaseFile(filePath, { defensive: false });
   const { page_size: size } = db.prepare('PRAGMA page_size').get() ?? {};
@@ -265,7 +271,7 @@ export class RowImporter {
     this.#write(tableName, (writer) => Number(writer.apply(wholeRow(rowItems.insert, row))));
   }
 
-  /** Imported rows may be older than a CHECK constraint. Call this outside a transaction. */
+  /** Switches CHECK constraints on or off, because imported rows may be older than a constraint. Call this outside a transaction. */
   enforceChecks(enforce: boolean): void {
     this.#connection.db.exec(`PRAGMA ignore_check_constraints = ${!enforce}`);
   }

@@ -1,3 +1,7 @@
+/**
+ * Writes the hub's rows into a member, publication or collection during one transaction of `HubChangeApplier`: either rows that the hub's
+ * log names, or those that a comparison of whole tables finds. It orders the writes so that unique constraints and foreign keys hold.
+ */
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { assertInvariant, type QuorateError } from '../../errors/interface.ts';
 import { laterPosition, type Position } from '../../position/interface.ts';
@@ -38,22 +42,22 @@ interface RoundParts {
   readonly rows: CapturedRows;
   readonly pending: PendingRows;
   readonly snapshot: HubSnapshot;
-  /** Size of the changes after which no more rows are taken. Many small rows count as more. */
+  /** Size of the changes after which the transaction is full. Each row adds a fixed cost, see `rowCostFraction`. */
   readonly maxBytes: number;
-  /** Whether to take everything in this transaction, however large it becomes. */
+  /** Whether to apply everything in this transaction, however large it becomes. */
   readonly isAtomic: boolean;
 }
 
-/** Writing a row takes at least as long as this part of a full transaction. */
+/** The fixed cost of writing a row, as a fraction of `maxBytes`. It limits the duration of a transaction with many small rows. */
 export const rowCostFraction = 1 / 16_384;
 
-/** Number of rows that one transaction compares: clients wait meanwhile. */
+/** Maximum number of rows that one transaction compares, because clients wait while it runs. */
 const maxCompared = 50_000;
 
-/** The same if it takes everything. Meanwhile, the source cannot reset its WAL. */
+/** The limit for an atomic round. It needs one because the source cannot reset its WAL while its snapshot is read. */
 const maxComparedAtomic = 10_000_000;
 
-/** What has stopped being pending in a round. */
+/** The rows and keys that are no longer pending, because the hub has merged their changes. */
 export interface Released {
   /** See `PendingRows.release`. */
   readonly rows: readonly string[];
@@ -67,7 +71,7 @@ interface RowLocation {
   readonly key: readonly StoredValue[];
 }
 
-/** Writes that follow the deletions of a part. */
+/** Writes that wait until the deletions of the same set of rows are done. */
 interface DeferredWrites {
   readonly updates: (() => void)[];
   readonly inserts: (() => void)[];
@@ -82,7 +86,7 @@ interface DeferredWrites {
 export class ApplyRound {
   readonly #parts: RoundParts;
   readonly #sameKey: SameKeyRows;
-  /** Rows that have the hub's content. */
+  /** Rows that this transaction has overwritten with the hub's content. */
   readonly #applied = new Set<string>();
   /** Rows with foreign keys that were inserted or updated, in this order. */
   readonly #writtenChildren: string[] = [];
@@ -96,7 +100,7 @@ export class ApplyRound {
   changes = 0;
   /** Number of rows that were compared. */
   compared = 0;
-  /** The rows that were written, in bytes. */
+  /** The size of the written rows, including their fixed cost. */
   #writtenBytes = 0;
 
   constructor(parts: RoundParts) {
@@ -105,7 +109,8 @@ export class ApplyRound {
   }
 
   /**
-   * The rows of the hub that may have been left out while these rows and keys were pending. Take them before the released rows.
+   * The rows of the hub that may have been skipped while these rows and keys were pending (see `SameKeyRows`). Apply them before the
+   * released rows.
    * @param replaced tables whose rows are all compared, and whose keys may have other columns now
    */
   skippedRowsFor({ rows, keys }: Released, replaced: ReadonlySet<string>): string[] {
@@ -114,7 +119,7 @@ export class ApplyRound {
   }
 
   /**
-   * Takes rows, except pending ones, until the transaction is large enough. Returns whether it has taken all.
+   * Gives these rows the hub's content, except pending ones, until the transaction is full. Returns whether it has applied all.
    * @param inserted the content of new rows, which need not be the latest
    */
   apply(rows: Iterable<string>, inserted: ReadonlyMap<string, StoredRow> = new Map()): boolean {
@@ -126,7 +131,7 @@ export class ApplyRound {
     return this.#overwrite(wanted) === wanted.length;
   }
 
-  /** Inserts new rows if possible. Returns the others, except pending ones. */
+  /** Inserts the rows whose content is known, as a fast path. Returns the rows that must be read from the hub, without pending ones. */
   #insertNewRows(rows: Iterable<string>, inserted: ReadonlyMap<string, StoredRow>): string[] {
     const others: string[] = [];
     for (const id of rows) {
@@ -143,7 +148,7 @@ export class ApplyRound {
     return others;
   }
 
-  /** Deletes what this database has under the rowid of a row that is left out: the hub no longer has that. */
+  /** Skips a row of the hub whose key is pending here. A local row with the same rowid is deleted, because the hub no longer has it. */
   #skip(id: string): void {
     const location = this.#locationOf(id);
     const local = location && this.#parts.rows.read(location.table, location.key);
@@ -176,7 +181,7 @@ export class ApplyRound {
     }
   }
 
-  /** Continues a comparison until the transaction is large enough. Returns the rest of it. */
+  /** Continues a comparison until the transaction is full. Returns what remains to be compared. */
   compare({ tables, after }: Comparison): Comparison | undefined {
     const [name, ...others] = tables;
     if (name === undefined) {
@@ -194,7 +199,7 @@ export class ApplyRound {
   }
 
   /**
-   * Takes the different ones of the next rows. Returns the last compared key; undefined at the end of the table.
+   * Compares the next chunk of rows, and overwrites those that differ. Returns the last compared key; undefined at the end of the table.
    * @param later tables whose rows are all compared later
    */
   #compareChunk(table: TableShape, after: Comparison['after'], later: readonly string[]): Comparison['after'] {
@@ -219,14 +224,14 @@ export class ApplyRound {
       : this.compared >= maxCompared || this.#writtenBytes >= maxBytes;
   }
 
-  /** Takes all pending rows of a table. */
+  /** Overwrites all pending rows of a table with the hub's content. */
   overwritePending(table: string): void {
     this.#overwriteAll(this.#withChildren([...this.#parts.pending].filter((row) => tableOf(row) === table)));
   }
 
   /**
    * Call this for a table whose pending rows may disappear here. The hub will still get them, so new rows must not get their automatic
-   * keys. It may have had another name when they were written.
+   * keys. The table may have had another name when they were written.
    */
   retirePendingKeys(name: string): void {
     const { pending, connection } = this.#parts;
@@ -241,8 +246,8 @@ export class ApplyRound {
   }
 
   /**
-   * Takes pending rows, until no taken or pending row lacks a parent.
-   * @param isComplete whether all rows of the hub were taken; then only pending rows can be the cause
+   * Repairs foreign keys: overwrites rows with the hub's content until no applied or pending row lacks its parent.
+   * @param isComplete whether all rows of the hub were applied; then only pending rows can cause a violation
    */
   restoreParents(isComplete: boolean): void {
     const { pending, connection } = this.#parts;
@@ -294,18 +299,18 @@ export class ApplyRound {
     return { ...this.#rowsOfHub(table), schema: this.#parts.snapshot.published === undefined ? 'main' : 'temp' };
   }
 
-  /** The rows of a table that are taken from this hub: all, unless this database collects several sources. */
+  /** The local rows of a table that come from this hub: all of them, unless this database collects several sources. */
   #rowsOfHub(table: TableShape): Parameters<typeof readRows>[1] {
     const { published } = this.#parts.snapshot;
     return published?.collected === undefined ? table : { ...table, source: published.source };
   }
 
-  /** Adds the rows that a publication contains because of these. Tables that are still to be compared need no such rows. */
+  /** Adds the children that a publication contains through these rows, except in tables that a comparison will read anyway. */
   #withChildren(rows: Iterable<string>, compared: readonly string[] = []): Iterable<string> {
     return this.#parts.snapshot.published?.withChildren(rows, new Set(compared)) ?? rows;
   }
 
-  /** Takes these rows, except those that another call has taken or is about to insert. */
+  /** Overwrites these rows regardless of the size limit, except those that another call has overwritten or is about to insert. */
   #overwriteAll(rows: Iterable<string>): void {
     const all = [...rows];
     for (let next = 0; next < all.length; ) {
@@ -390,7 +395,10 @@ export class ApplyRound {
     assertInvariant(outcome, 'a row has not changed since it was read');
   }
 
-  /** Inserts a row of the hub. A local row with the same unique value gets the hub's content first, and then no longer has it. */
+  /**
+   * Inserts a row of the hub. If a local row has the same unique value, that row is first overwritten with the hub's content, which frees
+   * the value.
+   */
   #insert(table: TableShape, row: StoredRow): void {
     for (;;) {
       const outcome = this.#parts.rows.attempt(table, wholeRow(rowItems.insert, row));
@@ -419,7 +427,7 @@ export class ApplyRound {
     );
   }
 
-  /** Takes the missing parents of a taken row, or a pending row that lacks one. */
+  /** Fetches the missing parents of an applied row from the hub. A pending row that lacks a parent is overwritten instead. */
   #restoreParentsOf(row: string): void {
     for (;;) {
       const location = this.#locationOf(row);
@@ -427,7 +435,7 @@ export class ApplyRound {
       if (location === undefined || missing === undefined) {
         return;
       }
-      // A row of the hub has its parent there, so the parent was deleted here, or is not taken yet.
+      // A row of the hub has its parent there, so the parent was deleted here, or is not applied yet.
       const wanted = this.#applied.has(row) ? this.#parentOnHub(location, missing) : row;
       if (wanted === undefined || this.#applied.has(wanted)) {
         return;
@@ -489,22 +497,22 @@ export interface ComparedRows {
 }
 
 /**
- * A round that needs several transactions. If it is interrupted, a publication continues with it, and a member compares all rows from the
- * beginning.
+ * Where a round that needs several transactions continues. After an interruption, a publication resumes its comparison, and a member starts
+ * it again.
  */
 export interface TakeRest {
-  /** Position of the hub whose later changes must still be taken. */
+  /** Position of the hub whose later changes must still be applied. */
   readonly reached: Position;
   readonly comparison: Comparison | undefined;
   readonly compared: ComparedRows;
 }
 
-/** The rest of a round whose stored position another one may have moved further. */
+/** Resumes a round, from the stored position if another round has advanced that further in between. */
 export function continued(rest: TakeRest, stored: MergePosition | undefined): TakeRest {
   return stored === undefined ? rest : { ...rest, reached: laterPosition(rest.reached, stored.merged) };
 }
 
-/** Whether nothing is left to take from a snapshot. */
+/** Whether nothing is left to apply from a snapshot. */
 export function isCaughtUp({ reached, comparison }: TakeRest, snapshot: HubSnapshot): boolean {
   return comparison === undefined && reached.txId === snapshot.position.txId;
 }
@@ -519,7 +527,7 @@ export function fullComparison({ catalogue }: HubSnapshot): Comparison {
   return comparisonOf(catalogue.current.tables.keys());
 }
 
-/** A comparison that also has these tables; a table that has changed starts again. */
+/** Adds changed tables to a comparison. If there are any, the table that was being compared starts again. */
 export function extended(comparison: Comparison | undefined, changed: ReadonlySet<string>): Comparison | undefined {
   return changed.size === 0 ? comparison : comparisonOf(new Set([...(comparison?.tables ?? []), ...changed]));
 }
@@ -533,7 +541,7 @@ interface TableLocation {
 /** Number of rows of this database that are compared before the different ones are written. */
 const comparisonChunkRows = 1000;
 
-/** The next rows of a table, in this database and on the hub. */
+/** Compares the next range of keys of a table between this database and the hub. */
 export class ComparedChunk {
   /** Rows that only the hub has. */
   readonly missing = new Map<string, StoredRow>();
@@ -545,7 +553,7 @@ export class ComparedChunk {
   /** Number of compared rows. */
   readonly count: number;
 
-  /** @param maxBytes size after which it ends */
+  /** @param maxBytes size of the local rows after which the chunk ends */
   constructor(own: TableLocation, hub: TableLocation, after: Comparison['after'], maxBytes: number) {
     const ownRows = readChunk(own, { after }, comparisonChunkRows, maxBytes);
     // If both sides are equal, this ends with the same row.
@@ -591,7 +599,7 @@ function readChunk(
   return plain ?? (firstOf(readRows(db, table, interval), maxRows, maxBytes) as RowChunk);
 }
 
-/** Undefined if a row is. */
+/** Collects rows up to a limit. Returns undefined if `readPlainRows` could not read one of them exactly. */
 function firstOf(all: Iterable<StoredRow | undefined>, maxRows: number, maxBytes: number): RowChunk | undefined {
   const rows: StoredRow[] = [];
   let bytes = 0;
@@ -608,7 +616,7 @@ function firstOf(all: Iterable<StoredRow | undefined>, maxRows: number, maxBytes
   return { rows };
 }
 
-/** About the size of a row in the log, in bytes. */
+/** The approximate size of a row in the log, in bytes. */
 function sizeOf(row: StoredRow | undefined): number {
   let bytes = 0;
   for (const values of row === undefined ? [] : [row.key, row.values]) {

@@ -30,7 +30,7 @@ export interface MergeConnection {
   readonly catalogue: TableCatalogue;
   readonly capture: ChangeCapture;
   readonly savepoints: SavepointStack;
-  /** Number of groups that were undone. */
+  /** Number of batches that were rolled back. */
   readonly rollbacks: number;
   /** Whether a known replica has a released version that does not report its versions. */
   hasEarlierReplicas(): boolean;
@@ -46,11 +46,11 @@ export interface MergeConnection {
 
 interface ApplyContext {
   readonly connection: MergeConnection;
-  /** Of the hub; `published` if this database is a publication. */
+  /** The hub's snapshot. It has `published` if this database is a publication. */
   readonly snapshot: { readonly published?: unknown };
 }
 
-/** Keeps the key of a row that a subscriber no longer sees, because the row may still exist. */
+/** Keeps a subscriber from reusing the key of a row that it no longer sees, because the row may still exist on the hub. */
 export function retireKey(
   { connection, snapshot }: ApplyContext,
   table: TableShape,
@@ -67,7 +67,7 @@ export function capturedSince({ capture, catalogue }: MergeConnection, offset: n
   const { buffer } = capture;
   buffer.closeRows();
   const found: TableChange[] = [];
-  // The values are views of these bytes, which the buffer would overwrite.
+  // The bytes are copied, because the decoded values are views of them and the capture buffer is reused.
   for (const { table: reference, change } of rowChanges(
     Buffer.from(buffer.writer.bytes.subarray(offset, buffer.length)),
   )) {
@@ -136,7 +136,10 @@ export class CapturedRows {
     return isEmpty ? this.read(table, change.key) !== undefined : this.#apply(table, change);
   }
 
-  /** The member's rowid is nearly always free, so this tries it without looking. */
+  /**
+   * Inserts a row under the member's rowid, or under a new one if that is in use. It is nearly always free, so it is tried without a
+   * lookup.
+   */
   #insert(stored: StoredLayout, change: MergedChange): boolean | QuorateError {
     const { table } = stored;
     if (typeof change.rowid === 'bigint') {

@@ -4,13 +4,16 @@ import { encodeValues, readableValues } from '../operations/row-image.ts';
 import { type Conflict, readableColumns, wholeValues } from './conflict-log.ts';
 import { identityOf, type TableChange } from './row-identity.ts';
 
-/** Compares what foreign-key actions do on the hub with what they have done in the transaction of a member. */
+/**
+ * Compares the effects of foreign-key actions on the hub with those in the member's transaction. An action can change children that the
+ * member has never seen, and these changes must be logged as conflicts.
+ */
 export class Cascades {
   readonly #memberChanges: () => Iterable<TableChange>;
   readonly #hasUnseen: (change: TableChange) => boolean;
   /** The effects of all changes of the member; read when needed. */
   #expected: ReadonlySet<string> | undefined;
-  /** How often actions on the hub have made each update among them. */
+  /** How often foreign-key actions on the hub have already made each of the member's updates. */
   readonly #appliedUpdates = new Map<string, number>();
 
   /** @param hasUnseen whether others have written what a change affects, and the member had not seen that */
@@ -49,7 +52,10 @@ export class Cascades {
       : { ...conflict, kept, lost };
   }
 
-  /** Returns once whether an action has already made this update. The log has it before the change of the parent, so it has waited. */
+  /**
+   * Whether a foreign-key action has already made this update, so that it must be skipped; each action counts once. The log has the update
+   * of a child before that of its parent, so the update was parked until the action had run.
+   */
   hasMade(change: TableChange): boolean {
     const effect = this.#appliedUpdates.size === 0 ? '' : effectOf(change);
     const count = this.#appliedUpdates.get(effect) ?? 0;

@@ -1,3 +1,24 @@
+/**
+ * The merge on the hub. Members write to databases of their own, also while they are disconnected, and send their transactions later. The
+ * hub decides each conflict once, in the order of its log, and the members then copy its result (hub-change-applier.ts).
+ *
+ * The obvious approach is to replay each row change if the row still has the old values that the member logged. That fails in three ways.
+ * Equal values do not prove that nobody has written in between, because a value can change and change back. The log names most rows by
+ * their rowid, which differs between members. And a change can violate a constraint here that held on the member.
+ *
+ * Instead, a member reports the last transaction of the hub that it had seen, and the hub's own log shows who has written each value since
+ * (last-changes.ts). Rows are matched by their declared primary key (row-identity.ts). Then, for each change:
+ * 1. If there is no unseen write of the same values and the old values match, the change is applied as it is.
+ * 2. Otherwise the rules of the table decide (row-resolver.ts). By default, the later write of each column wins, and a deletion wins over
+ *    an update.
+ * 3. A change that violates a constraint is parked, and retried after the other changes of its transaction. If it still fails, it is lost.
+ *
+ * Only old values are compared if the member does not report what it had seen, or the log no longer reaches back that far.
+ *
+ * Writes that lose become conflicts, including rows that a foreign-key action changes only on the hub, so that nothing is dropped silently
+ * (I6). record-merger.ts stores the conflicts and the member's new position in the same transaction as the rows, so that no transaction is
+ * merged twice.
+ */
 import type { QuorateError } from '../../errors/interface.ts';
 import { wholeRow } from '../apply/table-writer.ts';
 import { readRow, type StoredRow } from '../digest/stored-rows.ts';
@@ -24,7 +45,7 @@ import {
 import type { RowResolver } from './row-resolver.ts';
 import type { SubscriberLimits } from './subscriber-limits.ts';
 
-/** What the transactions of all members share. */
+/** The dependencies that the mergers of all transactions share. */
 export interface MergeParts {
   readonly connection: MergeConnection;
   readonly rows: CapturedRows;
@@ -33,20 +54,15 @@ export interface MergeParts {
 
 interface MemberChanges {
   readonly changes: readonly TableChange[];
-  /** The same as the record has them: see `SourceSchemas.loggedChangesOf`. */
+  /** The changes as the record has them, before deletions and inserts are joined to updates. See `SourceSchemas.loggedChangesOf`. */
   readonly logged: () => readonly TableChange[];
   /** Only for subscribers of a publication. */
   readonly limits: SubscriberLimits | undefined;
 }
 
-/**
- * Applies the row changes of one transaction of a member to the hub.
- *
- * A change is applied if nobody else has changed the same values since the member had seen them. Otherwise the later write of each column
- * wins. A change that a constraint refuses waits for the others of its transaction, and is lost if that does not help.
- */
+/** Applies the row changes of one transaction of a member to the hub, and collects its conflicts. */
 export class ChangeMerger {
-  /** What was lost. */
+  /** The writes that have lost, whether the member or another writer has made them. */
   readonly conflicts: Conflict[] = [];
   readonly #connection: MergeConnection;
   readonly #rows: CapturedRows;
@@ -55,7 +71,7 @@ export class ChangeMerger {
   readonly #limits: SubscriberLimits | undefined;
   readonly #cascades: Cascades;
   readonly #parked = new ParkedChanges();
-  /** See `temporaryRows`; found when needed. */
+  /** The rows that the transaction inserts and deletes again, computed on first use. See `temporaryRows`. */
   #temporary: ReadonlyMap<RowChange, readonly RowChange[]> | undefined;
   /** Changes of temporary rows whose keys the hub has given to other rows. */
   readonly #skipped = new Set<RowChange>();
@@ -89,7 +105,7 @@ export class ChangeMerger {
     this.#refuseParked();
   }
 
-  /** Applies a change, or keeps it for later. */
+  /** Applies a change. Parks it instead if it violates a constraint, or if an earlier change of the same row is parked. */
   #applyOrPark(table: TableShape, change: RowChange): void {
     const isBehindParked = this.#parked.hasRow(table, change);
     const cause = isBehindParked ? undefined : this.#apply(table, change);
@@ -127,13 +143,13 @@ export class ChangeMerger {
     }
   }
 
-  /** The current version of a table. Subscribers must not learn of columns that are not published. */
+  /** The table with all its current columns. For a subscriber it stays as it is, so that conflicts do not reveal unpublished columns. */
   #withAllColumns(table: MergedShape): TableShape {
     const current = this.#limits === undefined ? this.#connection.catalogue.current.tables.get(table.name) : undefined;
     return (current && table.stored ? keyedShape(current) : current) ?? table;
   }
 
-  /** The same change for the row whose key differs only for its collation, if the hub has no row with exactly its key. */
+  /** Redirects a change to the hub's row whose key is equal under its collation, such as NOCASE, if no row has exactly its key. */
   #withHubKey(table: TableShape, change: MergedChange): MergedChange | undefined {
     const isMissing = table.keyedByPrimaryKey && this.#hubRow(table, change) === undefined;
     const found = isMissing ? this.#withEqualKey(table, change) : undefined;
@@ -150,6 +166,7 @@ export class ChangeMerger {
     return typeof outcome === 'object' ? outcome : undefined;
   }
 
+  /** Returns true if the change was written, false if no row has its key and old values, or the error of a violated constraint. */
   #write(table: TableShape, change: MergedChange): boolean | QuorateError {
     const { buffer } = this.#connection.capture;
     const mayCascade = change.kind !== rowItems.insert && this.#rows.hasDependents(table);
@@ -167,7 +184,7 @@ export class ChangeMerger {
     return outcome;
   }
 
-  /** Writes a change that matches the current row, and logs what is lost by that. */
+  /** Writes the outcome of a conflict. The losing writes are logged only if no constraint refuses it, because the change may be retried. */
   #writeResolved(table: TableShape, change: MergedChange, lost: readonly Conflict[]): QuorateError | undefined {
     const outcome = this.#write(table, change);
     if (typeof outcome === 'object') {
@@ -177,7 +194,9 @@ export class ChangeMerger {
     return undefined;
   }
 
-  /** The row on the hub that a change is about. A rowid identifies no row that has a key. */
+  /**
+   * The hub's row that a change targets. A row that has a primary key is never matched by its hidden rowid, which differs between members.
+   */
   #hubRow(table: TableShape, { key }: RowChange): StoredRow | undefined {
     const row = this.#rows.read(table, key);
     return row && declaredKeyOf(table, row) === undefined ? row : undefined;
@@ -205,20 +224,21 @@ export class ChangeMerger {
       return { column, found: current.values[column] ?? null, before, after, isUnseen, isRewritten };
     });
     const { written, conflicts, confirm } = this.#resolver.resolve({ table, key }, values);
-    // A new key removes the row that somebody else has created under the old one.
+    // Changing the key removes the row that another writer has created under the old key, so that write is lost.
     const removed = isRekeyed(change) && unseen?.isNew ? [this.#deletionConflict(table, current)] : [];
     return (
       this.#writeResolved(table, { ...change, ...updateOf(change, written) }, [...removed, ...conflicts]) ?? confirm()
     );
   }
 
+  /** Handles an update of a row that the hub has deleted: either the update is lost, or it inserts the row again (`isRestored`). */
   #updateDeleted(
     table: MergedShape,
     change: MergedChange,
     { isRestored }: { isRestored: boolean },
   ): QuorateError | undefined {
     const writers = this.#resolver.writersOf({ table, key: change.key }, { isMemberKept: isRestored });
-    // An inferred key is that of another row now.
+    // A key that was looked up by rowid belongs to another row now, so the conflict names the rowid instead.
     const key =
       table.stored !== undefined && change.inferredFrom !== undefined
         ? readableValues(table.stored.table.keyColumns, [change.inferredFrom])
@@ -268,7 +288,10 @@ export class ChangeMerger {
     );
   }
 
-  /** A row that nobody has deleted still exists if a rebuild has given it another key. The log does not say which. */
+  /**
+   * Handles a deletion that finds no row. A table rebuild may have given the row another key, which the log does not show. Then the row
+   * would survive unnoticed, so this is a conflict unless the log explains why the row is missing.
+   */
   #deleteMissing(table: TableShape, change: MergedChange): undefined {
     if (change.hasStaleKey && !this.#resolver.explainsMissing({ table, key: change.key })) {
       const conflict = renumberedRow(table.name, { table, change });
@@ -290,7 +313,7 @@ export class ChangeMerger {
     };
   }
 
-  /** Two inserts of the same key. Without other rules, the later one wins as a whole. */
+  /** Merges an insert with the hub's row that has the same key. Without other rules, the later row wins as a whole. */
   #mergeInsert(table: TableShape, change: MergedChange, outcome: false | QuorateError): QuorateError | undefined {
     const current = this.#hubRow(table, change) ?? this.#withEqualKey(table, change);
     if (current === undefined) {
@@ -321,7 +344,8 @@ export class ChangeMerger {
       const writers = this.#resolver.writersOf(row, { isMemberKept: isLatest });
       lost.push({ table: table.name, key, rule: 'later', kept: key, lost: spelling, writers });
     }
-    // Later changes of members of earlier versions name only their own rowid.
+    // The row gets the member's rowid if its insert is the latest, because members of earlier versions name only that rowid in later
+    // updates.
     return this.#writeResolved(table, { ...update, rowid: isLatest ? change.rowid : undefined }, lost) ?? confirm();
   }
 
@@ -331,7 +355,10 @@ export class ChangeMerger {
     return found && this.#limits?.refusalOf(table, found.key) === undefined ? found : undefined;
   }
 
-  /** Skips the changes of a row that its transaction inserts and deletes again, so that it leaves the hub's row alone. Returns whether it is one. */
+  /**
+   * If the transaction deletes this inserted row again, skips all its changes, which would otherwise update and delete the hub's row with
+   * the same key. Returns whether it has.
+   */
   #skipsTemporary(insert: RowChange): boolean {
     this.#temporary ??= temporaryRows(this.#changes);
     const later = this.#temporary.get(insert);
@@ -341,6 +368,7 @@ export class ChangeMerger {
     return later !== undefined;
   }
 
+  /** Applies the parked updates together, in case they only block each other by swapping unique values. */
   #exchangeParked(): void {
     const isUpdate = ({ change }: Parked) => change.kind === rowItems.update && !isRekeyed(change);
     const updates = [...this.#parked.rows].flat().filter(isUpdate);
@@ -399,8 +427,8 @@ export class ChangeMerger {
   }
 
   /**
-   * Logs the rows that the deletion or the new key of a parent has changed, unless the transaction of the member has changed them in
-   * the same way.
+   * Logs a conflict for each row that a foreign-key action has changed after a write to `parent`, unless the member's transaction has
+   * changed that row in the same way.
    */
   #logCascadeConflicts(parent: string, fromOffset: number): void {
     for (const { table, change } of capturedSince(this.#connection, fromOffset)) {
@@ -420,7 +448,7 @@ export class ChangeMerger {
   }
 }
 
-/** Whether a key that was read from the hub leads to a row that others have created since, for example with the rowid of a deleted one. */
+/** Whether a key that was looked up on the hub leads to a different row that others have created since, for example with a reused rowid. */
 function findsOtherRow({ inferredFrom, isCollationMatch }: MergedChange, unseen: UnseenChanges | undefined): boolean {
   const isCreated = (inferredFrom !== undefined && unseen?.isNew) || (isCollationMatch && unseen?.isInserted);
   return isCreated === true && unseen?.isJoined !== true;

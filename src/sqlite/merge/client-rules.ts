@@ -1,3 +1,7 @@
+/**
+ * Refuses writes of clients that the role of the database does not allow: any write to a publication or collection, schema changes on a
+ * member, rows that another member owns, and rows of a subscriber that are outside its publication.
+ */
 import type { DatabaseSync } from 'node:sqlite';
 import { isDeepStrictEqual } from 'node:util';
 import { QuorateError } from '../../errors/interface.ts';
@@ -135,8 +139,8 @@ function checkMergedSchema(part: MultiPart, before: SchemaSnapshot, after: Schem
 }
 
 /**
- * Who may change the rows of a table without the hub: one member, or the member whose name is in a column. An ordinary table, which
- * members take from the hub.
+ * Who may change the rows of a table without the hub: one member, or the member whose name is in a column. It is an ordinary table, which
+ * is replicated to members.
  */
 export const ownersTableSql = `CREATE TABLE IF NOT EXISTS quorate_owners (
   "table" TEXT PRIMARY KEY,
@@ -160,12 +164,12 @@ interface Owners {
   readonly rules: ReadonlyMap<string, OwnerRule>;
 }
 
-/** Finds changes of clients that belong to another member. They run on the hub, so that they cannot conflict. */
+/** Refuses changes of rows that another member owns. Such transactions must run on the hub, where they cannot conflict. */
 class OwnerCheck {
   readonly #db: DatabaseSync;
   readonly #catalogue: TableCatalogue;
   readonly #member: Member;
-  /** Read again after each change of the table. */
+  /** Cached until the next `invalidate`. */
   #owners: Owners | undefined;
 
   constructor(db: DatabaseSync, catalogue: TableCatalogue, member: Member) {
@@ -174,7 +178,7 @@ class OwnerCheck {
     this.#member = member;
   }
 
-  /** Call this when a transaction has taken rows of the hub. */
+  /** Call this when a transaction has applied changes of the hub, which may include new owners. */
   invalidate(): void {
     this.#owners = undefined;
   }
@@ -276,7 +280,7 @@ class SubscriptionCheck {
     this.#catalogue = catalogue;
   }
 
-  /** Call this when a transaction has taken rows of the publication. */
+  /** Call this when a transaction has applied changes of the publication, which may include a new definition. */
   invalidate(): void {
     this.#isCurrent = false;
   }

@@ -1,3 +1,4 @@
+/** Estimates the offset between a member's clock and the hub's, so that a wrong clock does not decide which write is the later one. */
 import type { SourceRecord } from '../operations/row-changes.ts';
 
 /**

@@ -1,3 +1,4 @@
+/** Builds the conflicts of a merge, and writes them to `quorate_conflicts` on the hub (I6). conflicts.ts reads them. */
 import type { StoredRow } from '../digest/stored-rows.ts';
 import type { StoredValue } from '../operations/byte-reader.ts';
 import { rowItems } from '../operations/operation-format.ts';
@@ -10,7 +11,7 @@ import { formerRowid, type Writer, type Writers } from './conflicts.ts';
 import { byPrimaryKey, type MergedChange, type MergedShape, type TableChange } from './row-identity.ts';
 
 /**
- * The members of a multi-primary database. An ordinary table, which members take like others. `publication` is the database that a
+ * The members of a multi-primary database. It is an ordinary table, which is replicated to members. `publication` is the database that a
  * member has subscribed to, if it has only a part of the hub.
  */
 export const membersTableSql = `CREATE TABLE quorate_members (
@@ -39,7 +40,7 @@ export const conflictsTableSql = `CREATE TABLE quorate_conflicts (
   publication TEXT,
   writers TEXT)`;
 
-/** For hubs of earlier versions, which did not know the writers. */
+/** Upgrades the table on a hub of an earlier version, which has no column `writers`. */
 export const addWritersSql = 'ALTER TABLE quorate_conflicts ADD COLUMN writers TEXT';
 
 /** Number of conflicts that are kept. */
@@ -61,7 +62,7 @@ export interface Conflict {
   readonly kept: ReadableRow | null;
   readonly lost: ReadableRow | null;
   readonly publication?: string | undefined;
-  /** Default: the merged member has written what is lost. */
+  /** If this is absent, the member whose transaction is merged counts as the writer of the lost values. */
   readonly writers?: Writers;
 }
 
@@ -168,7 +169,8 @@ export function unknownTable(name: string, logged: RowChange, before?: TableShap
 }
 
 /**
- * The conflict of a change whose rowid or key no longer leads to its row since a rebuild. Its key has the old values, which tell more about it.
+ * The conflict of a change whose rowid or key no longer leads to its row since a rebuild. The conflict's key includes the old values, so
+ * that a person can recognize the row.
  * @param known further values that the row had
  */
 export function renumberedRow(name: string, { table, change }: TableChange, known: ReadableRow = {}): Conflict {

@@ -1,8 +1,11 @@
-/** What changes have lost, and how to write it again. The dashboard uses this in browsers, so it needs nothing of Node.js. */
+/**
+ * Reads the conflict log, and builds the SQL that applies a lost write after all. The dashboard runs this in browsers, so it must not use
+ * Node.js.
+ */
 import type { ReadableRow, ReadableValue } from '../operations/row-image.ts';
 import { quoteIdentifier, quoteString, rowidNames } from '../sql/tokenizer.ts';
 
-/** For `conflictOf`. Names no columns, because the last ones are missing in tables of earlier versions and of subscribers. */
+/** Selects the rows for `conflictOf`. It names no columns, because earlier versions and subscribers lack the last ones. */
 export const conflictsSql = 'SELECT * FROM quorate_conflicts';
 
 /** Replaces the name of a hidden rowid in the key of a conflict when a migration has renumbered the rows. No column of the key remains. */
@@ -60,7 +63,7 @@ function parse<Value = ReadableRow>(value: unknown): Value | null {
   return typeof value === 'string' ? (JSON.parse(value) as Value) : null;
 }
 
-/** Joins conflicts of one transaction: they follow each other, with the same time. */
+/** Groups conflicts by transaction. Those of one transaction are consecutive, and have the same member and time. */
 export function byTransaction(conflicts: readonly Conflict[]): Conflict[][] {
   const transactions: Conflict[][] = [];
   for (const conflict of conflicts) {
@@ -78,7 +81,7 @@ export function byTransaction(conflicts: readonly Conflict[]): Conflict[][] {
 export interface Obstacle {
   readonly message: string;
   readonly hint: string;
-  /** Whether `isForced` helps. */
+  /** Whether `isForced` overrides this obstacle. */
   readonly yieldsToForce: boolean;
 }
 
@@ -96,7 +99,8 @@ export async function restorationOf(
   conflicts: readonly Conflict[],
   isForced: boolean,
 ): Promise<{ readonly statements: readonly string[]; readonly obstacles: readonly Obstacle[] }> {
-  // What triggers did for the lost change was merged, or is a conflict of its own. A child can come before its parent.
+  // Triggers are off, because their effects were merged or are conflicts of their own. Foreign keys are deferred, because a child can come
+  // before its parent.
   const statements = ['PRAGMA quorate_triggers = OFF', 'PRAGMA defer_foreign_keys = ON'];
   const obstacles: Obstacle[] = [];
   for (const conflict of conflicts) {
@@ -114,7 +118,10 @@ export async function restorationOf(
   return { statements, obstacles };
 }
 
-/** Adds the statement that marks a conflict as applied. Its missing time undoes the transaction if the row or its rowid has changed meanwhile. */
+/**
+ * Appends the statement that marks a conflict as applied. If the row or its rowid has changed since it was read, that statement sets the
+ * NOT NULL column `at` to NULL, which aborts the transaction.
+ */
 function withConfirmation({ id }: Conflict, change: string | undefined): string[] {
   const now = "strftime('%Y-%m-%dT%H:%M:%fZ', 'now')";
   const conditions = [...(change === undefined ? [] : ['changes() > 0']), `key -> '$."${formerRowid}"' IS NULL`];
@@ -122,11 +129,12 @@ function withConfirmation({ id }: Conflict, change: string | undefined): string[
   return change === undefined ? [applied] : [change, applied];
 }
 
+/** Whether the statements of `restorationOf` have failed because a row changed after it was read. See `withConfirmation`. */
 export function isOvertaken({ message }: { readonly message: string }): boolean {
   return message.includes('quorate_conflicts.at');
 }
 
-/** Whether the key of a conflict no longer leads to its row, and may lead to another one. */
+/** Returns an obstacle if a migration has invalidated the key of a conflict, so that it could lead to another row. */
 async function lostRowOf(read: Read, database: string, conflict: Conflict): Promise<Obstacle | undefined> {
   const { id, table, key, rule } = conflict;
   const isLost =
@@ -152,7 +160,7 @@ async function columnsOf(read: Read, table: string): Promise<string[]> {
   return columns.map(([name]) => String(name));
 }
 
-/** Whether the conflict was applied, or the row is not as the conflict has left it. */
+/** Returns an obstacle if the conflict was applied already, or the row has changed since the conflict. */
 async function obstacleOf(read: Read, database: string, conflict: Conflict): Promise<Obstacle | undefined> {
   const { id, table, key, rule, kept, lost, appliedAt } = conflict;
   const force = `quorate conflicts apply ${database} ${id} --force`;
@@ -211,7 +219,10 @@ async function changeFor(
       };
 }
 
-/** The values that writing the lost change again would overwrite. It adds differences to the current values. */
+/**
+ * The values that writing the lost change again would overwrite. Columns with the rule `sum` are not among them, because their amount is
+ * added to the current value.
+ */
 export function overwritten({ kept, lost }: Conflict): ReadableRow {
   const isReplaced = (column: string) => lost === null || (column in lost && !isDifference(lost[column]));
   return Object.fromEntries(Object.entries(kept ?? {}).filter(([column]) => isReplaced(column)));

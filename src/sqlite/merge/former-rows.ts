@@ -18,22 +18,22 @@ import { tableSuccessors } from '../schema/table-successors.ts';
 import { foldCase } from '../sql/tokenizer.ts';
 import { readableColumns } from './conflict-log.ts';
 
-/** Size of the records that are read for a table, in bytes: clients of the hub wait meanwhile. */
+/** Maximum size of the records that are read for a table, because clients of the hub wait while they are read. */
 const maxBytes = 16 * 1024 * 1024;
 
-/** Number of tables whose rows are kept. A member that was away sends many transactions that have seen the same rows. */
+/** Number of tables in the LRU cache. A member that was offline sends many transactions that have seen the same rows. */
 const maxTables = 4;
 
 /** Number of transactions of the hub after which unused rows are released. */
 const maxIdleTransactions = 1000;
 
-/** The known values of each row by their positions, by its rowid. */
+/** For each rowid, the known values of its row by column position. */
 type Rows = Map<StoredValue | undefined, Map<number, StoredValue>>;
 
-/** See the top of this file. */
+/** Reconstructs and caches the rows of a table as a member has seen them. */
 export class FormerRows {
   readonly #history: RecordHistory;
-  /** The one that was used last is the last one. */
+  /** In LRU order: the table that was used last is at the end. */
   readonly #tables = new Map<string, { readonly rows: Rows; readonly usedTxId: number }>();
 
   constructor(history: RecordHistory) {
@@ -44,7 +44,7 @@ export class FormerRows {
    * The values of the row of an update, as far as the log has them. Empty if they contradict its old values: the member may have had
    * another row there.
    * @param table as the member had it
-   * @param seenTxId the transaction of the hub up to which the member had taken rows
+   * @param seenTxId the last transaction of the hub that the member had applied
    */
   valuesOf(table: TableShape, { key, changed, before }: RowChange, seenTxId: number): ReadableRow {
     const id = `${seenTxId} ${table.name}`;
@@ -57,7 +57,7 @@ export class FormerRows {
     return fits ? readableColumns(table, [...values.keys()], [...values.values()]) : {};
   }
 
-  /** Frees the memory of tables that are no longer asked for. */
+  /** Evicts tables that are idle, or exceed `maxTables`. */
   release(): void {
     for (const [id, { usedTxId }] of this.#tables) {
       if (this.#tables.size > maxTables || this.#history.lastTxId - usedTxId > maxIdleTransactions) {

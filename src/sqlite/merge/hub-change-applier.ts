@@ -1,3 +1,9 @@
+/**
+ * Brings a member, publication or collection up to date with its source, which this file calls the hub. The hub's log says which rows have
+ * changed, and their content is read from a snapshot of the hub's file on this node. If the log cannot say that, all rows are compared.
+ *
+ * A round applies one snapshot. A large round takes several transactions, each of which returns where the next one continues.
+ */
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { isDeepStrictEqual } from 'node:util';
 import { assertInvariant, QuorateError } from '../../errors/interface.ts';
@@ -43,6 +49,7 @@ import { hasHiddenRowid } from './row-identity.ts';
 import { tablesWithRules } from './row-resolver.ts';
 import { SourceSchemas } from './source-schemas.ts';
 
+/** The result of one transaction of a round. */
 export interface TakenRows {
   /** Transaction of the hub up to which this database has its content. */
   readonly hub: Position;
@@ -56,24 +63,24 @@ export interface TakenRows {
   readonly pendingRows: number;
   /** What the next transaction must continue with, because this one has become large. */
   readonly rest?: TakeRest | undefined;
-  /** Only if the rest is stored in a publication, so that any later round continues with it. */
+  /** Only set if a publication has stored its progress, so that any later round can resume from it. */
   readonly progress?: CopyProgress | undefined;
 }
 
 /** Number of transactions of a source after which a publication stores its position, even if nothing in it has changed. */
 export const maxUnstored = 1000;
 
-/** Size of the changes in one transaction, in bytes. Clients wait meanwhile. */
+/** Size of the changes after which a transaction ends, because clients wait while it runs. */
 const defaultMaxBytes = 16 * 1024 * 1024;
 
-/** Memory for the name of a changed row, in bytes. */
+/** Estimated memory for the id of a changed row. */
 const rowNameBytes = 64;
 
 /**
- * Takes what has changed on the hub, inside an open client transaction without foreign keys.
+ * Applies the hub's changes to this database, inside an open client transaction with foreign keys off.
  *
- * A row changes here only when a client writes it, and then it is pending, or when it is taken. It changes on the hub only through
- * a record of the hub's log. So after each round, all rows that are not pending equal the hub's.
+ * A row changes here only when a client writes it, which makes it pending until the hub has merged the write, or when this class applies
+ * it. On the hub, it changes only through a record of the hub's log. So after each round, all rows that are not pending equal the hub's.
  */
 export class HubChangeApplier implements Disposable {
   readonly #connection: MergeConnection;
@@ -86,7 +93,7 @@ export class HubChangeApplier implements Disposable {
   readonly #hub = new HubFile();
   readonly #maxBytes: number;
   readonly #content: SourceContent;
-  /** Up to here, the source of a publication has changed nothing that is published. */
+  /** For a publication: the source has changed nothing published between the stored position `since` and `through`. */
   #unchanged: { readonly since: number; readonly through: Position } | undefined;
   /** The last transaction that the hub has shown as merged, and that was found in the log of this member. */
   #verifiedMerged = noTransaction;
@@ -109,7 +116,7 @@ export class HubChangeApplier implements Disposable {
     this.#state = new StateTable(connection.db);
   }
 
-  /** @param rest of the transaction before, if it has not taken everything */
+  /** Runs one transaction of a round. @param rest where the previous transaction has stopped, if it has not applied everything */
   apply(hub: HubReplica, rest?: TakeRest): TakenRows {
     const content = this.#content.find(hub);
     assertInvariant(content !== undefined || !hub.isPublished, 'a publication has a definition');
@@ -119,7 +126,7 @@ export class HubChangeApplier implements Disposable {
     return this.#hub.read(hub.file, (snapshot) => this.#applySnapshot(hub, content?.of(snapshot) ?? snapshot, rest));
   }
 
-  /** Other transactions may have the numbers of those that were taken, so all rows must be compared. */
+  /** Forces a full comparison after the hub was rewound, because new transactions may reuse the numbers of those that were applied. */
   #forgetPosition(hub: HubReplica): void {
     const before = this.#positions.find(positionId(hub));
     if (before !== undefined) {
@@ -167,12 +174,12 @@ export class HubChangeApplier implements Disposable {
     return { ...taken, rest: isComplete ? undefined : next, progress };
   }
 
-  /** Reads what clients have changed after a transaction: nothing in a publication. */
+  /** Reads which rows clients have changed after `txId`; a publication has none. Returns false if more of the log remains to be read. */
   #readPending({ published }: HubSnapshot, txId: number): boolean {
     return published !== undefined || this.#pending.read(txId, this.#maxBytes);
   }
 
-  /** Stores in a publication how far a comparison is. Undefined if it has ended, or would start again. */
+  /** Stores in a publication how far its comparison has got. Returns undefined if the comparison has ended, or cannot be resumed. */
   #storeProgress(before: MergePosition | undefined, next: TakeRest, snapshot: HubSnapshot): CopyProgress | undefined {
     const mayChange = next.comparison !== undefined || before?.merged.txId === unknownPosition.txId;
     const { source = '' } = snapshot.published ?? {};
@@ -209,17 +216,21 @@ export class HubChangeApplier implements Disposable {
     return isUnchanged;
   }
 
-  /** Stores the new position. The operation also marks the record as taken, so that it is not sent to the hub. */
+  /**
+   * Stores the new position. The `merge` operation also marks the record as containing the hub's changes, so that it is not sent back to
+   * the hub.
+   */
   #storePosition(hub: HubReplica, before: MergePosition | undefined, next: MergePosition): void {
-    // A source that is added or removed has none.
+    // A source that is being added or removed has no position.
     const after = hub.source?.change === undefined ? next : never;
     const { db, capture, asReplication } = this.#connection;
     if (capture.buffer.length === 0 && isSamePosition(before ?? never, after)) {
       return;
     }
-    // Also a transaction without rows is none of a client.
+    // Marks the transaction as replication, so that it does not count as a client's even if it has changed no row.
     asReplication(() => {});
-    // A hub that was restored from a backup has a new id. The log must not be kept for the old one.
+    // A hub that was restored from a backup has a new id. The position under its old id is removed, because it would retain the log
+    // forever.
     const removed = before === undefined ? removePositions(db, hub.source?.name) : [];
     for (const payload of [...removed, this.#positions.move(positionId(hub), before, after)]) {
       capture.buffer.append(operationKinds.merge, payload);
@@ -242,8 +253,8 @@ export class HubChangeApplier implements Disposable {
   }
 
   /**
-   * Up to here, the hub has all changes of clients. If it has a new term, it may have lost some, and an older copy does not show that. A
-   * publication has none.
+   * The last local transaction up to which the hub has all writes of clients. The stored value counts only if the snapshot has the same
+   * term and is not older, because the hub may have lost writes in a failover. A publication has no such writes.
    */
   #mergedTxId(before: MergePosition | undefined, snapshot: HubSnapshot, termStarts: readonly TermStart[]): number {
     if (snapshot.published !== undefined) {
@@ -256,8 +267,8 @@ export class HubChangeApplier implements Disposable {
   }
 
   /**
-   * The log need not be kept up to here. Without pending rows, that includes the record of this round, so that a member whose clients
-   * only read does not keep all of its log. A publication needs none of it.
+   * The position up to which the local log may be deleted. Without pending rows, it includes the record of this round, so that a member
+   * whose clients only read does not keep all of its log. A publication needs none of its log.
    */
   #logRetentionPosition(merged: Position, termStarts: readonly TermStart[], { published }: HubSnapshot): Position {
     if (published !== undefined) {
@@ -279,7 +290,7 @@ export class HubChangeApplier implements Disposable {
     return { isLogTruncated, lacksLog: isLogTruncated && txId + 1 < firstTxId };
   }
 
-  /** What the hub's log says since the round before. */
+  /** Reads from the hub's log which rows have changed since the last round, and releases the pending rows that the hub has merged. */
   #readHubChanges(begin: RoundStart, schema: HubSchemaApplier): ReadChanges {
     const { hub, snapshot, start, mergedBefore, mergedAtEnd, ownHistory } = begin;
     const limits = begin.isAtomic
@@ -336,7 +347,8 @@ export class HubChangeApplier implements Disposable {
         changes?.remade.has(table.foldedName),
       );
       const uncertain = new Set([...changed, ...remade.map(({ name }) => name)]);
-      // Children of rows that a publication has lost with their table are found only by comparing.
+      // When a publication's table is created again, the children of its former rows are in no record, so only a full comparison finds
+      // them.
       const isLost = snapshot.published !== undefined && collected === undefined && schema.created.size > 0;
       const wanted = changes === undefined || isLost ? fullComparison(snapshot) : extended(start.comparison, uncertain);
       const { comparison, compared } = compareRows(round, wanted, begin);
@@ -355,7 +367,7 @@ export class HubChangeApplier implements Disposable {
     }
   }
 
-  /** Lets pending rows show the hub's content where a migration has taken their place. Returns the tables in which it has. */
+  /** Overwrites the pending rows of tables that a migration has replaced or renumbered with the hub's content. Returns these tables. */
   #displacePending(
     round: ApplyRound,
     schema: HubSchemaApplier,
@@ -444,7 +456,7 @@ interface RoundStart {
 interface RoundEnd {
   /** Number of changed rows. */
   readonly rows: number;
-  /** Whether all released and changed rows were taken, and not only a part. */
+  /** Whether this transaction has applied all released and changed rows, and not only some of them. */
   readonly isAllApplied: boolean;
   readonly next: TakeRest;
   /** The last transaction of this database whose result on the hub is known. */
@@ -452,8 +464,8 @@ interface RoundEnd {
 }
 
 /**
- * Whether the copy of the hub must first receive what was taken already, from another copy. This happens after a failover of the
- * member. Its older content must not replace newer rows.
+ * Whether this node's copy of the hub is older than what the member has applied already, as can happen after a failover of the member. The
+ * round must then wait, so that older content does not replace newer rows.
  */
 function isBehind({ position, termStarts }: HubSnapshot, reached: Position): boolean {
   const isKnown = reached.txId !== unknownPosition.txId;
@@ -461,8 +473,8 @@ function isBehind({ position, termStarts }: HubSnapshot, reached: Position): boo
 }
 
 /**
- * Whether one transaction takes everything, so that subscribers of a publication see each change as a whole. Its first copy and
- * comparisons for `quorate verify` go on row by row. In a member, clients would wait.
+ * Whether the round must be a single transaction, so that subscribers of a publication see each change atomically. The first copy and the
+ * comparisons for `quorate verify` are split. A member always splits large rounds, because its clients would wait.
  */
 function isAtomic(hub: HubReplica, { published }: HubSnapshot, before: MergePosition | undefined): boolean {
   const isCopied = before !== undefined && before.merged.txId !== unknownPosition.txId;
@@ -477,8 +489,8 @@ function positionOf({ position: { txId, term } }: HubSnapshot): Position {
 const membersTable = 'quorate_members';
 
 /**
- * Shows the subscribers of a publication which of their transactions the source has merged in its content. They take the rows of all
- * these transactions, because the publication does not know which of them have another result.
+ * Copies the merged position of each subscriber from the source into the publication, where subscribers read it. All these transactions are
+ * marked as altered, because the publication does not know which of them had another result; subscribers then fetch their rows again.
  */
 function copyMemberPositions(
   { db, catalogue, capture }: MergeConnection,
@@ -499,7 +511,7 @@ function copyMemberPositions(
   }
 }
 
-/** What a database takes of its source, by its definition. */
+/** Caches the part of its source that a publication or collection contains, until its definition changes. */
 class SourceContent implements Disposable {
   readonly #connection: MergeConnection;
   #current: PublishedContent | CollectedContent | undefined;
@@ -508,7 +520,7 @@ class SourceContent implements Disposable {
     this.#connection = connection;
   }
 
-  /** Undefined for a member, which takes everything. Subscribers that write have the definition of the publication, too. */
+  /** Undefined for a member, which gets the whole hub. Subscribers that write have the definition of the publication, too. */
   find({ source, publication, isPublished }: HubReplica): PublishedContent | CollectedContent | undefined {
     const { db, catalogue } = this.#connection;
     const isStored = isPublished && source === undefined;
@@ -556,7 +568,7 @@ function storeCopyProgress(
   return isStored;
 }
 
-/** Finds a row while a publication copies its rows. Undefined in other databases. */
+/** Prepares a query that returns a row while a publication is still copying its rows. Undefined in other databases. */
 export function copyingStatement(db: DatabaseSync): StatementSync | undefined {
   return publicationSource(db) === undefined
     ? undefined
@@ -574,7 +586,7 @@ function storedCopyProgress({ db }: Pick<MergeConnection, 'db'>, source: string)
   return { reached, compared, comparison: { tables, after: after && valuesIn(Buffer.from(after, 'hex')) } };
 }
 
-/** Estimates this by the rowids of the source, because counting rows would take long. */
+/** Estimates the progress from the rowid ranges of the source, because counting its rows would take long. */
 function copyProgress({ db, catalogue }: HubSnapshot, { comparison, compared }: TakeRest): CopyProgress {
   let all = 0;
   let done = 0;

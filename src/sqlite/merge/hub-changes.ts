@@ -1,3 +1,7 @@
+/**
+ * The two sets of rows that a member reads from logs before it applies a snapshot of the hub: those that the hub has changed
+ * (`HubChanges`), and those with local writes that the hub has not merged yet (`PendingRows`).
+ */
 import { locate, type Position, type ShownHistory } from '../../position/interface.ts';
 import type { StoredRow } from '../digest/stored-rows.ts';
 import { ByteReader } from '../operations/byte-reader.ts';
@@ -29,9 +33,9 @@ interface ChangeSource {
   readonly snapshot: HubSnapshot;
   /** Size after which later records are left for the next transaction. */
   readonly maxBytes: number;
-  /** Size that each row adds to its record. */
+  /** The fixed cost that each row adds to the size of its record. */
   readonly rowBytes: number;
-  /** Whether to look for all ALTER statements. */
+  /** Whether to collect the ALTER statements of all records, also beyond `maxBytes`. */
   readonly needsAlterations: boolean;
   /** Whether new rows of the hub fit into the tables of this database. */
   readonly isSameSchema: boolean;
@@ -39,20 +43,20 @@ interface ChangeSource {
   readonly databaseId: Uint8Array;
   /** The transactions of this database. */
   readonly ownHistory: ShownHistory;
-  /** The rows that they have changed since the first position. */
+  /** The rows that local transactions have changed and the hub had not merged at the start. */
   readonly pending: Pick<PendingRows, 'has' | 'after'>;
-  /** The last one that the hub had merged at the first position. */
+  /** The last local transaction that the hub had merged at the start. */
   readonly merged: Position;
 }
 
-/** What has changed on the hub, by its log. */
+/** The rows and tables that have changed on the hub after a position, read from its log. */
 export class HubChanges {
   readonly #source: ChangeSource;
   readonly #reader = new RowChangeReader();
   #sizeBytes = 0;
   /** Rows that may differ here. */
   readonly rows = new Set<string>();
-  /** The content of those that were new in the last record that names them, unless clients of this database have changed them. */
+  /** The content of the rows whose last change is an insert, so that they need not be read from the hub. Pending rows are not included. */
   readonly inserted = new Map<string, StoredRow>();
   /** See `alteredNamesIn`. */
   readonly remade = new Set<string>();
@@ -64,7 +68,9 @@ export class HubChanges {
   through: Position;
   /** The last transaction of this database that the hub had merged there. */
   merged: Position;
-  /** Those among them whose changes have another result on the hub. It may not be in the log of the hub. */
+  /**
+   * The merged local transactions that had another result on the hub. Their rows must be fetched even if no record of the hub names them.
+   */
   readonly altered = new Set<number>();
 
   private constructor(start: Position, source: ChangeSource) {
@@ -104,7 +110,8 @@ export class HubChanges {
       this.through = { txId: lastTxId, term: lastTerm };
     }
     if (this.#sizeBytes > 2 * maxBytes) {
-      // It takes several transactions, which read these records again. Then most of the new rows exist.
+      // So many changes need several transactions, which read these records again. Most new rows exist by then, so inserting them would
+      // fail.
       this.inserted.clear();
     }
   }
@@ -145,10 +152,13 @@ export class HubChanges {
     }
   }
 
-  /** Whether transactions of this database have changed nothing else on the hub. */
+  /**
+   * Tracks a record in which the hub has merged local transactions. Returns true if it has exactly their changes, so that it can be
+   * skipped.
+   */
   #trackOwnMerge({ after: { merged }, alteredFrom }: MergeOperation): boolean {
     const { ownHistory } = this.#source;
-    // After a failover, this database may have lost them.
+    // After a failover, this database may have lost transactions that the hub has merged.
     const isInOwnHistory = locate(merged, ownHistory) === 'shown';
     if (isInOwnHistory) {
       this.merged = merged;
@@ -174,16 +184,16 @@ export function mergeOf(operations: Uint8Array, databaseId: Uint8Array): MergeOp
   return undefined;
 }
 
-/** Up to which transaction of its hub a member has taken rows. */
+/** The hub's position that a member had applied before and after one of its records. */
 export interface TakenPositions {
   readonly before: Position;
   readonly after: Position;
 }
 
-/** Those of a record; undefined if it took nothing. */
+/** Reads these positions from a member's record; undefined if the record has applied no changes of the hub. */
 export function takenPositions(operations: Uint8Array): TakenPositions | undefined {
   const merges = mergePayload(operations) === undefined ? [] : [...listOperations(operations)];
-  // The positions of former hubs are removed before it.
+  // The last `merge` operation counts, because the earlier ones remove the positions of former hubs.
   const last = merges.findLast(({ kind }) => kind === operationKinds.merge);
   const { before, after } = last === undefined ? {} : decodeMerge(new ByteReader(last.payload));
   return before && after && { before: before.merged, after: after.merged };
@@ -197,7 +207,7 @@ export class PendingRows {
   readonly #rows = new Map<string, number>();
   /** Rows that may differ from the hub's even when it has merged their changes. */
   readonly #postponed = new Set<string>();
-  /** Those that show the hub's content instead of their own, until a client changes them again. */
+  /** Pending rows that show the hub's content instead of their own, until a client changes them again. */
   readonly #displaced = new Set<string>();
   /** The last transaction that has deleted or changed each primary key, by its identity; only for tables with a hidden rowid. */
   readonly #removedKeys = new Map<string, number>();
@@ -206,9 +216,9 @@ export class PendingRows {
   #isRestoring = false;
   /** Rows that were changed before this transaction may have been postponed before the restart. */
   #restoredTxId = 0;
-  /** The records after this one were read … */
+  /** The pending rows come from the records after this transaction. */
   #after = -1;
-  /** … up to this one. */
+  /** The last record that was read. Its time detects a rollback that has replaced it. */
   #last = { txId: -1, timeMs: 0, timeCounter: 0 };
 
   constructor(history: RecordHistory, schemas: Pick<SourceSchemas, 'find' | 'identify'>) {
@@ -243,7 +253,10 @@ export class PendingRows {
     }
   }
 
-  /** Call this for a row that has changed on the hub. Returns whether it must keep its local content; it is then taken when it is released. */
+  /**
+   * Call this for a row that has changed on the hub. Returns whether it must keep its local content; it is then overwritten when it is
+   * released.
+   */
   postpone(row: string): boolean {
     const isPending = this.has(row);
     if (isPending) {
@@ -295,14 +308,15 @@ export class PendingRows {
     const { txId, timeMs, timeCounter, operations } = record;
     this.#last = { txId, timeMs, timeCounter };
     if (mergePayload(operations) !== undefined) {
-      // The hub's rows were taken.
+      // This record has applied changes of the hub, so it makes no row pending.
       return this.#isRestoring ? this.#restoreDisplaced(record) : undefined;
     }
     for (const { table, change } of rowChanges(operations, this.#reader)) {
       for (const key of keysOf(change)) {
         const id = rowId(table.name, key);
         if (this.#rows.delete(id)) {
-          // The result of each change matters, but only the last one is kept here.
+          // Only the last transaction of a row is kept, but the hub may alter an earlier one, so the row must be fetched when it is
+          // released.
           this.#postponed.add(id);
         }
         this.#rows.set(id, txId);
@@ -314,7 +328,10 @@ export class PendingRows {
     }
   }
 
-  /** Taking rows changes a pending one only by displacing it. It must go on following the hub, because its own content is gone. */
+  /**
+   * After a restart, finds the displaced rows again: they are the pending rows that a record with the hub's changes has written. They must
+   * keep following the hub, because their own content is gone.
+   */
   #restoreDisplaced({ txId, operations }: SourceRecord): void {
     this.#restoredTxId = txId;
     for (const { table, change } of this.#rows.size === 0 ? [] : rowChanges(operations, this.#reader)) {
@@ -322,7 +339,7 @@ export class PendingRows {
     }
   }
 
-  /** Notes the old key of the current change of the reader, if the change removes it. */
+  /** Remembers the old key of the current change of the reader, if the change removes it. */
   #addRemovedKey(found: TranslatedTable, logged: RowChange, txId: number): void {
     if (!mayRemoveKey(found, logged)) {
       return;
@@ -362,7 +379,7 @@ export class PendingRows {
   }
 
   /**
-   * Removes the rows whose last change the hub has merged. Returns those that must be taken.
+   * Removes the rows whose last change the hub has merged. Returns those that may differ from the hub's, and must be fetched.
    * @param altered transactions whose changes have another result on the hub
    */
   release(mergedTxId: number, altered: ReadonlySet<number> = new Set()): string[] {
@@ -382,7 +399,10 @@ export class PendingRows {
   }
 }
 
-/** Whether a change deletes a row of a table with a hidden rowid, or changes a column of its primary key. It need not have its values. */
+/**
+ * Whether a change deletes a row of a table with a hidden rowid, or changes a column of its primary key. The values of the change need not
+ * be decoded.
+ */
 function mayRemoveKey(found: TranslatedTable, { kind, changed }: RowChange): boolean {
   const { table, positions, hasOtherKey, formerLayout } = found;
   const layout = table === undefined || hasOtherKey || formerLayout ? undefined : keyedShape(table)?.stored;

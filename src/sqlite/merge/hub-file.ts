@@ -1,3 +1,7 @@
+/**
+ * Read access to the source whose changes a member, publication or collection applies: its log, and snapshots of its SQLite file on this
+ * node.
+ */
 import type { DatabaseSync } from 'node:sqlite';
 import type { TermStart } from '../../position/interface.ts';
 import { openDatabaseFile, opened } from '../files/database-file.ts';
@@ -20,13 +24,15 @@ export interface HubReplica {
   readonly publication?: Publication | undefined;
   /** Only in a database that collects several: which of them this is. */
   readonly source?: CollectedSource | undefined;
-  /** This database must be a publication. Otherwise it would take everything. */
+  /**
+   * Asserts that this database is a publication. Without its definition, it would copy the whole source, including what is not published.
+   */
   readonly isPublished?: boolean | undefined;
-  /** Compare all rows. */
+  /** Whether to compare all rows, instead of relying on the log. */
   readonly isVerified?: boolean | undefined;
-  /** See `TakeOptions` of the database. */
+  /** Whether the hub may have reused the numbers of transactions that were applied, so that all rows must be compared. */
   readonly isRewound?: boolean | undefined;
-  /** Take the changes in several transactions, because one would be too large. */
+  /** Whether to apply the changes in several transactions, because one would be too large. */
   readonly isSplit?: boolean | undefined;
 }
 
@@ -56,7 +62,7 @@ export interface PublishedRelations {
   withChildren(rows: Iterable<string>, except: ReadonlySet<string>): Iterable<string>;
 }
 
-/** How one of several sources differs from the only one. Its name is the first key value of all its rows. */
+/** The extra information for one source of a collection, where the name of the source is the first key value of all its rows. */
 export interface CollectedRelations {
   /** Whether this database knows the tables of the source. */
   readonly isStored: boolean;

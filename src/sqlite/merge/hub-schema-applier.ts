@@ -14,13 +14,13 @@ import type { MergeConnection } from './captured-rows.ts';
 import type { HubSnapshot } from './hub-file.ts';
 
 /**
- * Gives a member the hub's schema. Tables come before the rows, indexes, triggers and views after them, because old rows may violate
- * a new UNIQUE index, and new rows an old one.
+ * Gives a member or publication the hub's schema. Tables are changed before the rows are applied. Indexes, triggers and views are created
+ * afterwards, because old rows may violate a new UNIQUE index, and new rows an old one.
  */
 export class HubSchemaApplier {
   readonly #connection: MergeConnection;
   readonly #snapshot: HubSnapshot;
-  /** Whether the schemas were equal at first. */
+  /** Whether the schemas were equal before this transaction. */
   readonly isSame: boolean;
   /** Tables that are new here, or were created again without their rows. */
   readonly created = new Set<string>();
@@ -52,9 +52,9 @@ export class HubSchemaApplier {
       this.#run(`DROP ${type} IF EXISTS ${quoteIdentifier(name)}`);
     }
     const changed = this.#missingTables().map(({ name }) => name);
-    // ALTER keeps the rows. If that is impossible, the table is copied.
+    // Repeating the ALTER statements keeps the rows. A table that still differs afterwards is created again, and its rows are copied.
     if (changed.length > 0 && alterations.length > 0) {
-      // ALTER does not drop a column with a foreign key.
+      // ALTER cannot drop a column that has a foreign key, so the foreign keys are removed first.
       this.#redefine((own) => withoutForeignKeys(own, () => true));
       for (const sql of alterations) {
         this.#tryToRun(sql);
@@ -73,7 +73,8 @@ export class HubSchemaApplier {
   }
 
   /**
-   * Changes only the foreign keys of tables in a publication, which keep their rows. In a member, pending rows may violate new ones.
+   * Changes the foreign keys of a publication's tables in place, which keeps their rows. It does nothing in a member, whose pending rows
+   * could violate new foreign keys.
    * @param definitionOf gets the definitions of a table here and on the hub
    */
   #redefine(definitionOf: (own: string, wanted: string) => string): void {
@@ -134,7 +135,7 @@ export class HubSchemaApplier {
     try {
       this.#run(sql);
     } catch {
-      // The table may have other names here already, or none.
+      // The table may have been renamed or dropped here already. If it still differs, the caller creates it again.
     }
   }
 

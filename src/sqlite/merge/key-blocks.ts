@@ -1,3 +1,7 @@
+/**
+ * Automatic keys for databases with several primaries. SQLite would continue after the largest rowid, so two primaries would choose the
+ * same one. Instead, each primary allocates from its own blocks of numbers, and INSERT statements are rewritten to ask for them.
+ */
 import type { DatabaseSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
 import type { StoredValue } from '../operations/byte-reader.ts';
@@ -31,7 +35,10 @@ export function raiseSequence(db: DatabaseSync, table: string, key: number): voi
 interface FreeKeys {
   /** The first number that no row has had. */
   first: number;
-  /** The next one for the running statement, which may not use all its numbers, for example after a conflict. */
+  /**
+   * The next number for the running statement. It is separate from `first`, because a statement may not use all its numbers, as in an
+   * upsert.
+   */
   next: number;
   statement: number;
   readonly end: number;
@@ -101,7 +108,10 @@ export class KeyBlocks {
     }
   }
 
-  /** Call this for a deleted row with a hidden rowid. A new row with the same one would be taken for it by the hub. */
+  /**
+   * Call this for a deleted row with a hidden rowid. The rowid must not be reused, because the hub would mistake the new row for the
+   * deleted one.
+   */
   deleted(table: number, key: bigint): void {
     if (!this.#tables.has(table) && key < Number.MAX_SAFE_INTEGER) {
       this.#deleted.set(table, Math.max(this.#deleted.get(table) ?? 0, Number(key)));
@@ -110,7 +120,7 @@ export class KeyBlocks {
 
   /**
    * Call this for a row that has disappeared here, but may still exist on the hub. Its key must not be assigned again, so it counts like
-   * those of AUTOINCREMENT tables. Returns whether that has changed.
+   * those of AUTOINCREMENT tables. Returns whether it was stored in sqlite_sequence, which only keys from this database's blocks are.
    */
   retire({ name, keyedByPrimaryKey }: TableShape, key: StoredValue | undefined): boolean {
     const number = Number(key);
@@ -121,7 +131,7 @@ export class KeyBlocks {
     return true;
   }
 
-  /** @param above the largest explicit key of the same statement */
+  /** Returns the next free key of a table. @param above the largest explicit key of the same statement */
   #allocate(table: number, above: number | null = null): number {
     let keys = this.#tables.get(table);
     if (keys === undefined) {
@@ -251,7 +261,7 @@ function isWord(token: Token | undefined, text: string): boolean {
   return token?.kind === 'word' && token.text === text;
 }
 
-/** A join may also have `ON conflict`, but no bracket or DO after it. */
+/** Whether RETURNING or an upsert clause starts here. A join can also contain `ON conflict`, but without a bracket or DO after it. */
 function endsSource(tokens: readonly Token[], i: number): boolean {
   const isUpsert = isWord(tokens[i], 'ON') && isWord(tokens[i + 1], 'CONFLICT');
   return isWord(tokens[i], 'RETURNING') || (isUpsert && /^(\(|DO)$/.test(tokens[i + 2]?.text ?? ''));
@@ -273,7 +283,7 @@ function listWithKey({ tokens, table, names, list, source }: Insert): TextEdit {
   return { start, end: tokens[source - 1]?.end ?? start, text: ` (${columns})` };
 }
 
-/** DEFAULT VALUES ignores a list of columns. */
+/** Rewrites DEFAULT VALUES to insert only the key. The list of columns is replaced, because DEFAULT VALUES ignores it. */
 function defaultRow(insert: Insert): TextEdit[] {
   const { start } = listWithKey(insert);
   const end = insert.tokens[insert.source + 1]?.end ?? start;
@@ -281,7 +291,7 @@ function defaultRow(insert: Insert): TextEdit[] {
   return [{ start, end, text: ` (${key}) VALUES (${keyFunction}(${insert.table.number}))` }];
 }
 
-/** The key is not among the columns. */
+/** Rewrites an INSERT whose columns do not include the key, by adding it. */
 function addedKeys(insert: Insert): TextEdit[] {
   const key = `${keyFunction}(${insert.table.number})`;
   const rows = valueRows(insert);
@@ -289,13 +299,13 @@ function addedKeys(insert: Insert): TextEdit[] {
   return [listWithKey(insert), ...(edits ?? [selected(insert, (columns) => [key, ...columns])])];
 }
 
-/** The key is among the columns, but may be NULL. */
+/** Rewrites an INSERT whose columns include the key, so that NULL is replaced by a new key. */
 function completedKeys(insert: Insert, keyAt: number): TextEdit[] {
   const { sql, table } = insert;
   const keys = valueRows(insert)?.map(({ values }) => values[keyAt] ?? []);
   const isEach = (test: (token: Token) => boolean) =>
     keys?.every((tokens) => tokens.length === 1 && tokens.every(test)) === true;
-  // A trigger may be invalid without being used.
+  // Literal numbers need no new key. A row can lack the value, because SQLite accepts an invalid INSERT in a trigger that never fires.
   if (isEach(({ kind }) => kind === 'number') || keys?.some((tokens) => tokens.length === 0) === true) {
     return [];
   }

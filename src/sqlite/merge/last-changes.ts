@@ -1,3 +1,7 @@
+/**
+ * An in-memory index over the hub's log: who has last written each row and column, and when. The merge uses it to find the writes that a
+ * member had not seen. Nothing is stored per row; after a restart the index is rebuilt from the log, only as far back as needed.
+ */
 import { isDeepStrictEqual } from 'node:util';
 import type { TableReference } from '../operations/row-changes.ts';
 import { type RecordHistory, recordAt, type SourceRecord, tableOf } from '../operations/row-changes.ts';
@@ -25,18 +29,18 @@ export interface UnseenChanges {
   readonly isInserted: boolean;
   /** The member has inserted the row, too, and both were merged into one. */
   readonly isJoined: boolean;
-  /** The row has values that the member has written. */
+  /** The hub's row contains values that the member itself has written. */
   readonly hasOwnValues: boolean;
   has(column: number): boolean;
 }
 
-/** Number of rows whose last changes are kept, which takes up to about 50 MB. Those that changed last are kept. */
+/** Maximum number of rows in the index, which takes up to about 50 MB. The rows with the oldest changes are evicted first. */
 const defaultMaxRows = 200_000;
 
-/** Size of the older records that are read for it, in bytes: clients of the hub wait meanwhile. */
+/** Maximum total size of the older records that are read into the index, because clients of the hub wait while they are read. */
 const defaultMaxBytes = 64 * 1024 * 1024;
 
-/** Later than all times. */
+/** Stands for a time that the log no longer shows. It compares as later than every real time. */
 const unknownTime: ChangeTime = { timeMs: Number.POSITIVE_INFINITY, timeCounter: 0 };
 
 interface LastChangesOptions {
@@ -54,24 +58,24 @@ interface LastChangesOptions {
 export class LastChanges {
   readonly #options: Required<LastChangesOptions>;
   readonly #reader: RowHistoryReader;
-  /** The row that changed last is the last one. */
+  /** By the identity of the row, in eviction order: the row that changed last is at the end. */
   #rows = new Map<string, RowChanges>();
-  /** By the row, followed by the id of the member. */
+  /** Each member's last change of each row, by `memberRowId`. */
   #memberChanges = new Map<string, MemberChange>();
-  /** The records from this one … */
+  /** The first record that the index covers. */
   #fromTxId = 0;
-  /** … to this one were read. */
+  /** The last record that the index covers. */
   #throughTxId = -1;
-  /** The time of that record. One that replaces it after a rollback has another. */
+  /** The time of record `#throughTxId`. It detects a rollback, because a record that reuses the number has another time. */
   #throughTime: ChangeTime = unknownTime;
-  /** All earlier records were logged at this time or before. */
+  /** All records before `#fromTxId` were logged at this time or earlier. */
   #startTime: ChangeTime = unknownTime;
-  /** The last change that was noted instead of read. */
+  /** The last change that a merge has added directly, before its record was in the log. */
   #lastTracked: Change | undefined;
-  /** Those of the transaction that is being merged, for its record. */
+  /** The notes of the transaction that is being merged, which go into its record. */
   readonly #notes: MergeNote[] = [];
   #olderBytes = 0;
-  /** Whether older records cannot be read, because there is too much in them. */
+  /** Whether reading older records has exceeded `maxRows` or `maxBytes`, so that it is not tried again. */
   #isOverBudget = false;
   #schema: SchemaSnapshot | undefined;
   #rollbacks = 0;
@@ -83,7 +87,7 @@ export class LastChanges {
 
   /**
    * What others have changed in a row that a member has changed. Undefined if there is nothing, or the log no longer shows it.
-   * @param appliedTxId the transaction of this database up to which the member had taken rows
+   * @param appliedTxId the last transaction of the hub that the member had applied
    */
   unseen(row: string, appliedTxId: number, member: Uint8Array): UnseenChanges | undefined {
     const { seenTxId, joinedTxId, isRefused } = this.#trackMemberChange(row, appliedTxId, member);
@@ -113,8 +117,8 @@ export class LastChanges {
   }
 
   /**
-   * Notes a change of a member for its later ones: it keeps its own content of a row until the hub has merged the change, so it does not see
-   * more until then.
+   * Tracks a member's change of a row, and returns what the member had seen of that row. While the row is pending on the member, it keeps
+   * its local content, so the member has seen less of it than `appliedTxId` says.
    */
   #trackMemberChange(
     row: string,
@@ -132,7 +136,10 @@ export class LastChanges {
     return own;
   }
 
-  /** Logs only views of joined and refused rows, and their end: nearly every change has one of the others. */
+  /**
+   * Stores a member's view of a row. Only the views of joined and refused rows, and their end, become notes in the log, because nearly
+   * every change has an ordinary view.
+   */
   #setMemberChange(row: string, member: Uint8Array, own: MemberChange): void {
     const id = memberRowId(row, member);
     if (isOfOtherRow(own) || isOfOtherRow(this.#memberChanges.get(id))) {
@@ -151,12 +158,12 @@ export class LastChanges {
     }
   }
 
-  /** Removes and returns what was noted since the last call, and must be logged with the merged transaction. */
+  /** Removes and returns the notes since the last call, which must be logged with the merged transaction. */
   drainNotes(): readonly MergeNote[] {
     return this.#notes.splice(0);
   }
 
-  /** Notes that a row of a member is merged with another one that has the same key. */
+  /** Tracks that a row which a member has inserted is joined with the hub's row that has the same key. */
   trackJoin(row: string, appliedTxId: number, member: Uint8Array, time: ChangeTime): void {
     this.#trackMemberChange(row, appliedTxId, member, {
       joinedTxId: this.#options.history.lastTxId + 1,
@@ -165,12 +172,14 @@ export class LastChanges {
     this.trackReinsert(row, appliedTxId, member, time);
   }
 
-  /** Notes that the hub has refused to give a key to a row of a member. Its later changes under that key are not about the hub's row. */
+  /**
+   * Tracks that the hub has refused to give a key to a member's row, so that its later changes under that key do not affect the hub's row.
+   */
   trackRefusal(row: string, appliedTxId: number, member: Uint8Array): void {
     this.#trackMemberChange(row, appliedTxId, member, { isRefused: true });
   }
 
-  /** Notes an insert of a member that has become an update of an existing row, so that deletions of others know of it. */
+  /** Tracks a member's insert that has become an update of an existing row, so that concurrent deletions by others conflict with it. */
   trackReinsert(row: string, appliedTxId: number, member: Uint8Array, time: ChangeTime): void {
     const joined = this.#openChange(time, member);
     const last = this.#find(row, undefined, () => this.#fromTxId <= appliedTxId + 1) ?? joined;
@@ -179,8 +188,8 @@ export class LastChanges {
   }
 
   /**
-   * The last change of a column, or of the whole row. Undefined if there is none after `since`; a time later than all if the log no longer
-   * shows it.
+   * The time of the last change of a column, or of the whole row. The log is searched back to `since`: the result is undefined if it has no
+   * such change, and later than every real time if it does not reach back that far.
    */
   lastChange(row: string, column: number | undefined, since: ChangeTime): ChangeTime | undefined {
     const isKnown = () => this.#fromTxId <= 1 || !isLater(this.#startTime, since);
@@ -209,13 +218,13 @@ export class LastChanges {
       .at(-1);
   }
 
-  /** Notes that the open transaction of a member has written values that the hub has already: its row changes do not show that. */
+  /** Tracks that the member has written values that the hub has already. The row changes of the record do not show such a write. */
   trackEqualWrite(row: string, columns: readonly number[], time: ChangeTime, source: Uint8Array): void {
     addChanges(this.#rows, row, written(this.#openChange(time, source), columns));
     this.#addNote(row, { kind: 'same', columns });
   }
 
-  /** Notes that the open transaction of a member has given a row a new key. Its later changes name that key. */
+  /** Tracks that the member has given a row a new key, under which its later changes name the row. */
   trackRekey(row: string, newRow: string, time: ChangeTime, member: Uint8Array): void {
     const change = this.#openChange(time, member);
     addChanges(this.#rows, newRow, rekeyed(change, this.#rows.get(row)?.columns));
@@ -244,7 +253,7 @@ export class LastChanges {
     return find();
   }
 
-  /** Reads new records. It starts again if a rollback has removed some that it has read. */
+  /** Adds the records that were logged since the last call. Starts from scratch if a rollback has removed some that the index has read. */
   #catchUp(): void {
     const { connection, history, maxRows } = this.#options;
     const { rollbacks, catalogue } = connection;
@@ -274,7 +283,7 @@ export class LastChanges {
     }
   }
 
-  /** Whether the log still has the last record that was read, and the transaction of the last note. */
+  /** Whether the log still has the last record that was read, and the transaction of `#lastTracked`. */
   #isInLog(): boolean {
     const { txId = 0, source } = this.#lastTracked ?? {};
     const isTrackedRead = source === undefined || txId <= this.#throughTxId;
@@ -288,7 +297,7 @@ export class LastChanges {
     return record && changeOf(record);
   }
 
-  /** Gives everything the names and positions that it has after a change of the schema. */
+  /** Converts the table names and column positions in the index to those of the new schema. */
   #followSchemaChange(before: SchemaSnapshot | undefined, current: SchemaSnapshot): void {
     this.#schema = current;
     const tables = new Map(
@@ -313,14 +322,14 @@ export class LastChanges {
     });
   }
 
-  /** Removes the rows that changed first. */
+  /** Evicts the rows with the oldest changes, and narrows the range of records that the index covers accordingly. */
   #evict(maxRows: number): void {
     for (const [row, { last }] of this.#rows) {
       if (this.#rows.size <= maxRows) {
         return;
       }
       this.#rows.delete(row);
-      // `trackJoin` moves a row to the end without a newer change.
+      // `trackJoin` moves a row to the end without a newer change, so the order is not strict, and the range must never grow here.
       if (last.txId >= this.#fromTxId) {
         this.#fromTxId = last.txId + 1;
         this.#startTime = last.logged;
@@ -328,7 +337,7 @@ export class LastChanges {
     }
   }
 
-  /** Reads older records until they are enough, as far as that is possible. */
+  /** Extends the index backwards until `isEnough` holds, the log ends, or the budget is used up. */
   #readOlderUntil(isEnough: () => boolean): void {
     const { firstTxId } = this.#options.history;
     // Each step reads twice as many records as the one before.
@@ -337,7 +346,7 @@ export class LastChanges {
     }
   }
 
-  /** Returns false, and changes nothing, if there is too much in these records. */
+  /** Adds older records to the index. Returns false without adding any if they exceed the budget. */
   #readOlder(fromTxId: number): boolean {
     const { history, maxRows, maxBytes } = this.#options;
     const rows = new Map<string, RowChanges>();
@@ -365,7 +374,7 @@ export class LastChanges {
     return true;
   }
 
-  /** Repeats what was noted when an older record was merged. Newer records were merged through this object. */
+  /** Replays the merge notes of an older record. Newer records need no replay, because this object has produced their notes. */
   #replayNotes(rows: Map<string, RowChanges>, own: Map<string, MemberChange>, record: SourceRecord): void {
     let known: Change | undefined;
     for (const { table, row: logged, content } of notesIn(record.operations)) {

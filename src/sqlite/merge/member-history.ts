@@ -39,7 +39,7 @@ export function requireOwnTransaction(merged: MergedTransaction, tip: Position, 
   }
 }
 
-/** The same with the log itself. */
+/** Like `requireOwnTransaction`, but reads the records from the member's log. */
 export function requireInLog(merged: MergedTransaction, history: RecordHistory): void {
   const own = recordAt(history, merged.txId);
   // Reading the last record is only needed if the merged one is missing.
@@ -50,7 +50,7 @@ export function requireInLog(merged: MergedTransaction, history: RecordHistory):
 /**
  * Adds to the error of `requireInLog` the last transaction that both copies have, as `sharedTxId` and `sharedTerm`: the later ones of this
  * copy are pending. The error stays as it is if the hub's log does not show that.
- * @param hubRecords reads those whose rows this copy has not taken
+ * @param hubRecords reads the hub's records that this copy has not applied
  */
 export function withLastShared(
   error: QuorateError,

@@ -1,6 +1,7 @@
 /**
- * What a merge has decided without changing a row, for example that a member has written a value which the hub had already. Later conflicts
- * depend on it, so it is logged at the end of the operation `merge`, where earlier versions ignore it.
+ * Merge notes store what a merge has decided without changing a row, for example that a member has written a value which the hub had
+ * already. Later conflicts depend on them, also after a restart or failover. So they are logged at the end of the `merge` operation, where
+ * earlier versions ignore them.
  */
 import { ByteReader } from '../operations/byte-reader.ts';
 import { ByteWriter } from '../operations/byte-writer.ts';
@@ -8,7 +9,7 @@ import { tableFlags } from '../operations/operation-format.ts';
 import { keyBytesOf, mergePayload, type TableReference } from '../operations/row-changes.ts';
 import { decodeMerge } from './merge-positions.ts';
 
-/** How a row of a member relates to the hub's row with the same key, until the member has taken that. */
+/** How a row of a member relates to the hub's row with the same key, until the member has applied the hub's version. */
 export interface MemberView {
   /** The transaction of the hub at which the member has last seen the row. */
   readonly seenTxId: number;

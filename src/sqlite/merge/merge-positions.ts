@@ -1,3 +1,7 @@
+/**
+ * How far a hub has merged each member, and how far a member has applied its hub. A position changes in the same transaction as the rows
+ * that it covers, and is replicated as the `merge` operation of the log.
+ */
 import { createHash } from 'node:crypto';
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { locate, type Position, type ShownHistory, type TermStart } from '../../position/interface.ts';
@@ -7,7 +11,7 @@ import { mergeTable } from '../schema/internal-schema.ts';
 
 /** How far a database has merged another one. */
 export interface MergePosition {
-  /** On the hub: the last merged transaction of a member. On a member: the hub's transaction up to which it has taken rows. */
+  /** On the hub: the last merged transaction of a member. On a member: the last transaction of the hub that it has applied. */
   readonly merged: Position;
   /** On a member: its own transaction up to which the hub has all changes of clients. On the hub: see `memberPosition`. */
   readonly own: Position;
@@ -23,7 +27,7 @@ export interface MergedTransaction extends Position {
 export const noTransaction: MergedTransaction = { txId: 0, term: 0, fingerprint: 0 };
 
 /**
- * The position that a hub stores for a member. It has no own transaction, so the term of that holds the fingerprint. Earlier versions
+ * The position that a hub stores for a member. The hub has no use for `own`, so `own.term` holds the fingerprint. Earlier versions
  * replicate this number, and reset it to 0 when they merge, so it never belongs to another transaction.
  */
 export function memberPosition({ txId, term, fingerprint }: MergedTransaction): MergePosition {
@@ -51,13 +55,13 @@ export interface MergeOperation {
 
 /** The transactions of a member that the hub has merged in one. */
 export interface Merged extends ChangeTime {
-  /** The first one whose changes are not exactly the same on the hub; 0 if there is none. */
+  /** The first of these transactions whose changes are not exactly the same on the hub; 0 if there is none. */
   readonly alteredFrom: number;
 }
 
 const sourceBytes = 16;
 
-/** One of several sources has a position of its own, even if two are copies of the same database. */
+/** Identifies a source. Each source of a collection has its own position, even if two are copies of the same database. */
 interface SourceIdentity {
   readonly databaseId: Uint8Array;
   readonly source?: { readonly name: string } | undefined;
@@ -75,11 +79,11 @@ function hashOf(value: string | Uint8Array): Uint8Array {
     .subarray(0, sourceBytes / 2);
 }
 
-/** Shared by all calls, because a new buffer costs more than the rest. */
+/** Shared by all calls, because allocating a buffer costs more than encoding an operation. */
 const writer = new ByteWriter(64 * 1024);
 
 const beginning = { txId: 0, term: 0 };
-/** Before anything was merged. */
+/** The position before anything was merged. */
 export const never: MergePosition = { merged: beginning, own: beginning };
 const nothingMerged: Merged = { timeMs: 0, timeCounter: 0, alteredFrom: 0 };
 
@@ -179,7 +183,6 @@ export function decodeMerge(reader: ByteReader): MergeOperation {
   return { source, before, after, time, alteredFrom: reader.varint() };
 }
 
-/** Whether nothing has moved. */
 export function isSamePosition(one: MergePosition, other: MergePosition): boolean {
   return (
     one.merged.txId === other.merged.txId &&
@@ -204,7 +207,10 @@ export function lastMerged(
   return Math.min(lastShared(merged, { appliedTxId: lastTxId, termStarts }), lastTxId);
 }
 
-/** The last transaction that both this history and the one with a position have: after a failover, others have taken the place of some. */
+/**
+ * The last transaction that this history shares with the one that `position` belongs to. They diverge if a failover has replaced
+ * transactions.
+ */
 export function lastShared(position: Position, history: ShownHistory): number {
   const next =
     locate(position, history) === 'replaced' ? history.termStarts.find(({ term }) => term > position.term) : undefined;

@@ -26,7 +26,8 @@ export function withJoinedUpdates(
   const rekeyed = changes.some(({ change }) => change.kind === rowItems.delete) ? withChangedKeys(changes) : changes;
   const result: (TableChange | undefined)[] = [...rekeyed];
   for (const [table, rows] of Map.groupBy(reinsertionsIn(rekeyed), (row) => row.table)) {
-    // The capture logs an UPDATE in this way if unique values may move between its rows. Then only the differences were written.
+    // The capture logs an UPDATE as deletions and inserts if unique values may move between its rows. In that case, only the columns that
+    // differ count as written.
     const areUpdates = rows.length > 1 && rows.some((row) => movesUniqueValue(row, uniqueColumnsOf(table)));
     for (const { deleted, inserted, deletedAt, insertedAt } of rows) {
       result[deletedAt] = undefined;
@@ -38,7 +39,7 @@ export function withJoinedUpdates(
 
 /**
  * Finds the updates of several keys that the capture has logged as their net effect: deletions, directly followed by inserts with the same
- * rowids. If the keys have only changed places, it was no UPDATE, because SQLite checks them row by row.
+ * rowids. Keys that were swapped in a cycle cannot come from one UPDATE, because SQLite checks uniqueness row by row.
  */
 function withChangedKeys(changes: readonly TableChange[]): readonly TableChange[] {
   const result: TableChange[] = [];

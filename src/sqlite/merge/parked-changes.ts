@@ -1,3 +1,6 @@
+/**
+ * Row changes that violate a constraint on the hub are parked and retried after the rest of their transaction, which may remove the cause.
+ */
 import type { QuorateError } from '../../errors/interface.ts';
 import { wholeRow } from '../apply/table-writer.ts';
 import type { StoredRow } from '../digest/stored-rows.ts';
@@ -8,7 +11,7 @@ import type { TableShape } from '../schema/table-shape.ts';
 import { type CapturedRows, capturedSince, type MergeConnection } from './captured-rows.ts';
 import { identityOf, newIdentityOf, type TableChange } from './row-identity.ts';
 
-/** A change that violates a constraint, and may not do so after other changes of the transaction. */
+/** A change that violates a constraint now, but may succeed after other changes of its transaction. */
 export interface Parked extends TableChange {
   /** Undefined if it only waits for an earlier change of its row. */
   readonly cause: QuorateError | undefined;
@@ -90,9 +93,9 @@ export class ParkedChanges {
 }
 
 /**
- * Updates rows that exchange unique values, for example after an application has deleted and inserted them in another order. They
- * can only change together: all are deleted, then inserted, and what foreign keys have done to their children is undone. False if a constraint or another write prevents it; then nothing has
- * changed.
+ * Applies updates that swap unique values between rows, for example after an application has deleted and inserted the rows in another
+ * order. No single update can succeed, so all rows are deleted and inserted again, and the effects of foreign-key actions on their children
+ * are undone. Returns false, and changes nothing, if a constraint or another write prevents this.
  */
 export function exchangeValues(
   connection: MergeConnection,
@@ -101,7 +104,7 @@ export function exchangeValues(
 ): boolean {
   const { savepoints, capture, catalogue } = connection;
   const replaced = updates.map(({ table: known, change }) => {
-    // The record may know fewer columns.
+    // The record may have been written when the table had fewer columns.
     const table = catalogue.current.tables.get(known.name) ?? known;
     const changed = change.changed.map((column) => positionIn(table, known, column));
     const key = rows.storedKey(known, change.key);

@@ -1,3 +1,7 @@
+/**
+ * A database's "part" is its role in multi-primary replication: hub, member, publication or collection. This file derives the role from the
+ * content, prepares the file of a new member, and turns a database back into an ordinary one.
+ */
 import type { DatabaseSync } from 'node:sqlite';
 import type { Position } from '../../position/interface.ts';
 import { type MakeshiftAccess, openDatabaseFile, openReadable } from '../files/database-file.ts';
@@ -20,7 +24,7 @@ import {
 
 const tables = ['quorate_members', 'quorate_conflicts', 'quorate_owners', 'quorate_resolvers', publicationTable];
 
-/** Clients may have created another table with this name. */
+/** Checks the columns of `quorate_members`, because clients may have created an unrelated table with this name. */
 const existsSql = `SELECT count(*) = 2 AS found FROM pragma_table_info('quorate_members', 'main')
   WHERE name IN ('slot', 'database_id')`;
 
@@ -63,7 +67,7 @@ export function partIn(db: DatabaseSync, { name, databaseId } = unidentified): M
   return hasMembers ? { kind: 'hub', slot: 0 } : undefined;
 }
 
-/** The same for a file, which may be in use, or on a full or read-only disk. */
+/** Like `partIn`, for a file that may be in use, or on a full or read-only disk. */
 export function partOfFile(file: string, identity: DatabaseIdentity): MultiPart | undefined {
   const read = (location: string, access?: MakeshiftAccess) => {
     using db = openDatabaseFile(location, { readOnly: true });
@@ -95,7 +99,7 @@ interface CopiedHub {
   /** Id of the hub's database. */
   readonly source: Uint8Array;
   readonly position: Position;
-  /** For a subscriber, which cannot see all rows: it must not assign their keys. */
+  /** The largest keys on the hub. A subscriber cannot see all rows, and would otherwise assign the keys of hidden ones. */
   readonly lastKeys?: readonly LastKey[];
 }
 
@@ -109,14 +113,13 @@ export function forgetKeys(file: string): void {
 }
 
 /**
- * Marks the closed file of a new member as a copy of the hub's content at a position, so that its first round takes only later
- * changes.
+ * Marks the closed file of a new member as a copy of the hub's content at a position, so that its first round applies only later changes.
  */
 export function startTaking(file: string, { source, position, lastKeys = [] }: CopiedHub): void {
   translated(() => {
     using db = openDatabaseFile(file);
     createInternalTables(db);
-    // The copy has the positions of the other members.
+    // The copy contains the hub's positions of the other members, which do not apply to this one.
     db.exec(`DELETE FROM main.${mergeTable}`);
     const { txId, term } = new StateTable(db).read();
     new MergePositions(db).set(source, { merged: position, own: { txId, term } });
@@ -131,7 +134,7 @@ export function mergedTransaction(file: string, databaseId: Uint8Array): MergedT
   return readPositions(file, (positions) => positions.ofMember(databaseId));
 }
 
-/** How far the file of a member or publication, which may be in use, has taken the rows of another database. */
+/** How far the file of a member or publication, which may be in use, has applied the changes of another database. */
 export function takenPosition(file: string, sourceId: Uint8Array): MergePosition {
   return readPositions(file, (positions) => positions.find(sourceId) ?? never);
 }

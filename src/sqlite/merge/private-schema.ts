@@ -8,7 +8,10 @@ import { outerTokens, type TextEdit, tokenize, withEdits } from '../sql/tokenize
 import { definitionWithClientTotal } from '../statements/writer-counters.ts';
 import type { KeyBlocks } from './key-blocks.ts';
 
-/** Only the private schema has this column, so a query shows which one SQLite uses. A primary does not write to the table. */
+/**
+ * Adds a column that only the private schema has, so that a query can probe which schema SQLite uses. A primary does not write to this
+ * table.
+ */
 const markedTable = `CREATE TABLE ${suspendedTable} (position INTEGER PRIMARY KEY, name, tbl_name, sql, is_private)`;
 
 /** SQLite reads the schema again when this is rolled back, as it does after any schema change. */
@@ -38,7 +41,7 @@ export class PrivateSchema {
   readonly #savepoints: SavepointStack;
   /** The last schema that was found to need no changes. */
   #unchanged: SchemaSnapshot | undefined;
-  /** Fails if SQLite has read the schema of the file again; undefined if that is known. */
+  /** A query that fails once SQLite has reloaded the schema from the file; undefined if the private schema is known not to be installed. */
   #probe: StatementSync | undefined;
   #byClient = true;
 

@@ -1,3 +1,7 @@
+/**
+ * Merges the transactions of a member on the hub, each exactly once: it skips those that are merged already, and stores the rows, the
+ * conflicts and the member's new position together. change-merger.ts explains how conflicts are decided.
+ */
 import type { StatementSync } from 'node:sqlite';
 import { asQuorateError, type ErrorCode, QuorateError } from '../../errors/interface.ts';
 import type { Position } from '../../position/interface.ts';
@@ -28,7 +32,7 @@ import { type RowFunction, RowResolver } from './row-resolver.ts';
 import { SourceSchemas } from './source-schemas.ts';
 import { type SubscriberLimits, SubscriberLimitsCache } from './subscriber-limits.ts';
 
-/** Errors that a transaction would cause each time. */
+/** Errors that are caused by the content of a transaction, so that retrying it cannot help. */
 const refusalCodes: ReadonlySet<ErrorCode> = new Set([
   'CONSTRAINT_VIOLATION',
   'TRANSACTION_TOO_LARGE',
@@ -36,36 +40,36 @@ const refusalCodes: ReadonlySet<ErrorCode> = new Set([
   'UNSUPPORTED_STATEMENT',
 ]);
 
-/** Creating an error takes as long as merging a row. */
+/** A shared placeholder, because creating an error takes as long as merging a row. */
 const notTried = new QuorateError('INTERNAL', 'nothing was tried');
 
 /**
- * Number of attempts to leave out what a subscriber may not write. Each one can make other rows possible that are refused next, and a
- * subscriber with bad intentions could keep the hub busy for hours.
+ * Maximum number of attempts to merge a subscriber's transaction without the rows that it may not write. Excluding one row can expose
+ * further violations, so without a limit a malicious subscriber could keep the hub busy for hours.
  */
 const maxAttempts = 10;
 
-/** Size of the notes of a transaction, in bytes. Those beyond it are only in memory. */
+/** Maximum size of the merge notes in one record. Notes beyond it stay only in memory, and are lost in a restart. */
 const maxNoteBytes = 1024 * 1024;
 
-/** Its message is the reason in the conflict log. */
+/** Thrown after `maxAttempts`. Its message becomes the rule in the conflict log. */
 const publicationViolation = new QuorateError('CONSTRAINT_VIOLATION', 'publication');
 
 /** A transaction of a member. */
 export interface MemberRecord extends SourceRecord {
-  /** The transaction of the hub up to which the member had taken rows before; undefined for members of version 0.1. */
+  /** The last transaction of the hub that the member had applied when it wrote this; undefined for members of version 0.1. */
   readonly seen?: Position | undefined;
 }
 
 interface MergedRecords {
   readonly databaseId: Uint8Array;
   readonly records: readonly MemberRecord[];
-  /** See `RecordMerger.limit`. Then there is only one record. */
+  /** Only for a subscriber, see `RecordMerger.setScope`. Then there is only one record. */
   readonly scope?: string | undefined;
   readonly now: ChangeTime;
   /** Describes the record that the hub will write. */
   readonly next: Omit<KeyedTransaction, 'key'>;
-  /** Whether an error with several records may undo the whole group; see `PrimaryConnection.beginClient`. */
+  /** Whether an error with several records may roll back the whole batch; see `PrimaryConnection.beginClient`. */
   readonly undoesGroup?: boolean | undefined;
   /** Called unless all records are merged already. Throws if there is no room for them. */
   readonly checkRoom?: () => void;
@@ -77,8 +81,8 @@ export function isRefusal({ code }: QuorateError): boolean {
 }
 
 /**
- * Splits transactions of a member into those that the hub merges together. Conflicts are decided by milliseconds, so these can be one
- * transaction, which takes half as long. Idempotency keys need transactions of their own.
+ * Splits a member's records into runs that the hub merges as one transaction, which takes half as long. A run has a single timestamp in
+ * milliseconds, by which conflicts are decided. A record with an idempotency key needs a transaction of its own.
  */
 export function mergedTogether(records: Iterable<MemberRecord>): MemberRecord[][] {
   const batches: MemberRecord[][] = [];
@@ -95,8 +99,8 @@ export function mergedTogether(records: Iterable<MemberRecord>): MemberRecord[][
 }
 
 /**
- * Merges transactions of a member as one, inside the open group of the hub. If that is impossible for a single one, it is logged as lost.
- * After an error, the client transaction may still be open.
+ * Merges transactions of a member as one, inside the hub's open batch. If a single one cannot be merged, each of its rows is logged as a
+ * conflict; if even that fails, one summary is logged. After an error, the client transaction may still be open.
  * @throws QuorateError a refusal if some of several transactions cannot be merged: merge them one by one
  */
 export function mergeRecords(
@@ -119,7 +123,7 @@ export function mergeRecords(
   }
   const key = keyOf(record);
   const keyed = key === undefined ? undefined : { key, ...next };
-  // A client may have repeated its transaction on another member.
+  // A client may have retried its transaction on another member, and its idempotency key must take effect only once (I9).
   const isRepeated = key !== undefined && connection.findKey(key, next.timeMs) !== undefined;
   const mergeOne = () => {
     merger.merge(databaseId, records, now);
@@ -160,7 +164,7 @@ function keyOf({ operations }: SourceRecord): string | undefined {
   return payload && decodeKey(new ByteReader(payload)).key;
 }
 
-/** The conflict of a transaction that is too large to be logged as lost. */
+/** One conflict for a whole transaction whose rows cannot be logged one by one, for example because they are too large. */
 function summaryConflict({ txId, operations }: SourceRecord, cause: QuorateError): Conflict {
   const rows = [...rowChanges(operations)].length;
   return { table: '*', key: {}, rule: `transaction ${txId}: ${cause.message}`, kept: null, lost: { rows } };
@@ -171,7 +175,7 @@ const memberSql = `SELECT name, tx_id, term, own_term FROM main.quorate_members 
 
 /**
  * Merges transactions of members into the hub's database, inside an open client transaction: finds their changes in the current schema,
- * lets `ChangeMerger` apply them, logs what is lost in `quorate_conflicts`, and moves the position of the member.
+ * lets `ChangeMerger` apply them, logs what is lost in `quorate_conflicts`, and advances the position of the member.
  */
 export class RecordMerger {
   readonly #connection: MergeConnection;
@@ -182,16 +186,15 @@ export class RecordMerger {
   readonly #log: ConflictLog;
   readonly #positions: MergePositions;
   readonly #state: StateTable;
-  /** The last transaction that a member had seen, and the one of this hub that it means. */
+  /** Caches the last result of `#seenTxId`. */
   #seen: { readonly position: Position; readonly txId: number } | undefined;
   readonly #history: RecordHistory;
   /** Position of the member before the transaction. */
   #positionBefore: MergePosition = never;
-  /** Display name of the member. */
   #memberName = '';
   /** Finds a member by its id; prepared when needed. */
   #findMember: StatementSync | undefined;
-  /** When the transaction counts as written. */
+  /** The time that decides the conflicts of the transaction: the member's timestamp, but no later than the hub's clock. */
   #time: ChangeTime = { timeMs: 0, timeCounter: 0 };
   /** The conflicts of the changes that `#mergerOf` has left out. */
   #excludedConflicts: Conflict[] = [];
@@ -205,7 +208,7 @@ export class RecordMerger {
     const rows = new CapturedRows(connection);
     this.#history = history;
     this.#schemas = new SourceSchemas(connection, history);
-    // Each remembers the last table.
+    // `LastChanges` gets its own `SourceSchemas`, because each instance caches only its last lookup for the fast path.
     this.#changes = new LastChanges({ connection, history, schemas: new SourceSchemas(connection, history) });
     this.#resolver = new RowResolver(connection, this.#changes, rowFunction);
     this.#state = new StateTable(connection.db);
@@ -215,14 +218,17 @@ export class RecordMerger {
     this.#parts = { connection, rows, resolver: this.#resolver };
   }
 
-  /** Call this first. @param scope a `SubscriberScope` as JSON, for a subscriber of a publication */
+  /**
+   * Restricts the following merges to what a subscriber may write, or lifts the restriction. Call this before the other methods.
+   * @param scope a `SubscriberScope` as JSON, for a subscriber of a publication
+   */
   setScope(scope: string | undefined): void {
     this.#limits = scope === undefined ? undefined : this.#limitsCache.find(scope);
   }
 
   /**
-   * Whether the transaction of a subscriber has made rows that it may not write. Then it must be undone and merged again, which leaves
-   * these out.
+   * Whether a subscriber's transaction has produced rows that it may not write. The caller must then roll it back and merge it again, which
+   * excludes these rows.
    */
   hasNewViolations(): boolean {
     return this.#limits?.hasNewViolations() === true;
@@ -252,7 +258,7 @@ export class RecordMerger {
 
   /**
    * Merges transactions, and sets the position of the member.
-   * @param now a member's clock that is ahead must not win all conflicts, so its time counts at most as this
+   * @param now the hub's time. Later timestamps are capped at it, so that a member whose clock is ahead does not win all conflicts
    */
   merge(databaseId: Uint8Array, records: readonly MemberRecord[], now: ChangeTime): void {
     const { buffer } = this.#connection.capture;
@@ -282,7 +288,9 @@ export class RecordMerger {
     this.#advancePosition(databaseId, record);
   }
 
-  /** Moves the position of the member past a transaction whose content cannot be logged, or whose client has repeated it. */
+  /**
+   * Advances the member's position without applying a transaction: its content cannot be logged, or its idempotency key was used already.
+   */
   skip(databaseId: Uint8Array, record: MemberRecord, now: ChangeTime, conflicts: readonly Conflict[]): void {
     this.#dropNotes();
     this.#begin(databaseId, record, now);
@@ -300,7 +308,9 @@ export class RecordMerger {
     return new ChangeMerger(this.#parts, { changes, limits, logged: () => schemas.loggedChangesOf(dated, () => {}) });
   }
 
-  /** After a failover, a member may have seen transactions that this hub has lost. */
+  /**
+   * The last transaction in this hub's history that the member had seen. After a failover, it may have seen some that this hub has lost.
+   */
   #seenTxId({ seen: position }: MemberRecord): number | undefined {
     if (position !== undefined && this.#seen?.position !== position) {
       const history = { appliedTxId: this.#history.lastTxId, termStarts: this.#state.termStarts() };
@@ -328,7 +338,7 @@ export class RecordMerger {
     const payload = this.#positions.move(databaseId, this.#positionBefore, position, { ...this.#time, alteredFrom });
     const { buffer } = this.#connection.capture;
     const notes = this.#changes.drainNotes();
-    // Notes must not make a transaction too large.
+    // Notes get at most half of the remaining space, so that they cannot make the transaction too large.
     const maxBytes = Math.min(maxNoteBytes, (buffer.writer.limitBytes - buffer.length - payload.length) / 2);
     buffer.append(
       operationKinds.merge,
@@ -336,7 +346,7 @@ export class RecordMerger {
     );
   }
 
-  /** An attempt that was undone may have left some. */
+  /** Discards the notes that a rolled-back attempt has left, so that they are not logged with this one. */
   #dropNotes(): void {
     this.#changes.drainNotes();
   }

@@ -31,7 +31,7 @@ export interface Change extends ChangeTime {
 /** The last changes of one row. */
 export interface RowChanges {
   readonly last: Change;
-  /** Of the row as a whole: it was inserted or deleted. */
+  /** The last change of the row as a whole: an insert, a deletion or a new key. */
   readonly whole?: Change | undefined;
   readonly isGone?: boolean;
   /** Whether it has got or lost this key by an update. */
@@ -40,7 +40,7 @@ export interface RowChanges {
   readonly joined?: Change | undefined;
   /** Its last deletion, if it was inserted again. */
   readonly deleted?: Change | undefined;
-  /** Of single value columns since then, by their positions. */
+  /** The changes of single value columns after `whole`, by column position. */
   readonly columns?: ReadonlyMap<number, Change>;
 }
 
@@ -75,7 +75,8 @@ export class RowHistoryReader {
   /** Adds the row changes of a record, which must be later than all in `rows`. */
   add(rows: Map<string, RowChanges>, record: SourceRecord): void {
     const change = changeOf(record);
-    // A migration copies rows into a new table, and so changes none of them.
+    // Inserts into a table that this record creates are ignored, because a migration that copies rows into a new table does not write their
+    // values.
     const statements = changesSchema(record.operations) ? schemaStatements(record.operations) : [];
     const created = new Set(statements.map((sql) => foldCase(createdTable(sql) ?? '')));
     const deleted = new Map<string, Deletion>();
@@ -102,8 +103,8 @@ export class RowHistoryReader {
   }
 
   /**
-   * Adds an insert or a deletion in a table with a hidden rowid. The log can have both for an update: if unique values move between rows, or
-   * if the hub moves a row to the rowid of a member. That is no write of the unchanged values.
+   * Adds an insert or a deletion in a table with a hidden rowid. The log can have both for an update: if unique values move between rows,
+   * or if the hub moves a row to the rowid of a member. Such a pair counts as a write of only the values that differ.
    */
   #addKeyed(rows: Map<string, RowChanges>, deleted: Map<string, Deletion>, { id, found, row, change }: KeyedRow): void {
     const deletion = deleted.get(id);
@@ -186,7 +187,7 @@ function wholeChange(change: Change, { kind }: RowChange): RowChanges {
 export function addChanges(rows: Map<string, RowChanges>, row: string, after: RowChanges): void {
   const before = rows.get(row);
   if (before !== undefined) {
-    // It is the last row now.
+    // Deleting the entry moves the row to the end of the map, which is in eviction order.
     rows.delete(row);
   }
   rows.set(row, before === undefined ? after : joined(before, after));
@@ -207,7 +208,7 @@ function joined(before: RowChanges, after: RowChanges): RowChanges {
     // The log can show the new key of `trackRekey` as an insert.
     return before;
   }
-  // Deleted and inserted by one transaction, it is the same row. A key that moves goes to another one.
+  // A row that one transaction deletes and inserts again stays the same row, unless the key has moved to or from another row.
   const isOther = before.last.txId !== after.last.txId || before.isRekeyed === true || after.isRekeyed === true;
   const isReinserted = before.isGone === true && after.isGone !== true && isOther;
   const deleted = after.deleted ?? (isReinserted ? before.whole : before.deleted);

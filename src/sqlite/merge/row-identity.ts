@@ -29,13 +29,16 @@ export interface StoredLayout {
 }
 
 export interface MergedChange extends RowChange {
-  /** The hidden rowid that the member has given to the row. The hub uses it if it is free, because members take rows by their rowids. */
+  /**
+   * The hidden rowid that the member has given to the row. The hub uses it if it is free, because members apply the hub's rows by their
+   * rowids.
+   */
   readonly rowid?: StoredValue | undefined;
   /** An update that the member has made by deleting the row and inserting it again. It has all columns, and writes all of them. */
   readonly isReinserted?: boolean;
   /** Only if the record lacks the key: the rowid in the record. The key was read from the row that has it on the hub. */
   readonly inferredFrom?: StoredValue | undefined;
-  /** The record has another spelling of the key, which is the same for its collation. */
+  /** The key in the record differs from the hub's in its bytes, but is equal under the collation. */
   readonly isCollationMatch?: boolean;
   /** Only if an update puts NULL into the key: the rowid that identifies the row from then on. */
   readonly rowidAsKey?: StoredValue | undefined;
@@ -92,7 +95,7 @@ export function hasHiddenRowid({ keyedByPrimaryKey, keyColumns, primaryKey }: Ta
   return !keyedByPrimaryKey && keyColumns[0]?.name !== primaryKey[0];
 }
 
-/** Identifies a row among all rows of the hub. The rowid of a row with NULL in its key must not be taken for the key of another row. */
+/** Identifies a row among all rows of the hub. The rowid of a row with NULL in its key must not be mistaken for the key of another row. */
 export function identityOf(table: TableShape, key: readonly StoredValue[]): string {
   return rowId(table.name, table.primaryKey.length > 0 && hasHiddenRowid(table) ? [null, ...key] : key);
 }

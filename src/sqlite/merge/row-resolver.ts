@@ -1,3 +1,7 @@
+/**
+ * Decides which values win when a member and another writer have changed the same row, by the rules in `quorate_resolvers`: last writer
+ * wins, first writer wins, priority of members, sum, minimum, maximum, or a function of the user.
+ */
 import type { StatementSync } from 'node:sqlite';
 import { isoTime } from '../../runtime/interface.ts';
 import { RawText, type StoredValue } from '../operations/byte-reader.ts';
@@ -26,7 +30,9 @@ interface Resolution {
   /** The values to write. */
   readonly written: readonly ChangedValue[];
   readonly conflicts: readonly Conflict[];
-  /** Call this when the values are written. A change that a constraint refuses must not count as their last write. */
+  /**
+   * Call this after the values are written. It is separate because a change that a constraint refuses must not count as their last write.
+   */
   readonly confirm: () => undefined;
 }
 
@@ -38,7 +44,7 @@ interface MergedTransaction {
   /** Display name of the member. */
   readonly member: string;
   readonly databaseId: Uint8Array;
-  /** When it counts as written. */
+  /** The time that decides its conflicts. */
   readonly time: ChangeTime;
   /** The last transaction of the hub that the member had seen; undefined if that is not known. */
   readonly seenTxId: number | undefined;
@@ -53,7 +59,7 @@ export class RowResolver {
   readonly #function: RowFunction | undefined;
   /** Finds a member by its id; prepared when needed. */
   #findMember: StatementSync | undefined;
-  /** Of the current transaction. */
+  /** Cached for the current transaction only, because a transaction can change the rules. */
   #rules = new Map<TableShape, TableRules>();
   #current: MergedTransaction = {
     member: '',
@@ -81,15 +87,15 @@ export class RowResolver {
     this.#rules.clear();
   }
 
-  /** The member whose transaction is merged. */
+  /** The member whose transaction is being merged, as the conflict log names it. */
   get writer(): Writer {
     const { member: name, time, txId: tx } = this.#current;
     return { name, at: isoTime(time.timeMs), tx };
   }
 
   /**
-   * Who has written both versions of a row, or of some columns.
-   * @param isMemberKept whether the version of the member is kept
+   * The writers of the kept and the lost version of a row, or of some of its columns.
+   * @param options.isMemberKept whether the member's version is the kept one
    */
   writersOf(
     { table, key }: ContestedRow,
@@ -102,7 +108,9 @@ export class RowResolver {
     return isMemberKept ? { kept: this.writer, lost: writer } : { kept: writer, lost: this.writer };
   }
 
-  /** What others have changed of the same values, and the member had not seen; undefined if there is nothing. */
+  /**
+   * The writes of others that overlap with this change and that the member had not seen; undefined if there are none or that is not known.
+   */
   unseenIn(table: TableShape, { kind, key, changed }: RowChange): UnseenChanges | undefined {
     const { databaseId, seenTxId } = this.#current;
     const found =
@@ -134,7 +142,10 @@ export class RowResolver {
     }
   }
 
-  /** Call this when a change of the member is lost that would have given a row its key: an update, or an insert that has met no row. */
+  /**
+   * Call this when a lost change would have given a row its key: an update of the key, or an insert that was not joined with a row of the
+   * hub.
+   */
   trackRefusal({ table, change }: TableChange): void {
     const { databaseId, seenTxId } = this.#current;
     const newRow = change.kind === rowItems.insert ? identityOf(table, change.key) : newIdentityOf(table, change);
@@ -153,7 +164,9 @@ export class RowResolver {
     return this.#rulesOf(table).updateWins;
   }
 
-  /** Decides the values of a row. Values that the member has not changed may matter, too. */
+  /**
+   * Decides the values of a contested row. `values` may include columns that the member has not changed, because some rules depend on them.
+   */
   resolve(row: ContestedRow, values: readonly MergedValue[]): Resolution {
     const { groups, insertGroups } = this.#rulesOf(row.table);
     const isInsert = values.some(({ before }) => before === undefined);
@@ -181,7 +194,10 @@ export class RowResolver {
     return { written, conflicts, confirm };
   }
 
-  /** What updates of a row have added to its columns with the rule `sum`: the hub may have other values, to which this still applies. */
+  /**
+   * The amounts that refused updates have added to columns with the rule `sum`. The conflict stores these instead of absolute values, so
+   * that it can still be applied after the hub's values have changed.
+   */
   differences(table: TableShape, changes: readonly TableChange[]): ReadableRow {
     const isNew = changes.some(({ change }) => change.kind === rowItems.insert);
     const sums = isNew ? [] : this.#rulesOf(table).groups.filter(({ rule }) => rule === 'sum');
@@ -215,7 +231,7 @@ export class RowResolver {
     return rules;
   }
 
-  /** @param isWhole whether the group has all of its columns */
+  /** Applies one rule to its group of columns. @param isWhole whether `values` has all columns of the group, which a function needs */
   #decide(rule: string, row: ContestedRow, values: readonly MergedValue[], isWhole: boolean): Outcome {
     const [first] = values;
     const memberValues = values.map(({ after }) => after);
@@ -236,7 +252,7 @@ export class RowResolver {
     return { rule, values, results: isMemberKept ? memberValues : values.map(({ found }) => found), isMemberKept };
   }
 
-  /** If both sides have written the same value, the one that wins is its writer for later conflicts with others. */
+  /** If the member wins with a value that the hub has already, no row changes, but it must count as the last writer in later conflicts. */
   #trackEqualWrites({ table, key }: ContestedRow, { values, isMemberKept = false }: Outcome): void {
     const same = isMemberKept ? values.filter((value) => isWritten(value) && isSame(value.found, value.after)) : [];
     if (same.length > 0) {
@@ -246,7 +262,7 @@ export class RowResolver {
     }
   }
 
-  /** Calls the function in a file. Undefined if it fails. */
+  /** Calls the user's resolver function in a file. Returns undefined if it fails. */
   #callResolver(file: string, { table, key }: ContestedRow, values: readonly MergedValue[]): StoredValue[] | undefined {
     const columns = values.map(({ column }) => table.valueColumns[column] ?? { name: '' });
     const named = (pick: (value: MergedValue) => StoredValue | undefined) => plainRow(columns, values.map(pick));
@@ -285,20 +301,20 @@ export class RowResolver {
     return other === undefined || memberRank === otherRank ? this.isLatest(row, columns) : memberRank < otherRank;
   }
 
-  /** The member with the current value of a column; undefined if the log no longer shows it. */
+  /** The name of the writer of a column's current value; undefined if the log no longer shows it. */
   #lastWriter({ table, key }: ContestedRow, [column = 0]: readonly number[]): string | undefined {
     const write = this.#changes.lastWrite(identityOf(table, key), this.#position(table, column));
     return write && this.#nameOf(write);
   }
 
-  /** Empty for a member that was removed. */
+  /** The name of the writer of a change; empty for a member that was removed. */
   #nameOf({ source }: Change): string {
     return source === undefined ? hubName : (this.memberName(source) ?? '');
   }
 
   /**
-   * What is lost: values of the member, of another writer, or of both. A sum contains both, and the smallest or largest value of both is what
-   * the rule asks for.
+   * The conflicts for the values that an outcome discards: the member's, another writer's, or both. `sum`, `min` and `max` lose nothing,
+   * because their result is what the rule asks for.
    */
   #lostValues(row: ContestedRow, { rule, values, results }: Outcome): Conflict[] {
     const { table, key } = row;
@@ -310,7 +326,7 @@ export class RowResolver {
     const conflict = { table: table.name, key: readableValues(table.keyColumns, key), rule, kept: named(results) };
     const lose = (isMember: boolean): Conflict => {
       const { kept, lost } = this.writersOf(row, { isMemberKept: !isMember, columns });
-      // If both are lost, a function has written what is kept.
+      // If both versions are lost, a resolver function has produced the kept values, so they have no writer.
       const writers = isMemberLost && isOtherLost ? { lost } : { kept, lost };
       return { ...conflict, lost: named(values.map(({ after, found }) => (isMember ? after : found))), writers };
     };
@@ -352,7 +368,7 @@ interface Outcome {
 }
 
 /**
- * How the hub decides conflicts. An ordinary table, which members take like others.
+ * The rules by which the hub decides conflicts. It is an ordinary table, so it is replicated to members like any other.
  *
  * `table` is `*` for all tables. `columns` is a list with commas, or `*` for all; the most specific row counts. `update-wins` is about
  * whole rows, so its `columns` do not matter.
@@ -382,9 +398,9 @@ interface ColumnGroup {
 interface TableRules {
   /** Whether an update wins over a concurrent deletion. */
   readonly updateWins: boolean;
-  /** All value columns. */
+  /** The groups for updates. Together they cover all value columns. */
   readonly groups: readonly ColumnGroup[];
-  /** The same for two new rows with the same key. Without other rules, the later row wins as a whole. */
+  /** The groups for two inserts of the same key. Without other rules, the later row wins as a whole. */
   readonly insertGroups: readonly ColumnGroup[];
 }
 
@@ -394,7 +410,7 @@ export function readRules({ db, catalogue }: MergeConnection, table: TableShape)
   const hasRules = catalogue.current.tables.has(resolversTable);
   const rows = hasRules ? (db.prepare(sql).all(table.name) as unknown as ResolverRow[]) : [];
   const rules = table.valueColumns.map(({ name }) => {
-    // Two rows with the same primary key are equal there.
+    // Columns of the primary key need no rule, because both rows have the same values in them.
     const row = table.primaryKey.includes(name) ? undefined : rows.find((one) => includes(one, name));
     return row ?? { columns: '*', rule: 'later' };
   });
@@ -410,7 +426,7 @@ function includes({ columns, rule }: ResolverRow, name: string): boolean {
   return rule !== 'update-wins' && (columns === '*' || names.includes(foldCase(name)));
 }
 
-/** @param joining rules that decide all their columns together */
+/** Groups the columns that are decided together. @param joining the rules that decide all their columns together, as functions always do */
 function grouped(rules: readonly ResolverRow[], joining: readonly string[]): ColumnGroup[] {
   const idOf = (column: number) => {
     const { columns, rule } = rules[column] as ResolverRow;
@@ -426,7 +442,7 @@ function grouped(rules: readonly ResolverRow[], joining: readonly string[]): Col
 export function tablesWithRules({ db, catalogue }: Pick<MergeConnection, 'db' | 'catalogue'>): ReadonlySet<string> {
   const { tables } = catalogue.current;
   if (tables.has(publicationTable)) {
-    // Subscribers do not know the rules.
+    // A subscriber does not know the hub's rules, so it must assume that every table has some.
     return new Set(tables.keys());
   }
   if (!tables.has(resolversTable)) {
@@ -478,7 +494,9 @@ function plainValue(value: StoredValue): SqlValue {
   return typeof value === 'bigint' && Number.isSafeInteger(Number(value)) ? Number(value) : value;
 }
 
-/** The stored form of a value, with the exact type if it is one of the `known` ones. */
+/**
+ * Converts a result of a resolver function to its stored form. If it equals one of the `known` values, it keeps that value's exact type.
+ */
 function storedValue(value: SqlValue, known: readonly StoredValue[]): StoredValue {
   const same = known.find((each) => isSame(plainValue(each), value));
   return same === undefined && Number.isSafeInteger(value) ? BigInt(value as number) : (same ?? value);
@@ -488,14 +506,14 @@ function storedValue(value: SqlValue, known: readonly StoredValue[]): StoredValu
 interface MergedValue {
   /** Position among the value columns. */
   readonly column: number;
-  /** On the hub. */
+  /** The current value on the hub. */
   readonly found: StoredValue;
   /** What the member saw; undefined for a new row. */
   readonly before: StoredValue | undefined;
   readonly after: StoredValue;
-  /** Whether others have written it meanwhile, even if it is the same again. */
+  /** Whether others have written the value since the member saw it, even if they have restored the old value. */
   readonly isUnseen: boolean;
-  /** Whether the member has written it even if it is the same, by inserting the row again. */
+  /** Whether the member has deleted and inserted the row again, which counts as a write even if the value is unchanged. */
   readonly isRewritten?: boolean | undefined;
 }
 

@@ -1,9 +1,9 @@
 /**
- * Keeps a pending row by its primary key, although a member takes rows by their rowids.
+ * Protects pending rows by their primary key, although a member applies the hub's rows by their rowids.
  *
- * The hub can have the same key under another rowid, for example after both have inserted it. Taking that row would hide the member's own
- * write, or bring back a row that it has deleted. So it is left out while its key is pending. Nothing remembers which rows were left
- * out, because a restart would forget them: whenever a key stops being pending, its row on the hub is looked up and taken.
+ * The hub can have the same key under another rowid, for example after both have inserted it. Applying that row would hide the member's own
+ * write, or bring back a row that it has deleted. So the row is skipped while its key is pending. Skipped rows are not remembered, because
+ * a restart would forget them: whenever a key stops being pending, its row on the hub is looked up and applied.
  */
 import { RowReader, type StoredRow } from '../digest/stored-rows.ts';
 import type { StoredValue } from '../operations/byte-reader.ts';
@@ -22,11 +22,11 @@ interface SameKeyParts {
   readonly snapshot: HubSnapshot;
 }
 
-/** See the top of this file. It needs the tables of the hub, so use it after they were taken. */
+/** Finds the hub's rows that share a primary key with pending rows. Use it only after the hub's table definitions were applied. */
 export class SameKeyRows {
   readonly #parts: SameKeyParts;
   readonly #hubRowids = new Map<TableShape, RowReader>();
-  /** An earlier version would not look for rows that were left out if it became the primary of this member. */
+  /** False while a replica runs an earlier version, which would never fetch the skipped rows if it became the primary of this member. */
   readonly #maySkip: boolean;
 
   constructor(parts: SameKeyParts) {
@@ -34,7 +34,7 @@ export class SameKeyRows {
     this.#maySkip = !parts.connection.hasEarlierReplicas();
   }
 
-  /** Whether a row of the hub must be left out. @param read reads it from the hub */
+  /** Whether a row of the hub must be skipped, because its key is pending here. @param read reads it from the hub */
   isPending(id: string, read: () => StoredRow | undefined): boolean {
     const { rows, pending } = this.#parts;
     const { table, keyed } = (this.#maySkip && pending.size > 0 && this.#tableOf(id)) || {};
@@ -55,7 +55,7 @@ export class SameKeyRows {
     return keyed === undefined || key === undefined ? [] : this.#find(keyed, key);
   }
 
-  /** The same for the identity of a row that a client has removed. */
+  /** The row of the hub that has a key which a client has removed here, if there is one. */
   ofKey(identity: string): string[] {
     const { keyed } = this.#tableOf(identity) ?? {};
     return keyed === undefined ? [] : this.#find(keyed, decodeValues(keyBytesOf(identity), keyed.keyColumns.length));

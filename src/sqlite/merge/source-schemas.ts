@@ -1,3 +1,8 @@
+/**
+ * Translates the row changes of a record from the schema under which it was written to the current one, across renames, dropped columns and
+ * table rebuilds. A member can be offline during a migration, so its records may be several schema versions old. What no longer fits
+ * becomes a conflict.
+ */
 import { isDeepStrictEqual } from 'node:util';
 import type { Affinity } from '../../formats/interface.ts';
 import type { StoredValue } from '../operations/byte-reader.ts';
@@ -35,7 +40,7 @@ import {
 
 /** A table that a record refers to, as it is now. */
 export interface TranslatedTable {
-  /** Without the columns that the record does not know. Undefined if the table no longer exists, or has another key. */
+  /** The current table, without the columns that the record does not know. Undefined if the table no longer exists, or has another key. */
   readonly table?: TableShape;
   /** The table as it was, if it has changed and that is known. */
   readonly before?: TableShape | undefined;
@@ -67,7 +72,7 @@ export interface PublishedTables {
 /** The schema of a record. */
 interface DatedSchema {
   readonly schemaHash: bigint;
-  /** The last transaction of the hub whose rows the member had taken before; undefined if that is not known. */
+  /** The last transaction of the hub that the member had applied; undefined if that is not known. */
   readonly seenTxId?: number | undefined;
 }
 
@@ -82,7 +87,7 @@ export class SourceSchemas {
   readonly #published: PublishedTables | undefined;
   readonly #history: SchemaHistory;
   readonly #rows: CapturedRows;
-  /** Not for subscribers, whose tables have other columns, and who must not learn of hidden values. */
+  /** Undefined for subscribers, whose tables have other columns, and who must not learn of unpublished values. */
   readonly #formerRows: FormerRows | undefined;
   readonly #reader = new RowChangeReader();
   /** The last table that was found. */
@@ -142,7 +147,7 @@ export class SourceSchemas {
     const known = this.#ages.get(schemaHash);
     const ages = known ?? (this.#published === undefined ? this.#history.agesOf(schemaHash, current) : []);
     this.#ages.set(schemaHash, ages);
-    // The same schema can return, for example when a table is dropped and created again.
+    // One hash can match several ages, for example when a table is dropped and created again. What the member had seen then decides.
     const changes = ages.length < 2 || seenTxId === undefined ? 0 : this.#changesSince(seenTxId, schemaHash);
     return ages.findLast((age) => age <= changes) ?? ages[0];
   }
@@ -183,7 +188,7 @@ export class SourceSchemas {
     });
   }
 
-  /** The same with each change as the record has it. */
+  /** Like `changesOf`, but without joining deletions and inserts to updates. */
   loggedChangesOf(record: DatedOperations, onConflict: ConflictSink): TableChange[] {
     const changes: TableChange[] = [];
     const keys = new RowKeys(this.#storedKey);
@@ -330,7 +335,7 @@ function fits(reference: TableReference, table: TableShape): boolean {
   );
 }
 
-/** Empty if the table has another key now. */
+/** Maps the columns of an earlier version of a table to the current one. Empty if the table has another key now. */
 function commonColumns(before: TableShape, table: TableShape, renames: readonly ColumnRename[]): TranslatedTable {
   const namesOf = (columns: readonly ColumnShape[]) => columns.map(({ name }) => name);
   const keyCount = before.keyColumns.length;
@@ -354,7 +359,10 @@ function commonColumns(before: TableShape, table: TableShape, renames: readonly 
   return { ...common, ...droppedFrom(before, table, common.positions) };
 }
 
-/** The same for a table whose rows the log identifies in another way now. Empty unless the primary key has the same columns, order and types. */
+/**
+ * Like `commonColumns`, for a table whose rows the log identifies in another way now. Empty unless the primary key has the same columns,
+ * order and types.
+ */
 function withMovedKey(before: TableShape, table: TableShape, renames: readonly ColumnRename[]): TranslatedTable {
   const names = renamed(
     before.valueColumns.map(({ name }) => name),

@@ -1,3 +1,7 @@
+/**
+ * The hub does not trust subscribers that write. It checks each of their rows against the publication before and after merging it, and
+ * redacts conflicts so that they reveal nothing unpublished.
+ */
 import { QuorateError } from '../../errors/interface.ts';
 import type { StoredValue } from '../operations/byte-reader.ts';
 import { rowItems } from '../operations/operation-format.ts';
@@ -14,7 +18,7 @@ import { type Conflict, valuesAfter } from './conflict-log.ts';
 import { identityOf, type TableChange } from './row-identity.ts';
 import { SourceSchemas } from './source-schemas.ts';
 
-/** Why a subscriber may not write a row. One that is not published does not exist for it. */
+/** Why a subscriber may not write a row. A `hidden` row is not published, and must look to the subscriber as if it did not exist. */
 type Refusal = 'hidden' | 'publication';
 
 interface RowLocation {
@@ -22,7 +26,7 @@ interface RowLocation {
   readonly key: readonly StoredValue[];
 }
 
-/** Decisions that say nothing about the hub. */
+/** Rules of conflicts that reveal nothing about the hub, so that subscribers may see them. */
 const plainRules = /^(later|earlier|together|sum|min|max|update-wins|deleted|rebuilt|publication)$/;
 
 /** Conflicts in rows, columns or tables that may not be published. Only the hub shows them. */
@@ -35,14 +39,14 @@ const hiddenRules: ReadonlySet<string> = new Set(['foreign key', 'schema', 'drop
 export class SubscriberLimits {
   readonly #connection: MergeConnection;
   readonly #scope: SubscriberScope;
-  /** For transactions of the subscribers. */
+  /** Translates the records of subscribers, using only published tables and columns. */
   readonly schemas: SourceSchemas;
   #schema: SchemaSnapshot | undefined;
   #tables: readonly SourceTable[] = [];
   #rows: PublishedRows;
   /** Conditions for the rows that the subscriber owns, by table. */
   #owned: ReadonlyMap<string, string> = new Map();
-  /** Of the current transaction. */
+  /** The rows that the current transaction writes. */
   readonly #written = new Map<string, RowLocation>();
   readonly #refused = new Map<string, Refusal>();
 
@@ -120,7 +124,7 @@ export class SubscriberLimits {
     }
     const owned = this.#owned.get(foldCase(name));
     const isForeign = owned !== undefined && this.#rows.has(name, key, owned, keyColumns) === false;
-    // SQLite would choose a key, so that nothing checks the row. It also stores NaN as NULL.
+    // For a NULL key, SQLite would choose a key itself, and the row would escape the checks. It also stores NaN as NULL.
     const isUnknown = key.some((value) => value === null || Number.isNaN(value));
     return isForeign || isUnknown ? 'publication' : undefined;
   }
@@ -152,7 +156,7 @@ export class SubscriberLimits {
     return this.#refused.size > before;
   }
 
-  /** A conflict with what subscribers may see of it. */
+  /** Redacts a conflict and marks it as visible to subscribers, unless its rule is one that only the hub shows. */
   redact(conflict: Conflict): Conflict {
     const { name, publication } = this.#scope;
     return hiddenRules.has(conflict.rule)
@@ -160,7 +164,7 @@ export class SubscriberLimits {
       : { ...conflict, rule: this.#redactedRule(conflict), publication: conflictsOf(name, publication) };
   }
 
-  /** Constraints can name unpublished columns and values, and rules other members. */
+  /** The rule as subscribers see it. Messages of constraints can name unpublished columns and values, and rules can name other members. */
   #redactedRule({ table, rule }: Conflict): string {
     const [, reason, details = ''] = /^([A-Z ]+ constraint failed)(?:: (.*))?$/s.exec(rule) ?? [];
     if (reason === undefined) {
@@ -175,7 +179,7 @@ export class SubscriberLimits {
 /** Number of publications, or older definitions of them, whose limits are kept. */
 const maxCachedLimits = 50;
 
-/** Keeps the limits of publications, because preparing them takes longer than merging a transaction. */
+/** Caches the limits of publications, because preparing them takes longer than merging a transaction. */
 export class SubscriberLimitsCache {
   readonly #connection: MergeConnection;
   readonly #history: RecordHistory;
@@ -206,8 +210,8 @@ export class SubscriberLimitsCache {
 }
 
 /**
- * The conflict of a change that the subscriber may not make. That it has deleted a row that is not published any more is only shown on
- * the hub: otherwise, it could find out which keys exist.
+ * The conflict of a change that the subscriber may not make. The deletion of an unpublished row is shown only on the hub, because the
+ * subscriber could otherwise probe which keys exist.
  * @param refusal why it may not write the row; undefined if only the change is refused
  */
 function refusedChange({ table, change }: TableChange, refusal: Refusal | undefined): Conflict {

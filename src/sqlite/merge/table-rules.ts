@@ -1,4 +1,7 @@
-/** Rules for conflicts and owners are rows that name tables and columns. They follow these through changes of the schema. */
+/**
+ * Conflict rules and owners are stored as rows that name tables and columns. This file updates them on renames, and finds those that name
+ * nothing.
+ */
 import type { DatabaseSync } from 'node:sqlite';
 import { isDeepStrictEqual } from 'node:util';
 import { openDatabaseFile } from '../files/database-file.ts';
@@ -35,7 +38,7 @@ export function followTables(
       continue;
     }
     const isNamed = ([table]: RuleRow) => successors.has(foldCase(String(table)));
-    // Two tables can exchange their names.
+    // All affected rules are deleted before any is inserted, because two tables can swap their names.
     for (const table of new Set(before.filter(isNamed).map(([named]) => named))) {
       run({ sql: `DELETE FROM ${name} WHERE "table" = ?`, parameters: [table ?? null] });
     }

@@ -1,3 +1,7 @@
+/**
+ * A collection is a database that combines the rows of several sources, table by table. Each table gets the name of the source as its first
+ * key column, and the union of the columns that the sources have.
+ */
 import type { DatabaseSync } from 'node:sqlite';
 import { isDeepStrictEqual } from 'node:util';
 import { QuorateError } from '../../errors/interface.ts';
@@ -16,8 +20,8 @@ import { replaceTempViews } from './published-content.ts';
 import { indexesOf, referencedColumns } from './published-schema.ts';
 
 /**
- * Such a database has this table instead of the definition of a publication. The row of a source without a table has its `progress`,
- * see `storeCopyProgress`; the others have the statements of a `CollectedTable` as a JSON array.
+ * A collection has this table instead of the definition of a publication. For each source, the row with an empty table name has its
+ * `progress`, see `storeCopyProgress`; the others have the statements of a `CollectedTable` as a JSON array.
  */
 const collectionTableSql = `CREATE TABLE ${publicationTable} (
   source TEXT, "table" TEXT, statements TEXT, progress TEXT, PRIMARY KEY (source, "table")) WITHOUT ROWID`;
@@ -73,12 +77,12 @@ function createCollectedSchema(db: DatabaseSync, tables: readonly CollectedTable
   }
 }
 
-/** Another source may have an index with the same name. */
+/** Creates an index, and ignores a failure, because another source may have an index with the same name. */
 function tryToRun(db: DatabaseSync, sql: string): void {
   try {
     db.exec(sql);
   } catch {
-    // The rows do not depend on it.
+    // The collected rows are correct without the index.
   }
 }
 
@@ -178,7 +182,7 @@ function tableSql(db: DatabaseSync, copy: DatabaseSync, shape: TableShape, all: 
   return `CREATE TABLE ${quoteIdentifier(shape.name)} (${parts.join(', ')}) WITHOUT ROWID`;
 }
 
-/** SQLite tells the collation of a column only in an index. */
+/** Finds the collations of columns through a temporary index on an empty copy, because SQLite reports them only for indexes. */
 function collationsOf(copy: DatabaseSync, { name, sql }: TableShape, columns: readonly string[]): Map<string, string> {
   copy.exec(`${sql}; CREATE INDEX collations ON ${quoteIdentifier(name)} (${columnList(columns)})`);
   const rows = copy.prepare("SELECT name, coll FROM pragma_index_xinfo('collations') WHERE key").all();
@@ -221,7 +225,7 @@ function withSource(sql: string): string {
 interface SourceViews {
   readonly source: DatabaseSync;
   readonly sourceSchema: SchemaSnapshot;
-  /** The schema of this database that it belongs to. */
+  /** The hash of the collection's schema for which the views were created. */
   readonly schemaHash: bigint;
   readonly db: DatabaseSync;
   readonly catalogue: TableCatalogue;
@@ -317,7 +321,10 @@ export class CollectedContent implements PublishedRelations, CollectedRelations,
     return this.#change === 'removed' ? 'SELECT NULL, NULL, NULL, NULL WHERE false' : `VALUES ${values.join(', ')}`;
   }
 
-  /** Whether this database knows the tables of the source. If not, another source could remove what they need. */
+  /**
+   * Whether this database knows the tables of the source. Until it does, a round of another source could drop tables or columns that this
+   * source needs.
+   */
   get isStored(): boolean {
     const stored = storedTables(this.#own.db).filter(({ source }) => source === this.source);
     const byName = (tables: readonly CollectedTable[] = []) => new Map(tables.map((table) => [table.name, table]));

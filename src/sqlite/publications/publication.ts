@@ -1,3 +1,7 @@
+/**
+ * The definition of a publication: which tables, columns and rows of its source it contains. This file parses definitions, and stores them
+ * in the publication's own content.
+ */
 import type { DatabaseSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
 import type { TableCatalogue } from '../schema/table-catalogue.ts';
@@ -25,7 +29,10 @@ export interface PublishedTable {
 /** One of the sources of a database that collects several. */
 export interface CollectedSource {
   readonly name: string;
-  /** `empty` adds it without rows, or removes its rows; `removed` then removes it. Default: it has the rows of the other database. */
+  /**
+   * `empty` adds it without rows, or removes its rows; `removed` then removes the source itself. By default, the collection has the rows of
+   * the source.
+   */
   readonly change?: 'empty' | 'removed' | undefined;
 }
 
@@ -36,7 +43,7 @@ export const publicationTable = 'quorate_publication';
 export const publicationTableSql = `CREATE TABLE ${publicationTable} (
   source TEXT NOT NULL, "table" TEXT NOT NULL PRIMARY KEY, columns TEXT, "where" TEXT, through TEXT, progress TEXT) WITHOUT ROWID`;
 
-/** Rows of that table, as the VALUES of SQL. */
+/** The rows of `quorate_publication` for a definition, as a VALUES clause. */
 export function publicationValues({ source, tables }: Publication): string {
   const literal = (text: string | undefined) => (text === undefined ? 'NULL' : quoteString(text));
   const rows = tables.map(({ name, columns, where, through }) =>

@@ -26,7 +26,7 @@ interface Relation {
 
 interface Parent {
   readonly table: TableShape;
-  /** They read only the columns that children refer to. */
+  /** The readers of both sides select only the columns that children refer to. */
   readonly own: RowReader;
   readonly source: RowReader;
   readonly relations: readonly Relation[];
@@ -48,7 +48,7 @@ export class PublishedContent implements PublishedRelations, Disposable {
   readonly definition: Publication;
   readonly #own: DatabaseSync;
   #views: SourceViews | undefined;
-  /** For finding children. */
+  /** The prepared queries for children, by their SQL. */
   readonly #statements = new Map<string, StatementSync>();
 
   /** @param own the database of the publication */

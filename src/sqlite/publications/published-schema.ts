@@ -1,3 +1,7 @@
+/**
+ * Validates a publication against its source, derives the schema of the published part, and builds the SQL conditions that decide whether a
+ * row is published.
+ */
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
 import { bound } from '../digest/stored-rows.ts';
@@ -133,7 +137,8 @@ function parentOf({ shape, hidden }: Omit<SourceTable, 'parent'>, parent: Source
 export function createPublishedSchema({ db: source }: HubSnapshot, tables: readonly SourceTable[]): DatabaseSync {
   const memory = openDatabaseFile(':memory:', { enableForeignKeyConstraints: false, readBigInts: true });
   return opened(memory, (db) => {
-    // A name in double quotes that matches no column is a string. Here it could be a hidden column.
+    // By default, a name in double quotes that matches no column is a string. This connection refuses that, so that a reference to an
+    // unpublished column fails.
     using strict = openDatabaseFile(':memory:', { enableDoubleQuotedStringLiterals: false });
     db.exec(publicationTableSql);
     for (const { shape, hidden } of tables) {
@@ -152,7 +157,9 @@ export function createPublishedSchema({ db: source }: HubSnapshot, tables: reado
   });
 }
 
-/** Without foreign keys to what is not published. If clients could write to the table, SQLite would refuse that. */
+/**
+ * The table's definition without foreign keys to unpublished tables and columns, because of which SQLite would refuse writes of clients.
+ */
 function withoutLostParents({ sql, foreignKeys }: TableShape, tables: readonly SourceTable[]): string {
   const isLost = (name: string, columns: readonly string[]) => {
     const parent = find(tables, name);

@@ -1,3 +1,7 @@
+/**
+ * What a publication adds for subscribers that write: their part of the hub's members and conflicts, and the scope within which the hub
+ * merges their transactions.
+ */
 import { createHash } from 'node:crypto';
 import { assertInvariant } from '../../errors/interface.ts';
 import { openDatabaseFile } from '../files/database-file.ts';
@@ -25,8 +29,8 @@ export function hasSubscribers({ tables }: Publication): boolean {
 }
 
 /**
- * Whether only the server of the publication may make a change: one of its own tables, such as the list of members. Subscribers can only
- * note that they have applied a conflict. Its other values are what the hub applies.
+ * Whether a change is forbidden to subscribers because it affects one of Quorate's tables, such as the list of members. They may only mark
+ * a conflict as applied. Its other values are protected, because the hub writes them when it applies the conflict.
  */
 export function isReserved({ name, valueColumns }: TableShape, change: RowChange): boolean {
   const isMarkedApplied =
@@ -55,8 +59,8 @@ export function withSubscribers(name: string, publication: Publication): Publica
 }
 
 /**
- * What marks the conflicts that subscribers see. It changes with the definition of the publication, because older conflicts can have
- * values that are no longer published.
+ * The tag of the conflicts that subscribers see. It changes with the definition of the publication, because older conflicts can have values
+ * that are no longer published.
  */
 export function conflictsOf(name: string, { tables }: Publication): string {
   const parts = ({ name: table, columns, where, through }: PublishedTable) =>
@@ -74,10 +78,7 @@ export interface SubscriberScope {
   readonly schemas: Readonly<Record<string, Readonly<Record<string, string>>>>;
 }
 
-/**
- * Reads it from the file of the publication, which may be in use.
- * @param hashes those of the transactions
- */
+/** Reads the scope from the file of the publication, which may be in use. @param hashes those of the transactions */
 export function subscriberScope(file: string, name: string, hashes: Iterable<bigint>): SubscriberScope {
   return translated(() => {
     using db = openDatabaseFile(file, { readOnly: true, readBigInts: true });

@@ -1,9 +1,13 @@
+/**
+ * Extends the rows that are copied back from a restored copy along foreign keys, so that the effects of ON DELETE actions are undone
+ * together with the deletion of their parent.
+ */
 import { QuorateError } from '../../errors/interface.ts';
 import { changesChildren } from '../schema/table-shape.ts';
 import type { ChosenRows } from './chosen-rows.ts';
 import { type ChildRule, copyRow, liveRow } from './table-pair.ts';
 
-/** Finds the rows of a child table that refer to chosen rows of its parent. */
+/** A foreign key between two compared tables. */
 interface Reference {
   readonly child: ChosenRows;
   readonly parent: ChosenRows;
@@ -54,7 +58,7 @@ export function addChildren(all: ReadonlyMap<string, ChosenRows>): void {
 }
 
 /**
- * Deleting new rows would also delete or change children that are older and were not chosen.
+ * Refuses a restore in which deleting new rows would also delete or change children that were not chosen.
  * @throws QuorateError INVALID_ARGUMENT if there are any
  */
 export function requireNoOldChildren(all: ReadonlyMap<string, ChosenRows>): void {

@@ -1,3 +1,7 @@
+/**
+ * Finds the rows of one table that differ between the live database and a restored copy. SQLite does the comparison, on a connection to
+ * which both files are attached.
+ */
 import type { DatabaseSync } from 'node:sqlite';
 import { readCells } from '../digest/stored-rows.ts';
 import type { StoredValue } from '../operations/byte-reader.ts';
@@ -34,10 +38,10 @@ export interface ChosenRow {
   readonly changedBy: number | undefined;
 }
 
-/** Rows with many combinations of different columns are treated as one group. */
+/** With more combinations of differing columns than this, all changed rows are treated as one group. */
 const maxGroups = 20;
 
-/** SQLite limits the number of arguments. */
+/** Flags are concatenated in chunks, because SQLite limits the number of arguments of a function. */
 const maxConcatArguments = 100;
 
 /** The differing rows of one table, as a TEMP table of their keys. SQLite moves it to disk when it is large. */
@@ -137,7 +141,11 @@ export class ChosenRows {
     return key.map((name, i) => `k${i} = +${alias}.${name}`).join(' AND ');
   }
 
-  /** Leaves out rows that must stay. @param isUndo whether only those stay in the choice that one transaction has changed */
+  /**
+   * Marks the rows that later transactions have changed as conflicts. With `isUndo`, first removes those that the undone transaction has
+   * not changed.
+   * @param isUndo whether only those stay in the choice that one transaction has changed
+   */
   compareWith(changes: LaterChanges, { isUndo }: { readonly isUndo: boolean }): void {
     this.#groups = undefined;
     if (isUndo) {
@@ -146,12 +154,12 @@ export class ChosenRows {
     changes.markConflicts(this.name);
   }
 
-  /** The rows to copy back. */
+  /** The groups of rows to copy back, without conflicts. */
   groups(): readonly RowGroup[] {
     return this.allGroups().filter(({ isConflict }) => !isConflict);
   }
 
-  /** With conflicts. */
+  /** All groups, including conflicts. */
   allGroups(): readonly RowGroup[] {
     this.#groups ??= this.#readGroups();
     return this.#groups;
@@ -228,7 +236,7 @@ function cellsOf(alias: string, names: readonly string[], newNames: readonly str
   return names.map((name, i) => `${alias}.${name} AS ${newNames[i]}`);
 }
 
-/** Joins the row of a side to one of a TEMP table with both keys. */
+/** The SQL join from a TEMP table that has the keys of both sides to the row on one side. */
 export function joined({ live, copy, liveKey, copyKey }: TablePair, side: 'live' | 'copy', keys: string): string {
   return side === 'live'
     ? `CROSS JOIN ${live} AS ${liveRow} ON ${equal(liveRow, liveKey, keys, numbered('k', liveKey))}`

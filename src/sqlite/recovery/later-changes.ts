@@ -1,3 +1,7 @@
+/**
+ * When rows are copied back from a restored copy, or one transaction is undone, later writes must not be overwritten unnoticed. This file
+ * tracks from the log which rows later transactions have changed, and marks them as conflicts.
+ */
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { changeFlags, rowItems } from '../operations/operation-format.ts';
 import { isRekeyed, type RowChange, type TableReference } from '../operations/row-changes.ts';
@@ -17,15 +21,15 @@ export interface ChangeMeaning {
 }
 
 /**
- * What was noted about the place of a row. `undone`: the undone transaction has changed the row. `later`: the last transaction that has
- * changed it since. `clash`: the same for columns that would be copied back. `gone`: the one that has deleted it. `added`: the one that has
- * put another row there.
+ * The columns that hold a transaction number for each key. `undone`: the undone transaction has changed the row. `later`: the last
+ * transaction that has changed it since. `clash`: the same for columns that would be copied back. `gone`: the one that has deleted it.
+ * `added`: the one that has put another row there.
  */
 const marks = ['undone', 'later', 'clash', 'gone', 'added'] as const;
 
 type Mark = (typeof marks)[number];
 
-/** Name of the TEMP table in conditions. */
+/** The alias of the TEMP table in SQL conditions. */
 const marksAlias = '_quorate_noted';
 
 /** What some transactions have done to the rows of one table, as a TEMP table with keys of the log. */
@@ -34,7 +38,7 @@ export class LaterChanges {
   readonly #pair: TablePair;
   readonly #name: string;
   readonly #add: Readonly<Record<Mark, StatementSync>>;
-  /** For deleted rows: keeps the hash of their values, and finds one that was inserted again. */
+  /** Stores the hash of a deleted row's values, by which `#undelete` recognizes the row if it is inserted again. */
   readonly #storeHash: StatementSync;
   readonly #undelete: StatementSync;
   #hasDeleted = false;
@@ -55,7 +59,7 @@ export class LaterChanges {
         ON CONFLICT (${keys}) DO UPDATE SET ${then}`);
     this.#add = {
       undone: insert('undone', 'undone = excluded.undone'),
-      // What happens to another row at this place does not matter.
+      // Once another row has this key, further changes concern that row and are ignored.
       later: insert('later', 'later = excluded.later WHERE added IS NULL'),
       clash: insert('clash', 'clash = excluded.clash WHERE added IS NULL'),
       gone: insert('gone', 'gone = excluded.gone WHERE added IS NULL'),
@@ -141,7 +145,7 @@ export class LaterChanges {
     this.#db.exec(`UPDATE ${chosen} AS chosen SET later = nullif(max(${found.join(', ')}), 0)`);
   }
 
-  /** Selects what was noted about a chosen row, by its place on one side. */
+  /** The query for the marks of a chosen row, found by its key on one side. */
   #of(side: 'live' | 'copy', value: string): string {
     const { live, copy, liveKey, copyKey, logKey } = this.#pair;
     const [table, row, key, prefix] =

@@ -1,3 +1,7 @@
+/**
+ * Follows renames of tables and columns between a restored copy and the live database, so that both can be compared under the current
+ * names.
+ */
 import type { DatabaseSync } from 'node:sqlite';
 import { openDatabaseFile } from '../files/database-file.ts';
 import { SchemaHistory } from '../schema/schema-history.ts';
@@ -38,7 +42,7 @@ export function takePresentNames(livePath: string, copyPath: string): PresentNam
     if (!copy.isTransaction) {
       throw error;
     }
-    // For example, a view refers to a column that does not exist.
+    // A rename can fail, for example if a view refers to a column that does not exist. The copy then keeps its old names.
     copy.exec('ROLLBACK');
     return [];
   }
@@ -67,7 +71,7 @@ function renameColumns(db: DatabaseSync, table: string, renames: readonly Column
   }
 }
 
-/** Tables can have swapped their names. */
+/** Renames in two steps through temporary names, because tables can have swapped their names. */
 function renameTables(db: DatabaseSync, moved: readonly { readonly name: string; readonly now: string }[]): void {
   const rename = (from: string, to: string) =>
     db.exec(`ALTER TABLE ${quoteIdentifier(from)} RENAME TO ${quoteIdentifier(to)}`);
@@ -83,7 +87,7 @@ function renameTables(db: DatabaseSync, moved: readonly { readonly name: string;
   }
 }
 
-/** For a dropped table or column whose name another one has now. */
+/** The substitute name for a dropped table or column whose name another one has now. */
 function formerName(name: string): string {
   return `${name} (dropped)`;
 }
@@ -99,7 +103,7 @@ export class RecordedNames {
     this.#future = new Set(names.flatMap(([before, now]) => (before === now ? [] : [now])));
   }
 
-  /** In lower case; undefined for a table that is gone. */
+  /** The present name of a table, in lower case; undefined for a table that is gone. */
   find(name: string): string | undefined {
     const folded = foldCase(name);
     return this.#names.get(folded) ?? (this.#future.has(folded) ? undefined : folded);

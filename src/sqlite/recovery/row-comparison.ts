@@ -32,7 +32,7 @@ export interface RowChoice {
   readonly tables: readonly string[];
   /** SQL condition that a row meets in the live database or in the copy. */
   readonly where?: string | undefined;
-  /** Refuses conditions that need more than the row: they could take any time and memory. Default: no. */
+  /** Whether to refuse conditions that read more than the row, which could use unlimited time and memory. Default false. */
   readonly checksWhere?: boolean | undefined;
   /** Compare only these columns of rows that both sides have. Empty for all. */
   readonly columns: readonly string[];
@@ -72,7 +72,7 @@ export class RowComparison implements Disposable {
   readonly recreated = new Set<string>();
   /** Folded names of the tables in the choice, without those of children. */
   readonly #selected = new Set<string>();
-  /** It remembers the last table, which most records have in common. */
+  /** The reader is reused because it caches the last table, which most records have in common. */
   readonly #reader = new RowChangeReader({ keysOnly: true });
   #records = 0;
   readonly #presentNames: PresentNames;
@@ -117,8 +117,8 @@ export class RowComparison implements Disposable {
   }
 
   /**
-   * Reads the next record after the state that somebody has seen: what it changes are conflicts. If the first record is to be undone, only
-   * rows that it has changed can be chosen.
+   * Reads the next record after the state that the user has seen. The rows that it changes become conflicts, and are not overwritten. If
+   * the first record is to be undone, only rows that it has changed can be chosen.
    * @returns false as `follow` does
    */
   note({ txId, operations }: Pick<SourceRecord, 'txId' | 'operations'>, isUndone: boolean): boolean {
@@ -269,7 +269,10 @@ function requireSimple({ name, keyNames, columns }: TablePair, where: string | u
   }
 }
 
-/** The condition sees the columns of the table. @param row the row that must meet it on one of the sides */
+/**
+ * SQL for whether a row meets the user's condition in the live database or in the copy.
+ * @param row the row that must meet it on one of the sides
+ */
 function meets({ name, live, copy, liveKey, copyKey }: TablePair, where: string, row: string): string {
   const table = quoteIdentifier(name);
   const rowKey = row === liveRow ? liveKey : copyKey;

@@ -5,7 +5,7 @@ import type { RowChange } from '../operations/row-changes.ts';
 import type { SqlValue } from '../types.ts';
 import { copyRow, equal, hasKey, liveRow, type TablePair } from './table-pair.ts';
 
-/** Names of a row of the TEMP tables, and of another row, in conditions. */
+/** Aliases in SQL conditions: for a row of the TEMP tables, and for another row of the compared table. */
 const moved = '_quorate_moved';
 const other = '_quorate_other';
 
@@ -96,7 +96,7 @@ export class RowHistory {
     }
   }
 
-  /** Otherwise the rowid is all that identifies a row. */
+  /** Whether the table has a primary key. Without one, only the rowid identifies a row. */
   get #hasPrimaryKey(): boolean {
     return this.#pair.keyNames[0] !== this.#pair.rowid;
   }
@@ -188,16 +188,16 @@ export class RowHistory {
   }
 }
 
-/** They change `#origins`. */
+/** The prepared statements that maintain `#origins`. */
 interface OriginStatements {
-  /** Notes a row that is still where it was. */
+  /** Adds a row that still has its key from the copy. */
   readonly same: StatementSync;
-  /** Notes a later row. */
+  /** Adds a row that was created after the copy. */
   readonly later: StatementSync;
   readonly vacate: StatementSync;
   readonly move: StatementSync;
   readonly remove: StatementSync;
-  /** Notes that a deleted row was inserted again with the same values, such as by a restore. */
+  /** Marks that a deleted row was inserted again with the same values, such as by a restore. */
   readonly undelete: StatementSync;
   readonly mark: StatementSync;
 }

@@ -1,3 +1,7 @@
+/**
+ * Plans the SQL that copies chosen rows from a restored copy back into the live database, in an order that satisfies unique constraints and
+ * foreign keys.
+ */
 import { triggerTraits } from '../schema/trigger-traits.ts';
 import { foldCase, quoteIdentifier } from '../sql/tokenizer.ts';
 import { requireNoOldChildren } from './children.ts';
@@ -6,7 +10,7 @@ import type { RowComparison } from './row-comparison.ts';
 import { type RowWrite, TableWrites } from './table-writes.ts';
 import { requireFreeValues } from './unique-conflicts.ts';
 
-/** Statements around each transaction of a restore. */
+/** The statements that disable triggers before each transaction of a restore, and enable them again after it. */
 export interface TriggerPause {
   readonly before: string[];
   readonly after: string[];

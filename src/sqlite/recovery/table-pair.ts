@@ -1,3 +1,7 @@
+/**
+ * Matches a table of the live database with its version in a restored copy: the columns that both have, and the key that identifies a row
+ * on both sides.
+ */
 import type { DatabaseSync } from 'node:sqlite';
 import { type ColumnShape, changesChildren, type ForeignKeyShape, type TableShape } from '../schema/table-shape.ts';
 import { foldCase, quoteIdentifier } from '../sql/tokenizer.ts';
@@ -29,7 +33,7 @@ export interface ChildRule {
   readonly follows: boolean;
 }
 
-/** A table in the live database and in its restored copy. All names but the first are SQL. */
+/** A table in the live database and in its restored copy. Most names are quoted for SQL; `name`, `keyNames` and `lost` are plain. */
 export interface TablePair {
   readonly name: string;
   /** Where the live rows are: an empty TEMP table if the table was dropped. */
@@ -58,11 +62,11 @@ export interface TablePair {
 /** Schema under which the copy is attached. */
 export const copySchema = '_quorate_copy';
 
-/** Names of a row of each side in conditions. */
+/** The aliases of the live row and of the copy's row in SQL conditions. */
 export const liveRow = '_quorate_live';
 export const copyRow = '_quorate_old';
 
-/** Returns undefined if nothing identifies a row on both sides: its key was replaced by another one. */
+/** Pairs both versions of a table. Returns undefined if nothing identifies a row on both sides, because the primary key was replaced. */
 export function pairTables(db: DatabaseSync, live: TableShape | undefined, copy: TableShape): TablePair | undefined {
   if (live === undefined) {
     db.exec(copy.sql.replace(/^CREATE TABLE/, 'CREATE TEMP TABLE'));

@@ -35,7 +35,10 @@ export class TableWrites {
     this.#table = quoteIdentifier(rows.pair.name);
   }
 
-  /** Compares the columns that can change with the parents of the rows, before these are changed. */
+  /**
+   * Checks with no-op updates that the foreign-key columns still have their compared values. This runs first, because updating the parents
+   * cascades into these columns.
+   */
   *check(): Generator<Write> {
     const followers = new Set(this.#rows.pair.rules.flatMap((rule) => (rule.follows ? rule.columns : [])));
     yield* this.#prepare([...followers], ({ sql }) => `${this.#table}.${sql}`, 'changed', 'replaced', 'unlinked');
@@ -56,7 +59,10 @@ export class TableWrites {
     }
   }
 
-  /** Children that follow their parent to NULL would not follow it back. */
+  /**
+   * A temporary value for a unique column. It is never NULL in a referenced column, because children that cascade to NULL would not cascade
+   * back.
+   */
   #placeholder({ sql, isNullable, freshValue }: PairedColumn): string {
     return isNullable && !this.#referenced.has(sql) ? 'NULL' : freshValue;
   }
@@ -181,7 +187,7 @@ export class TableWrites {
     for (const group of this.#groups('new')) {
       const sql = (lines: string) => `DELETE FROM ${this.#table} WHERE ${key} IN (VALUES ${lines})`;
       for (const write of this.#batches(group, (row) => row.key, sql)) {
-        // Some may already be deleted with their parents.
+        // The write has no expected row count, because some rows may already have been deleted with their parents.
         yield { sql: write.sql };
       }
     }

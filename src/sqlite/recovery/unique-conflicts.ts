@@ -11,7 +11,8 @@ type UniqueColumns = readonly { readonly name: string; readonly collation: strin
 const other = '_quorate_other';
 
 /**
- * Names a row that keeps a unique value which a chosen row gets back. SQLite would refuse this, too, but without naming a row.
+ * Refuses a restore if a row that was not chosen has a unique value which a chosen row gets back. SQLite would refuse this, too, but
+ * without naming the rows.
  * @throws QuorateError CONSTRAINT_VIOLATION
  */
 export function requireFreeValues(db: DatabaseSync, rows: ChosenRows): void {
@@ -29,7 +30,7 @@ export function requireFreeValues(db: DatabaseSync, rows: ChosenRows): void {
   }
 }
 
-/** Without partial indexes and those on expressions. */
+/** The unique indexes of a table, except partial indexes and those on expressions. */
 function uniqueIndexes(db: DatabaseSync, table: string): UniqueColumns[] {
   const select = `SELECT list.name AS list, info.name, info.coll AS collation
     FROM pragma_index_list(?, 'main') AS list, pragma_index_xinfo(list.name, 'main') AS info
