@@ -25,7 +25,7 @@ import {
   type StreamedTables,
 } from './streamed-tables.ts';
 
-/** Default memory for rows whose columns are collected, in bytes; more are kept in a temporary file. */
+/** Default memory for the rows whose missing columns are being collected, in bytes. Further rows spill to a temporary file. */
 const defaultMemoryBytes = 32 * 1024 * 1024;
 
 /**
@@ -113,7 +113,7 @@ export class ChangeReader implements Disposable {
   }
 
   /**
-   * Reads a record of the range for the first time. The changes are for `events`; pass over all of them.
+   * Reads a record of the range for the first time. The caller must consume all changes, and can pass them to `events`.
    * @throws QuorateError DIVERGED if a table was dropped, renamed or rebuilt, so that a copy would no longer equal it
    */
   *lookAhead({ operations }: CapturedTransaction): Generator<RecordChange> {
@@ -136,7 +136,7 @@ export class ChangeReader implements Disposable {
     }
   }
 
-  /** The same for a record that `lookAhead` has read: call it for all records of the range in order. */
+  /** Reads a record again after `lookAhead`. Call this for all records of the range, in order. */
   readAgain({ operations }: CapturedTransaction): Generator<RecordChange> {
     const versions = this.#versions;
     return this.#decoder.changes(operations, {
@@ -172,7 +172,7 @@ export class ChangeReader implements Disposable {
       const event = this.#event(change);
       const needed = this.#existing === undefined ? event : this.#existing.restrict(event);
       if (needed !== undefined && this.#filter.selects(needed)) {
-        yield this.#filter.shown(needed);
+        yield this.#filter.withRequestedName(needed);
       }
     }
   }
@@ -184,12 +184,17 @@ export class ChangeReader implements Disposable {
     const tables = [...this.#followed().current.values()].filter((table) => this.#filter.includes(table));
     const { events, position } = translated(() => existing.read(tables, limitBytes));
     return {
-      events: events.filter((event) => this.#filter.selects(event)).map((event) => this.#filter.shown(event)),
+      events: events
+        .filter((event) => this.#filter.selects(event))
+        .map((event) => this.#filter.withRequestedName(event)),
       position,
     };
   }
 
-  /** Call this after the range up to the content that the rows are from. `position`: undefined after the last row. */
+  /**
+   * Advances the position in the existing rows. Call this after the log was streamed up to the snapshot that they were read from.
+   * @param position undefined after the last row
+   */
   moveRows(position: RowsPosition | undefined): void {
     if (position === undefined) {
       this.#existing?.[Symbol.dispose]();
@@ -322,8 +327,8 @@ const pageSize = 200;
  */
 class RowStates implements Disposable {
   readonly #limitBytes: number;
-  readonly #held = new Map<string, RowState>();
-  #heldBytes = 0;
+  readonly #inMemory = new Map<string, RowState>();
+  #inMemoryBytes = 0;
   #file: StateFile | undefined;
 
   /** @param limitBytes of memory */
@@ -331,49 +336,49 @@ class RowStates implements Disposable {
     this.#limitBytes = limitBytes;
   }
 
-  /** The state of a row. Changes of it must be made before the next call. */
+  /** The state of a row. Modify it before the next call, which may spill it to the file. */
   get(id: string): RowState | undefined {
-    // Without updates, this saves hashing each id.
-    const held = this.#held.size === 0 ? undefined : this.#held.get(id);
-    if (held !== undefined || this.#file === undefined) {
-      return held;
+    // The size check avoids hashing each id in a range without updates.
+    const inMemory = this.#inMemory.size === 0 ? undefined : this.#inMemory.get(id);
+    if (inMemory !== undefined || this.#file === undefined) {
+      return inMemory;
     }
     const stored = this.#file.read(id);
     return stored && this.add(id, stored);
   }
 
   add(id: string, state: RowState): RowState {
-    if (this.#heldBytes > this.#limitBytes) {
+    if (this.#inMemoryBytes > this.#limitBytes) {
       this.#file ??= new StateFile();
-      this.#release(this.#file);
+      this.#spill(this.#file);
     }
-    return this.#hold(id, state);
+    return this.#keepInMemory(id, state);
   }
 
   /** Some incomplete states; none if all are complete. The caller completes them before the next call. */
   incomplete(): RowState[] {
     if (this.#file === undefined) {
-      return [...this.#held.values()].filter(({ isComplete }) => !isComplete);
+      return [...this.#inMemory.values()].filter(({ isComplete }) => !isComplete);
     }
-    this.#release(this.#file);
-    return this.#file.incomplete().map(([id, state]) => this.#hold(id, state));
+    this.#spill(this.#file);
+    return this.#file.incomplete().map(([id, state]) => this.#keepInMemory(id, state));
   }
 
-  #hold(id: string, state: RowState): RowState {
-    this.#held.set(id, state);
-    this.#heldBytes += sizeOf(state);
+  #keepInMemory(id: string, state: RowState): RowState {
+    this.#inMemory.set(id, state);
+    this.#inMemoryBytes += sizeOf(state);
     return state;
   }
 
-  #release(file: StateFile): void {
-    file.write(this.#held);
-    this.#held.clear();
-    this.#heldBytes = 0;
+  #spill(file: StateFile): void {
+    file.write(this.#inMemory);
+    this.#inMemory.clear();
+    this.#inMemoryBytes = 0;
   }
 
   clear(): void {
-    this.#held.clear();
-    this.#heldBytes = 0;
+    this.#inMemory.clear();
+    this.#inMemoryBytes = 0;
     this.#file?.[Symbol.dispose]();
     this.#file = undefined;
   }

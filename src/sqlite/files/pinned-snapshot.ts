@@ -1,3 +1,7 @@
+/**
+ * Digests of a database's content at one position, by which nodes prove that they are equal (I7). A comparison narrows down from the schema
+ * to ranges of keys to single rows, so that only digests and differing rows need to be transferred.
+ */
 import { createHash } from 'node:crypto';
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
@@ -89,10 +93,10 @@ interface ComparedRow extends StoredRow {
   readonly generated?: readonly StoredValue[];
 }
 
-const nothing = new Uint8Array(0);
+const noBytes = new Uint8Array(0);
 
 /** Rows are buffered up to this size before they are hashed. */
-const hashedAtOnceBytes = 64 * 1024;
+const hashBufferBytes = 64 * 1024;
 
 /** A connection that is prepared to pin a snapshot quickly, because the writer is blocked until then. */
 export class SnapshotConnection implements Disposable {
@@ -114,7 +118,7 @@ export class SnapshotConnection implements Disposable {
       try {
         return opened(openDatabaseFile(path, { readOnly: true }), (db) => new SnapshotConnection(db));
       } catch (error) {
-        throw isCannotOpen(error) ? changing(error) : error;
+        throw isCannotOpen(error) ? reopeningError(error) : error;
       }
     });
   }
@@ -132,7 +136,7 @@ export class SnapshotConnection implements Disposable {
   }
 }
 
-function changing(cause: unknown): QuorateError {
+function reopeningError(cause: unknown): QuorateError {
   return new QuorateError('UNAVAILABLE', 'the database is currently being opened, closed or replaced', {
     cause,
     hint: 'Retry in a moment.',
@@ -180,7 +184,7 @@ export class PinnedSnapshot implements Disposable {
     });
   }
 
-  /** Continues to compute `logicalDigest`; undefined until it is complete. */
+  /** Runs the next step of `logicalDigest`. Returns undefined until the digest is complete. */
   digest(): Uint8Array | undefined {
     return translated(() => {
       this.#digest ??= digestSteps(this.#db);
@@ -195,7 +199,7 @@ export class PinnedSnapshot implements Disposable {
       const ranges: RangeDigest[] = [];
       let range = new RangeHash(after);
       let totalBytes = 0;
-      for (const row of this.#read(table, { after, through: nothing })) {
+      for (const row of this.#read(table, { after, through: noBytes })) {
         if (range.rows >= limits.rangeRows || range.sizeBytes >= limits.rangeBytes) {
           const ended = range.end(range.lastKey());
           ranges.push(ended);
@@ -207,7 +211,7 @@ export class PinnedSnapshot implements Disposable {
         }
         range.add(row);
       }
-      return [...ranges, range.end(nothing)];
+      return [...ranges, range.end(noBytes)];
     });
   }
 
@@ -241,8 +245,8 @@ export class PinnedSnapshot implements Disposable {
           key: encodeValues(key),
           readableKey: readableValues(table.keyColumns, key),
           digest: sha256(row),
-          generatedDigest: generated === undefined ? nothing : sha256(encodeValues(generated)),
-          row: content ? row : nothing,
+          generatedDigest: generated === undefined ? noBytes : sha256(encodeValues(generated)),
+          row: content ? row : noBytes,
         });
       }
       return { rows, done: true };
@@ -293,7 +297,7 @@ class ValueHash {
       // The session extension treats -0.0 as equal to 0.0, so in shadow tables the sign of zero is not replicated.
       this.writer.stored(isShadow && value === 0 ? 0 : value);
     }
-    if (this.writer.length >= hashedAtOnceBytes) {
+    if (this.writer.length >= hashBufferBytes) {
       this.#flush();
     }
   }
@@ -338,7 +342,7 @@ class RangeHash extends ValueHash {
 
   end(through: Uint8Array): RangeDigest {
     const { rows, sizeBytes } = this;
-    const generatedDigest = this.#generated?.digest() ?? nothing;
+    const generatedDigest = this.#generated?.digest() ?? noBytes;
     return { after: this.#after, through, rows, sizeBytes, digest: this.digest(), generatedDigest };
   }
 }
@@ -381,12 +385,12 @@ export function logicalDigest(path: string): LogicalDigest {
     while (!step.done) {
       step = steps.next();
     }
-    // Another file than that of a Quorate database has no position.
+    // A plain SQLite file has no position.
     return { digest: step.value, txId: hasTable(db, stateTable) ? new StateTable(db).read().txId : 0 };
   });
 }
 
-/** The same in short steps, so that it can be cancelled. @param db has an open read transaction */
+/** Computes `logicalDigest` in short steps, so that it can be cancelled. @param db has an open read transaction */
 function* digestSteps(db: DatabaseSync): Generator<void, Uint8Array, void> {
   const catalogue = new TableCatalogue(db);
   const schema = catalogue.current.rows.all;

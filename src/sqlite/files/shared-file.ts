@@ -1,3 +1,4 @@
+/** Coordination between processes on one machine through SQLite's file locks: a small shared database, and an exclusive lock. */
 import { createHash } from 'node:crypto';
 import os from 'node:os';
 import path from 'node:path';
@@ -122,7 +123,7 @@ export class FileLock implements Disposable {
     // and a lock file elsewhere those that start before that.
     const substitute = locked(substitutePath(filePath), 'BEGIN EXCLUSIVE');
     try {
-      return new FileLock([substitute, locked(filePath, 'BEGIN; SELECT 1 FROM sqlite_schema', true)]);
+      return new FileLock([substitute, locked(filePath, 'BEGIN; SELECT 1 FROM sqlite_schema', { readOnly: true })]);
     } catch (error) {
       substitute.close();
       throw error;
@@ -141,7 +142,7 @@ function substitutePath(filePath: string): string {
   return path.join(os.tmpdir(), `quorate-${name}.lock`);
 }
 
-function locked(filePath: string, lock: string, readOnly = false): DatabaseSync {
+function locked(filePath: string, lock: string, { readOnly = false } = {}): DatabaseSync {
   let connection: DatabaseSync | undefined;
   try {
     connection = new DatabaseSync(filePath, { timeout: 0, readOnly });

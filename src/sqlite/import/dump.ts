@@ -1,3 +1,7 @@
+/**
+ * Converts between SQLite files and SQL dumps: writes a file as statements, and runs the statements of a dump into a temporary file that
+ * can then be imported.
+ */
 import type { DatabaseSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
 import { nodeFileSystem, ScratchFolder } from '../../runtime/interface.ts';
@@ -74,7 +78,7 @@ function* tableRows(source: ImportSource, table: TableShape): Generator<NamedRow
   }
 }
 
-/** One line for each row. */
+/** Multi-row INSERT statements of about `insertLength` characters, with one line for each row. */
 function* inserts(table: string, rows: Iterable<NamedRow>, ending = ''): Generator<string> {
   let names: readonly string[] = [];
   function* lines(): Generator<string> {
@@ -158,7 +162,7 @@ function* virtualContent(source: ImportSource, table: TableShape): Generator<str
     yield `INSERT INTO ${name} (${name}) VALUES (${quoteString('rebuild')});`;
     return;
   }
-  yield* inserts(table.name, source.shownRows(table, isText || module === 'geopoly'));
+  yield* inserts(table.name, source.virtualTableRows(table, { withRowid: isText || module === 'geopoly' }));
 }
 
 /** The table named by `content=`, empty for none; undefined when the full-text table stores its text itself. */
@@ -286,8 +290,8 @@ export class LoadFile implements Disposable {
   }
 }
 
-/** Size of one piece of the file, in bytes. */
-const pieceBytes = 256 * 1024;
+/** Size of the chunks in which a file is sent. */
+const chunkBytes = 256 * 1024;
 
 /**
  * The bytes of a plain SQLite file with the content of another one, for sending it to a server. Its application may continue to
@@ -297,21 +301,21 @@ const pieceBytes = 256 * 1024;
 export async function* importContent(filePath: string): AsyncGenerator<Uint8Array> {
   using scratch = ScratchFolder.create();
   const copyPath = scratch.file('copy.sqlite');
-  await copyMoment(filePath, copyPath);
+  await copyConsistently(filePath, copyPath);
   const copy = nodeFileSystem.openSync(copyPath, 'read');
   try {
     const sizeBytes = copy.sizeSync();
     for (let position = 0; position < sizeBytes; ) {
-      const piece = new Uint8Array(Math.min(pieceBytes, sizeBytes - position));
-      position += await copy.read(piece, position);
-      yield piece;
+      const chunk = new Uint8Array(Math.min(chunkBytes, sizeBytes - position));
+      position += await copy.read(chunk, position);
+      yield chunk;
     }
   } finally {
     copy.closeSync();
   }
 }
 
-async function copyMoment(filePath: string, copyPath: string): Promise<void> {
+async function copyConsistently(filePath: string, copyPath: string): Promise<void> {
   using source = ImportSource.open(filePath, { content: false });
   try {
     await source.copyTo(copyPath);

@@ -1,3 +1,24 @@
+/**
+ * The merge on the hub. Members write to databases of their own, also while they are disconnected, and send their transactions later. The
+ * hub decides each conflict once, in the order of its log, and the members then copy its result (hub-change-applier.ts).
+ *
+ * The obvious approach is to replay each row change if the row still has the old values that the member logged. That fails in three ways.
+ * Equal values do not prove that nobody has written in between, because a value can change and change back. The log names most rows by
+ * their rowid, which differs between members. And a change can violate a constraint here that held on the member.
+ *
+ * Instead, a member reports the last transaction of the hub that it had seen, and the hub's own log shows who has written each value since
+ * (last-changes.ts). Rows are matched by their declared primary key (row-identity.ts). Then, for each change:
+ * 1. If there is no unseen write of the same values and the old values match, the change is applied as it is.
+ * 2. Otherwise the rules of the table decide (row-resolver.ts). By default, the later write of each column wins, and a deletion wins over
+ *    an update.
+ * 3. A change that violates a constraint is parked, and retried after the other changes of its transaction. If it still fails, it is lost.
+ *
+ * Only old values are compared if the member does not report what it had seen, or the log no longer reaches back that far.
+ *
+ * Writes that lose become conflicts, including rows that a foreign-key action changes only on the hub, so that nothing is dropped silently
+ * (I6). record-merger.ts stores the conflicts and the member's new position in the same transaction as the rows, so that no transaction is
+ * merged twice.
+ */
 import type { QuorateError } from '../../errors/interface.ts';
 import { wholeRow } from '../apply/table-writer.ts';
 import { readRow, type StoredRow } from '../digest/stored-rows.ts';
@@ -24,7 +45,7 @@ import {
 import type { RowResolver } from './row-resolver.ts';
 import type { SubscriberLimits } from './subscriber-limits.ts';
 
-/** What the transactions of all members share. */
+/** The dependencies that the mergers of all transactions share. */
 export interface MergeParts {
   readonly connection: MergeConnection;
   readonly rows: CapturedRows;
@@ -33,20 +54,15 @@ export interface MergeParts {
 
 interface MemberChanges {
   readonly changes: readonly TableChange[];
-  /** The same as the record has them: see `SourceSchemas.loggedChangesOf`. */
+  /** The changes as the record has them, before deletions and inserts are joined to updates. See `SourceSchemas.loggedChangesOf`. */
   readonly logged: () => readonly TableChange[];
   /** Only for subscribers of a publication. */
   readonly limits: SubscriberLimits | undefined;
 }
 
-/**
- * Applies the row changes of one transaction of a member to the hub.
- *
- * A change is applied if nobody else has changed the same values since the member had seen them. Otherwise the later write of each column
- * wins. A change that a constraint refuses waits for the others of its transaction, and is lost if that does not help.
- */
+/** Applies the row changes of one transaction of a member to the hub, and collects its conflicts. */
 export class ChangeMerger {
-  /** What was lost. */
+  /** The writes that have lost, whether the member or another writer has made them. */
   readonly conflicts: Conflict[] = [];
   readonly #connection: MergeConnection;
   readonly #rows: CapturedRows;
@@ -55,7 +71,7 @@ export class ChangeMerger {
   readonly #limits: SubscriberLimits | undefined;
   readonly #cascades: Cascades;
   readonly #parked = new ParkedChanges();
-  /** See `temporaryRows`; found when needed. */
+  /** The rows that the transaction inserts and deletes again, computed on first use. See `temporaryRows`. */
   #temporary: ReadonlyMap<RowChange, readonly RowChange[]> | undefined;
   /** Changes of temporary rows whose keys the hub has given to other rows. */
   readonly #skipped = new Set<RowChange>();
@@ -74,7 +90,7 @@ export class ChangeMerger {
 
   merge(): void {
     for (const { table, change } of this.#changes) {
-      this.#take(table, change);
+      this.#applyOrPark(table, change);
     }
     this.#parked.retry((table, change) => this.#apply(table, change));
     this.#exchangeParked();
@@ -89,11 +105,11 @@ export class ChangeMerger {
     this.#refuseParked();
   }
 
-  /** Applies a change, or keeps it for later. */
-  #take(table: TableShape, change: RowChange): void {
-    const follows = this.#parked.hasRow(table, change);
-    const cause = follows ? undefined : this.#apply(table, change);
-    if (follows || cause !== undefined) {
+  /** Applies a change. Parks it instead if it violates a constraint, or if an earlier change of the same row is parked. */
+  #applyOrPark(table: TableShape, change: RowChange): void {
+    const isBehindParked = this.#parked.hasRow(table, change);
+    const cause = isBehindParked ? undefined : this.#apply(table, change);
+    if (isBehindParked || cause !== undefined) {
       this.#parked.add({ table, change, cause });
     }
   }
@@ -113,9 +129,9 @@ export class ChangeMerger {
     if (outcome === true) {
       return undefined;
     }
-    const respelled = change.kind === rowItems.insert ? undefined : this.#respelled(table, change);
-    if (respelled !== undefined) {
-      return this.#apply(table, respelled);
+    const collationMatch = change.kind === rowItems.insert ? undefined : this.#withHubKey(table, change);
+    if (collationMatch !== undefined) {
+      return this.#apply(table, collationMatch);
     }
     switch (change.kind) {
       case rowItems.insert:
@@ -127,29 +143,30 @@ export class ChangeMerger {
     }
   }
 
-  /** The current version of a table. Subscribers must not learn of columns that are not published. */
+  /** The table with all its current columns. For a subscriber it stays as it is, so that conflicts do not reveal unpublished columns. */
   #withAllColumns(table: MergedShape): TableShape {
     const current = this.#limits === undefined ? this.#connection.catalogue.current.tables.get(table.name) : undefined;
     return (current && table.stored ? keyedShape(current) : current) ?? table;
   }
 
-  /** The same change for the row whose key differs only for its collation, if the hub has no row with exactly its key. */
-  #respelled(table: TableShape, change: MergedChange): MergedChange | undefined {
-    const isMissing = table.keyedByPrimaryKey && this.#current(table, change) === undefined;
+  /** Redirects a change to the hub's row whose key is equal under its collation, such as NOCASE, if no row has exactly its key. */
+  #withHubKey(table: TableShape, change: MergedChange): MergedChange | undefined {
+    const isMissing = table.keyedByPrimaryKey && this.#hubRow(table, change) === undefined;
     const found = isMissing ? this.#withEqualKey(table, change) : undefined;
-    return found && { ...change, key: found.key, isRespelled: true };
+    return found && { ...change, key: found.key, isCollationMatch: true };
   }
 
   /** Applies a change whose rowid may belong to another row only if it fits without merging. */
   #applyExactly(table: TableShape, change: MergedChange): QuorateError | undefined {
-    const isTaken = change.kind === rowItems.insert && this.#rows.read(table, change.key) !== undefined;
-    const outcome = !isTaken && this.#write(table, change);
+    const isOccupied = change.kind === rowItems.insert && this.#rows.read(table, change.key) !== undefined;
+    const outcome = !isOccupied && this.#write(table, change);
     if (outcome === false) {
       this.conflicts.push(renumberedRow(table.name, { table, change }));
     }
     return typeof outcome === 'object' ? outcome : undefined;
   }
 
+  /** Returns true if the change was written, false if no row has its key and old values, or the error of a violated constraint. */
   #write(table: TableShape, change: MergedChange): boolean | QuorateError {
     const { buffer } = this.#connection.capture;
     const mayCascade = change.kind !== rowItems.insert && this.#rows.hasDependents(table);
@@ -159,16 +176,16 @@ export class ChangeMerger {
     const fromOffset = buffer.length;
     const outcome = this.#rows.attempt(table, change);
     if (outcome === true && change.kind === rowItems.update) {
-      this.#resolver.noteUpdate(table, change);
+      this.#resolver.trackUpdate(table, change);
     }
     if (outcome === true && mayCascade) {
-      this.#noteCascade(identityOf(table, change.key), fromOffset);
+      this.#logCascadeConflicts(identityOf(table, change.key), fromOffset);
     }
     return outcome;
   }
 
-  /** Writes a change that matches the current row, and logs what is lost by that. */
-  #settle(table: TableShape, change: MergedChange, lost: readonly Conflict[]): QuorateError | undefined {
+  /** Writes the outcome of a conflict. The losing writes are logged only if no constraint refuses it, because the change may be retried. */
+  #writeResolved(table: TableShape, change: MergedChange, lost: readonly Conflict[]): QuorateError | undefined {
     const outcome = this.#write(table, change);
     if (typeof outcome === 'object') {
       return outcome;
@@ -177,26 +194,28 @@ export class ChangeMerger {
     return undefined;
   }
 
-  /** The row on the hub that a change is about. A rowid identifies no row that has a key. */
-  #current(table: TableShape, { key }: RowChange): StoredRow | undefined {
+  /**
+   * The hub's row that a change targets. A row that has a primary key is never matched by its hidden rowid, which differs between members.
+   */
+  #hubRow(table: TableShape, { key }: RowChange): StoredRow | undefined {
     const row = this.#rows.read(table, key);
     return row && declaredKeyOf(table, row) === undefined ? row : undefined;
   }
 
   #mergeUpdate(table: TableShape, change: MergedChange, unseen: UnseenChanges | undefined): QuorateError | undefined {
-    const current = this.#current(table, change);
+    const current = this.#hubRow(table, change);
     const { key, rowid, isReinserted: isRewritten } = change;
     if (isRewritten && current === undefined) {
       return this.#apply(table, { ...wholeRow(rowItems.insert, { key, values: change.after }), rowid });
     }
     if (isRewritten && unseen?.isReplaced) {
-      this.#resolver.noteJoined({ table, key });
+      this.#resolver.trackJoin({ table, key });
     } else if (findsOtherRow(change, unseen) || (unseen?.isReplaced && !this.#resolver.updateWins(table))) {
-      return this.#updateDeleted(table, change, false);
+      return this.#updateDeleted(table, change, { isRestored: false });
     }
     if (current === undefined) {
       const isWhole = change.changed.length === table.valueColumns.length;
-      return this.#updateDeleted(table, change, isWhole && this.#resolver.updateWins(table));
+      return this.#updateDeleted(table, change, { isRestored: isWhole && this.#resolver.updateWins(table) });
     }
     const values = change.changed.map((column, i) => {
       const before = change.before[i] ?? null;
@@ -205,14 +224,21 @@ export class ChangeMerger {
       return { column, found: current.values[column] ?? null, before, after, isUnseen, isRewritten };
     });
     const { written, conflicts, confirm } = this.#resolver.resolve({ table, key }, values);
-    // A new key removes the row that somebody else has created under the old one.
-    const removed = isRekeyed(change) && unseen?.isNew ? [this.#deletionOf(table, current)] : [];
-    return this.#settle(table, { ...change, ...updateOf(change, written) }, [...removed, ...conflicts]) ?? confirm();
+    // Changing the key removes the row that another writer has created under the old key, so that write is lost.
+    const removed = isRekeyed(change) && unseen?.isNew ? [this.#deletionConflict(table, current)] : [];
+    return (
+      this.#writeResolved(table, { ...change, ...updateOf(change, written) }, [...removed, ...conflicts]) ?? confirm()
+    );
   }
 
-  #updateDeleted(table: MergedShape, change: MergedChange, isRestored: boolean): QuorateError | undefined {
-    const writers = this.#resolver.writersOf({ table, key: change.key }, isRestored);
-    // An inferred key is that of another row now.
+  /** Handles an update of a row that the hub has deleted: either the update is lost, or it inserts the row again (`isRestored`). */
+  #updateDeleted(
+    table: MergedShape,
+    change: MergedChange,
+    { isRestored }: { isRestored: boolean },
+  ): QuorateError | undefined {
+    const writers = this.#resolver.writersOf({ table, key: change.key }, { isMemberKept: isRestored });
+    // A key that was looked up by rowid belongs to another row now, so the conflict names the rowid instead.
     const key =
       table.stored !== undefined && change.inferredFrom !== undefined
         ? readableValues(table.stored.table.keyColumns, [change.inferredFrom])
@@ -220,12 +246,12 @@ export class ChangeMerger {
     const conflict = { table: table.name, key, writers };
     if (!isRestored) {
       this.conflicts.push({ ...conflict, rule: 'deleted', kept: null, lost: valuesAfter(table, change) });
-      this.#resolver.noteRefused({ table, change });
+      this.#resolver.trackRefusal({ table, change });
       return undefined;
     }
     const row = { key: isRekeyed(change) ? change.newKey : change.key, values: change.after };
     const kept = wholeValues(table, row);
-    return this.#settle(table, wholeRow(rowItems.insert, row), [
+    return this.#writeResolved(table, wholeRow(rowItems.insert, row), [
       { ...conflict, rule: 'update-wins', kept, lost: null },
     ]);
   }
@@ -235,30 +261,37 @@ export class ChangeMerger {
     if (unseen?.isReplaced || findsOtherRow(change, unseen)) {
       return undefined;
     }
-    const current = this.#current(table, change);
+    const current = this.#hubRow(table, change);
     if (current === undefined) {
       return this.#deleteMissing(known, change);
     }
     const row = { table, key: current.key };
-    const isChanged = this.#current(known, change)?.values.some((value, i) => !isSame(value, change.before[i]));
-    const isTouched = isChanged || unseen !== undefined;
+    const isChanged = this.#hubRow(known, change)?.values.some((value, i) => !isSame(value, change.before[i]));
+    const isChangedByOthers = isChanged || unseen !== undefined;
     // The member has deleted its own new row, and has never seen the one that it was merged with.
     const isNewer = unseen?.isJoined && !unseen.hasOwnValues && this.#resolver.isEarlier(row);
-    if (isNewer || (isTouched && this.#resolver.updateWins(table))) {
+    if (isNewer || (isChangedByOthers && this.#resolver.updateWins(table))) {
       this.conflicts.push({
         table: table.name,
         key: readableValues(table.keyColumns, current.key),
         rule: isNewer ? 'later' : 'update-wins',
         kept: wholeValues(table, current),
         lost: null,
-        writers: this.#resolver.writersOf(row, false),
+        writers: this.#resolver.writersOf(row, { isMemberKept: false }),
       });
       return undefined;
     }
-    return this.#settle(table, wholeRow(rowItems.delete, current), isTouched ? [this.#deletionOf(table, current)] : []);
+    return this.#writeResolved(
+      table,
+      wholeRow(rowItems.delete, current),
+      isChangedByOthers ? [this.#deletionConflict(table, current)] : [],
+    );
   }
 
-  /** A row that nobody has deleted still exists if a rebuild has given it another key. The log does not say which. */
+  /**
+   * Handles a deletion that finds no row. A table rebuild may have given the row another key, which the log does not show. Then the row
+   * would survive unnoticed, so this is a conflict unless the log explains why the row is missing.
+   */
   #deleteMissing(table: TableShape, change: MergedChange): undefined {
     if (change.hasStaleKey && !this.#resolver.explainsMissing({ table, key: change.key })) {
       const conflict = renumberedRow(table.name, { table, change });
@@ -269,20 +302,20 @@ export class ChangeMerger {
   }
 
   /** The conflict of a row that others have written, and the member removes. */
-  #deletionOf(table: TableShape, { key, values }: StoredRow): Conflict {
+  #deletionConflict(table: TableShape, { key, values }: StoredRow): Conflict {
     return {
       table: table.name,
       key: readableValues(table.keyColumns, key),
       rule: 'deleted',
       kept: null,
       lost: wholeValues(table, { key, values }),
-      writers: this.#resolver.writersOf({ table, key }, true),
+      writers: this.#resolver.writersOf({ table, key }, { isMemberKept: true }),
     };
   }
 
-  /** Two inserts of the same key. Without other rules, the later one wins as a whole. */
+  /** Merges an insert with the hub's row that has the same key. Without other rules, the later row wins as a whole. */
   #mergeInsert(table: TableShape, change: MergedChange, outcome: false | QuorateError): QuorateError | undefined {
-    const current = this.#current(table, change) ?? this.#withEqualKey(table, change);
+    const current = this.#hubRow(table, change) ?? this.#withEqualKey(table, change);
     if (current === undefined) {
       return outcome === false ? undefined : outcome;
     }
@@ -291,13 +324,13 @@ export class ChangeMerger {
     }
     const row = { table, key: current.key };
     const isLatest = this.#resolver.isLatest(row);
-    this.#resolver.noteJoined(row);
+    this.#resolver.trackJoin(row);
     const values = change.after.map((after, column) => {
       return { column, found: current.values[column] ?? null, before: undefined, after, isUnseen: true };
     });
     const { written, conflicts, confirm } = this.#resolver.resolve(row, values);
-    const isSpelledAlike = isSameKey(change.key, current.key);
-    const newKey = isLatest && !isSpelledAlike ? change.key : [];
+    const hasIdenticalKey = isSameKey(change.key, current.key);
+    const newKey = isLatest && !hasIdenticalKey ? change.key : [];
     const update = updateOf({ flags: newKey.length > 0 ? changeFlags.rekeyed : 0, key: current.key, newKey }, written);
     const keptKey = isLatest ? change.key : current.key;
     const key = readableValues(table.keyColumns, keptKey);
@@ -306,13 +339,14 @@ export class ChangeMerger {
     const lost = conflicts.map(
       (one): Conflict => ({ ...one, key, kept: whole(one.kept, one), lost: whole(one.lost, one) }),
     );
-    if (!isSpelledAlike) {
+    if (!hasIdenticalKey) {
       const spelling = readableValues(table.keyColumns, isLatest ? current.key : change.key);
-      const writers = this.#resolver.writersOf(row, isLatest);
+      const writers = this.#resolver.writersOf(row, { isMemberKept: isLatest });
       lost.push({ table: table.name, key, rule: 'later', kept: key, lost: spelling, writers });
     }
-    // Later changes of members of earlier versions name only their own rowid.
-    return this.#settle(table, { ...update, rowid: isLatest ? change.rowid : undefined }, lost) ?? confirm();
+    // The row gets the member's rowid if its insert is the latest, because members of earlier versions name only that rowid in later
+    // updates.
+    return this.#writeResolved(table, { ...update, rowid: isLatest ? change.rowid : undefined }, lost) ?? confirm();
   }
 
   /** The row whose key is the same for the collations of its columns, such as NOCASE. */
@@ -321,7 +355,10 @@ export class ChangeMerger {
     return found && this.#limits?.refusalOf(table, found.key) === undefined ? found : undefined;
   }
 
-  /** Skips the changes of a row that its transaction inserts and deletes again, so that it leaves the hub's row alone. Returns whether it is one. */
+  /**
+   * If the transaction deletes this inserted row again, skips all its changes, which would otherwise update and delete the hub's row with
+   * the same key. Returns whether it has.
+   */
   #skipsTemporary(insert: RowChange): boolean {
     this.#temporary ??= temporaryRows(this.#changes);
     const later = this.#temporary.get(insert);
@@ -331,6 +368,7 @@ export class ChangeMerger {
     return later !== undefined;
   }
 
+  /** Applies the parked updates together, in case they only block each other by swapping unique values. */
   #exchangeParked(): void {
     const isUpdate = ({ change }: Parked) => change.kind === rowItems.update && !isRekeyed(change);
     const updates = [...this.#parked.rows].flat().filter(isUpdate);
@@ -344,8 +382,8 @@ export class ChangeMerger {
     for (const changes of this.#parked.rows) {
       this.#refuse(changes);
       for (const { table, change } of changes) {
-        if (change.kind !== rowItems.insert || this.#current(table, change) === undefined) {
-          this.#resolver.noteRefused({ table, change });
+        if (change.kind !== rowItems.insert || this.#hubRow(table, change) === undefined) {
+          this.#resolver.trackRefusal({ table, change });
         }
       }
     }
@@ -363,7 +401,7 @@ export class ChangeMerger {
       this.conflicts.push(...changes.map((each) => renumberedRow(table.name, each)));
       return;
     }
-    const current = this.#current(table, change);
+    const current = this.#hubRow(table, change);
     const isDeletion = last.change.kind === rowItems.delete;
     if (isDeletion && current === undefined) {
       return;
@@ -389,10 +427,10 @@ export class ChangeMerger {
   }
 
   /**
-   * Logs the rows that the deletion or the new key of a parent has changed, unless the transaction of the member has changed them in
-   * the same way.
+   * Logs a conflict for each row that a foreign-key action has changed after a write to `parent`, unless the member's transaction has
+   * changed that row in the same way.
    */
-  #noteCascade(parent: string, fromOffset: number): void {
+  #logCascadeConflicts(parent: string, fromOffset: number): void {
     for (const { table, change } of capturedSince(this.#connection, fromOffset)) {
       const cascaded = byPrimaryKey(table, change);
       if (identityOf(cascaded.table, cascaded.change.key) === parent) {
@@ -400,15 +438,18 @@ export class ChangeMerger {
       }
       const conflict = this.#cascades.conflictOf(cascaded);
       if (conflict !== undefined) {
-        const writers = this.#resolver.writersOf({ table: cascaded.table, key: cascaded.change.key }, true);
+        const writers = this.#resolver.writersOf(
+          { table: cascaded.table, key: cascaded.change.key },
+          { isMemberKept: true },
+        );
         this.conflicts.push({ ...conflict, writers });
       }
     }
   }
 }
 
-/** Whether a key that was read from the hub leads to a row that others have created since, for example with the rowid of a deleted one. */
-function findsOtherRow({ inferredFrom, isRespelled }: MergedChange, unseen: UnseenChanges | undefined): boolean {
-  const isCreated = (inferredFrom !== undefined && unseen?.isNew) || (isRespelled && unseen?.isInserted);
+/** Whether a key that was looked up on the hub leads to a different row that others have created since, for example with a reused rowid. */
+function findsOtherRow({ inferredFrom, isCollationMatch }: MergedChange, unseen: UnseenChanges | undefined): boolean {
+  const isCreated = (inferredFrom !== undefined && unseen?.isNew) || (isCollationMatch && unseen?.isInserted);
   return isCreated === true && unseen?.isJoined !== true;
 }

@@ -1,3 +1,7 @@
+/**
+ * Refuses writes of clients that the role of the database does not allow: any write to a publication or collection, schema changes on a
+ * member, rows that another member owns, and rows of a subscriber that are outside its publication.
+ */
 import type { DatabaseSync } from 'node:sqlite';
 import { isDeepStrictEqual } from 'node:util';
 import { QuorateError } from '../../errors/interface.ts';
@@ -35,7 +39,7 @@ export class ClientRules {
   readonly #owners: OwnerCheck | undefined;
   readonly #subscription: SubscriptionCheck;
   /** On a hub: tables with hidden rowids that statements have dropped or renamed, by their folded names. Some may have been undone. */
-  readonly #departed = new Map<string, TableShape>();
+  readonly #droppedOrRenamed = new Map<string, TableShape>();
 
   constructor(db: DatabaseSync, catalogue: TableCatalogue, part: MultiPart) {
     this.#db = db;
@@ -53,7 +57,7 @@ export class ClientRules {
     }
     for (const table of this.#part.kind === 'hub' ? before.tables.values() : []) {
       if (!after.tables.has(table.name) && hasHiddenRowid(table)) {
-        this.#departed.set(table.foldedName, table);
+        this.#droppedOrRenamed.set(table.foldedName, table);
       }
     }
   }
@@ -69,20 +73,20 @@ export class ClientRules {
     const connection = { db: this.#db, catalogue: this.#catalogue, run };
     const successors = tableSuccessors(writer.bytes.subarray(0, length));
     followTables(connection, successors);
-    for (const [before, table] of this.#departed) {
+    for (const [before, table] of this.#droppedOrRenamed) {
       const successor = successors.get(before);
       if (successor !== undefined && (successor.isRebuilt || foldCase(successor.name ?? '') !== before)) {
         retireRowids(connection, table);
       }
     }
-    this.#departed.clear();
+    this.#droppedOrRenamed.clear();
   }
 
   /** Call this at the end of a transaction. @throws QuorateError UNSUPPORTED_STATEMENT */
   checkOwners({ isMerging }: ClientTransaction, { writer, length }: CaptureBuffer): void {
     if (isMerging) {
-      this.#owners?.forget();
-      this.#subscription.forget();
+      this.#owners?.invalidate();
+      this.#subscription.invalidate();
     } else if (length > 0) {
       this.#refusePublication();
       const operations = writer.bytes.subarray(0, length);
@@ -135,8 +139,8 @@ function checkMergedSchema(part: MultiPart, before: SchemaSnapshot, after: Schem
 }
 
 /**
- * Who may change the rows of a table without the hub: one member, or the member whose name is in a column. An ordinary table, which
- * members take from the hub.
+ * Who may change the rows of a table without the hub: one member, or the member whose name is in a column. It is an ordinary table, which
+ * is replicated to members.
  */
 export const ownersTableSql = `CREATE TABLE IF NOT EXISTS quorate_owners (
   "table" TEXT PRIMARY KEY,
@@ -160,12 +164,12 @@ interface Owners {
   readonly rules: ReadonlyMap<string, OwnerRule>;
 }
 
-/** Finds changes of clients that belong to another member. They run on the hub, so that they cannot conflict. */
+/** Refuses changes of rows that another member owns. Such transactions must run on the hub, where they cannot conflict. */
 class OwnerCheck {
   readonly #db: DatabaseSync;
   readonly #catalogue: TableCatalogue;
   readonly #member: Member;
-  /** Read again after each change of the table. */
+  /** Cached until the next `invalidate`. */
   #owners: Owners | undefined;
 
   constructor(db: DatabaseSync, catalogue: TableCatalogue, member: Member) {
@@ -174,8 +178,8 @@ class OwnerCheck {
     this.#member = member;
   }
 
-  /** Call this when a transaction has taken rows of the hub. */
-  forget(): void {
+  /** Call this when a transaction has applied changes of the hub, which may include new owners. */
+  invalidate(): void {
     this.#owners = undefined;
   }
 
@@ -258,7 +262,7 @@ function ownedByOther(table: string, owner: unknown, hub: string): QuorateError 
   });
 }
 
-interface Known {
+interface CachedPublication {
   readonly publication: Publication;
   readonly schema: SchemaSnapshot;
   readonly rows: PublishedRows;
@@ -268,7 +272,7 @@ interface Known {
 class SubscriptionCheck {
   readonly #db: DatabaseSync;
   readonly #catalogue: TableCatalogue;
-  #known: Known | undefined;
+  #cached: CachedPublication | undefined;
   #isCurrent = false;
 
   constructor(db: DatabaseSync, catalogue: TableCatalogue) {
@@ -276,8 +280,8 @@ class SubscriptionCheck {
     this.#catalogue = catalogue;
   }
 
-  /** Call this when a transaction has taken rows of the publication. */
-  forget(): void {
+  /** Call this when a transaction has applied changes of the publication, which may include a new definition. */
+  invalidate(): void {
     this.#isCurrent = false;
   }
 
@@ -301,17 +305,17 @@ class SubscriptionCheck {
     }
   }
 
-  #read(): Known {
+  #read(): CachedPublication {
     const schema = this.#catalogue.current;
-    if (this.#known !== undefined && this.#isCurrent && this.#known.schema === schema) {
-      return this.#known;
+    if (this.#cached !== undefined && this.#isCurrent && this.#cached.schema === schema) {
+      return this.#cached;
     }
     const publication = readPublication(this.#db, this.#catalogue) as Publication;
     this.#isCurrent = true;
-    if (this.#known?.schema !== schema || !isDeepStrictEqual(publication, this.#known.publication)) {
-      this.#known = { publication, schema, rows: this.#rowsOf(publication) };
+    if (this.#cached?.schema !== schema || !isDeepStrictEqual(publication, this.#cached.publication)) {
+      this.#cached = { publication, schema, rows: this.#rowsOf(publication) };
     }
-    return this.#known;
+    return this.#cached;
   }
 
   #rowsOf(publication: Publication): PublishedRows {

@@ -1,3 +1,7 @@
+/**
+ * Automatic keys for databases with several primaries. SQLite would continue after the largest rowid, so two primaries would choose the
+ * same one. Instead, each primary allocates from its own blocks of numbers, and INSERT statements are rewritten to ask for them.
+ */
 import type { DatabaseSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
 import type { StoredValue } from '../operations/byte-reader.ts';
@@ -20,7 +24,7 @@ const blockLength = 1000;
 const periodLength = blockLength * 64;
 
 /** Stores in sqlite_sequence that a table has had this key. The database must have an AUTOINCREMENT table. */
-export function noteKey(db: DatabaseSync, table: string, key: number): void {
+export function raiseSequence(db: DatabaseSync, table: string, key: number): void {
   const update = db.prepare('UPDATE main.sqlite_sequence SET seq = max(seq, ?) WHERE name = ?');
   if (Number(update.run(key, table).changes) === 0) {
     db.prepare('INSERT INTO main.sqlite_sequence (name, seq) VALUES (?, ?)').run(table, key);
@@ -31,7 +35,10 @@ export function noteKey(db: DatabaseSync, table: string, key: number): void {
 interface FreeKeys {
   /** The first number that no row has had. */
   first: number;
-  /** The next one for the running statement, which may not use all its numbers, for example after a conflict. */
+  /**
+   * The next number for the running statement. It is separate from `first`, because a statement may not use all its numbers, as in an
+   * upsert.
+   */
   next: number;
   statement: number;
   readonly end: number;
@@ -57,8 +64,8 @@ export class KeyBlocks {
     this.#db = db;
     this.#catalogue = catalogue;
     this.#slot = slot;
-    db.function(keyFunction, (table) => this.#take(table as number));
-    db.function(keyAboveFunction, (table, above) => this.#take(table as number, above as number | null));
+    db.function(keyFunction, (table) => this.#allocate(table as number));
+    db.function(keyAboveFunction, (table, above) => this.#allocate(table as number, above as number | null));
   }
 
   /** See `withKeys`. */
@@ -85,7 +92,7 @@ export class KeyBlocks {
   /** A free rowid for a row that Quorate itself inserts next. */
   next({ number }: TableShape): bigint {
     this.begin();
-    return BigInt(this.#take(number));
+    return BigInt(this.#allocate(number));
   }
 
   /** Call this for each new key of a row, also for explicit ones. */
@@ -101,7 +108,10 @@ export class KeyBlocks {
     }
   }
 
-  /** Call this for a deleted row with a hidden rowid. A new row with the same one would be taken for it by the hub. */
+  /**
+   * Call this for a deleted row with a hidden rowid. The rowid must not be reused, because the hub would mistake the new row for the
+   * deleted one.
+   */
   deleted(table: number, key: bigint): void {
     if (!this.#tables.has(table) && key < Number.MAX_SAFE_INTEGER) {
       this.#deleted.set(table, Math.max(this.#deleted.get(table) ?? 0, Number(key)));
@@ -110,23 +120,23 @@ export class KeyBlocks {
 
   /**
    * Call this for a row that has disappeared here, but may still exist on the hub. Its key must not be assigned again, so it counts like
-   * those of AUTOINCREMENT tables. Returns whether that has changed.
+   * those of AUTOINCREMENT tables. Returns whether it was stored in sqlite_sequence, which only keys from this database's blocks are.
    */
   retire({ name, keyedByPrimaryKey }: TableShape, key: StoredValue | undefined): boolean {
     const number = Number(key);
     if (keyedByPrimaryKey || Math.floor(number / blockLength) % 64 !== this.#slot) {
       return false;
     }
-    noteKey(this.#db, name, number);
+    raiseSequence(this.#db, name, number);
     return true;
   }
 
-  /** @param above the largest explicit key of the same statement */
-  #take(table: number, above: number | null = null): number {
+  /** Returns the next free key of a table. @param above the largest explicit key of the same statement */
+  #allocate(table: number, above: number | null = null): number {
     let keys = this.#tables.get(table);
     if (keys === undefined) {
       const shape = this.#catalogue.shape(table);
-      keys = this.#free(shape, Math.max(this.#highest(shape), this.#deleted.get(table) ?? 0) + 1);
+      keys = this.#nextFreeRange(shape, Math.max(this.#highest(shape), this.#deleted.get(table) ?? 0) + 1);
       this.#deleted.delete(table);
       this.#tables.set(table, keys);
     }
@@ -138,20 +148,20 @@ export class KeyBlocks {
       keys.next = above + 1;
     }
     if (keys.next >= keys.end) {
-      keys = this.#free(this.#catalogue.shape(table), keys.next);
+      keys = this.#nextFreeRange(this.#catalogue.shape(table), keys.next);
       this.#tables.set(table, keys);
     }
     return keys.next++;
   }
 
   /** The next free numbers from here on. If a later row has a number in that block, they start after all rows. */
-  #free(table: TableShape, from: number): FreeKeys {
-    const keys = this.#ownFrom(from);
+  #nextFreeRange(table: TableShape, from: number): FreeKeys {
+    const keys = this.#ownRangeFrom(from);
     const key = quoteIdentifier(table.keyColumns[0]?.name ?? '');
     const later = this.#db
       .prepare(`SELECT 1 FROM main.${quoteIdentifier(table.name)} WHERE ${key} >= ? AND ${key} < ? LIMIT 1`)
       .get(keys.first, keys.end);
-    const free = later === undefined ? keys : this.#ownFrom(this.#highest(table) + 1);
+    const free = later === undefined ? keys : this.#ownRangeFrom(this.#highest(table) + 1);
     if (free.end > Number.MAX_SAFE_INTEGER) {
       throw new QuorateError('UNSUPPORTED_STATEMENT', `table ${table.name} has no free automatic key below 2^53`, {
         hint: 'Insert rows with explicit keys.',
@@ -161,7 +171,7 @@ export class KeyBlocks {
     return free;
   }
 
-  #ownFrom(from: number): FreeKeys {
+  #ownRangeFrom(from: number): FreeKeys {
     const own = from - (from % periodLength) + this.#slot * blockLength;
     const start = from < own + blockLength ? own : own + periodLength;
     // Like SQLite, start with 1.
@@ -227,7 +237,7 @@ function readInsert(sql: string, tables: KeyBlocks): Insert | undefined {
   if (into === undefined || isWord(tokens[0], 'EXPLAIN')) {
     return undefined;
   }
-  const nameOf = (i: number) => identifierOf(sql, tokens[i] ?? nothing);
+  const nameOf = (i: number) => identifierOf(sql, tokens[i] ?? emptyToken);
   const isQualified = tokens[into + 2]?.text === '.';
   const name = into + (isQualified ? 3 : 1);
   const table = isQualified && foldCase(nameOf(into + 1)) !== 'main' ? undefined : tables.table(nameOf(name));
@@ -245,13 +255,13 @@ function readInsert(sql: string, tables: KeyBlocks): Insert | undefined {
   return { sql, tokens, table, names, list, source, rest };
 }
 
-const nothing: Token = { kind: 'symbol', text: '', start: 0, end: 0 };
+const emptyToken: Token = { kind: 'symbol', text: '', start: 0, end: 0 };
 
 function isWord(token: Token | undefined, text: string): boolean {
   return token?.kind === 'word' && token.text === text;
 }
 
-/** A join may also have `ON conflict`, but no bracket or DO after it. */
+/** Whether RETURNING or an upsert clause starts here. A join can also contain `ON conflict`, but without a bracket or DO after it. */
 function endsSource(tokens: readonly Token[], i: number): boolean {
   const isUpsert = isWord(tokens[i], 'ON') && isWord(tokens[i + 1], 'CONFLICT');
   return isWord(tokens[i], 'RETURNING') || (isUpsert && /^(\(|DO)$/.test(tokens[i + 2]?.text ?? ''));
@@ -273,7 +283,7 @@ function listWithKey({ tokens, table, names, list, source }: Insert): TextEdit {
   return { start, end: tokens[source - 1]?.end ?? start, text: ` (${columns})` };
 }
 
-/** DEFAULT VALUES ignores a list of columns. */
+/** Rewrites DEFAULT VALUES to insert only the key. The list of columns is replaced, because DEFAULT VALUES ignores it. */
 function defaultRow(insert: Insert): TextEdit[] {
   const { start } = listWithKey(insert);
   const end = insert.tokens[insert.source + 1]?.end ?? start;
@@ -281,7 +291,7 @@ function defaultRow(insert: Insert): TextEdit[] {
   return [{ start, end, text: ` (${key}) VALUES (${keyFunction}(${insert.table.number}))` }];
 }
 
-/** The key is not among the columns. */
+/** Rewrites an INSERT whose columns do not include the key, by adding it. */
 function addedKeys(insert: Insert): TextEdit[] {
   const key = `${keyFunction}(${insert.table.number})`;
   const rows = valueRows(insert);
@@ -289,13 +299,13 @@ function addedKeys(insert: Insert): TextEdit[] {
   return [listWithKey(insert), ...(edits ?? [selected(insert, (columns) => [key, ...columns])])];
 }
 
-/** The key is among the columns, but may be NULL. */
+/** Rewrites an INSERT whose columns include the key, so that NULL is replaced by a new key. */
 function completedKeys(insert: Insert, keyAt: number): TextEdit[] {
   const { sql, table } = insert;
   const keys = valueRows(insert)?.map(({ values }) => values[keyAt] ?? []);
   const isEach = (test: (token: Token) => boolean) =>
     keys?.every((tokens) => tokens.length === 1 && tokens.every(test)) === true;
-  // A trigger may be invalid without being used.
+  // Literal numbers need no new key. A row can lack the value, because SQLite accepts an invalid INSERT in a trigger that never fires.
   if (isEach(({ kind }) => kind === 'number') || keys?.some((tokens) => tokens.length === 0) === true) {
     return [];
   }

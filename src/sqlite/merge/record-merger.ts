@@ -1,3 +1,7 @@
+/**
+ * Merges the transactions of a member on the hub, each exactly once: it skips those that are merged already, and stores the rows, the
+ * conflicts and the member's new position together. change-merger.ts explains how conflicts are decided.
+ */
 import type { StatementSync } from 'node:sqlite';
 import { asQuorateError, type ErrorCode, QuorateError } from '../../errors/interface.ts';
 import type { Position } from '../../position/interface.ts';
@@ -26,46 +30,46 @@ import {
 } from './merge-positions.ts';
 import { type RowFunction, RowResolver } from './row-resolver.ts';
 import { SourceSchemas } from './source-schemas.ts';
-import { KnownLimits, type SubscriberLimits } from './subscriber-limits.ts';
+import { type SubscriberLimits, SubscriberLimitsCache } from './subscriber-limits.ts';
 
-/** Errors that a transaction would cause each time. */
-const refusals: ReadonlySet<ErrorCode> = new Set([
+/** Errors that are caused by the content of a transaction, so that retrying it cannot help. */
+const refusalCodes: ReadonlySet<ErrorCode> = new Set([
   'CONSTRAINT_VIOLATION',
   'TRANSACTION_TOO_LARGE',
   'SQL_ERROR',
   'UNSUPPORTED_STATEMENT',
 ]);
 
-/** Creating an error takes as long as merging a row. */
+/** A shared placeholder, because creating an error takes as long as merging a row. */
 const notTried = new QuorateError('INTERNAL', 'nothing was tried');
 
 /**
- * Number of attempts to leave out what a subscriber may not write. Each one can make other rows possible that are refused next, and a
- * subscriber with bad intentions could keep the hub busy for hours.
+ * Maximum number of attempts to merge a subscriber's transaction without the rows that it may not write. Excluding one row can expose
+ * further violations, so without a limit a malicious subscriber could keep the hub busy for hours.
  */
 const maxAttempts = 10;
 
-/** Size of the notes of a transaction, in bytes. Those beyond it are only in memory. */
+/** Maximum size of the merge notes in one record. Notes beyond it stay only in memory, and are lost in a restart. */
 const maxNoteBytes = 1024 * 1024;
 
-/** Its message is the reason in the conflict log. */
-const overstepped = new QuorateError('CONSTRAINT_VIOLATION', 'publication');
+/** Thrown after `maxAttempts`. Its message becomes the rule in the conflict log. */
+const publicationViolation = new QuorateError('CONSTRAINT_VIOLATION', 'publication');
 
 /** A transaction of a member. */
 export interface MemberRecord extends SourceRecord {
-  /** The transaction of the hub up to which the member had taken rows before; undefined for members of version 0.1. */
+  /** The last transaction of the hub that the member had applied when it wrote this; undefined for members of version 0.1. */
   readonly seen?: Position | undefined;
 }
 
 interface MergedRecords {
   readonly databaseId: Uint8Array;
   readonly records: readonly MemberRecord[];
-  /** See `RecordMerger.limit`. Then there is only one record. */
+  /** Only for a subscriber, see `RecordMerger.setScope`. Then there is only one record. */
   readonly scope?: string | undefined;
   readonly now: ChangeTime;
   /** Describes the record that the hub will write. */
   readonly next: Omit<KeyedTransaction, 'key'>;
-  /** Whether an error with several records may undo the whole group; see `PrimaryConnection.beginClient`. */
+  /** Whether an error with several records may roll back the whole batch; see `PrimaryConnection.beginClient`. */
   readonly undoesGroup?: boolean | undefined;
   /** Called unless all records are merged already. Throws if there is no room for them. */
   readonly checkRoom?: () => void;
@@ -73,30 +77,30 @@ interface MergedRecords {
 
 /** Whether an error is caused by the content of a transaction, so that it would occur each time. */
 export function isRefusal({ code }: QuorateError): boolean {
-  return refusals.has(code);
+  return refusalCodes.has(code);
 }
 
 /**
- * Splits transactions of a member into those that the hub merges together. Conflicts are decided by milliseconds, so these can be one
- * transaction, which takes half as long. Idempotency keys need transactions of their own.
+ * Splits a member's records into runs that the hub merges as one transaction, which takes half as long. A run has a single timestamp in
+ * milliseconds, by which conflicts are decided. A record with an idempotency key needs a transaction of its own.
  */
 export function mergedTogether(records: Iterable<MemberRecord>): MemberRecord[][] {
-  const groups: MemberRecord[][] = [];
+  const batches: MemberRecord[][] = [];
   let timeMs: number | undefined;
   for (const record of records) {
     const isKeyed = keyOf(record) !== undefined;
     if (isKeyed || record.timeMs !== timeMs) {
-      groups.push([]);
+      batches.push([]);
     }
-    groups.at(-1)?.push(record);
+    batches.at(-1)?.push(record);
     timeMs = isKeyed ? undefined : record.timeMs;
   }
-  return groups;
+  return batches;
 }
 
 /**
- * Merges transactions of a member as one, inside the open group of the hub. If that is impossible for a single one, it is logged as lost.
- * After an error, the client transaction may still be open.
+ * Merges transactions of a member as one, inside the hub's open batch. If a single one cannot be merged, each of its rows is logged as a
+ * conflict; if even that fails, one summary is logged. After an error, the client transaction may still be open.
  * @throws QuorateError a refusal if some of several transactions cannot be merged: merge them one by one
  */
 export function mergeRecords(
@@ -104,7 +108,7 @@ export function mergeRecords(
   merger: RecordMerger,
   { databaseId, records: received, scope, now, next, undoesGroup, checkRoom }: MergedRecords,
 ): CapturedTransaction {
-  merger.limit(scope);
+  merger.setScope(scope);
   const first = received.findIndex((record) => !merger.isKnown(databaseId, record));
   const records = first < 0 ? [] : received.slice(first);
   const [record] = records;
@@ -119,26 +123,26 @@ export function mergeRecords(
   }
   const key = keyOf(record);
   const keyed = key === undefined ? undefined : { key, ...next };
-  // A client may have repeated its transaction on another member.
+  // A client may have retried its transaction on another member, and its idempotency key must take effect only once (I9).
   const isRepeated = key !== undefined && connection.findKey(key, next.timeMs) !== undefined;
   const mergeOne = () => {
     merger.merge(databaseId, records, now);
-    for (let attempt = 1; merger.hasOverstepped(); attempt++) {
+    for (let attempt = 1; merger.hasNewViolations(); attempt++) {
       if (attempt === maxAttempts) {
-        throw overstepped;
+        throw publicationViolation;
       }
       connection.abortClient();
       connection.beginClient();
       merger.merge(databaseId, records, now);
     }
   };
-  const ways = [
+  const strategies = [
     () => (isRepeated ? merger.skip(databaseId, record, now, []) : mergeOne()),
     (cause: QuorateError) => merger.refuse(databaseId, record, now, cause),
-    (cause: QuorateError) => merger.skip(databaseId, record, now, [summary(record, cause)]),
+    (cause: QuorateError) => merger.skip(databaseId, record, now, [summaryConflict(record, cause)]),
   ];
   let cause = notTried;
-  for (const merge of ways) {
+  for (const merge of strategies) {
     connection.beginClient();
     try {
       merge(cause);
@@ -160,8 +164,8 @@ function keyOf({ operations }: SourceRecord): string | undefined {
   return payload && decodeKey(new ByteReader(payload)).key;
 }
 
-/** The conflict of a transaction that is too large to be logged as lost. */
-function summary({ txId, operations }: SourceRecord, cause: QuorateError): Conflict {
+/** One conflict for a whole transaction whose rows cannot be logged one by one, for example because they are too large. */
+function summaryConflict({ txId, operations }: SourceRecord, cause: QuorateError): Conflict {
   const rows = [...rowChanges(operations)].length;
   return { table: '*', key: {}, rule: `transaction ${txId}: ${cause.message}`, kept: null, lost: { rows } };
 }
@@ -171,7 +175,7 @@ const memberSql = `SELECT name, tx_id, term, own_term FROM main.quorate_members 
 
 /**
  * Merges transactions of members into the hub's database, inside an open client transaction: finds their changes in the current schema,
- * lets `ChangeMerger` apply them, logs what is lost in `quorate_conflicts`, and moves the position of the member.
+ * lets `ChangeMerger` apply them, logs what is lost in `quorate_conflicts`, and advances the position of the member.
  */
 export class RecordMerger {
   readonly #connection: MergeConnection;
@@ -182,22 +186,21 @@ export class RecordMerger {
   readonly #log: ConflictLog;
   readonly #positions: MergePositions;
   readonly #state: StateTable;
-  /** The last transaction that a member had seen, and the one of this hub that it means. */
+  /** Caches the last result of `#seenTxId`. */
   #seen: { readonly position: Position; readonly txId: number } | undefined;
   readonly #history: RecordHistory;
   /** Position of the member before the transaction. */
-  #before: MergePosition = never;
-  /** Display name of the member. */
-  #member = '';
+  #positionBefore: MergePosition = never;
+  #memberName = '';
   /** Finds a member by its id; prepared when needed. */
   #findMember: StatementSync | undefined;
-  /** When the transaction counts as written. */
+  /** The time that decides the conflicts of the transaction: the member's timestamp, but no later than the hub's clock. */
   #time: ChangeTime = { timeMs: 0, timeCounter: 0 };
   /** The conflicts of the changes that `#mergerOf` has left out. */
-  #leftOut: Conflict[] = [];
+  #excludedConflicts: Conflict[] = [];
   /** Only for subscribers of a publication. */
   #limits: SubscriberLimits | undefined;
-  readonly #knownLimits: KnownLimits;
+  readonly #limitsCache: SubscriberLimitsCache;
 
   /** @param rowFunction calls the functions that decide conflicts */
   constructor(connection: MergeConnection, history: RecordHistory, rowFunction?: RowFunction) {
@@ -205,27 +208,30 @@ export class RecordMerger {
     const rows = new CapturedRows(connection);
     this.#history = history;
     this.#schemas = new SourceSchemas(connection, history);
-    // Each remembers the last table.
+    // `LastChanges` gets its own `SourceSchemas`, because each instance caches only its last lookup for the fast path.
     this.#changes = new LastChanges({ connection, history, schemas: new SourceSchemas(connection, history) });
     this.#resolver = new RowResolver(connection, this.#changes, rowFunction);
     this.#state = new StateTable(connection.db);
     this.#log = new ConflictLog(connection);
     this.#positions = new MergePositions(connection.db);
-    this.#knownLimits = new KnownLimits(connection, history, rows);
+    this.#limitsCache = new SubscriberLimitsCache(connection, history, rows);
     this.#parts = { connection, rows, resolver: this.#resolver };
   }
 
-  /** Call this first. @param scope a `SubscriberScope` as JSON, for a subscriber of a publication */
-  limit(scope: string | undefined): void {
-    this.#limits = scope === undefined ? undefined : this.#knownLimits.find(scope);
+  /**
+   * Restricts the following merges to what a subscriber may write, or lifts the restriction. Call this before the other methods.
+   * @param scope a `SubscriberScope` as JSON, for a subscriber of a publication
+   */
+  setScope(scope: string | undefined): void {
+    this.#limits = scope === undefined ? undefined : this.#limitsCache.find(scope);
   }
 
   /**
-   * Whether the transaction of a subscriber has made rows that it may not write. Then it must be undone and merged again, which leaves
-   * these out.
+   * Whether a subscriber's transaction has produced rows that it may not write. The caller must then roll it back and merge it again, which
+   * excludes these rows.
    */
-  hasOverstepped(): boolean {
-    return this.#limits?.hasOverstepped() === true;
+  hasNewViolations(): boolean {
+    return this.#limits?.hasNewViolations() === true;
   }
 
   /**
@@ -244,15 +250,15 @@ export class RecordMerger {
     }
     const [name, lastTxId, lastTerm, fingerprint] = member;
     const last = { txId: Number(lastTxId), term: Number(lastTerm), fingerprint: Number(fingerprint) };
-    this.#member = String(name);
-    this.#before = memberPosition(last);
-    this.#limits?.begin(this.#member);
+    this.#memberName = String(name);
+    this.#positionBefore = memberPosition(last);
+    this.#limits?.begin(this.#memberName);
     return term < last.term || (term === last.term && txId <= last.txId);
   }
 
   /**
    * Merges transactions, and sets the position of the member.
-   * @param now a member's clock that is ahead must not win all conflicts, so its time counts at most as this
+   * @param now the hub's time. Later timestamps are capped at it, so that a member whose clock is ahead does not win all conflicts
    */
   merge(databaseId: Uint8Array, records: readonly MemberRecord[], now: ChangeTime): void {
     const { buffer } = this.#connection.capture;
@@ -269,7 +275,7 @@ export class RecordMerger {
         alteredFrom = record.txId;
       }
     }
-    this.#move(databaseId, records.at(-1) as SourceRecord, alteredFrom);
+    this.#advancePosition(databaseId, records.at(-1) as SourceRecord, alteredFrom);
   }
 
   /** Refuses a transaction as a whole, for example because it violates a deferred foreign key. */
@@ -279,15 +285,17 @@ export class RecordMerger {
     const merger = this.#mergerOf(record);
     merger.refuseAll(cause);
     this.#logConflicts(merger.conflicts);
-    this.#move(databaseId, record);
+    this.#advancePosition(databaseId, record);
   }
 
-  /** Moves the position of the member past a transaction whose content cannot be logged, or whose client has repeated it. */
+  /**
+   * Advances the member's position without applying a transaction: its content cannot be logged, or its idempotency key was used already.
+   */
   skip(databaseId: Uint8Array, record: MemberRecord, now: ChangeTime, conflicts: readonly Conflict[]): void {
     this.#dropNotes();
     this.#begin(databaseId, record, now);
     this.#logConflicts(conflicts);
-    this.#move(databaseId, record);
+    this.#advancePosition(databaseId, record);
   }
 
   /** The merger of a record's changes, without those that no longer fit the schema or that a subscriber may not make. */
@@ -295,12 +303,14 @@ export class RecordMerger {
     const limits = this.#limits;
     const schemas = limits?.schemas ?? this.#schemas;
     const dated = { operations: record.operations, schemaHash: record.schemaHash, seenTxId: this.#seenTxId(record) };
-    const all = schemas.changesOf(dated, (...conflicts) => this.#leftOut.push(...conflicts));
-    const changes = limits?.allowed(all, this.#leftOut) ?? all;
+    const all = schemas.changesOf(dated, (...conflicts) => this.#excludedConflicts.push(...conflicts));
+    const changes = limits?.allowed(all, this.#excludedConflicts) ?? all;
     return new ChangeMerger(this.#parts, { changes, limits, logged: () => schemas.loggedChangesOf(dated, () => {}) });
   }
 
-  /** After a failover, a member may have seen transactions that this hub has lost. */
+  /**
+   * The last transaction in this hub's history that the member had seen. After a failover, it may have seen some that this hub has lost.
+   */
   #seenTxId({ seen: position }: MemberRecord): number | undefined {
     if (position !== undefined && this.#seen?.position !== position) {
       const history = { appliedTxId: this.#history.lastTxId, termStarts: this.#state.termStarts() };
@@ -313,22 +323,22 @@ export class RecordMerger {
     this.#time = isLater(record, now) ? now : record;
     const seenTxId = this.#seenTxId(record);
     const txId = this.#history.lastTxId + 1;
-    this.#resolver.begin({ member: this.#member, databaseId, time: this.#time, seenTxId, txId });
-    this.#leftOut = [];
+    this.#resolver.begin({ member: this.#memberName, databaseId, time: this.#time, seenTxId, txId });
+    this.#excludedConflicts = [];
   }
 
   #logConflicts(conflicts: readonly Conflict[]): void {
-    for (const conflict of [...this.#leftOut, ...conflicts]) {
-      this.#log.add(this.#resolver.writer, this.#limits?.shown(conflict) ?? conflict);
+    for (const conflict of [...this.#excludedConflicts, ...conflicts]) {
+      this.#log.add(this.#resolver.writer, this.#limits?.redact(conflict) ?? conflict);
     }
   }
 
-  #move(databaseId: Uint8Array, record: SourceRecord, alteredFrom = record.txId): void {
+  #advancePosition(databaseId: Uint8Array, record: SourceRecord, alteredFrom = record.txId): void {
     const position = memberPosition(transactionOf(record));
-    const payload = this.#positions.move(databaseId, this.#before, position, { ...this.#time, alteredFrom });
+    const payload = this.#positions.move(databaseId, this.#positionBefore, position, { ...this.#time, alteredFrom });
     const { buffer } = this.#connection.capture;
-    const notes = this.#changes.takeNotes();
-    // Notes must not make a transaction too large.
+    const notes = this.#changes.drainNotes();
+    // Notes get at most half of the remaining space, so that they cannot make the transaction too large.
     const maxBytes = Math.min(maxNoteBytes, (buffer.writer.limitBytes - buffer.length - payload.length) / 2);
     buffer.append(
       operationKinds.merge,
@@ -336,9 +346,9 @@ export class RecordMerger {
     );
   }
 
-  /** An attempt that was undone may have left some. */
+  /** Discards the notes that a rolled-back attempt has left, so that they are not logged with this one. */
   #dropNotes(): void {
-    this.#changes.takeNotes();
+    this.#changes.drainNotes();
   }
 }
 

@@ -1,3 +1,7 @@
+/**
+ * The hub does not trust subscribers that write. It checks each of their rows against the publication before and after merging it, and
+ * redacts conflicts so that they reveal nothing unpublished.
+ */
 import { QuorateError } from '../../errors/interface.ts';
 import type { StoredValue } from '../operations/byte-reader.ts';
 import { rowItems } from '../operations/operation-format.ts';
@@ -14,15 +18,15 @@ import { type Conflict, valuesAfter } from './conflict-log.ts';
 import { identityOf, type TableChange } from './row-identity.ts';
 import { SourceSchemas } from './source-schemas.ts';
 
-/** Why a subscriber may not write a row. One that is not published does not exist for it. */
+/** Why a subscriber may not write a row. A `hidden` row is not published, and must look to the subscriber as if it did not exist. */
 type Refusal = 'hidden' | 'publication';
 
-interface Place {
+interface RowLocation {
   readonly table: TableShape;
   readonly key: readonly StoredValue[];
 }
 
-/** Decisions that say nothing about the hub. */
+/** Rules of conflicts that reveal nothing about the hub, so that subscribers may see them. */
 const plainRules = /^(later|earlier|together|sum|min|max|update-wins|deleted|rebuilt|publication)$/;
 
 /** Conflicts in rows, columns or tables that may not be published. Only the hub shows them. */
@@ -35,15 +39,15 @@ const hiddenRules: ReadonlySet<string> = new Set(['foreign key', 'schema', 'drop
 export class SubscriberLimits {
   readonly #connection: MergeConnection;
   readonly #scope: SubscriberScope;
-  /** For transactions of the subscribers. */
+  /** Translates the records of subscribers, using only published tables and columns. */
   readonly schemas: SourceSchemas;
   #schema: SchemaSnapshot | undefined;
   #tables: readonly SourceTable[] = [];
   #rows: PublishedRows;
   /** Conditions for the rows that the subscriber owns, by table. */
   #owned: ReadonlyMap<string, string> = new Map();
-  /** Of the current transaction. */
-  readonly #written = new Map<string, Place>();
+  /** The rows that the current transaction writes. */
+  readonly #written = new Map<string, RowLocation>();
   readonly #refused = new Map<string, Refusal>();
 
   /** @param text a `SubscriberScope` as JSON */
@@ -105,22 +109,22 @@ export class SubscriberLimits {
   /** Why the subscriber may not write a row. Call this before the first change of each row. */
   refusalOf(table: TableShape, key: readonly StoredValue[]): Refusal | undefined {
     const id = identityOf(table, key);
-    const place = { table, key };
-    const refusal = this.#written.has(id) ? undefined : this.#currentRefusal(place);
-    this.#written.set(id, place);
+    const location = { table, key };
+    const refusal = this.#written.has(id) ? undefined : this.#currentRefusal(location);
+    this.#written.set(id, location);
     if (refusal !== undefined) {
       this.#refused.set(id, refusal);
     }
     return this.#refused.get(id);
   }
 
-  #currentRefusal({ table: { name, keyColumns }, key }: Place): Refusal | undefined {
+  #currentRefusal({ table: { name, keyColumns }, key }: RowLocation): Refusal | undefined {
     if (this.#rows.has(name, key, 'true', keyColumns) === false) {
       return 'hidden';
     }
     const owned = this.#owned.get(foldCase(name));
     const isForeign = owned !== undefined && this.#rows.has(name, key, owned, keyColumns) === false;
-    // SQLite would choose a key, so that nothing checks the row. It also stores NaN as NULL.
+    // For a NULL key, SQLite would choose a key itself, and the row would escape the checks. It also stores NaN as NULL.
     const isUnknown = key.some((value) => value === null || Number.isNaN(value));
     return isForeign || isUnknown ? 'publication' : undefined;
   }
@@ -142,26 +146,26 @@ export class SubscriberLimits {
    * Whether the merged changes have made rows that the subscriber may not write. Then the transaction must be merged again: `allowed` now
    * leaves them out.
    */
-  hasOverstepped(): boolean {
+  hasNewViolations(): boolean {
     const before = this.#refused.size;
-    for (const [id, place] of this.#written) {
-      if (!this.#refused.has(id) && this.#currentRefusal(place) !== undefined) {
+    for (const [id, location] of this.#written) {
+      if (!this.#refused.has(id) && this.#currentRefusal(location) !== undefined) {
         this.#refused.set(id, 'publication');
       }
     }
     return this.#refused.size > before;
   }
 
-  /** A conflict with what subscribers may see of it. */
-  shown(conflict: Conflict): Conflict {
+  /** Redacts a conflict and marks it as visible to subscribers, unless its rule is one that only the hub shows. */
+  redact(conflict: Conflict): Conflict {
     const { name, publication } = this.#scope;
     return hiddenRules.has(conflict.rule)
       ? conflict
-      : { ...conflict, rule: this.#shownRule(conflict), publication: conflictsOf(name, publication) };
+      : { ...conflict, rule: this.#redactedRule(conflict), publication: conflictsOf(name, publication) };
   }
 
-  /** Constraints can name unpublished columns and values, and rules other members. */
-  #shownRule({ table, rule }: Conflict): string {
+  /** The rule as subscribers see it. Messages of constraints can name unpublished columns and values, and rules can name other members. */
+  #redactedRule({ table, rule }: Conflict): string {
     const [, reason, details = ''] = /^([A-Z ]+ constraint failed)(?:: (.*))?$/s.exec(rule) ?? [];
     if (reason === undefined) {
       return plainRules.test(rule) ? rule : 'decided by the hub';
@@ -173,14 +177,14 @@ export class SubscriberLimits {
 }
 
 /** Number of publications, or older definitions of them, whose limits are kept. */
-const maxKnown = 50;
+const maxCachedLimits = 50;
 
-/** Keeps the limits of publications, because preparing them takes longer than merging a transaction. */
-export class KnownLimits {
+/** Caches the limits of publications, because preparing them takes longer than merging a transaction. */
+export class SubscriberLimitsCache {
   readonly #connection: MergeConnection;
   readonly #history: RecordHistory;
   readonly #rows: CapturedRows;
-  readonly #known = new Map<string, SubscriberLimits>();
+  readonly #cache = new Map<string, SubscriberLimits>();
 
   /** @param rows keeps statements for the tables of all limits */
   constructor(connection: MergeConnection, history: RecordHistory, rows: CapturedRows) {
@@ -191,33 +195,33 @@ export class KnownLimits {
 
   /** @param scope a `SubscriberScope` as JSON */
   find(scope: string): SubscriberLimits {
-    const known = this.#known.get(scope);
+    const known = this.#cache.get(scope);
     if (known !== undefined) {
       return known;
     }
-    if (this.#known.size === maxKnown) {
-      this.#known.clear();
+    if (this.#cache.size === maxCachedLimits) {
+      this.#cache.clear();
       this.#rows.close();
     }
     const limits = new SubscriberLimits(this.#connection, this.#history, scope);
-    this.#known.set(scope, limits);
+    this.#cache.set(scope, limits);
     return limits;
   }
 }
 
 /**
- * The conflict of a change that the subscriber may not make. That it has deleted a row that is not published any more is only shown on
- * the hub: otherwise, it could find out which keys exist.
+ * The conflict of a change that the subscriber may not make. The deletion of an unpublished row is shown only on the hub, because the
+ * subscriber could otherwise probe which keys exist.
  * @param refusal why it may not write the row; undefined if only the change is refused
  */
 function refusedChange({ table, change }: TableChange, refusal: Refusal | undefined): Conflict {
   const isDeletion = change.kind === rowItems.delete;
   const isGone = refusal === 'hidden' && change.kind !== rowItems.insert;
-  const shown = isGone ? { rule: 'deleted', kept: null } : { rule: 'publication', kept: {} };
+  const visible = isGone ? { rule: 'deleted', kept: null } : { rule: 'publication', kept: {} };
   return {
     table: table.name,
     key: readableValues(table.keyColumns, change.key),
-    ...(isGone && isDeletion ? { rule: 'not published', kept: {} } : shown),
+    ...(isGone && isDeletion ? { rule: 'not published', kept: {} } : visible),
     lost: isDeletion ? null : valuesAfter(table, change),
   };
 }

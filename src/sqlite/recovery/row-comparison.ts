@@ -32,7 +32,7 @@ export interface RowChoice {
   readonly tables: readonly string[];
   /** SQL condition that a row meets in the live database or in the copy. */
   readonly where?: string | undefined;
-  /** Refuses conditions that need more than the row: they could take any time and memory. Default: no. */
+  /** Whether to refuse conditions that read more than the row, which could use unlimited time and memory. Default false. */
   readonly checksWhere?: boolean | undefined;
   /** Compare only these columns of rows that both sides have. Empty for all. */
   readonly columns: readonly string[];
@@ -72,12 +72,12 @@ export class RowComparison implements Disposable {
   readonly recreated = new Set<string>();
   /** Folded names of the tables in the choice, without those of children. */
   readonly #selected = new Set<string>();
-  /** It remembers the last table, which most records have in common. */
+  /** The reader is reused because it caches the last table, which most records have in common. */
   readonly #reader = new RowChangeReader({ keysOnly: true });
   #records = 0;
   readonly #presentNames: PresentNames;
-  readonly #followed: RecordedNames;
-  #noted = new RecordedNames([]);
+  readonly #historyNames: RecordedNames;
+  #conflictNames = new RecordedNames([]);
   /** By folded name. */
   readonly #later = new Map<string, LaterChanges>();
   /** Folded names of the tables that the undone transaction has changed or dropped; undefined if there is no such transaction. */
@@ -86,7 +86,7 @@ export class RowComparison implements Disposable {
   private constructor(tables: ComparedTables, names: PresentNames) {
     this.tables = tables;
     this.#presentNames = names;
-    this.#followed = new RecordedNames(names);
+    this.#historyNames = new RecordedNames(names);
     this.chosen = new Map([...tables.pairs].map(([name, pair], i) => [name, new ChosenRows(tables.db, pair, i)]));
   }
 
@@ -109,27 +109,27 @@ export class RowComparison implements Disposable {
     const meaning = { record: this.#records, content: () => this.#reader.contentHash() };
     translated(() => {
       for (const { table, change } of rowChanges(operations, this.#reader)) {
-        const { history, pair } = this.#chosenAt(this.#followed, table) ?? {};
+        const { history, pair } = this.#chosenAt(this.#historyNames, table) ?? {};
         history?.add(change, { ...meaning, isNet: this.#isNet(pair) });
       }
     });
-    return this.#followed.follow(schemaStatements(operations), changesRows(operations));
+    return this.#historyNames.follow(schemaStatements(operations), changesRows(operations));
   }
 
   /**
-   * Reads the next record after the state that somebody has seen: what it changes are conflicts. If the first record is to be undone, only
-   * rows that it has changed can be chosen.
+   * Reads the next record after the state that the user has seen. The rows that it changes become conflicts, and are not overwritten. If
+   * the first record is to be undone, only rows that it has changed can be chosen.
    * @returns false as `follow` does
    */
   note({ txId, operations }: Pick<SourceRecord, 'txId' | 'operations'>, isUndone: boolean): boolean {
     const statements = schemaStatements(operations);
     if (isUndone) {
       this.#undone = new Set(statements.flatMap((sql) => this.#droppedBy(sql)));
-      this.#noted = new RecordedNames(this.#presentNames);
+      this.#conflictNames = new RecordedNames(this.#presentNames);
     }
     translated(() => {
       for (const { table, change } of rowChanges(operations, this.#reader)) {
-        const pair = this.#chosenAt(this.#noted, table)?.pair;
+        const pair = this.#chosenAt(this.#conflictNames, table)?.pair;
         const name = foldCase(pair?.name ?? '');
         if (pair === undefined || pair.isDropped || !(isUndone || (this.#undone?.has(name) ?? true))) {
           continue;
@@ -140,10 +140,10 @@ export class RowComparison implements Disposable {
         this.#later.set(name, later);
         isUndone && this.#undone?.add(name);
         const content = () => this.#reader.contentHash();
-        later.note(table, change, { txId, isUndone, isNet: this.#isNet(pair), content });
+        later.track(table, change, { txId, isUndone, isNet: this.#isNet(pair), content });
       }
     });
-    return this.#noted.follow(statements, changesRows(operations));
+    return this.#conflictNames.follow(statements, changesRows(operations));
   }
 
   /** The table that a record names. */
@@ -198,14 +198,14 @@ export class RowComparison implements Disposable {
         rows.addSingle('new', condition(liveRow));
       }
     }
-    this.#compareLater(this.#undone !== undefined);
+    this.#compareLater({ isUndo: this.#undone !== undefined });
     addChildren(this.chosen);
-    this.#compareLater(false);
+    this.#compareLater({ isUndo: false });
   }
 
-  #compareLater(isUndo: boolean): void {
+  #compareLater({ isUndo }: { readonly isUndo: boolean }): void {
     for (const [name, later] of this.#later) {
-      this.chosen.get(name)?.compareWith(later, isUndo);
+      this.chosen.get(name)?.compareWith(later, { isUndo });
     }
   }
 
@@ -269,7 +269,10 @@ function requireSimple({ name, keyNames, columns }: TablePair, where: string | u
   }
 }
 
-/** The condition sees the columns of the table. @param row the row that must meet it on one of the sides */
+/**
+ * SQL for whether a row meets the user's condition in the live database or in the copy.
+ * @param row the row that must meet it on one of the sides
+ */
 function meets({ name, live, copy, liveKey, copyKey }: TablePair, where: string, row: string): string {
   const table = quoteIdentifier(name);
   const rowKey = row === liveRow ? liveKey : copyKey;
@@ -301,11 +304,11 @@ function readable(
   { key, live, copy, changedBy }: ChosenRow,
 ): DifferentRow {
   const isDifferent = (i: number) => live.length === 0 || copy.length === 0 || !isSame(live[i], copy[i]);
-  const shown = columns.flatMap((column, i) => (isDifferent(i) ? [[column.name, i] as const] : []));
+  const differing = columns.flatMap((column, i) => (isDifferent(i) ? [[column.name, i] as const] : []));
   const side = (values: readonly StoredValue[]) =>
     values.length === 0
       ? null
-      : Object.fromEntries(shown.map(([column, i]) => [column, readableValue(values[i] as StoredValue)]));
+      : Object.fromEntries(differing.map(([column, i]) => [column, readableValue(values[i] as StoredValue)]));
   return {
     table: name,
     kind: live.length === 0 ? 'missing' : copy.length === 0 ? 'new' : 'changed',

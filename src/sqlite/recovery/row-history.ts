@@ -5,7 +5,7 @@ import type { RowChange } from '../operations/row-changes.ts';
 import type { SqlValue } from '../types.ts';
 import { copyRow, equal, hasKey, liveRow, type TablePair } from './table-pair.ts';
 
-/** Names of a row of the TEMP tables, and of another row, in conditions. */
+/** Aliases in SQL conditions: for a row of the TEMP tables, and for another row of the compared table. */
 const moved = '_quorate_moved';
 const other = '_quorate_other';
 
@@ -63,7 +63,7 @@ export class RowHistory {
       return;
     }
     this.#statements ??= this.#prepare();
-    const { same, later, vacate, move, remove, comeBack } = this.#statements;
+    const { same, later, vacate, move, remove, undelete } = this.#statements;
     const old = key.flatMap(keyParameters);
     if ((flags & changeFlags.rekeyed) !== 0) {
       const next = newKey.flatMap(keyParameters);
@@ -78,7 +78,7 @@ export class RowHistory {
       this.#hasDeleted = true;
       this.#deleted = [...this.#deleted.slice(1 - maxReplaced), old];
       return;
-    } else if (kind === rowItems.insert && !(this.#hasDeleted && comeBack.run(...old, content()).changes > 0)) {
+    } else if (kind === rowItems.insert && !(this.#hasDeleted && undelete.run(...old, content()).changes > 0)) {
       const isUpdate = this.#hasPrimaryKey && (isNet || (flags & changeFlags.replace) !== 0);
       this.#insert(this.#statements, old, isUpdate ? record : undefined);
     }
@@ -96,7 +96,7 @@ export class RowHistory {
     }
   }
 
-  /** Otherwise the rowid is all that identifies a row. */
+  /** Whether the table has a primary key. Without one, only the rowid identifies a row. */
   get #hasPrimaryKey(): boolean {
     return this.#pair.keyNames[0] !== this.#pair.rowid;
   }
@@ -122,7 +122,7 @@ export class RowHistory {
         `UPDATE ${this.#origins} SET (gone, content) = (?${2 * length + 1}, ?${2 * length + 2})
           WHERE (${keys}) = (${given()}) AND gone IS NULL`,
       ),
-      comeBack: this.#db.prepare(
+      undelete: this.#db.prepare(
         `UPDATE ${this.#origins} SET gone = NULL WHERE (${keys}) = (${given()}) AND gone > 0 AND content = ?${2 * length + 1}`,
       ),
       mark: this.#db.prepare(
@@ -188,17 +188,17 @@ export class RowHistory {
   }
 }
 
-/** They change `#origins`. */
+/** The prepared statements that maintain `#origins`. */
 interface OriginStatements {
-  /** Notes a row that is still where it was. */
+  /** Adds a row that still has its key from the copy. */
   readonly same: StatementSync;
-  /** Notes a later row. */
+  /** Adds a row that was created after the copy. */
   readonly later: StatementSync;
   readonly vacate: StatementSync;
   readonly move: StatementSync;
   readonly remove: StatementSync;
-  /** Notes that a deleted row was inserted again with the same values, such as by a restore. */
-  readonly comeBack: StatementSync;
+  /** Marks that a deleted row was inserted again with the same values, such as by a restore. */
+  readonly undelete: StatementSync;
   readonly mark: StatementSync;
 }
 

@@ -35,7 +35,10 @@ export class TableWrites {
     this.#table = quoteIdentifier(rows.pair.name);
   }
 
-  /** Compares the columns that can change with the parents of the rows, before these are changed. */
+  /**
+   * Checks with no-op updates that the foreign-key columns still have their compared values. This runs first, because updating the parents
+   * cascades into these columns.
+   */
   *check(): Generator<Write> {
     const followers = new Set(this.#rows.pair.rules.flatMap((rule) => (rule.follows ? rule.columns : [])));
     yield* this.#prepare([...followers], ({ sql }) => `${this.#table}.${sql}`, 'changed', 'replaced', 'unlinked');
@@ -47,7 +50,7 @@ export class TableWrites {
    */
   *free(): Generator<Write> {
     const freed = new Set<string>();
-    for (const names of this.#uniqueColumns().filter((columns) => this.#hasTaken(columns))) {
+    for (const names of this.#uniqueColumns().filter((columns) => this.#hasUniqueCollision(columns))) {
       const others = names.filter((name) => !freed.has(name) && !this.#isKey(name));
       yield* this.#prepare(others, (column) => this.#placeholder(column), 'changed', 'replaced', 'unlinked', 'new');
       for (const name of others) {
@@ -56,7 +59,10 @@ export class TableWrites {
     }
   }
 
-  /** Children that follow their parent to NULL would not follow it back. */
+  /**
+   * A temporary value for a unique column. It is never NULL in a referenced column, because children that cascade to NULL would not cascade
+   * back.
+   */
   #placeholder({ sql, isNullable, freshValue }: PairedColumn): string {
     return isNullable && !this.#referenced.has(sql) ? 'NULL' : freshValue;
   }
@@ -156,9 +162,9 @@ export class TableWrites {
         continue;
       }
       // Another row may have got the rowid since. Such rows come last, because they get the next free one.
-      const isTaken = `EXISTS (SELECT 1 FROM ${live} AS taken WHERE taken.${rowid} = ${copyRow}.${rowid})`;
-      yield* insert([rowid], `NOT ${isTaken}`);
-      yield* insert([], isTaken);
+      const isOccupied = `EXISTS (SELECT 1 FROM ${live} AS taken WHERE taken.${rowid} = ${copyRow}.${rowid})`;
+      yield* insert([rowid], `NOT ${isOccupied}`);
+      yield* insert([], isOccupied);
     }
     yield* this.#sequence();
   }
@@ -181,7 +187,7 @@ export class TableWrites {
     for (const group of this.#groups('new')) {
       const sql = (lines: string) => `DELETE FROM ${this.#table} WHERE ${key} IN (VALUES ${lines})`;
       for (const write of this.#batches(group, (row) => row.key, sql)) {
-        // Some may already be deleted with their parents.
+        // The write has no expected row count, because some rows may already have been deleted with their parents.
         yield { sql: write.sql };
       }
     }
@@ -221,7 +227,7 @@ export class TableWrites {
   }
 
   /** Whether a live row has the values that another row gets back. */
-  #hasTaken(columns: readonly string[]): boolean {
+  #hasUniqueCollision(columns: readonly string[]): boolean {
     const { pair, name } = this.#rows;
     const match = equal(liveRow, columns, copyRow, columns);
     const from = `${name} AS chosen ${joined(pair, 'copy', 'chosen')} CROSS JOIN ${pair.live} AS ${liveRow} ON ${match}`;

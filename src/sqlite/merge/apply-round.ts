@@ -1,3 +1,7 @@
+/**
+ * Writes the hub's rows into a member, publication or collection during one transaction of `HubChangeApplier`: either rows that the hub's
+ * log names, or those that a comparison of whole tables finds. It orders the writes so that unique constraints and foreign keys hold.
+ */
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { assertInvariant, type QuorateError } from '../../errors/interface.ts';
 import { laterPosition, type Position } from '../../position/interface.ts';
@@ -38,22 +42,22 @@ interface RoundParts {
   readonly rows: CapturedRows;
   readonly pending: PendingRows;
   readonly snapshot: HubSnapshot;
-  /** Size of the changes after which no more rows are taken. Many small rows count as more. */
+  /** Size of the changes after which the transaction is full. Each row adds a fixed cost, see `rowCostFraction`. */
   readonly maxBytes: number;
-  /** Whether to take everything in this transaction, however large it becomes. */
-  readonly isWhole: boolean;
+  /** Whether to apply everything in this transaction, however large it becomes. */
+  readonly isAtomic: boolean;
 }
 
-/** Writing a row takes at least as long as this part of a full transaction. */
-export const rowShare = 1 / 16_384;
+/** The fixed cost of writing a row, as a fraction of `maxBytes`. It limits the duration of a transaction with many small rows. */
+export const rowCostFraction = 1 / 16_384;
 
-/** Number of rows that one transaction compares: clients wait meanwhile. */
+/** Maximum number of rows that one transaction compares, because clients wait while it runs. */
 const maxCompared = 50_000;
 
-/** The same if it takes everything. Meanwhile, the source cannot reset its WAL. */
-const maxComparedWhole = 10_000_000;
+/** The limit for an atomic round. It needs one because the source cannot reset its WAL while its snapshot is read. */
+const maxComparedAtomic = 10_000_000;
 
-/** What has stopped being pending in a round. */
+/** The rows and keys that are no longer pending, because the hub has merged their changes. */
 export interface Released {
   /** See `PendingRows.release`. */
   readonly rows: readonly string[];
@@ -62,13 +66,13 @@ export interface Released {
 }
 
 /** A row of this database, by its table and key. */
-interface Place {
+interface RowLocation {
   readonly table: TableShape;
   readonly key: readonly StoredValue[];
 }
 
-/** Writes that follow the deletions of a part. */
-interface LaterWrites {
+/** Writes that wait until the deletions of the same set of rows are done. */
+interface DeferredWrites {
   readonly updates: (() => void)[];
   readonly inserts: (() => void)[];
 }
@@ -79,16 +83,16 @@ interface LaterWrites {
  * Pending rows keep their local content, unless a constraint is violated: then they show the hub's content until the hub has merged
  * them.
  */
-export class TakeRound {
+export class ApplyRound {
   readonly #parts: RoundParts;
   readonly #sameKey: SameKeyRows;
-  /** Rows that have the hub's content. */
-  readonly #taken = new Set<string>();
+  /** Rows that this transaction has overwritten with the hub's content. */
+  readonly #applied = new Set<string>();
   /** Rows with foreign keys that were inserted or updated, in this order. */
-  readonly #written: string[] = [];
+  readonly #writtenChildren: string[] = [];
   /** Tables that have lost a row or a unique value, by their folded names. */
-  readonly #reduced = new Set<string>();
-  #reductions = 0;
+  readonly #tablesWithDeletions = new Set<string>();
+  #deletionCount = 0;
   readonly #readers = new Map<TableShape, RowReader>();
   readonly #unique = new Map<TableShape, ReadonlySet<number>>();
   readonly #orphanStatements = new Map<string, StatementSync>();
@@ -96,7 +100,7 @@ export class TakeRound {
   changes = 0;
   /** Number of rows that were compared. */
   compared = 0;
-  /** The rows that were written, in bytes. */
+  /** The size of the written rows, including their fixed cost. */
   #writtenBytes = 0;
 
   constructor(parts: RoundParts) {
@@ -105,37 +109,38 @@ export class TakeRound {
   }
 
   /**
-   * The rows of the hub that may have been left out while these rows and keys were pending. Take them before the released rows.
+   * The rows of the hub that may have been skipped while these rows and keys were pending (see `SameKeyRows`). Apply them before the
+   * released rows.
    * @param replaced tables whose rows are all compared, and whose keys may have other columns now
    */
-  leftOutFor({ rows, keys }: Released, replaced: ReadonlySet<string>): string[] {
+  skippedRowsFor({ rows, keys }: Released, replaced: ReadonlySet<string>): string[] {
     const kept = keys.filter((key) => !replaced.has(tableOf(key)));
     return [...rows.flatMap((row) => this.#sameKey.ofRow(row)), ...kept.flatMap((key) => this.#sameKey.ofKey(key))];
   }
 
   /**
-   * Takes rows, except pending ones, until the transaction is large enough. Returns whether it has taken all.
+   * Gives these rows the hub's content, except pending ones, until the transaction is full. Returns whether it has applied all.
    * @param inserted the content of new rows, which need not be the latest
    */
-  take(rows: Iterable<string>, inserted: ReadonlyMap<string, StoredRow> = new Map()): boolean {
-    const wanted = this.#insertSome(this.#withChildren(rows), inserted);
-    if (this.#parts.isWhole) {
+  apply(rows: Iterable<string>, inserted: ReadonlyMap<string, StoredRow> = new Map()): boolean {
+    const wanted = this.#insertNewRows(this.#withChildren(rows), inserted);
+    if (this.#parts.isAtomic) {
       this.#overwriteAll(wanted);
       return true;
     }
     return this.#overwrite(wanted) === wanted.length;
   }
 
-  /** Inserts new rows if possible. Returns the others, except pending ones. */
-  #insertSome(rows: Iterable<string>, inserted: ReadonlyMap<string, StoredRow>): string[] {
+  /** Inserts the rows whose content is known, as a fast path. Returns the rows that must be read from the hub, without pending ones. */
+  #insertNewRows(rows: Iterable<string>, inserted: ReadonlyMap<string, StoredRow>): string[] {
     const others: string[] = [];
     for (const id of rows) {
       const row = inserted.get(id);
       if (this.#parts.pending.postpone(id)) {
         continue;
       }
-      if (this.#sameKey.isPending(id, () => row ?? this.#onHubAt(id))) {
-        this.#leaveOut(id);
+      if (this.#sameKey.isPending(id, () => row ?? this.#readHubRow(id))) {
+        this.#skip(id);
       } else if (row === undefined || !this.#insertNew(id, row)) {
         others.push(id);
       }
@@ -143,19 +148,19 @@ export class TakeRound {
     return others;
   }
 
-  /** Deletes what this database has under the rowid of a row that is left out: the hub no longer has that. */
-  #leaveOut(id: string): void {
-    const place = this.#placeOf(id);
-    const local = place && this.#parts.rows.read(place.table, place.key);
-    if (place !== undefined && local !== undefined) {
+  /** Skips a row of the hub whose key is pending here. A local row with the same rowid is deleted, because the hub no longer has it. */
+  #skip(id: string): void {
+    const location = this.#locationOf(id);
+    const local = location && this.#parts.rows.read(location.table, location.key);
+    if (location !== undefined && local !== undefined) {
       this.changes++;
-      this.#delete(place.table, local);
+      this.#delete(location.table, local);
     }
   }
 
   #delete(table: TableShape, row: StoredRow): void {
-    this.#reduced.add(table.foldedName);
-    this.#reductions += 1;
+    this.#tablesWithDeletions.add(table.foldedName);
+    this.#deletionCount += 1;
     this.#write(table, wholeRow(rowItems.delete, row));
   }
 
@@ -166,17 +171,17 @@ export class TakeRound {
       return false;
     }
     this.changes++;
-    this.#noteWritten(id, table);
+    this.#trackWrittenChild(id, table);
     return true;
   }
 
-  #noteWritten(id: string, { foreignKeys }: TableShape): void {
+  #trackWrittenChild(id: string, { foreignKeys }: TableShape): void {
     if (foreignKeys.length > 0) {
-      this.#written.push(id);
+      this.#writtenChildren.push(id);
     }
   }
 
-  /** Continues a comparison until the transaction is large enough. Returns the rest of it. */
+  /** Continues a comparison until the transaction is full. Returns what remains to be compared. */
   compare({ tables, after }: Comparison): Comparison | undefined {
     const [name, ...others] = tables;
     if (name === undefined) {
@@ -188,43 +193,45 @@ export class TakeRound {
       if (this.#isFull) {
         return { tables, after: last };
       }
-      last = table?.kind === 'ordinary' ? this.#compareSome(table, last, others) : undefined;
+      last = table?.kind === 'ordinary' ? this.#compareChunk(table, last, others) : undefined;
     } while (last !== undefined);
     return this.compare(comparisonOf(others));
   }
 
   /**
-   * Takes the different ones of the next rows. Returns the last compared key; undefined at the end of the table.
+   * Compares the next chunk of rows, and overwrites those that differ. Returns the last compared key; undefined at the end of the table.
    * @param later tables whose rows are all compared later
    */
-  #compareSome(table: TableShape, after: Comparison['after'], later: readonly string[]): Comparison['after'] {
+  #compareChunk(table: TableShape, after: Comparison['after'], later: readonly string[]): Comparison['after'] {
     const { connection, snapshot, maxBytes } = this.#parts;
-    const hub = { db: snapshot.db, table: this.#onHub(table) };
-    const part = new ComparedPart({ db: connection.db, table: this.#rowsOfHub(table) }, hub, after, maxBytes);
+    const hub = { db: snapshot.db, table: this.#hubTable(table) };
+    const part = new ComparedChunk({ db: connection.db, table: this.#rowsOfHub(table) }, hub, after, maxBytes);
     const { missing, changed } = part;
     this.compared += part.count;
     const different = this.#withChildren([...part.extra(), ...changed, ...missing.keys()], later);
-    this.#overwriteAll(this.#insertSome(different, missing));
+    this.#overwriteAll(this.#insertNewRows(different, missing));
     for (const row of missing.values()) {
-      this.#writtenBytes += sizeOf(row) + rowShare * maxBytes;
+      this.#writtenBytes += sizeOf(row) + rowCostFraction * maxBytes;
     }
     return part.last;
   }
 
   /** Whether the other rows must wait for the next transaction. */
   get #isFull(): boolean {
-    const { isWhole, maxBytes } = this.#parts;
-    return isWhole ? this.compared >= maxComparedWhole : this.compared >= maxCompared || this.#writtenBytes >= maxBytes;
+    const { isAtomic, maxBytes } = this.#parts;
+    return isAtomic
+      ? this.compared >= maxComparedAtomic
+      : this.compared >= maxCompared || this.#writtenBytes >= maxBytes;
   }
 
-  /** Takes all pending rows of a table. */
-  takePending(table: string): void {
+  /** Overwrites all pending rows of a table with the hub's content. */
+  overwritePending(table: string): void {
     this.#overwriteAll(this.#withChildren([...this.#parts.pending].filter((row) => tableOf(row) === table)));
   }
 
   /**
    * Call this for a table whose pending rows may disappear here. The hub will still get them, so new rows must not get their automatic
-   * keys. It may have had another name when they were written.
+   * keys. The table may have had another name when they were written.
    */
   retirePendingKeys(name: string): void {
     const { pending, connection } = this.#parts;
@@ -239,21 +246,21 @@ export class TakeRound {
   }
 
   /**
-   * Takes pending rows, until no taken or pending row lacks a parent.
-   * @param isComplete whether all rows of the hub were taken; then only pending rows can be the cause
+   * Repairs foreign keys: overwrites rows with the hub's content until no applied or pending row lacks its parent.
+   * @param isComplete whether all rows of the hub were applied; then only pending rows can cause a violation
    */
   restoreParents(isComplete: boolean): void {
     const { pending, connection } = this.#parts;
     if (this.#parts.snapshot.published !== undefined || (isComplete && pending.size === 0)) {
       return;
     }
-    for (let next = 0, known = -1; next < this.#written.length || known < this.#reductions; ) {
-      for (; next < this.#written.length; next++) {
-        this.#restoreParentsOf(this.#written[next] as string);
+    for (let next = 0, known = -1; next < this.#writtenChildren.length || known < this.#deletionCount; ) {
+      for (; next < this.#writtenChildren.length; next++) {
+        this.#restoreParentsOf(this.#writtenChildren[next] as string);
       }
-      known = this.#reductions;
+      known = this.#deletionCount;
       const isChild = ({ foreignKeys }: TableShape) =>
-        foreignKeys.some((key) => this.#reduced.has(foldCase(key.parent)));
+        foreignKeys.some((key) => this.#tablesWithDeletions.has(foldCase(key.parent)));
       const children = [...connection.catalogue.current.tables.values()].filter(isChild).map(({ name }) => name);
       for (const row of children.length === 0 ? [] : pending) {
         if (children.includes(tableOf(row))) {
@@ -270,44 +277,44 @@ export class TakeRound {
     }
   }
 
-  #placeOf(row: string): Place | undefined {
+  #locationOf(row: string): RowLocation | undefined {
     const table = this.#parts.connection.catalogue.current.tables.get(tableOf(row));
     const key = table?.kind === 'ordinary' ? keyIn(table, row) : undefined;
     return table && key && { table, key };
   }
 
-  #onHubAt(id: string): StoredRow | undefined {
-    const place = this.#placeOf(id);
-    return place && this.#reader(place.table).read(place.key);
+  #readHubRow(id: string): StoredRow | undefined {
+    const location = this.#locationOf(id);
+    return location && this.#reader(location.table).read(location.key);
   }
 
   #reader(table: TableShape): RowReader {
-    const reader = this.#readers.get(table) ?? new RowReader(this.#parts.snapshot.db, this.#onHub(table));
+    const reader = this.#readers.get(table) ?? new RowReader(this.#parts.snapshot.db, this.#hubTable(table));
     this.#readers.set(table, reader);
     return reader;
   }
 
   /** Where the hub's rows of a table are read. */
-  #onHub(table: TableShape): Parameters<typeof readRows>[1] {
+  #hubTable(table: TableShape): Parameters<typeof readRows>[1] {
     return { ...this.#rowsOfHub(table), schema: this.#parts.snapshot.published === undefined ? 'main' : 'temp' };
   }
 
-  /** The rows of a table that are taken from this hub: all, unless this database collects several sources. */
+  /** The local rows of a table that come from this hub: all of them, unless this database collects several sources. */
   #rowsOfHub(table: TableShape): Parameters<typeof readRows>[1] {
     const { published } = this.#parts.snapshot;
     return published?.collected === undefined ? table : { ...table, source: published.source };
   }
 
-  /** Adds the rows that a publication contains because of these. Tables that are still to be compared need no such rows. */
+  /** Adds the children that a publication contains through these rows, except in tables that a comparison will read anyway. */
   #withChildren(rows: Iterable<string>, compared: readonly string[] = []): Iterable<string> {
     return this.#parts.snapshot.published?.withChildren(rows, new Set(compared)) ?? rows;
   }
 
-  /** Takes these rows, except those that another call has taken or is about to insert. */
+  /** Overwrites these rows regardless of the size limit, except those that another call has overwritten or is about to insert. */
   #overwriteAll(rows: Iterable<string>): void {
     const all = [...rows];
     for (let next = 0; next < all.length; ) {
-      const some = all.slice(next, next + 1 / rowShare);
+      const some = all.slice(next, next + 1 / rowCostFraction);
       next += this.#overwrite(some, this.#writtenBytes + this.#parts.maxBytes);
     }
   }
@@ -317,28 +324,28 @@ export class TakeRound {
    * inserts last, so that unique values can move between rows.
    */
   #overwrite(rows: readonly string[], maxBytes = this.#parts.maxBytes): number {
-    const later: LaterWrites = { updates: [], inserts: [] };
-    const leftOut: string[] = [];
+    const later: DeferredWrites = { updates: [], inserts: [] };
+    const skipped: string[] = [];
     let count = 0;
     for (const id of rows) {
       if (count > 0 && this.#writtenBytes >= maxBytes) {
         break;
       }
       count += 1;
-      const place = this.#taken.has(id) ? undefined : this.#placeOf(id);
-      this.#taken.add(id);
-      leftOut.push(...(place !== undefined && this.#parts.pending.has(id) ? this.#sameKey.ofRow(id) : []));
+      const location = this.#applied.has(id) ? undefined : this.#locationOf(id);
+      this.#applied.add(id);
+      skipped.push(...(location !== undefined && this.#parts.pending.has(id) ? this.#sameKey.ofRow(id) : []));
       this.#parts.pending.displace(id);
-      if (place !== undefined) {
-        this.#replace(id, place, later);
+      if (location !== undefined) {
+        this.#replace(id, location, later);
       }
     }
     for (const write of [...later.updates, ...later.inserts]) {
       write();
     }
     this.#overwriteAll(
-      this.#insertSome(
-        leftOut.filter((id) => !this.#taken.has(id)),
+      this.#insertNewRows(
+        skipped.filter((id) => !this.#applied.has(id)),
         new Map(),
       ),
     );
@@ -346,14 +353,14 @@ export class TakeRound {
   }
 
   /** Deletes a row if it cannot be updated, and adds the write that gives it the hub's content. */
-  #replace(id: string, { table, key }: Place, later: LaterWrites): void {
+  #replace(id: string, { table, key }: RowLocation, later: DeferredWrites): void {
     const local = this.#parts.rows.read(table, key);
     const row = this.#reader(table).read(key);
     if (isSameRow(local, row)) {
       return;
     }
     this.changes++;
-    this.#writtenBytes += sizeOf(local) + sizeOf(row) + rowShare * this.#parts.maxBytes;
+    this.#writtenBytes += sizeOf(local) + sizeOf(row) + rowCostFraction * this.#parts.maxBytes;
     const update = local && row && this.#updateOf(table, local, row);
     if (local !== undefined && update === undefined) {
       this.#delete(table, local);
@@ -361,7 +368,7 @@ export class TakeRound {
     if (row === undefined) {
       retireKey(this.#parts, table, key);
     } else {
-      this.#noteWritten(id, table);
+      this.#trackWrittenChild(id, table);
       if (update === undefined) {
         later.inserts.push(() => this.#insert(table, row));
       } else {
@@ -388,7 +395,10 @@ export class TakeRound {
     assertInvariant(outcome, 'a row has not changed since it was read');
   }
 
-  /** Inserts a row of the hub. A local row with the same unique value gets the hub's content first, and then no longer has it. */
+  /**
+   * Inserts a row of the hub. If a local row has the same unique value, that row is first overwritten with the hub's content, which frees
+   * the value.
+   */
   #insert(table: TableShape, row: StoredRow): void {
     for (;;) {
       const outcome = this.#parts.rows.attempt(table, wholeRow(rowItems.insert, row));
@@ -401,11 +411,11 @@ export class TakeRound {
 
   #displace(table: TableShape, row: StoredRow, cause: QuorateError): void {
     const clashing = clashingRow(this.#parts.connection.db, table, row, cause.message);
-    const before = this.#taken.size;
+    const before = this.#applied.size;
     // SQLite does not say which row clashes in an index of an expression.
     const rows = clashing === undefined ? this.#differentRows(table) : [rowId(table.name, clashing.key)];
-    this.#overwriteAll(this.#withChildren(rows.filter((id) => !this.#taken.has(id))));
-    if (this.#taken.size === before) {
+    this.#overwriteAll(this.#withChildren(rows.filter((id) => !this.#applied.has(id))));
+    if (this.#applied.size === before) {
       throw cause;
     }
   }
@@ -417,24 +427,24 @@ export class TakeRound {
     );
   }
 
-  /** Takes the missing parents of a taken row, or a pending row that lacks one. */
+  /** Fetches the missing parents of an applied row from the hub. A pending row that lacks a parent is overwritten instead. */
   #restoreParentsOf(row: string): void {
     for (;;) {
-      const place = this.#placeOf(row);
-      const missing = place?.table.foreignKeys.find((key) => this.#isOrphan(place, key));
-      if (place === undefined || missing === undefined) {
+      const location = this.#locationOf(row);
+      const missing = location?.table.foreignKeys.find((key) => this.#isOrphan(location, key));
+      if (location === undefined || missing === undefined) {
         return;
       }
-      // A row of the hub has its parent there, so the parent was deleted here, or is not taken yet.
-      const wanted = this.#taken.has(row) ? this.#parentOnHub(place, missing) : row;
-      if (wanted === undefined || this.#taken.has(wanted)) {
+      // A row of the hub has its parent there, so the parent was deleted here, or is not applied yet.
+      const wanted = this.#applied.has(row) ? this.#parentOnHub(location, missing) : row;
+      if (wanted === undefined || this.#applied.has(wanted)) {
         return;
       }
       this.#overwrite([wanted]);
     }
   }
 
-  #isOrphan({ table, key }: Place, foreignKey: ForeignKeyShape): boolean {
+  #isOrphan({ table, key }: RowLocation, foreignKey: ForeignKeyShape): boolean {
     const { db } = this.#parts.connection;
     const { condition, parameters } = bound(table.keyColumns, '=', key);
     const sql = `${orphanSql(table, foreignKey, this.#parentOf(foreignKey))} AND ${condition}`;
@@ -448,7 +458,7 @@ export class TakeRound {
     return [...tables.values()].find(({ foldedName }) => foldedName === foldCase(parent));
   }
 
-  #parentOnHub({ table, key }: Place, foreignKey: ForeignKeyShape): string | undefined {
+  #parentOnHub({ table, key }: RowLocation, foreignKey: ForeignKeyShape): string | undefined {
     const parent = this.#parentOf(foreignKey);
     const child = this.#parts.rows.read(table, key);
     if (parent === undefined || child === undefined) {
@@ -487,23 +497,23 @@ export interface ComparedRows {
 }
 
 /**
- * A round that needs several transactions. If it is interrupted, a publication continues with it, and a member compares all rows from the
- * beginning.
+ * Where a round that needs several transactions continues. After an interruption, a publication resumes its comparison, and a member starts
+ * it again.
  */
 export interface TakeRest {
-  /** Position of the hub whose later changes must still be taken. */
+  /** Position of the hub whose later changes must still be applied. */
   readonly reached: Position;
   readonly comparison: Comparison | undefined;
   readonly compared: ComparedRows;
 }
 
-/** The rest of a round whose stored position another one may have moved further. */
+/** Resumes a round, from the stored position if another round has advanced that further in between. */
 export function continued(rest: TakeRest, stored: MergePosition | undefined): TakeRest {
   return stored === undefined ? rest : { ...rest, reached: laterPosition(rest.reached, stored.merged) };
 }
 
-/** Whether nothing is left to take from a snapshot. */
-export function isAtEnd({ reached, comparison }: TakeRest, snapshot: HubSnapshot): boolean {
+/** Whether nothing is left to apply from a snapshot. */
+export function isCaughtUp({ reached, comparison }: TakeRest, snapshot: HubSnapshot): boolean {
   return comparison === undefined && reached.txId === snapshot.position.txId;
 }
 
@@ -513,26 +523,26 @@ export function comparisonOf(tables: Iterable<string>): Comparison {
 }
 
 /** A comparison of everything that the hub has. */
-export function wholeComparison({ catalogue }: HubSnapshot): Comparison {
+export function fullComparison({ catalogue }: HubSnapshot): Comparison {
   return comparisonOf(catalogue.current.tables.keys());
 }
 
-/** A comparison that also has these tables; a table that has changed starts again. */
+/** Adds changed tables to a comparison. If there are any, the table that was being compared starts again. */
 export function extended(comparison: Comparison | undefined, changed: ReadonlySet<string>): Comparison | undefined {
   return changed.size === 0 ? comparison : comparisonOf(new Set([...(comparison?.tables ?? []), ...changed]));
 }
 
 /** Where one side has the rows of a table. */
-interface TablePlace {
+interface TableLocation {
   readonly db: DatabaseSync;
   readonly table: Parameters<typeof readRows>[1];
 }
 
 /** Number of rows of this database that are compared before the different ones are written. */
-const comparedTogether = 1000;
+const comparisonChunkRows = 1000;
 
-/** The next rows of a table, in this database and on the hub. */
-export class ComparedPart {
+/** Compares the next range of keys of a table between this database and the hub. */
+export class ComparedChunk {
   /** Rows that only the hub has. */
   readonly missing = new Map<string, StoredRow>();
   /** Rows with another content on the hub. */
@@ -543,14 +553,14 @@ export class ComparedPart {
   /** Number of compared rows. */
   readonly count: number;
 
-  /** @param maxBytes size after which it ends */
-  constructor(own: TablePlace, hub: TablePlace, after: Comparison['after'], maxBytes: number) {
-    const ownRows = readSome(own, { after }, comparedTogether, maxBytes);
+  /** @param maxBytes size of the local rows after which the chunk ends */
+  constructor(own: TableLocation, hub: TableLocation, after: Comparison['after'], maxBytes: number) {
+    const ownRows = readChunk(own, { after }, comparisonChunkRows, maxBytes);
     // If both sides are equal, this ends with the same row.
-    const hubRows = readSome(hub, { after, through: ownRows.last }, 2 * comparedTogether, 2 * maxBytes);
+    const hubRows = readChunk(hub, { after, through: ownRows.last }, 2 * comparisonChunkRows, 2 * maxBytes);
     const { name } = own.table;
     const isShorter = hubRows.last !== undefined && ownRows.rows.length > 0;
-    const { rows } = isShorter ? readSome(own, { after, through: hubRows.last }) : ownRows;
+    const { rows } = isShorter ? readChunk(own, { after, through: hubRows.last }) : ownRows;
     this.last = hubRows.last ?? ownRows.last;
     this.#extra = new Map(rows.map((row) => [rowId(name, row.key), row]));
     for (const row of hubRows.rows) {
@@ -572,25 +582,25 @@ export class ComparedPart {
   }
 }
 
-interface SomeRows {
+interface RowChunk {
   readonly rows: readonly StoredRow[];
   /** Key of the last one, if there may be more. */
   readonly last?: StoredRow['key'];
 }
 
 /** Reads rows up to a limit, at least one. */
-function readSome(
-  { db, table }: TablePlace,
+function readChunk(
+  { db, table }: TableLocation,
   interval: KeyInterval,
   maxRows = Number.POSITIVE_INFINITY,
   maxBytes = Number.POSITIVE_INFINITY,
-): SomeRows {
+): RowChunk {
   const plain = firstOf(readPlainRows(db, table, interval), maxRows, maxBytes);
-  return plain ?? (firstOf(readRows(db, table, interval), maxRows, maxBytes) as SomeRows);
+  return plain ?? (firstOf(readRows(db, table, interval), maxRows, maxBytes) as RowChunk);
 }
 
-/** Undefined if a row is. */
-function firstOf(all: Iterable<StoredRow | undefined>, maxRows: number, maxBytes: number): SomeRows | undefined {
+/** Collects rows up to a limit. Returns undefined if `readPlainRows` could not read one of them exactly. */
+function firstOf(all: Iterable<StoredRow | undefined>, maxRows: number, maxBytes: number): RowChunk | undefined {
   const rows: StoredRow[] = [];
   let bytes = 0;
   for (const row of all) {
@@ -606,7 +616,7 @@ function firstOf(all: Iterable<StoredRow | undefined>, maxRows: number, maxBytes
   return { rows };
 }
 
-/** About the size of a row in the log, in bytes. */
+/** The approximate size of a row in the log, in bytes. */
 function sizeOf(row: StoredRow | undefined): number {
   let bytes = 0;
   for (const values of row === undefined ? [] : [row.key, row.values]) {
