@@ -2,7 +2,7 @@ import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { assertInvariant, QuorateError } from '../errors/interface.ts';
 import type { CaptureStrategy, RowByRow, ScanOrder, WriteSet } from './capture/capture-strategy.ts';
 import { AmbiguousRowid, type ChangeCapture, type WriteResult } from './capture/change-capture.ts';
-import { checkedEarly } from './capture/conflict-triggers.ts';
+import { tableOfEarlyTypeCheck } from './capture/conflict-triggers.ts';
 import { setsLastRowid, unkeyedParent } from './capture/foreign-keys.ts';
 import { contentHash, reorderedByTrigger } from './capture/update-order.ts';
 import type { ClientTransaction } from './client-transaction.ts';
@@ -10,7 +10,7 @@ import type { PrivateSchema } from './merge/private-schema.ts';
 import { operationKinds } from './operations/operation-format.ts';
 import type { PrimaryOptions } from './primary-options.ts';
 import type { Savepoint, SavepointStack } from './savepoint-stack.ts';
-import { refuseSchema, requireSchemaReaders } from './schema/schema-rules.ts';
+import { requireSchemaReaders, validateSchemaChange } from './schema/schema-rules.ts';
 import { legacyAlterText } from './schema/schema-statements.ts';
 import type { SchemaSnapshot, TableCatalogue } from './schema/table-catalogue.ts';
 import type { TableShape } from './schema/table-shape.ts';
@@ -78,7 +78,7 @@ export class ClientExecutor {
 
   /** Describes the result of a statement without running it. */
   describe(sql: string): StatementDescription {
-    const { columns, columnTypes } = this.#preparer.prepare(sql, false);
+    const { columns, columnTypes } = this.#preparer.prepareForDescribe(sql);
     return { columns, columnTypes };
   }
 
@@ -105,12 +105,12 @@ export class ClientExecutor {
       return this.#prepareAndRun(client, request, bigint);
     } catch (error) {
       requireTransaction(this.#db, error);
-      return this.#prepareAgain(error, client, request, bigint);
+      return this.#retryPrepare(error, client, request, bigint);
     }
   }
 
   /** Continues after errors that need other triggers before the statement is prepared. */
-  #prepareAgain(error: unknown, client: ClientTransaction, request: Statement, bigint: boolean): StatementResult {
+  #retryPrepare(error: unknown, client: ClientTransaction, request: Statement, bigint: boolean): StatementResult {
     if (error instanceof AmbiguousRowid && this.#preparer.captureNetEffect(error.table)) {
       return this.#runCaptured(client, request, bigint);
     }
@@ -119,8 +119,8 @@ export class ClientExecutor {
       const insert = () => this.#prepareAndRun(client, request, bigint);
       return this.#savepoints.atomically(() =>
         setsLastRowid(parent, request.sql)
-          ? this.#capture.readingBack(parent, insert)
-          : this.#capture.comparingAllRows(parent, 'unkeyed parent', insert),
+          ? this.#capture.withReadBack(parent, insert)
+          : this.#capture.withTableDiff(parent, 'unkeyed parent', insert),
       );
     }
     throw error;
@@ -141,12 +141,12 @@ export class ClientExecutor {
       this.#hasStarted = true;
       return this.#counters.attempt(statement.counterUse, client.counters, run);
     };
-    const result = this.#runBy(statement.strategy, client, { statement, execute });
+    const result = this.#runWithStrategy(statement.strategy, client, { statement, execute });
     client.usesTemp ||= effects.createsTemp;
     return result;
   }
 
-  #runBy(strategy: CaptureStrategy, client: ClientTransaction, execution: Execution): StatementResult {
+  #runWithStrategy(strategy: CaptureStrategy, client: ClientTransaction, execution: Execution): StatementResult {
     switch (strategy.kind) {
       case 'none':
         return execution.execute();
@@ -171,14 +171,14 @@ export class ClientExecutor {
     if (statement.counterUse.setsChanges === false) {
       return { columns, columnTypes, rows, changes: 0, lastInsertRowid: 0n };
     }
-    const [changes, , lastInsertRowid] = this.#counters.native;
+    const { changes, lastInsertRowid } = this.#counters.native;
     return { columns, columnTypes, rows, changes: Number(changes), lastInsertRowid };
   }
 
   /** Runs one statement that changes rows, captured and audited. It is undone if it fails. Merges and imports use this, too. */
   write<Result extends WriteResult>(writes: WriteSet, statement: () => Result): Result {
     if (writes.virtual !== undefined) {
-      this.#capture.automaticMerges.written(writes.virtual);
+      this.#capture.automaticMerges.trackWrites(writes.virtual);
       this.#capture.shadow.open();
     }
     const captured = () => this.#capture.run(writes, statement);
@@ -190,34 +190,34 @@ export class ClientExecutor {
       return this.write(writes, execution.execute);
     } catch (error) {
       requireTransaction(this.#db, error);
-      return this.#writeAgain(error, writes, execution);
+      return this.#retryWrite(error, writes, execution);
     }
   }
 
   /** Continues after errors that the usual triggers have caused. Each form of capture is tried at most once for a table. */
-  #writeAgain(error: unknown, writes: WriteSet, execution: Execution): StatementResult {
+  #retryWrite(error: unknown, writes: WriteSet, execution: Execution): StatementResult {
     const capture = this.#capture;
-    const again = () => this.#writeRows(writes, execution);
-    const spillable = capture.holdsTooMuch ? capture.spillable(writes.tables) : [];
+    const retry = () => this.#writeRows(writes, execution);
+    const spillable = capture.exceedsMemoryLimit ? capture.spillableTables(writes.tables) : [];
     if (spillable.length > 0) {
-      return this.#savepoints.atomically(() => capture.throughDisk(spillable, again));
+      return this.#savepoints.atomically(() => capture.withSpill(spillable, retry));
     }
     const schema = this.#catalogue.current;
     const reordered = reorderedByTrigger(error, execution.statement.effects, schema);
-    const table = reordered ?? checkedEarly(error, schema);
-    if (table === undefined || capture.compares(table)) {
+    const table = reordered ?? tableOfEarlyTypeCheck(error, schema);
+    if (table === undefined || capture.isDiffed(table)) {
       throw error;
     }
     this.#tryWithoutTriggers(table, execution);
     const reason = reordered === undefined ? 'unused value' : 'trigger order';
-    return this.#savepoints.atomically(() => capture.comparingAllRows(table, reason, again));
+    return this.#savepoints.atomically(() => capture.withTableDiff(table, reason, retry));
   }
 
   /** Runs a statement without the capture triggers of a table, and undoes it. @throws the error that it has in SQLite alone */
   #tryWithoutTriggers(table: TableShape, { execute }: Execution): void {
     const savepoint = this.#savepoints.push();
     try {
-      this.#capture.tryWithout(table, execute);
+      this.#capture.dryRunWithoutTriggers(table, execute);
     } finally {
       this.#savepoints.undo(savepoint);
     }
@@ -229,7 +229,7 @@ export class ClientExecutor {
     const result = this.#writeRows(writes, execution);
     try {
       if (this.#schemaVersion.get()?.schema_version !== version) {
-        this.#logHiddenTables(client);
+        this.#logImplicitTables(client);
       }
       return result;
     } catch (error) {
@@ -240,7 +240,7 @@ export class ClientExecutor {
   }
 
   /** A replica must reopen its virtual tables to see the new table. */
-  #logHiddenTables(client: ClientTransaction): void {
+  #logImplicitTables(client: ClientTransaction): void {
     const before = this.#catalogue.current;
     const { tables } = this.#catalogue.refresh();
     this.#capture.triggers.follow(before);
@@ -263,11 +263,11 @@ export class ClientExecutor {
     return this.#savepoints.atomically(() => {
       const start = this.#savepoints.top;
       const result =
-        this.#writeSingleRow(strategy, execution) ?? this.#capture.inScanOrder(strategy, execution.execute);
+        this.#trySingleRow(strategy, execution) ?? this.#capture.updateInScanOrder(strategy, execution.execute);
       if (result !== undefined) {
         return result;
       }
-      if (this.#capture.holdsTooMuch) {
+      if (this.#capture.exceedsMemoryLimit) {
         return this.#repeatInRowidOrder(strategy, start, execution);
       }
       this.#savepoints.rollbackTo(start);
@@ -290,7 +290,7 @@ export class ClientExecutor {
     const { writes, table } = strategy;
     return this.#savepoints.atomically(() => {
       const start = this.#savepoints.top;
-      const result = this.#writeSingleRow(strategy, execution) ?? this.#capture.appending(table, execution.execute);
+      const result = this.#trySingleRow(strategy, execution) ?? this.#capture.insertRowByRow(table, execution.execute);
       if (result !== undefined) {
         return result;
       }
@@ -300,7 +300,7 @@ export class ClientExecutor {
   }
 
   /** Runs a statement with its capture triggers, and undoes it unless it has changed at most one row. Call this in a new savepoint. */
-  #writeSingleRow(strategy: ScanOrder | RowByRow, execution: Execution): StatementResult | undefined {
+  #trySingleRow(strategy: ScanOrder | RowByRow, execution: Execution): StatementResult | undefined {
     if (strategy.resolvesConflicts) {
       return undefined;
     }
@@ -341,14 +341,14 @@ export class ClientExecutor {
   #changeSchema(writes: WriteSet, client: ClientTransaction, execution: Execution): number {
     const { sql, effects } = execution.statement;
     const before = this.#catalogue.current;
-    this.#capture.triggers.release(sql, effects.alteredTables);
+    this.#capture.triggers.removeBeforeSchemaChange(sql, effects.alteredTables);
     if (writes.virtual !== undefined) {
       this.#capture.shadow.openFor(writes.tables);
     }
     const { changes } = this.#writeRows(writes, execution);
     this.#capture.flush();
     const after = this.#catalogue.refresh(sql);
-    refuseSchema(before, after, effects.createdTable);
+    validateSchemaChange(before, after, effects.createdTable);
     this.#checkSchema(before, after);
     this.#capture.triggers.follow(before);
     if (!after.rows.equals(before.rows)) {

@@ -37,7 +37,7 @@ export class ClientTransaction {
   changesSchema = false;
   /** TEMP objects were created; they are dropped at the end of the transaction. */
   usesTemp = false;
-  setsPragmas = false;
+  mayChangeHeader = false;
   /** It merges changes of other databases, whose schema it can take. */
   isMerging = false;
   /** The statistics of the query planner before the first statement that may have changed them. */
@@ -49,7 +49,7 @@ export class ClientTransaction {
   }
 
   /** Whether it has no savepoint, so that only a rollback of the whole group undoes it. */
-  get undoesGroup(): boolean {
+  get undoesBatch(): boolean {
     return this.start.depth === 0;
   }
 
@@ -65,7 +65,7 @@ export class ClientTransaction {
     if (statistics) {
       this.statisticsBefore ??= statisticsSql(db);
     }
-    this.setsPragmas ||= header;
+    this.mayChangeHeader ||= header;
   }
 }
 
@@ -89,7 +89,7 @@ export function appendFinalState(db: DatabaseSync, client: ClientTransaction, bu
   if (client.statisticsBefore !== undefined) {
     appendStatistics(db, client.statisticsBefore, buffer);
   }
-  if (client.setsPragmas) {
+  if (client.mayChangeHeader) {
     buffer.append(operationKinds.pragma, pragmaPayload(db, pragmaCodes.userVersion, 'user_version'));
     buffer.append(operationKinds.pragma, pragmaPayload(db, pragmaCodes.applicationId, 'application_id'));
   }

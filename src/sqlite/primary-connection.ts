@@ -54,7 +54,7 @@ export class PrimaryConnection extends WritingConnection {
   readonly #history: SchemaHistory;
   readonly #privateSchema: PrivateSchema;
   readonly #rules: ClientRules | undefined;
-  readonly #size: SizeLimit | undefined;
+  readonly #sizeLimit: SizeLimit | undefined;
   readonly multi: PrimaryOptions['multi'];
   readonly #savepoints: SavepointStack;
   readonly #replay: ReplayCheck | undefined;
@@ -64,7 +64,7 @@ export class PrimaryConnection extends WritingConnection {
   #client: ClientTransaction | undefined;
   #compacted = false;
   /** Whether there was no room for something in the group. */
-  #isFull = false;
+  #hitDiskFull = false;
   #rollbacks = 0;
   /** Whether SQLite currently enforces foreign keys. */
   #foreignKeys = true;
@@ -95,7 +95,7 @@ export class PrimaryConnection extends WritingConnection {
       appliedPragmas,
     });
     this.#rules = multi && new ClientRules(db, this.#catalogue, multi);
-    this.#size = options.maxDatabaseBytes ? new SizeLimit(db, options.maxDatabaseBytes) : undefined;
+    this.#sizeLimit = options.maxDatabaseBytes ? new SizeLimit(db, options.maxDatabaseBytes) : undefined;
     this.#executor = new ClientExecutor({
       db,
       catalogue: this.#catalogue,
@@ -158,17 +158,17 @@ export class PrimaryConnection extends WritingConnection {
       capture: this.#capture,
       savepoints: this.#savepoints,
       hasEarlierReplicas: () => this.#readers?.().some(({ versions }) => versions === undefined) === true,
-      write: (writes, statement) => this.#guarded(() => this.#executor.write(writes, statement)),
+      write: (writes, statement) => this.#handlingAbort(() => this.#executor.write(writes, statement)),
       run: (statement) => this.#run(this.#mergingClient(), statement, false),
       asReplication: (action) => this.#mergingClient() && this.asReplication(action),
-      noteSequence: (table) => this.#openClient().sequences.add(table),
+      noteSequence: (table) => this.#requireClient().sequences.add(table),
     };
   }
 
   #mergingClient(): ClientTransaction {
-    const client = this.#openClient();
+    const client = this.#requireClient();
     client.isMerging = true;
-    this.#size?.end();
+    this.#sizeLimit?.end();
     return client;
   }
 
@@ -187,42 +187,42 @@ export class PrimaryConnection extends WritingConnection {
         this.#preparer.clear();
       }
       this.#savepoints.begin();
-      this.#replay?.begun();
+      this.#replay?.transactionBegan();
     });
   }
 
   /** Commits the group, which makes its changes visible to readers. */
   commit(): void {
     assertInvariant(this.#client === undefined, 'a group commits only changes that were returned for the log');
-    translated(() => this.#capture.automaticMerges.suppressedIn(() => this.#savepoints.commit()));
+    translated(() => this.#capture.automaticMerges.commitWithoutMerges(() => this.#savepoints.commit()));
     this.#compacted = false;
-    this.#freeRoom();
+    this.#reclaimSpace();
     this.#replay?.committed();
   }
 
   /** Rolls back the whole group, unless SQLite has already done so. @param cause the error that makes this necessary */
   rollback(cause?: unknown): void {
-    this.#noteError(cause);
+    this.#detectDiskFull(cause);
     try {
       translated(() => this.#savepoints.rollback());
     } finally {
       this.#rollbacks += 1;
       this.#closeClient();
     }
-    this.#freeRoom();
+    this.#reclaimSpace();
   }
 
   /**
    * Begins a client transaction inside the group. Pass `foreignKeys` to `begin` instead.
-   * @param undoesGroup whether `abortClient` may undo the whole group, for example because it is empty. Then this needs no savepoint, in
+   * @param undoesBatch whether `abortClient` may undo the whole group, for example because it is empty. Then this needs no savepoint, in
    * which SQLite would keep a copy of each page, first in memory and then, until the group ends, in a file
    */
-  beginClient(pragmas?: TransactionPragmas, undoesGroup = false): void {
-    const skipsSavepoint = undoesGroup && this.#skipsFirstSavepoint;
+  beginClient(pragmas?: TransactionPragmas, undoesBatch = false): void {
+    const skipsSavepoint = undoesBatch && this.#skipsFirstSavepoint;
     const start = translated(() => (skipsSavepoint ? this.#savepoints.top : this.#savepoints.push()));
     const client = new ClientTransaction(start, this.#catalogue.current);
     this.#client = client;
-    this.#size?.begin();
+    this.#sizeLimit?.begin();
     if (pragmas !== undefined) {
       translated(() => pragmaStatements(pragmas).map((statement) => this.#run(client, statement, false)));
     }
@@ -236,7 +236,7 @@ export class PrimaryConnection extends WritingConnection {
    * SQLite
    */
   run(statement: Statement, options: { readonly bigint?: boolean | undefined } = {}): StatementResult {
-    const client = this.#openClient();
+    const client = this.#requireClient();
     if (this.#compacted && isCompaction([statement])) {
       this.#capture.buffer.append(operationKinds.marker, compactionMarker);
       return emptyResult;
@@ -247,16 +247,16 @@ export class PrimaryConnection extends WritingConnection {
   }
 
   #run(client: ClientTransaction, statement: Statement, bigint: boolean): StatementResult {
-    return this.#guarded(() => this.#executor.run(client, statement, bigint));
+    return this.#handlingAbort(() => this.#executor.run(client, statement, bigint));
   }
 
   /** Runs a statement, and notices if its error has ended the whole group. */
-  #guarded<Result>(statement: () => Result): Result {
+  #handlingAbort<Result>(statement: () => Result): Result {
     try {
       return statement();
     } catch (error) {
-      this.#noteError(error);
-      const explained = this.#size?.explain(error) ?? error;
+      this.#detectDiskFull(error);
+      const explained = this.#sizeLimit?.explain(error) ?? error;
       if (!this.#db.isTransaction) {
         this.rollback();
       }
@@ -287,19 +287,19 @@ export class PrimaryConnection extends WritingConnection {
    * has found changes that were not captured
    */
   endClient(keyed?: KeyedTransaction): CapturedTransaction {
-    const client = this.#openClient();
+    const client = this.#requireClient();
     return translated(() => {
       // Full-text tables write their pending terms now, which can reach the size limit of the database.
-      this.#guarded(() => this.#capture.flush());
+      this.#handlingAbort(() => this.#capture.flush());
       refuseLoneTempStatement(client);
       if (client.usesTemp) {
         dropTempObjects(this.#db);
         this.#preparer.clear();
       }
-      this.#followTables(client);
+      this.#updateRulesForSchema(client);
       this.#checkDeferredForeignKeys(client);
       this.#rules?.checkOwners(client, this.#capture.buffer);
-      this.#size?.end();
+      this.#sizeLimit?.end();
       appendFinalState(this.#db, client, this.#capture.buffer);
       if (keyed !== undefined) {
         this.#keys.add(keyed);
@@ -307,7 +307,7 @@ export class PrimaryConnection extends WritingConnection {
       }
       this.#resetPragmas(client);
       const schema = this.#catalogue.current;
-      const operations = this.#capture.take();
+      const operations = this.#capture.finish();
       this.#history.add(client.schema, schema, operations);
       this.#savepoints.keep(client.start);
       this.#client = undefined;
@@ -341,15 +341,15 @@ export class PrimaryConnection extends WritingConnection {
    * @param cause the error that makes this necessary
    */
   abortClient(cause?: unknown): void {
-    this.#noteError(cause);
+    this.#detectDiskFull(cause);
     const client = this.#client;
     if (client === undefined) {
       return;
     }
-    if (client.undoesGroup || !this.#db.isTransaction) {
+    if (client.undoesBatch || !this.#db.isTransaction) {
       return this.rollback();
     }
-    this.#size?.end();
+    this.#sizeLimit?.end();
     translated(() => this.#savepoints.undo(client.start));
     this.#closeClient();
   }
@@ -379,7 +379,7 @@ export class PrimaryConnection extends WritingConnection {
     super.close();
   }
 
-  #openClient(): ClientTransaction {
+  #requireClient(): ClientTransaction {
     if (this.#client === undefined) {
       throw new QuorateError('TRANSACTION_CLOSED', 'no client transaction is open');
     }
@@ -387,7 +387,7 @@ export class PrimaryConnection extends WritingConnection {
   }
 
   /** Members take the changed rules with the new schema. */
-  #followTables(client: ClientTransaction): void {
+  #updateRulesForSchema(client: ClientTransaction): void {
     if (client.changesSchema) {
       const { buffer } = this.#capture;
       this.#rules?.followTables(buffer, (statement) => this.#run(client, statement, false));
@@ -400,8 +400,8 @@ export class PrimaryConnection extends WritingConnection {
    * @throws QuorateError CONSTRAINT_VIOLATION
    */
   checkDeferredForeignKeys(): void {
-    const client = this.#openClient();
-    translated(() => this.#guarded(() => this.#checkDeferredForeignKeys(client)));
+    const client = this.#requireClient();
+    translated(() => this.#handlingAbort(() => this.#checkDeferredForeignKeys(client)));
   }
 
   /** Checks deferred foreign keys if the transaction may have violated any. */
@@ -422,7 +422,7 @@ export class PrimaryConnection extends WritingConnection {
 
   /** Call this after the client transaction, if there is one, was rolled back. */
   #closeClient(): void {
-    this.#size?.end();
+    this.#sizeLimit?.end();
     this.#resetPragmas(this.#client);
     this.#client = undefined;
     if (this.#capture.clearFailure()) {
@@ -432,14 +432,14 @@ export class PrimaryConnection extends WritingConnection {
     }
   }
 
-  #noteError(error: unknown): void {
-    this.#isFull ||= isDiskFull(error);
+  #detectDiskFull(error: unknown): void {
+    this.#hitDiskFull ||= isDiskFull(error);
   }
 
-  #freeRoom(): void {
-    if (this.#isFull) {
-      this.#isFull = false;
-      this.freeUndone();
+  #reclaimSpace(): void {
+    if (this.#hitDiskFull) {
+      this.#hitDiskFull = false;
+      this.releaseRolledBackPages();
     }
   }
 }

@@ -69,7 +69,7 @@ export interface ReadOptions {
 }
 
 /** The functions that a statement calls and the tables that it changes. */
-interface Uses {
+interface StatementUsage {
   readonly called: Set<string>;
   readonly written: Set<string>;
 }
@@ -89,7 +89,7 @@ export class ReadConnection implements Disposable {
   /** Those of the client of the running query. */
   readonly #counters = { current: initialCounters };
   /** Those of the statement that is being prepared. */
-  #uses: Uses | undefined;
+  #usage: StatementUsage | undefined;
 
   private constructor(db: DatabaseSync, options: ReadOptions, makeshift: MakeshiftAccess | undefined) {
     this.#db = db;
@@ -125,7 +125,7 @@ export class ReadConnection implements Disposable {
   query({ sql, parameters, exactNumbers, counters }: Statement, options: QueryOptions = {}): StatementResult {
     this.#counters.current = counters ?? initialCounters;
     return translated(() => {
-      const prepared = this.#prepared(sql);
+      const prepared = this.#cachedOrPrepared(sql);
       prepared.readsBigInts = options.bigint === true;
       const bound = bindParameters(prepared.parameters, parameters, exactNumbers);
       const rows = collectRows(prepared.statement, bound, options);
@@ -142,7 +142,7 @@ export class ReadConnection implements Disposable {
   describe(text: string): StatementDescription {
     return translated(() => {
       const sql = singleStatement(text);
-      return this.#preparedAlone(sql, classify(sql)).description;
+      return this.#prepareUncached(sql, classify(sql)).description;
     });
   }
 
@@ -153,7 +153,7 @@ export class ReadConnection implements Disposable {
   prepare(text: string): PreparedStatement {
     return translated(() => {
       const sql = singleStatement(text);
-      return this.#preparedAlone(sql, classify(sql));
+      return this.#prepareUncached(sql, classify(sql));
     });
   }
 
@@ -178,20 +178,20 @@ export class ReadConnection implements Disposable {
       // SQLite changes its schema table with statements of its own, which always call its own functions.
       return runsOnlyOnPrimary(sql) ? new Set() : calledFunctions(sql);
     }
-    const { called, written } = this.#usesOf(sql);
+    const { called, written } = this.#usageOf(sql);
     return new Set([...called, ...translated(() => calledBySuspendedTriggers(this.#db, written))]);
   }
 
-  #usesOf(sql: string): Uses {
+  #usageOf(sql: string): StatementUsage {
     const uses = { called: new Set<string>(), written: new Set<string>() };
-    this.#uses = uses;
+    this.#usage = uses;
     try {
       closeStatement(this.prepare(sql).statement);
       return uses;
     } catch {
       return { called: new Set(calledFunctions(sql)), written: new Set(classify(sql) === 'read' ? [] : namesIn(sql)) };
     } finally {
-      this.#uses = undefined;
+      this.#usage = undefined;
     }
   }
 
@@ -223,7 +223,7 @@ export class ReadConnection implements Disposable {
   /** The fast path of the library: all rows in the requested format, without limits. */
   all(sql: string, parameters?: SqlParameters, options?: RowOptions): Row[] {
     try {
-      const prepared = this.#prepared(sql);
+      const prepared = this.#cachedOrPrepared(sql);
       prepared.readsBigInts = options?.readBigInts === true;
       const bound = bindParameters(prepared.parameters, parameters);
       const rows = prepared.statement.all(...(bound as SqlValue[])) as unknown as SqlValue[][];
@@ -237,12 +237,12 @@ export class ReadConnection implements Disposable {
   /** Like `all`, but only the first row, or undefined. */
   get(sql: string, parameters?: SqlParameters, options?: RowOptions): Row | undefined {
     try {
-      const prepared = this.#prepared(sql);
+      const prepared = this.#cachedOrPrepared(sql);
       prepared.readsBigInts = options?.readBigInts === true;
       const bound = bindParameters(prepared.parameters, parameters);
       const values = prepared.statement.get(...(bound as SqlValue[])) as unknown as SqlValue[] | undefined;
       this.#makeshift?.check();
-      return values && shaped(prepared, values, options);
+      return values && formatRow(prepared, values, options);
     } catch (error) {
       throw mapSqliteError(error);
     }
@@ -255,11 +255,11 @@ export class ReadConnection implements Disposable {
   *each(sql: string, parameters?: SqlParameters, options?: RowOptions): Generator<Row> {
     let prepared: PreparedStatement | undefined;
     try {
-      prepared = this.#statements.take(sql) ?? this.#prepare(sql);
+      prepared = this.#statements.checkOut(sql) ?? this.#prepareRead(sql);
       prepared.readsBigInts = options?.readBigInts === true;
       const bound = bindParameters(prepared.parameters, parameters);
       for (const values of stepped(prepared.statement, bound as SqlValue[])) {
-        yield shaped(prepared, values as readonly SqlValue[], options);
+        yield formatRow(prepared, values as readonly SqlValue[], options);
       }
     } catch (error) {
       throw mapSqliteError(error);
@@ -309,10 +309,10 @@ export class ReadConnection implements Disposable {
     this.close();
   }
 
-  #prepared(sql: string): PreparedStatement {
+  #cachedOrPrepared(sql: string): PreparedStatement {
     let prepared = this.#statements.get(sql);
     if (prepared === undefined) {
-      prepared = this.#prepare(sql);
+      prepared = this.#prepareRead(sql);
       // Some pragmas take effect when they are prepared, so they are not cached.
       if (pragmaOf(sql) === undefined) {
         this.#statements.set(sql, prepared);
@@ -321,23 +321,23 @@ export class ReadConnection implements Disposable {
     return prepared;
   }
 
-  #prepare(text: string): PreparedStatement {
+  #prepareRead(text: string): PreparedStatement {
     const sql = singleStatement(text);
     const kind = classify(sql);
     if (kind !== 'read' && kind !== 'pragma') {
       throw readOnlyRefusal();
     }
-    return this.#preparedAlone(sql, kind);
+    return this.#prepareUncached(sql, kind);
   }
 
-  #preparedAlone(text: string, kind: StatementKind): PreparedStatement {
-    const sql = kind === 'pragma' ? this.#pragma(text) : withVisibleSchema(text, { suspendedTriggers: true });
+  #prepareUncached(text: string, kind: StatementKind): PreparedStatement {
+    const sql = kind === 'pragma' ? this.#rewritePragma(text) : withVisibleSchema(text, { suspendedTriggers: true });
     const accepted = withLimitAsSubquery(this.#db, sql, () => this.#state.read());
-    const statement = prepareWholeText(this.#db, accepted, (query) => this.#authorized(query));
+    const statement = prepareWholeText(this.#db, accepted, (query) => this.#prepareAuthorized(query));
     return new PreparedStatement(statement, sql);
   }
 
-  #authorized(sql: string): StatementSync {
+  #prepareAuthorized(sql: string): StatementSync {
     // SQLite prepares statements with the last schema that it read, and detects a newer one only when a statement runs.
     this.#state.read();
     this.#refusal = undefined;
@@ -351,7 +351,7 @@ export class ReadConnection implements Disposable {
     }
   }
 
-  #pragma(text: string): string {
+  #rewritePragma(text: string): string {
     const pragma = pragmaOf(text);
     if (pragma !== undefined && this.#settings !== undefined) {
       this.#settings.set(pragma, { inTransaction: false });
@@ -371,9 +371,9 @@ export class ReadConnection implements Disposable {
       return sqlite.SQLITE_OK;
     }
     if (code === sqlite.SQLITE_FUNCTION) {
-      this.#uses?.called.add(foldCase(second as string));
+      this.#usage?.called.add(foldCase(second as string));
     } else if (code === sqlite.SQLITE_INSERT || code === sqlite.SQLITE_UPDATE || code === sqlite.SQLITE_DELETE) {
-      this.#uses?.written.add(first as string);
+      this.#usage?.written.add(first as string);
     }
     if (code !== sqlite.SQLITE_PRAGMA) {
       this.#refusal ??= readRefusal(code, first, second);
@@ -400,19 +400,23 @@ function readOnlyRefusal(what = 'the statement writes'): QuorateError {
   });
 }
 
-function shaped({ description }: PreparedStatement, values: readonly SqlValue[], options: RowOptions | undefined): Row {
+function formatRow(
+  { description }: PreparedStatement,
+  values: readonly SqlValue[],
+  options: RowOptions | undefined,
+): Row {
   return options?.returnArrays === true ? (values as unknown as Row) : rowObject(description.columns, values);
 }
 
 /** Instructions that read a row, a parameter or a constant, or that compute a value from others. */
-const steps = new Set(
+const straightLineOpcodes = new Set(
   `Add Affinity And BitAnd BitNot BitOr Close CollSeq Column Copy DeferredSeek Divide FinishSeek Halt IdxRowid Int64 Integer IsTrue
   Move Multiply Noop Not Null NullRow OpenRead Real RealAffinity Remainder ResultRow Rowid SCopy String String8 Subtract Transaction
   Variable ZeroOrNull`.split(/\s+/),
 );
 
 /** Instructions that may jump to the address in their second operand. */
-const jumps = new Set(
+const jumpOpcodes = new Set(
   `DecrJumpZero Eq Found Ge Goto Gt IdxGE IdxGT IdxLE IdxLT If IfNot IfNullRow IfPos Init IsNull Le Lt MustBeInt Ne NotExists NotFound
   NotNull SeekGE SeekRowid`.split(/\s+/),
 );
@@ -438,5 +442,5 @@ function isKeyLookup(db: DatabaseSync, sql: string): boolean {
 function runsOnce([address, name, , target]: Instruction, last: number): boolean {
   const isReturn = address === last && name === 'Goto' && target === 1;
   const isForward = target > address || (name === 'MustBeInt' && target === 0);
-  return steps.has(name) || (jumps.has(name) && (isForward || isReturn));
+  return straightLineOpcodes.has(name) || (jumpOpcodes.has(name) && (isForward || isReturn));
 }

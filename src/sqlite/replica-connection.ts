@@ -20,7 +20,7 @@ export class ReplicaConnection extends WritingConnection {
   readonly #begin: StatementSync;
   readonly #commit: StatementSync;
   /** `copying` finds out whether a publication lacks rows. It is undefined in other databases. */
-  #known: { readonly schemaHash: bigint; readonly copying: StatementSync | undefined } | undefined;
+  #copyingCache: { readonly schemaHash: bigint; readonly copying: StatementSync | undefined } | undefined;
 
   private constructor(db: DatabaseSync) {
     super(db);
@@ -59,10 +59,10 @@ export class ReplicaConnection extends WritingConnection {
 
   get #copying(): StatementSync | undefined {
     const { schemaHash } = this;
-    if (this.#known?.schemaHash !== schemaHash) {
-      this.#known = { schemaHash, copying: translated(() => copyingStatement(this.#db)) };
+    if (this.#copyingCache?.schemaHash !== schemaHash) {
+      this.#copyingCache = { schemaHash, copying: translated(() => copyingStatement(this.#db)) };
     }
-    return this.#known.copying;
+    return this.#copyingCache.copying;
   }
 
   begin(): void {
@@ -80,7 +80,7 @@ export class ReplicaConnection extends WritingConnection {
       }
       this.#applier.reset();
     });
-    this.freeUndone();
+    this.releaseRolledBackPages();
   }
 
   /**

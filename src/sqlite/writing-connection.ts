@@ -35,7 +35,7 @@ interface WritingOptions {
 const checkpointPages = 4000;
 
 /** Size to which a long WAL is truncated, in bytes. It grows while checkpoints are held back or a reader stays long. */
-const walLeftBytes = 64 * 1024 * 1024;
+const walSizeLimitBytes = 64 * 1024 * 1024;
 
 /** Opens a file for writing and creates its internal tables. */
 export function openForWriting(path: string, { primary, busyTimeoutMs, maxValueBytes }: WritingOptions): DatabaseSync {
@@ -52,7 +52,7 @@ export function openForWriting(path: string, { primary, busyTimeoutMs, maxValueB
     requireUtf8(db);
     // A replica does not repeat the primary's CHECK constraints.
     db.exec(`PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL; PRAGMA ignore_check_constraints = ${!primary}`);
-    db.exec(`PRAGMA journal_size_limit = ${walLeftBytes}; PRAGMA wal_autocheckpoint = ${checkpointPages}`);
+    db.exec(`PRAGMA journal_size_limit = ${walSizeLimitBytes}; PRAGMA wal_autocheckpoint = ${checkpointPages}`);
     db.exec('BEGIN IMMEDIATE');
     createInternalTables(db);
     dropRowidKeepers(db);
@@ -130,7 +130,7 @@ export abstract class WritingConnection implements Disposable {
   }
 
   /** Call this after a rollback: see `freeUndonePages`. */
-  protected freeUndone(): void {
+  protected releaseRolledBackPages(): void {
     try {
       freeUndonePages(this.#db);
     } catch {

@@ -76,7 +76,7 @@ export class OperationApplier {
       reader.offset = next;
       reader.end = operations.length;
     }
-    this.#settleSchema();
+    this.#finishSchemaChange();
     if (this.#catalogue.current !== schema) {
       this.#history.add(schema, this.#catalogue.current, operations);
     }
@@ -121,13 +121,13 @@ export class OperationApplier {
   reset(): void {
     this.#schemaChanging = false;
     this.#catalogue.refresh();
-    this.#rows.forget();
+    this.#rows.evictStaleWriters();
   }
 
   #applyOne(kind: number, payload: ByteReader, tolerate: Tolerate | undefined): void {
     switch (kind) {
       case operationKinds.rows:
-        this.#settleSchema();
+        this.#finishSchemaChange();
         return this.#rows.apply(payload, tolerate);
       case operationKinds.schema:
         return this.#changeSchema(payload.view(payload.end - payload.offset).toString());
@@ -185,7 +185,7 @@ export class OperationApplier {
       dropSuspendedTriggers(this.#db, dropped);
     }
     this.#catalogue.refresh(sql);
-    this.#rows.forget();
+    this.#rows.evictStaleWriters();
   }
 
   #runSchemaStatement(sql: string): void {
@@ -201,7 +201,7 @@ export class OperationApplier {
     }
   }
 
-  #settleSchema(): void {
+  #finishSchemaChange(): void {
     if (this.#schemaChanging) {
       suspendTriggers(this.#db);
       // The statement may have written to the schema directly, which does not change its version.

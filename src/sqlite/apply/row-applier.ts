@@ -81,7 +81,7 @@ export class RowApplier {
   }
 
   /** Closes prepared statements of tables that are no longer in the schema. */
-  forget(): void {
+  evictStaleWriters(): void {
     const { tables } = this.#catalogue.current;
     for (const [shape, writer] of this.#writers) {
       if (tables.get(shape.name) !== shape) {
@@ -158,7 +158,7 @@ export class RowApplier {
   }
 }
 
-function show(value: StoredValue): string {
+function formatValue(value: StoredValue): string {
   if (value instanceof RawText || value instanceof Uint8Array) {
     const bytes = value instanceof RawText ? value.bytes : value;
     return `x'${Buffer.from(bytes.subarray(0, 32)).toString('hex')}'`;
@@ -168,7 +168,7 @@ function show(value: StoredValue): string {
 
 function diverged({ table, start, cause }: ParkedChange, change: RowChangeReader): QuorateError {
   change.rereadAt(table, start);
-  const key = change.key.map(show).join(', ');
+  const key = change.key.map(formatValue).join(', ');
   const why = cause === undefined ? "differs from the primary's" : `cannot be written: ${cause.message}`;
   return new QuorateError('DIVERGED', `row ${key} of table ${table.name} ${why}`, {
     hint: 'The replica was changed outside replication. Repair it: quorate verify DATABASE --with UPSTREAM --repair. If that does not help, copy it again: quorate database rejoin DATABASE',
@@ -202,7 +202,7 @@ function forceChange(db: DatabaseSync, table: TableShape, writer: TableWriter, c
     }
   }
   if (after !== undefined) {
-    others.push(...insertOver(db, table, writer, after));
+    others.push(...insertReplacing(db, table, writer, after));
   }
   const repaired = [
     repairedRow(table, change.key, found, after),
@@ -228,7 +228,7 @@ function resultOf(table: TableShape, change: RowChange, found: StoredRow | undef
 }
 
 /** Inserts a row, and deletes and returns conflicting rows. This terminates, because each iteration deletes a row. */
-function insertOver(db: DatabaseSync, table: TableShape, writer: TableWriter, row: StoredRow): StoredRow[] {
+function insertReplacing(db: DatabaseSync, table: TableShape, writer: TableWriter, row: StoredRow): StoredRow[] {
   for (const removed: StoredRow[] = []; ; ) {
     try {
       writer.apply(wholeRow(rowItems.insert, row));

@@ -28,14 +28,14 @@ export class AutomaticMerges {
   }
 
   /** Call this before a write. A rollback to a savepoint does not make the table forget that it should merge. */
-  written(virtualTables: readonly string[]): void {
+  trackWrites(virtualTables: readonly string[]): void {
     for (const name of virtualTables) {
       this.#written.add(name);
     }
   }
 
   /** Commits without merges. */
-  suppressedIn(commit: () => void): void {
+  commitWithoutMerges(commit: () => void): void {
     if (this.#written.size === 0 || !this.#switchOffAll()) {
       return commit();
     }
@@ -65,13 +65,13 @@ export class AutomaticMerges {
   /** Returns whether the file has the setting. The command stores its own value, which is replaced by the earlier one. */
   #switchOff(name: string, settings: TableShape): boolean {
     const table = quoteIdentifier(name);
-    const place = `main.${quoteIdentifier(settings.name)}`;
-    const stored = this.#db.prepare(`SELECT value FROM ${place} WHERE id = ${settingId}`).get()?.value;
+    const statTable = `main.${quoteIdentifier(settings.name)}`;
+    const stored = this.#db.prepare(`SELECT value FROM ${statTable} WHERE id = ${settingId}`).get()?.value;
     this.#db.exec(
-      `INSERT INTO main.${table} (${table}) VALUES ('automerge=0'); DELETE FROM ${place} WHERE id = ${settingId}`,
+      `INSERT INTO main.${table} (${table}) VALUES ('automerge=0'); DELETE FROM ${statTable} WHERE id = ${settingId}`,
     );
     if (stored !== undefined) {
-      this.#db.prepare(`INSERT INTO ${place} VALUES (${settingId}, ?)`).run(stored);
+      this.#db.prepare(`INSERT INTO ${statTable} VALUES (${settingId}, ?)`).run(stored);
     }
     return Boolean(stored);
   }

@@ -56,7 +56,7 @@ export class CaptureAudit {
   }
 
   /** Call this before each statement, because some run without `begin`. */
-  forgetStatement(): void {
+  resetStatement(): void {
     this.#counter = 'none';
   }
 
@@ -111,7 +111,7 @@ export class CaptureAudit {
   }
 
   /** Call this when the session has ended. */
-  forgetTables(): void {
+  resetTables(): void {
     this.#capturedTables.clear();
   }
 

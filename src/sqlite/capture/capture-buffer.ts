@@ -107,7 +107,7 @@ export class CaptureBuffer {
       this.writer.byte(rowItems.switchTable);
       this.writer.varint(index);
     } else {
-      this.#nameTable(table);
+      this.#defineTable(table);
     }
     this.#currentTable = table.number;
   }
@@ -120,8 +120,8 @@ export class CaptureBuffer {
   ): void {
     this.beginChange(table);
     this.writer.byte(item);
-    this.#values(key);
-    this.#values(values);
+    this.#writeValues(key);
+    this.#writeValues(values);
     this.endChange();
   }
 
@@ -137,14 +137,14 @@ export class CaptureBuffer {
   ): void {
     this.beginChange(table);
     this.writer.byte(rowItems.update | (newKey.length > 0 ? changeFlags.rekeyed : 0));
-    this.#values(key);
-    this.#values(newKey);
+    this.#writeValues(key);
+    this.#writeValues(newKey);
     const bitmap = new Uint8Array((table.valueColumns.length + 7) >> 3);
     for (const { column } of changes) {
       bitmap[column >> 3] = (bitmap[column >> 3] ?? 0) | (1 << (column & 7));
     }
     this.writer.raw(bitmap);
-    this.#values(changes.flatMap(({ before, after }) => [before, after]));
+    this.#writeValues(changes.flatMap(({ before, after }) => [before, after]));
     this.endChange();
   }
 
@@ -182,13 +182,13 @@ export class CaptureBuffer {
     return this.writer.take();
   }
 
-  #values(values: readonly StoredValue[]): void {
+  #writeValues(values: readonly StoredValue[]): void {
     for (const value of values) {
       this.writer.stored(value);
     }
   }
 
-  #nameTable(table: CapturedTable): void {
+  #defineTable(table: CapturedTable): void {
     const keyed = table.keyedByPrimaryKey ? tableFlags.keyedByPrimaryKey : 0;
     this.writer.byte(rowItems.table);
     this.writer.name(table.name);
@@ -250,7 +250,7 @@ export class RowEncoder {
   /** Length of the last text in bytes; NaN if unknown. */
   #octets = Number.NaN;
   /** Whether the last change could not be encoded because a text is not exact. */
-  #failed = false;
+  #needsRawForm = false;
 
   constructor(buffer: CaptureBuffer) {
     this.#buffer = buffer;
@@ -263,17 +263,18 @@ export class RowEncoder {
     this.#next = firstValue;
     const mark = this.#buffer.mark();
     this.#buffer.beginChange(table);
-    const written = kind === rowItems.update ? this.#update(table, flags) : this.#image(table, kind | flags);
+    const written =
+      kind === rowItems.update ? this.#encodeUpdate(table, flags) : this.#encodeWholeRow(table, kind | flags);
     if (!written) {
       this.#buffer.rewind(mark);
-      return !this.#failed;
+      return !this.#needsRawForm;
     }
     this.#buffer.endChange();
     return true;
   }
 
-  #image(table: TableShape, item: number): boolean {
-    this.#failed = true;
+  #encodeWholeRow(table: TableShape, item: number): boolean {
+    this.#needsRawForm = true;
     this.#buffer.writer.byte(item);
     for (const column of table.keyColumns) {
       if (!this.#write(this.#read(column, table.keyedByPrimaryKey), this.#octets)) {
@@ -288,9 +289,9 @@ export class RowEncoder {
     return true;
   }
 
-  /** False with `#failed` unset: the update changed nothing. */
-  #update(table: TableShape, flags: number): boolean {
-    this.#failed = true;
+  /** False with `#needsRawForm` unset: the update changed nothing. */
+  #encodeUpdate(table: TableShape, flags: number): boolean {
+    this.#needsRawForm = true;
     const rekeyed = this.#readKeys(table);
     if (rekeyed === undefined) {
       return false;
@@ -303,8 +304,8 @@ export class RowEncoder {
       return false;
     }
     const complete = rekeyed || (flags & changeFlags.unverified) !== 0;
-    const changed = this.#changedColumns(table.valueColumns, complete || this.#buffer.fullRows.has(table.name));
-    this.#failed = changed === undefined;
+    const changed = this.#writeChangedColumns(table.valueColumns, complete || this.#buffer.fullRows.has(table.name));
+    this.#needsRawForm = changed === undefined;
     // With stale old values, an update that seems to change nothing may still do so, but it needs a column to set.
     const settable = rekeyed || table.valueColumns.length > 0;
     return changed === true || (complete && settable && changed !== undefined);
@@ -344,7 +345,7 @@ export class RowEncoder {
   }
 
   /** Writes the bitmap and both values of each changed column. Returns whether any changed, undefined if not exact. */
-  #changedColumns(columns: readonly ColumnShape[], complete: boolean): boolean | undefined {
+  #writeChangedColumns(columns: readonly ColumnShape[], complete: boolean): boolean | undefined {
     const writer = this.#buffer.writer;
     const bitmapAt = writer.length;
     for (let i = 0; i < columns.length; i += 8) {

@@ -11,12 +11,12 @@ import type { TriggerInstaller } from './trigger-installer.ts';
 const spillTable = '_quorate_spill';
 
 /** Factor for the size of the table: a change may contain all old and new values, while its record only has the changed ones. */
-const spillPerRecord = 4;
+const spillSizeFactor = 4;
 
 const pageBytes = 4096;
 
 /** https://www.sqlite.org/rescode.html#full */
-const full = 13;
+const sqliteFull = 13;
 
 interface SpilledContent {
   readonly fullRows: ReadonlySet<string>;
@@ -59,17 +59,17 @@ export class CaptureSpill {
     action: () => Result,
   ): Result {
     const width = Math.max(...tables.map((table) => spillWidth(table) ?? 0));
-    const pages = Math.ceil((this.#limitBytes * spillPerRecord) / pageBytes);
+    const pages = Math.ceil((this.#limitBytes * spillSizeFactor) / pageBytes);
     this.#db.exec(`CREATE TEMP TABLE ${spillTable} (${spillColumns(width).join(', ')})`);
     this.#db.exec(`PRAGMA temp.max_page_count = ${pages}`);
     this.#isOpen = true;
     try {
       const run = tables.reduce<() => Result>(
         (inner, table) => () =>
-          this.#triggers.exchange(
+          this.#triggers.withSwappedTriggers(
             table,
             [
-              ...spillTriggers(table, spillTable, fullRows.has(table.name)),
+              ...spillTriggers(table, spillTable, { isFull: fullRows.has(table.name) }),
               ...(replacedTables.has(table.name) ? [this.#replacedRowsTrigger(table)] : []),
             ],
             inner,
@@ -80,7 +80,7 @@ export class CaptureSpill {
       this.#db.exec(`DROP TABLE temp.${spillTable}`);
       return result;
     } catch (error) {
-      throw resultCodeOf(error) === full ? this.#tooLarge(error) : error;
+      throw resultCodeOf(error) === sqliteFull ? this.#tooLarge(error) : error;
     } finally {
       this.#isOpen = false;
       this.#db.exec(`PRAGMA temp.max_page_count = ${0xfffffffe}`);

@@ -74,7 +74,7 @@ export interface FinalState {
 }
 
 /** What SQLite has reported about a statement while preparing it. */
-export interface PreparedFacts {
+export interface StatementAnalysis {
   readonly sql: string;
   readonly kind: StatementKind;
   readonly effects: StatementEffects;
@@ -82,8 +82,12 @@ export interface PreparedFacts {
 }
 
 /** The strategy for a statement. It stays valid until the schema changes. */
-export function captureStrategy(db: DatabaseSync, schema: SchemaSnapshot, facts: PreparedFacts): CaptureStrategy {
-  const { sql, kind, effects } = facts;
+export function captureStrategy(
+  db: DatabaseSync,
+  schema: SchemaSnapshot,
+  analysis: StatementAnalysis,
+): CaptureStrategy {
+  const { sql, kind, effects } = analysis;
   if (kind === 'transaction-control') {
     return { kind: 'savepoint' };
   }
@@ -91,12 +95,12 @@ export function captureStrategy(db: DatabaseSync, schema: SchemaSnapshot, facts:
     return { kind: 'none' };
   }
   const words = keywordsOf(kind === 'write' ? sql : '');
-  const writes = writeSet(db, schema, facts, words);
+  const writes = writeSet(db, schema, analysis, words);
   if (kind === 'schema') {
     return { kind: 'schema', writes };
   }
-  const appended = words.has('INSERT') ? tableOfDependentRows(schema, facts, words) : undefined;
-  const table = appended ?? (kind === 'write' ? reorderedTable(db, schema, facts) : undefined);
+  const appended = words.has('INSERT') ? tableOfDependentRows(schema, analysis, words) : undefined;
+  const table = appended ?? (kind === 'write' ? reorderedTable(db, schema, analysis) : undefined);
   if (table === undefined) {
     return { kind: 'rows', writes };
   }
@@ -117,7 +121,7 @@ export function captureStrategy(db: DatabaseSync, schema: SchemaSnapshot, facts:
 /** The table of an INSERT whose rows may depend on the rowids of each other, if it changes nothing but these rows. */
 function tableOfDependentRows(
   { tables }: SchemaSnapshot,
-  { sql, effects, returnsRows }: PreparedFacts,
+  { sql, effects, returnsRows }: StatementAnalysis,
   words: ReadonlySet<string>,
 ): TableShape | undefined {
   const { insertTarget, functions, writtenByTriggers } = effects;
@@ -143,10 +147,10 @@ export function writtenTables(
 function writeSet(
   db: DatabaseSync,
   schema: SchemaSnapshot,
-  facts: PreparedFacts,
+  analysis: StatementAnalysis,
   words: ReadonlySet<string>,
 ): WriteSet {
-  const { kind, effects, returnsRows } = facts;
+  const { kind, effects, returnsRows } = analysis;
   const tables = writtenTables(schema, effects);
   const keepsChanges =
     (kind === 'write' && returnsRows) ||
@@ -166,7 +170,7 @@ function writeSet(
     replaces,
     unpredictable: effects.inserts ? replaced.filter((table) => isUnpredictable(db, table, effects)) : [],
     undoneBy: keepsChanges ? 'savepoint' : 'sqlite',
-    counter: kind === 'schema' ? schemaCounter(schema, facts) : rowCounter(schema, effects),
+    counter: kind === 'schema' ? schemaCounter(schema, analysis) : rowCounter(schema, effects),
   };
 }
 
@@ -188,7 +192,7 @@ function rowCounter(schema: SchemaSnapshot, effects: StatementEffects): ChangeCo
 }
 
 /** Only DROP TABLE changes rows that are not logged with a new table. */
-function schemaCounter(schema: SchemaSnapshot, { sql, effects }: PreparedFacts): ChangeCounter {
+function schemaCounter(schema: SchemaSnapshot, { sql, effects }: StatementAnalysis): ChangeCounter {
   const dropsTable = firstKeyword(sql) === 'DROP' && droppedObject(sql).type === 'table';
   const dropped = dropsTable ? schema.tables.get([...effects.alteredTables][0] ?? '') : undefined;
   if (dropped === undefined || writesSqliteTables(effects)) {
@@ -226,7 +230,10 @@ export function directWrite(schema: SchemaSnapshot, table: TableShape, dependent
 }
 
 /** Undefined if the statement changes none of it. */
-export function finalStateOf(schema: SchemaSnapshot, { sql, kind, effects }: PreparedFacts): FinalState | undefined {
+export function finalStateOf(
+  schema: SchemaSnapshot,
+  { sql, kind, effects }: StatementAnalysis,
+): FinalState | undefined {
   // What a schema statement itself does to sqlite_sequence, it does on replicas, too.
   const direct = kind === 'schema' ? effects.writtenByTriggers : effects.writtenTables;
   const counted = writtenTables(schema, effects).filter((table) => table.autoincrement);

@@ -42,6 +42,9 @@ const events = [
   { name: 'delete', item: rowItems.delete, images: ['old'] },
 ] as const;
 
+/** How texts are passed: as strings with their length in bytes, or as blobs with a type mark. See `RowEncoder`. */
+type ValueForm = 'plain' | 'raw';
+
 function plainValue(column: ColumnShape, reference: string): string[] {
   return column.textual ? [`octet_length(${reference})`, reference] : [reference];
 }
@@ -51,19 +54,19 @@ function rawValue(reference: string): string[] {
   return [isText, `iif(${isText}, CAST(${reference} AS BLOB), ${reference})`];
 }
 
-function columnArguments(column: ColumnShape, images: readonly string[], raw: boolean): string[] {
+function columnArguments(column: ColumnShape, images: readonly string[], form: ValueForm): string[] {
   return images.flatMap((image) => {
     const reference = `${image}.${quoteIdentifier(column.name)}`;
-    return raw ? rawValue(reference) : plainValue(column, reference);
+    return form === 'raw' ? rawValue(reference) : plainValue(column, reference);
   });
 }
 
 /** `images`: the qualifiers of the columns (`old`, `new`). */
-function valueArguments(table: TableShape, images: readonly string[], raw: boolean): string[] {
+function valueArguments(table: TableShape, images: readonly string[], form: ValueForm): string[] {
   const keys = table.keyedByPrimaryKey
-    ? table.keyColumns.flatMap((column) => columnArguments(column, images, raw))
+    ? table.keyColumns.flatMap((column) => columnArguments(column, images, form))
     : table.keyColumns.flatMap((column) => images.map((image) => `${image}.${quoteIdentifier(column.name)}`));
-  const values = table.valueColumns.flatMap((column) => columnArguments(column, images, raw));
+  const values = table.valueColumns.flatMap((column) => columnArguments(column, images, form));
   return [...keys, ...values];
 }
 
@@ -88,11 +91,11 @@ export function captureSql(
   { source, condition = 'true' }: CapturedRows = { source: '' },
 ): string {
   const change = [table.number, item];
-  const raw = valueArguments(table, images, true);
+  const raw = valueArguments(table, images, 'raw');
   if (change.length + raw.length > maximumArguments) {
     return `SELECT ${call(capturePartsFunction, change, partCalls(raw))} ${source} WHERE ${condition}`;
   }
-  const plain = call(captureFunction, change, valueArguments(table, images, false));
+  const plain = call(captureFunction, change, valueArguments(table, images, 'plain'));
   // SQLite may evaluate the terms of an AND in any order, but those of iif() only as needed.
   const needsRaw = condition === 'true' ? plain : `${condition} AND iif(${condition}, ${plain}, 0)`;
   return `SELECT ${call(captureRawFunction, change, raw)} ${source} WHERE ${needsRaw}`;
@@ -134,13 +137,13 @@ function sameColumn({ name }: ColumnShape): string {
 
 /** The raw form of a change, with NULL for large unchanged values, unless the key changed: then the record needs all values. */
 function changedArguments(table: TableShape, images: readonly string[]): string[] {
-  const all = valueArguments(table, images, true);
+  const all = valueArguments(table, images, 'raw');
   if (images.length === 1) {
     return all;
   }
   const isSameKey = table.keyColumns.map(sameColumn).join(' AND ');
   const values = table.valueColumns.flatMap((column) => {
-    const raw = columnArguments(column, images, true);
+    const raw = columnArguments(column, images, 'raw');
     const mayBeLarge = (column.affinity === 'TEXT' || column.affinity === 'BLOB') && !column.inPrimaryKey;
     return mayBeLarge ? raw.map((value) => `iif(${isSameKey} AND ${sameColumn(column)}, NULL, ${value})`) : raw;
   });
@@ -151,9 +154,13 @@ function changedArguments(table: TableShape, images: readonly string[]): string[
  * Triggers that write the raw form of each change into the columns `c0`, `c1` … of a table of the temp schema.
  * @param isFull whether updates need unchanged values, too
  */
-export function spillTriggers(table: TableShape, target: string, isFull: boolean): CaptureTrigger[] {
+export function spillTriggers(
+  table: TableShape,
+  target: string,
+  { isFull }: { readonly isFull: boolean },
+): CaptureTrigger[] {
   return events.map(({ name, item, images }) => {
-    const row = isFull ? valueArguments(table, images, true) : changedArguments(table, images);
+    const row = isFull ? valueArguments(table, images, 'raw') : changedArguments(table, images);
     const values = [`${table.number}.0`, `${item}.0`, ...row];
     const columns = spillColumns(values.length).join(', ');
     const statement = `INSERT INTO ${target} (${columns}) VALUES (${values.join(', ')})`;
@@ -168,14 +175,14 @@ export function spillDeletedSql(
   image: string,
   rows: Required<CapturedRows>,
 ): string {
-  const values = [`${table.number}.0`, `${rowItems.delete}.0`, ...valueArguments(table, [image], true)];
+  const values = [`${table.number}.0`, `${rowItems.delete}.0`, ...valueArguments(table, [image], 'raw')];
   const columns = spillColumns(values.length).join(', ');
   return `INSERT INTO ${target} (${columns}) SELECT ${values.join(', ')} ${rows.source} WHERE ${rows.condition}`;
 }
 
 /** Number of columns that `spillTriggers` needs for a table; undefined if they exceed the limit. */
 export function spillWidth(table: TableShape): number | undefined {
-  const width = 2 + valueArguments(table, ['old', 'new'], true).length;
+  const width = 2 + valueArguments(table, ['old', 'new'], 'raw').length;
   return width > maximumArguments ? undefined : width;
 }
 

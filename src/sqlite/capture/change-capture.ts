@@ -5,8 +5,8 @@
  * of changes. So TEMP triggers pass each changed row to a function of this file, and a session records only the shadow tables of virtual
  * tables. `DESIGN.md` explains the cases in which triggers are not enough.
  *
- * Every statement that changes rows goes through `run` or `inScanOrder`, whether a client, a merge or an import has sent it. Both audit what
- * they have captured. After a shortfall in `run`, `take` refuses the record, so that the transaction cannot commit (invariant I4).
+ * Every statement that changes rows goes through `run` or `updateInScanOrder`, whether a client, a merge or an import has sent it. Both audit what
+ * they have captured. After a shortfall in `run`, `finish` refuses the record, so that the transaction cannot commit (invariant I4).
  */
 import type { DatabaseSync } from 'node:sqlite';
 import { asQuorateError, assertInvariant, QuorateError } from '../../errors/interface.ts';
@@ -48,7 +48,7 @@ const heldBlobBytes = 256;
 const heldNetRowBytes = 128;
 
 /** Why a table can be captured only by comparing all of its rows, and how an application avoids that. */
-const comparisonReasons = {
+const diffReasons = {
   'trigger order': {
     problem: 'a trigger moves unique values between rows',
     hint: 'Update these rows with a statement of its own instead of a trigger.',
@@ -63,7 +63,7 @@ const comparisonReasons = {
   },
 } as const;
 
-type ComparisonReason = keyof typeof comparisonReasons;
+type DiffReason = keyof typeof diffReasons;
 
 /** What was captured up to a savepoint. */
 export interface CaptureState {
@@ -108,11 +108,11 @@ export class ChangeCapture {
   #failure: QuorateError | undefined;
   /** Whether the running statement may replace rows. */
   #replaces = false;
-  /** See `inScanOrder`. */
+  /** See `updateInScanOrder`. */
   #scannedTable: TableShape | undefined;
-  /** See `comparingAllRows`. */
-  readonly #comparedTables = new Map<TableShape, ComparisonReason>();
-  /** See `readingBack`. */
+  /** See `withTableDiff`. */
+  readonly #diffedTables = new Map<TableShape, DiffReason>();
+  /** See `withReadBack`. */
   #readBackTable: TableShape | undefined;
   /** See `watchInserts`. */
   #watchedTable: TableShape | undefined;
@@ -140,9 +140,9 @@ export class ChangeCapture {
     this.#spill = new CaptureSpill(db, this.triggers, limitBytes);
     this.#audit = new CaptureAudit(db);
     const traits = { useBigIntArguments: true, varargs: true };
-    db.function(captureFunction, traits, (...values) => this.#captureHeld(values as SqlValue[], false));
-    db.function(captureRawFunction, traits, (...values) => this.#captureHeld(values as SqlValue[], true));
-    db.function(capturePartFunction, traits, (...values) => this.#keepPart(values as SqlValue[]));
+    db.function(captureFunction, traits, (...values) => this.#chargeAndCapture(values as SqlValue[], false));
+    db.function(captureRawFunction, traits, (...values) => this.#chargeAndCapture(values as SqlValue[], true));
+    db.function(capturePartFunction, traits, (...values) => this.#storePart(values as SqlValue[]));
     db.function(capturePartsFunction, traits, (...values) => this.#captureParts(values as SqlValue[]));
     db.function(replacingFunction, (table) => Number(this.#mayReplace(catalogue.shape(table as number))));
   }
@@ -157,16 +157,16 @@ export class ChangeCapture {
     this.#replaces = writes.replaces;
     const replaced = writes.unpredictable.length > 0 ? new ReplacedRows(this.#db, writes.unpredictable) : undefined;
     try {
-      this.#readComparedRows(rowItems.delete);
+      this.#readDiffedRows(rowItems.delete);
       this.#audit.begin(this.#usableCounter(writes.counter), writes.tables);
       const result = statement();
       this.#audit.end(result.changes);
       this.#spilledRows = this.#spill.drain((values) => this.#capture(values, true));
       this.#audit.rowsSpilled(this.#spilledRows);
       this.#readBack(result);
-      this.#readComparedRows(rowItems.insert);
-      this.#net.settle(this.buffer, replaced?.read());
-      this.#refuseIf(this.#audit.checkRows());
+      this.#readDiffedRows(rowItems.insert);
+      this.#net.writeNetEffect(this.buffer, replaced?.read());
+      this.#failOnShortfall(this.#audit.checkRows());
       return result;
     } catch (error) {
       // A session may have recorded the row at which the statement has failed, before any trigger saw it.
@@ -182,7 +182,7 @@ export class ChangeCapture {
   #beginStatement(): void {
     this.#heldBytes = 0;
     this.#spilledRows = 0;
-    this.#audit.forgetStatement();
+    this.#audit.resetStatement();
     this.keys?.begin();
   }
 
@@ -205,7 +205,7 @@ export class ChangeCapture {
   watchInserts(table: TableShape): boolean {
     this.#watchedTable = table;
     this.#hasInserted = false;
-    return !this.triggers.isExchanged(table);
+    return !this.triggers.hasSwappedTriggers(table);
   }
 
   /** See `watchInserts`. */
@@ -215,7 +215,7 @@ export class ChangeCapture {
 
   /** See `CaptureAudit`. A comparison of all rows does not depend on triggers, and reports a row that changes often only once. */
   #usableCounter(counter: ChangeCounter): ChangeCounter {
-    if (this.#comparedTables.size > 0) {
+    if (this.#diffedTables.size > 0) {
       return 'none';
     }
     if (this.shadow.recording === undefined) {
@@ -248,7 +248,7 @@ export class ChangeCapture {
    * rowid. Call this in a savepoint.
    * @returns undefined if a new row has a smaller rowid, and with several primaries, whose keys need the triggers. The caller must then undo it
    */
-  appending(table: TableShape, insert: () => StatementResult): StatementResult | undefined {
+  insertRowByRow(table: TableShape, insert: () => StatementResult): StatementResult | undefined {
     if (this.keys !== undefined) {
       return undefined;
     }
@@ -256,7 +256,7 @@ export class ChangeCapture {
     const last = this.#db.prepare(`SELECT max(${rowid}) AS id FROM main.${quoteIdentifier(table.name)} AS t`).get()?.id;
     const condition = last === null ? 'true' : `${rowid} > ${last}`;
     this.#beginStatement();
-    const result = this.triggers.exchange(table, [], insert);
+    const result = this.triggers.withSwappedTriggers(table, [], insert);
     if (this.#countRows(table, condition) !== result.changes) {
       return undefined;
     }
@@ -271,12 +271,12 @@ export class ChangeCapture {
     }
   }
 
-  #readComparedRows(item: number): void {
-    for (const [table, reason] of this.#comparedTables) {
+  #readDiffedRows(item: number): void {
+    for (const [table, reason] of this.#diffedTables) {
       try {
         this.#readAllRows(table, item);
       } catch (error) {
-        throw asQuorateError(error).code === 'TRANSACTION_TOO_LARGE' ? comparisonTooLarge(table, reason, error) : error;
+        throw asQuorateError(error).code === 'TRANSACTION_TOO_LARGE' ? diffTooLarge(table, reason, error) : error;
       }
     }
   }
@@ -289,19 +289,19 @@ export class ChangeCapture {
   flush(): void {
     if (this.shadow.recording !== undefined) {
       const missed = this.#audit.checkTables(this.shadow.flush());
-      this.#audit.forgetTables();
-      this.#refuseIf(missed);
+      this.#audit.resetTables();
+      this.#failOnShortfall(missed);
     }
     this.buffer.closeRows();
   }
 
   /** Returns the operations of the transaction. @throws QuorateError if they are not complete */
-  take(): Uint8Array {
+  finish(): Uint8Array {
     if (this.#failure !== undefined) {
       throw this.#failure;
     }
-    const isSettled = this.#net.reportedRows === 0 && this.shadow.recording === undefined;
-    assertInvariant(isSettled, 'all captured changes are in the record of their transaction');
+    const isFlushed = this.#net.reportedRows === 0 && this.shadow.recording === undefined;
+    assertInvariant(isFlushed, 'all captured changes are in the record of their transaction');
     return this.buffer.take();
   }
 
@@ -310,7 +310,7 @@ export class ChangeCapture {
     this.#failure ??= cause;
   }
 
-  #refuseIf(shortfall: QuorateError | undefined): void {
+  #failOnShortfall(shortfall: QuorateError | undefined): void {
     if (shortfall !== undefined) {
       this.refuseCommit(shortfall);
       this.#onShortfall?.(shortfall);
@@ -333,10 +333,10 @@ export class ChangeCapture {
   /** For `SavepointStack`: drops what was captured since `state`. A session that was open then follows the rollback by itself. */
   restore(state: CaptureState): void {
     this.buffer.rewind(state.buffer);
-    this.#net.forget();
+    this.#net.clear();
     if (state.recording !== this.shadow.recording) {
       this.shadow.discard();
-      this.#audit.forgetTables();
+      this.#audit.resetTables();
       if (state.recording !== undefined) {
         this.refuseCommit(new QuorateError('INTERNAL', 'a rollback has dropped earlier changes of a virtual table'));
       }
@@ -344,24 +344,24 @@ export class ChangeCapture {
   }
 
   /** Runs an INSERT of at most one row without the triggers of its table, and then reads that row. Call this in a savepoint. */
-  readingBack<Result>(table: TableShape, insert: () => Result): Result {
+  withReadBack<Result>(table: TableShape, insert: () => Result): Result {
     this.#readBackTable = table;
     try {
-      return this.triggers.exchange(table, [], insert);
+      return this.triggers.withSwappedTriggers(table, [], insert);
     } finally {
       this.#readBackTable = undefined;
     }
   }
 
   /** Whether the last statement failed because it held too much memory. */
-  get holdsTooMuch(): boolean {
+  get exceedsMemoryLimit(): boolean {
     return this.#heldBytes > this.#maxHeldBytes;
   }
 
-  /** Those of these tables whose changes `throughDisk` can capture now. */
-  spillable(names: readonly string[]): TableShape[] {
+  /** Those of these tables whose changes `withSpill` can capture now. */
+  spillableTables(names: readonly string[]): TableShape[] {
     const { tables, netTables } = this.#catalogue.current;
-    const hasTriggers = (table: TableShape) => table !== this.#readBackTable && !this.compares(table);
+    const hasTriggers = (table: TableShape) => table !== this.#readBackTable && !this.isDiffed(table);
     const isSupported = (table: TableShape) =>
       !netTables.has(table.name) && hasTriggers(table) && spillWidth(table) !== undefined;
     return this.#spill.isOpen ? [] : names.flatMap((name) => tables.get(name) ?? []).filter(isSupported);
@@ -372,7 +372,7 @@ export class ChangeCapture {
    * @throws QuorateError TRANSACTION_TOO_LARGE when the other tables still hold too much, or the changes exceed the size of a
    * record
    */
-  throughDisk<Result>(tables: readonly TableShape[], statement: () => Result): Result {
+  withSpill<Result>(tables: readonly TableShape[], statement: () => Result): Result {
     const { replacedTables } = this.#catalogue.current;
     return this.#spill.run(tables, { fullRows: this.buffer.fullRows, replacedTables }, statement);
   }
@@ -386,18 +386,20 @@ export class ChangeCapture {
    *
    * @returns undefined when it may have changed rows that were not reported; the caller must then undo it
    */
-  inScanOrder({ table, isRepeatable }: ScanOrder, update: () => StatementResult): StatementResult | undefined {
+  updateInScanOrder({ table, isRepeatable }: ScanOrder, update: () => StatementResult): StatementResult | undefined {
     this.#beginStatement();
     this.#scannedTable = table;
     try {
-      const isComplete = this.triggers.exchange(table, [reportingTrigger(table)], () => this.#succeeds(update));
+      const isComplete = this.triggers.withSwappedTriggers(table, [reportingTrigger(table)], () =>
+        this.#succeeds(update),
+      );
       const { reportedRows } = this.#net;
       // If the first run failed, this one fails, too, with SQLite's original error.
-      const result = this.triggers.exchange(table, [], update);
+      const result = this.triggers.withSwappedTriggers(table, [], update);
       if (!isComplete || result.changes > reportedRows) {
         return undefined;
       }
-      const differingRows = this.#net.settle(this.buffer);
+      const differingRows = this.#net.writeNetEffect(this.buffer);
       return isRepeatable || differingRows === result.changes ? result : undefined;
     } finally {
       this.#scannedTable = undefined;
@@ -405,9 +407,9 @@ export class ChangeCapture {
   }
 
   /** Runs a statement without the capture triggers of a table, to see whether it fails. Call this in a savepoint, and roll it back. */
-  tryWithout(table: TableShape, statement: () => unknown): void {
+  dryRunWithoutTriggers(table: TableShape, statement: () => unknown): void {
     this.#beginStatement();
-    this.triggers.exchange(table, [], statement);
+    this.triggers.withSwappedTriggers(table, [], statement);
   }
 
   #succeeds(action: () => unknown): boolean {
@@ -424,26 +426,26 @@ export class ChangeCapture {
    * Runs a statement without the capture triggers of a table. All rows of the table are read before and after it instead. Call this in a
    * savepoint.
    */
-  comparingAllRows<Result>(table: TableShape, reason: ComparisonReason, statement: () => Result): Result {
-    this.#comparedTables.set(table, reason);
+  withTableDiff<Result>(table: TableShape, reason: DiffReason, statement: () => Result): Result {
+    this.#diffedTables.set(table, reason);
     try {
-      return this.triggers.exchange(table, [], statement);
+      return this.triggers.withSwappedTriggers(table, [], statement);
     } finally {
-      this.#comparedTables.delete(table);
+      this.#diffedTables.delete(table);
     }
   }
 
-  /** Whether this runs inside `comparingAllRows` for a table. */
-  compares(table: TableShape): boolean {
-    return this.#comparedTables.size > 0 && this.#comparedTables.has(table);
+  /** Whether this runs inside `withTableDiff` for a table. */
+  isDiffed(table: TableShape): boolean {
+    return this.#diffedTables.size > 0 && this.#diffedTables.has(table);
   }
 
-  #captureHeld(values: readonly SqlValue[], raw: boolean): 0 | 1 {
-    this.#hold(values);
+  #chargeAndCapture(values: readonly SqlValue[], raw: boolean): 0 | 1 {
+    this.#chargeMemory(values);
     return this.#capture(values, raw);
   }
 
-  #hold(values: readonly SqlValue[]): void {
+  #chargeMemory(values: readonly SqlValue[]): void {
     let bytes = this.#heldBytes;
     for (const value of values) {
       bytes += typeof value === 'string' ? value.length + heldValueBytes : heldValueBytes;
@@ -460,8 +462,8 @@ export class ChangeCapture {
     }
   }
 
-  #keepPart([index, ...values]: readonly SqlValue[]): number {
-    this.#hold(values);
+  #storePart([index, ...values]: readonly SqlValue[]): number {
+    this.#chargeMemory(values);
     this.#parts[index as number] = values;
     return 0;
   }
@@ -478,7 +480,7 @@ export class ChangeCapture {
     const table = this.#catalogue.shape(values[0] as number);
     const item = values[1] as number;
     if (this.keys !== undefined && !table.keyedByPrimaryKey) {
-      noteRowid(this.keys, table, item, values);
+      trackRowid(this.keys, table, item, values);
     }
     this.#hasInserted ||= item === rowItems.insert && table === this.#watchedTable;
     const isNet = this.#isNet(table);
@@ -500,7 +502,7 @@ export class ChangeCapture {
   }
 
   #isNet(table: TableShape): boolean {
-    return table === this.#scannedTable || this.#catalogue.current.netTables.has(table.name) || this.compares(table);
+    return table === this.#scannedTable || this.#catalogue.current.netTables.has(table.name) || this.isDiffed(table);
   }
 
   #flags(table: TableShape, item: number): number {
@@ -512,14 +514,14 @@ export class ChangeCapture {
   }
 }
 
-function comparisonTooLarge({ name }: TableShape, reason: ComparisonReason, cause: unknown): QuorateError {
-  const { problem, hint } = comparisonReasons[reason];
+function diffTooLarge({ name }: TableShape, reason: DiffReason, cause: unknown): QuorateError {
+  const { problem, hint } = diffReasons[reason];
   const message = `${problem} of ${name}, and the table is too large to find all changed rows`;
   return new QuorateError('TRANSACTION_TOO_LARGE', message, { cause, hint, details: { table: name } });
 }
 
 /** Tells the automatic keys of a change. Its values are the arguments of a capture trigger, in which a new key follows the old one. */
-function noteRowid(keys: KeyBlocks, table: TableShape, item: number, values: readonly SqlValue[]): void {
+function trackRowid(keys: KeyBlocks, table: TableShape, item: number, values: readonly SqlValue[]): void {
   if (item !== rowItems.delete) {
     keys.used(table.number, values[item === rowItems.update ? 3 : 2] as bigint);
   } else if (hasHiddenRowid(table)) {

@@ -6,7 +6,7 @@ export interface ChangesetChange {
   readonly table: string;
   readonly operation: 'insert' | 'update' | 'delete';
   /** For each column, its position in the primary key, from 1, or 0. */
-  readonly keyPlaces: Uint8Array;
+  readonly keyPositions: Uint8Array;
   readonly before: readonly (StoredValue | undefined)[];
   readonly after: readonly (StoredValue | undefined)[];
 }
@@ -28,11 +28,11 @@ export class ChangesetReader {
 
   *changes(): Generator<ChangesetChange> {
     let table = '';
-    let keyPlaces: Uint8Array = new Uint8Array();
+    let keyPositions: Uint8Array = new Uint8Array();
     while (this.#offset < this.#bytes.length) {
       const mark = this.#byte();
       if (mark === tableMark) {
-        keyPlaces = this.#take(this.#varint());
+        keyPositions = this.#readBytes(this.#varint());
         table = this.#terminatedName();
         continue;
       }
@@ -41,9 +41,9 @@ export class ChangesetReader {
         throw new QuorateError('INTERNAL', `unknown operation ${mark} in a changeset`);
       }
       this.#byte();
-      const before = operation === 'insert' ? [] : this.#record(keyPlaces.length);
-      const after = operation === 'delete' ? [] : this.#record(keyPlaces.length);
-      yield { table, operation, keyPlaces, before, after };
+      const before = operation === 'insert' ? [] : this.#record(keyPositions.length);
+      const after = operation === 'delete' ? [] : this.#record(keyPositions.length);
+      yield { table, operation, keyPositions, before, after };
     }
   }
 
@@ -56,13 +56,13 @@ export class ChangesetReader {
       case 0:
         return undefined;
       case 1:
-        return this.#take(8).readBigInt64BE();
+        return this.#readBytes(8).readBigInt64BE();
       case 2:
-        return this.#take(8).readDoubleBE();
+        return this.#readBytes(8).readDoubleBE();
       case 3:
-        return new RawText(this.#take(this.#varint()));
+        return new RawText(this.#readBytes(this.#varint()));
       case 4:
-        return this.#take(this.#varint());
+        return this.#readBytes(this.#varint());
       default:
         return null;
     }
@@ -91,7 +91,7 @@ export class ChangesetReader {
     return this.#bytes[this.#offset++] as number;
   }
 
-  #take(length: number): Buffer {
+  #readBytes(length: number): Buffer {
     const start = this.#offset;
     this.#offset += length;
     return this.#bytes.subarray(start, this.#offset);

@@ -47,7 +47,7 @@ export function netTriggers(db: DatabaseSync, table: TableShape): CaptureTrigger
     captureSql(table, rowItems.delete, ['t'], { source: `FROM ${from}`, condition });
   // CROSS JOIN enforces this order: the table is read only if the statement can replace rows.
   const gated = `(SELECT 1 WHERE ${replacingFunction}(${table.number}.0)) CROSS JOIN ${source}`;
-  const clashes = clashConditions(db, table, { defaults, newRow }).map(({ condition }) => condition);
+  const conflicts = conflictConditions(db, table, { defaults, newRow }).map(({ condition }) => condition);
   // A row that already has the new key may stay if the statement ignores conflicts.
   const beforeInsert = isKeyed ? [rowsWith(sameKey), captureSql(table, rowItems.insert, [after.image], after)] : [];
   const other = `AND NOT (${isSelf.join(' AND ')})`;
@@ -57,14 +57,14 @@ export function netTriggers(db: DatabaseSync, table: TableShape): CaptureTrigger
     {
       name: 'before_insert',
       event: 'BEFORE INSERT',
-      statements: [...clashes.map((clash) => rowsWith(clash, gated)), ...beforeInsert],
+      statements: [...conflicts.map((conflict) => rowsWith(conflict, gated)), ...beforeInsert],
     },
     { name: 'insert', event: 'AFTER INSERT', statements: isKeyed && !isKeyComputed ? [] : [insert] },
     {
       name: 'update',
       event: 'BEFORE UPDATE',
       statements: [
-        ...clashes.map((clash) => rowsWith(`${clash} ${other}`, gated)),
+        ...conflicts.map((conflict) => rowsWith(`${conflict} ${other}`, gated)),
         rowsWith(`${sameKey} ${other}`),
         captureSql(table, rowItems.update, ['old', after.image], after),
       ],
@@ -84,11 +84,11 @@ export function replacedRowsTrigger(
   capture = (rows: Required<CapturedRows>) => captureSql(table, rowItems.delete, ['t'], rows),
 ): CaptureTrigger {
   const defaults = defaultsOf(db, table);
-  const clashes = clashConditions(db, table, { defaults, newRow: newRowSql(db, table, defaults) });
+  const conflicts = conflictConditions(db, table, { defaults, newRow: newRowSql(db, table, defaults) });
   const source = `FROM main.${quoteIdentifier(table.name)} AS t`;
   // With the rowid -1, the new row usually gets an automatic one, and then conflicts with no row by a key that contains the rowid.
   const isExplicit = `new.${rowidOf(table)} <> -1`;
-  const conditions = clashes.map(({ condition, hasRowid }) =>
+  const conditions = conflicts.map(({ condition, hasRowid }) =>
     hasRowid ? `${condition} AND ${isExplicit}` : condition,
   );
   const statements = conditions.map((condition, i) => {
@@ -104,7 +104,7 @@ const wrongType = /^cannot store \w+ value in \w+ column (.*)$/s;
  * The table whose BEFORE triggers may have caused an error. With such a trigger, SQLite checks the types of a STRICT table before its
  * constraints, and so also for a row that it would skip, or turn into an update.
  */
-export function checkedEarly(error: unknown, schema: SchemaSnapshot): TableShape | undefined {
+export function tableOfEarlyTypeCheck(error: unknown, schema: SchemaSnapshot): TableShape | undefined {
   const [, column] = wrongType.exec(error instanceof Error ? error.message : '') ?? [];
   const names = column === undefined ? [] : [...schema.netTables.keys(), ...schema.replacedTables.keys()];
   return names.flatMap((name) => schema.tables.get(name) ?? []).find(({ name }) => column?.startsWith(`${name}.`));
@@ -179,28 +179,28 @@ function newRowSql(db: DatabaseSync, table: TableShape, defaults: ColumnDefaults
 }
 
 /** A unique key. */
-interface Clash {
+interface UniqueConflict {
   /** True for the rows `t` with the values of the row `new`. */
   readonly condition: string;
   readonly hasRowid: boolean;
 }
 
-function clashConditions(
+function conflictConditions(
   db: DatabaseSync,
   table: TableShape,
   { defaults, newRow }: { defaults: ColumnDefaults; newRow: string },
-): Clash[] {
+): UniqueConflict[] {
   const rowidName = table.keyedByPrimaryKey ? undefined : table.keyColumns[0]?.name;
   const isSame = ({ name, expression, collation }: IndexColumn) =>
     name === null
       ? equal(expression, `(SELECT ${expression} FROM (${newRow}))`)
       : equal(`t.${quoteIdentifier(name)}`, `${newValue(defaults, name)} COLLATE ${quoteIdentifier(collation)}`);
-  const clashes = uniqueIndexes(db, table).map((columns) => ({
+  const conflicts = uniqueIndexes(db, table).map((columns) => ({
     condition: columns.map(isSame).join(' AND '),
     hasRowid: columns.some(({ name }) => name === rowidName),
   }));
   const sameRowid = { condition: equal(`t.${rowidOf(table)}`, `new.${rowidOf(table)}`), hasRowid: true };
-  return rowidName === undefined ? clashes : [...clashes, sameRowid];
+  return rowidName === undefined ? conflicts : [...conflicts, sameRowid];
 }
 
 /** The key columns of each unique index. */

@@ -9,7 +9,7 @@ import { type TableShape, uniqueColumns } from '../schema/table-shape.ts';
 import type { SqlValue } from '../types.ts';
 import { CaptureBuffer, RowEncoder } from './capture-buffer.ts';
 import { MissingParents } from './foreign-keys.ts';
-import type { EarlierRow } from './replaced-rows.ts';
+import type { BeforeImage } from './replaced-rows.ts';
 
 /** A row that the running statement may have changed. */
 interface TouchedRow {
@@ -22,7 +22,7 @@ interface TouchedRow {
  * Captures the effect of a statement on rows as the difference between before and after. Intermediate changes and their order do
  * not matter then.
  *
- * Triggers report each row before it changes (`capture-triggers.ts`); `settle` reads it again when the statement has ended.
+ * Triggers report each row before it changes (`capture-triggers.ts`); `writeNetEffect` reads it again when the statement has ended.
  */
 export class NetCapture {
   readonly #db: DatabaseSync;
@@ -58,17 +58,17 @@ export class NetCapture {
 
   /**
    * Writes the net effect of the last statement to `target`, and returns the number of rows that differ.
-   * @param earlierRows rows that triggers may have missed, or taken for new ones
+   * @param beforeImages rows that triggers may have missed, or taken for new ones
    */
-  settle(target: CaptureBuffer, earlierRows: Iterable<EarlierRow> = []): number {
+  writeNetEffect(target: CaptureBuffer, beforeImages: Iterable<BeforeImage> = []): number {
     if (this.#reported.length === 0) {
       // An update of a table without value columns is counted, but not stored, if it keeps the key.
       this.#reportedRows = 0;
       return 0;
     }
     const touched = this.#touchedRows();
-    for (const row of earlierRows) {
-      this.#addEarlier(touched, row);
+    for (const row of beforeImages) {
+      this.#addBeforeImage(touched, row);
     }
     let differingRows = 0;
     for (const [table, rows] of touched) {
@@ -82,16 +82,16 @@ export class NetCapture {
       writeDifferences(target, table, unique, differences);
       differingRows += differences.length;
     }
-    this.forget();
+    this.clear();
     return differingRows;
   }
 
-  #addEarlier(touched: Map<TableShape, Map<string, TouchedRow>>, { table, key, values }: EarlierRow): void {
+  #addBeforeImage(touched: Map<TableShape, Map<string, TouchedRow>>, { table, key, values }: BeforeImage): void {
     const rows = touched.get(table) ?? new Map<string, TouchedRow>();
     touched.set(table, rows);
-    if (rows.get(idOf(key))?.before === undefined) {
+    if (rows.get(keyText(key))?.before === undefined) {
       const now = this.#table(table).reader.read(key)?.values;
-      rows.set(idOf(key), {
+      rows.set(keyText(key), {
         key,
         before: values.map((value, i) => (value === undefined ? (now?.[i] ?? null) : value)),
       });
@@ -99,7 +99,7 @@ export class NetCapture {
   }
 
   /** Clears the reported rows after a failed statement. */
-  forget(): void {
+  clear(): void {
     this.#reportedRows = 0;
     this.#reported.clear();
   }
@@ -118,7 +118,7 @@ export class NetCapture {
       const rows = tables.get(table) ?? new Map<string, TouchedRow>();
       tables.set(table, rows);
       const add = (key: readonly StoredValue[], before: readonly StoredValue[] | undefined) => {
-        const id = idOf(key);
+        const id = keyText(key);
         if (!rows.has(id)) {
           rows.set(id, { key: [...key], before: before === undefined ? undefined : [...before] });
         }
@@ -131,7 +131,7 @@ export class NetCapture {
     return tables;
   }
 
-  #forgetTables(): void {
+  #closeTables(): void {
     for (const { reader } of this.#tables.values()) {
       reader.close();
     }
@@ -141,7 +141,7 @@ export class NetCapture {
 
   #table(table: TableShape): NetTable {
     if (this.#schema !== this.#catalogue.current) {
-      this.#forgetTables();
+      this.#closeTables();
     }
     let known = this.#tables.get(table);
     if (known === undefined) {
@@ -163,7 +163,7 @@ interface NetTable {
   readonly missingParents: MissingParents;
 }
 
-function idOf(key: readonly StoredValue[]): string {
+function keyText(key: readonly StoredValue[]): string {
   return encodeValues(key).toString('latin1');
 }
 
@@ -208,17 +208,18 @@ function writeDifferences(
   rows: readonly RowDifference[],
 ): void {
   const changing = rows.filter(({ changes }) => changes.length > 0);
-  const apart = changing.length > 1 && changing.some(({ changes }) => changes.some(({ column }) => unique.has(column)));
+  const asDeleteAndInsert =
+    changing.length > 1 && changing.some(({ changes }) => changes.some(({ column }) => unique.has(column)));
   for (const { key, before, changes } of rows) {
-    if (before !== undefined && (changes.length === 0 || apart)) {
+    if (before !== undefined && (changes.length === 0 || asDeleteAndInsert)) {
       target.addRow(table, rowItems.delete, { key, values: before });
     }
   }
-  for (const row of apart ? [] : changing) {
+  for (const row of asDeleteAndInsert ? [] : changing) {
     target.addUpdate(table, row.key, loggedValues(target, table, row));
   }
   for (const { key, after, changes } of rows) {
-    if (after !== undefined && (changes.length === 0 || apart)) {
+    if (after !== undefined && (changes.length === 0 || asDeleteAndInsert)) {
       target.addRow(table, rowItems.insert, { key, values: after });
     }
   }

@@ -11,7 +11,7 @@ import type { TableShape } from '../schema/table-shape.ts';
 import { ChangesetReader } from './changeset-reader.ts';
 
 /** A row that existed before a statement, and that it has changed or deleted. */
-export interface EarlierRow {
+export interface BeforeImage {
   readonly table: TableShape;
   readonly key: readonly StoredValue[];
   /** Its value columns before the statement; undefined for those that are still the same. */
@@ -27,12 +27,12 @@ export class ReplacedRows {
     this.#sessions = tables.map((table) => ({ table, session: db.createSession({ db: 'main', table: table.name }) }));
   }
 
-  *read(): Generator<EarlierRow> {
+  *read(): Generator<BeforeImage> {
     for (const { table, session } of this.#sessions) {
-      for (const { operation, keyPlaces, before } of new ChangesetReader(session.changeset()).changes()) {
+      for (const { operation, keyPositions, before } of new ChangesetReader(session.changeset()).changes()) {
         if (operation !== 'insert') {
-          const key = before.filter((_, i) => keyPlaces[i] !== 0) as StoredValue[];
-          yield { table, key, values: before.filter((_, i) => keyPlaces[i] === 0) };
+          const key = before.filter((_, i) => keyPositions[i] !== 0) as StoredValue[];
+          yield { table, key, values: before.filter((_, i) => keyPositions[i] === 0) };
         }
       }
     }

@@ -72,12 +72,12 @@ export class ReplayCheck {
   }
 
   /** Call this when the primary has begun a transaction. */
-  begun(): void {
+  transactionBegan(): void {
     this.#records = [];
     if (this.#isTooLarge) {
       return;
     }
-    const [sizeBytes, dataVersion] = this.#fileState();
+    const { sizeBytes, dataVersion } = this.#fileState();
     if (this.#copy?.dataVersion !== dataVersion) {
       this.#dropCopy();
     }
@@ -104,7 +104,7 @@ export class ReplayCheck {
     if (records.reduce((sum, { operations }) => sum + operations.length, 0) > maxCopyBytes) {
       return this.#dropCopy();
     }
-    this.#checked((copy) => {
+    this.#reportingFailure((copy) => {
       applyAll(copy, records);
       if (this.#budget >= this.#lastCost) {
         this.#compare(copy);
@@ -114,14 +114,14 @@ export class ReplayCheck {
 
   /** Call this while the primary's connection is open and has no uncommitted changes. */
   close(): void {
-    if (!this.#isCompared && this.#copy?.dataVersion === this.#fileState()[1]) {
-      this.#checked((copy) => this.#compare(copy));
+    if (!this.#isCompared && this.#copy?.dataVersion === this.#fileState().dataVersion) {
+      this.#reportingFailure((copy) => this.#compare(copy));
     }
     this.#dropCopy();
   }
 
   /** Reports a failure once: the next transaction starts with a new copy. */
-  #checked(action: (copy: Copy) => void): void {
+  #reportingFailure(action: (copy: Copy) => void): void {
     try {
       if (this.#copy !== undefined) {
         action(this.#copy);
@@ -149,9 +149,9 @@ export class ReplayCheck {
     this.#isCompared = true;
   }
 
-  #fileState(): readonly [sizeBytes: number, dataVersion: unknown] {
+  #fileState(): { readonly sizeBytes: number; readonly dataVersion: unknown } {
     const read = (name: string) => this.#db.prepare(`PRAGMA main.${name}`).get()?.[name];
-    return [Number(read('page_count')) * Number(read('page_size')), read('data_version')];
+    return { sizeBytes: Number(read('page_count')) * Number(read('page_size')), dataVersion: read('data_version') };
   }
 
   #makeCopy(dataVersion: unknown): Copy {

@@ -87,9 +87,9 @@ export class ShadowCapture {
   }
 
   #encode(table: TableShape, change: ChangesetChange): void {
-    const keyAt = [...change.keyPlaces.keys()].filter((i) => change.keyPlaces[i] !== 0);
-    keyAt.sort((a, b) => (change.keyPlaces[a] as number) - (change.keyPlaces[b] as number));
-    const valueAt = [...change.keyPlaces.keys()].filter((i) => change.keyPlaces[i] === 0);
+    const keyAt = [...change.keyPositions.keys()].filter((i) => change.keyPositions[i] !== 0);
+    keyAt.sort((a, b) => (change.keyPositions[a] as number) - (change.keyPositions[b] as number));
+    const valueAt = [...change.keyPositions.keys()].filter((i) => change.keyPositions[i] === 0);
     assertInvariant(
       keyAt.length === table.keyColumns.length && valueAt.length === table.valueColumns.length,
       `the shadow table ${table.name} has the columns that it is known by`,

@@ -23,8 +23,8 @@ export class TriggerInstaller {
   readonly #catalogue: TableCatalogue;
   /** Tables with triggers, by name; undefined if SQLite must be asked for them. */
   #installed: Map<string, TableShape> | undefined = new Map();
-  /** Names of the tables for which `exchange` is running. */
-  readonly #exchanged = new Set<string>();
+  /** Names of the tables for which `withSwappedTriggers` is running. */
+  readonly #swapped = new Set<string>();
   #version = 0;
 
   constructor(db: DatabaseSync, catalogue: TableCatalogue) {
@@ -45,7 +45,7 @@ export class TriggerInstaller {
       if (table?.kind !== 'ordinary' || this.#tables().has(name)) {
         continue;
       }
-      if (this.#exchanged.has(name)) {
+      if (this.#swapped.has(name)) {
         // The table gets its triggers when the exchange ends. If that fails instead, the rollback must forget the statement.
         this.#version++;
       } else {
@@ -58,10 +58,10 @@ export class TriggerInstaller {
    * Runs an action while a table has other triggers, or none, then gives it its own. Call this in a savepoint that is rolled back
    * after an error.
    */
-  exchange<Result>(table: TableShape, triggers: readonly CaptureTrigger[], action: () => Result): Result {
+  withSwappedTriggers<Result>(table: TableShape, triggers: readonly CaptureTrigger[], action: () => Result): Result {
     removeCaptureTriggers(this.#db, table);
     installCaptureTriggers(this.#db, table, triggers);
-    const result = this.#whileExchanged(table, action);
+    const result = this.#whileSwapped(table, action);
     removeCaptureTriggers(this.#db, table);
     if (this.#tables().has(table.name)) {
       installCaptureTriggers(this.#db, table, this.#triggersOf(table));
@@ -71,17 +71,17 @@ export class TriggerInstaller {
     return result;
   }
 
-  /** Whether this runs inside `exchange` for a table. */
-  isExchanged({ name }: TableShape): boolean {
-    return this.#exchanged.has(name);
+  /** Whether this runs inside `withSwappedTriggers` for a table. */
+  hasSwappedTriggers({ name }: TableShape): boolean {
+    return this.#swapped.has(name);
   }
 
-  #whileExchanged<Result>({ name }: TableShape, action: () => Result): Result {
-    this.#exchanged.add(name);
+  #whileSwapped<Result>({ name }: TableShape, action: () => Result): Result {
+    this.#swapped.add(name);
     try {
       return action();
     } finally {
-      this.#exchanged.delete(name);
+      this.#swapped.delete(name);
     }
   }
 
@@ -90,9 +90,9 @@ export class TriggerInstaller {
    * can take minutes if one has 1,000 columns.
    * @param altered names of the tables that it changes
    */
-  release(sql: string, altered: ReadonlySet<string>): void {
-    const isSearch = firstKeyword(sql) === 'ALTER';
-    this.#remove((name) => isSearch || altered.has(name));
+  removeBeforeSchemaChange(sql: string, altered: ReadonlySet<string>): void {
+    const scansAllTriggers = firstKeyword(sql) === 'ALTER';
+    this.#remove((name) => scansAllTriggers || altered.has(name));
   }
 
   /**

@@ -45,9 +45,9 @@ export function reorderedTable(
   ) {
     return undefined;
   }
-  const mayClash = [...uniqueColumns(db, table)].some((i) => updatedColumns.has(table.valueColumns[i]?.name ?? ''));
+  const mayConflict = [...uniqueColumns(db, table)].some((i) => updatedColumns.has(table.valueColumns[i]?.name ?? ''));
   const computes = selects && [...updatedColumns].some((name) => readColumns.has(name));
-  const matters = (mayClash || computes) && !copiesToChildren(tables, table, updatedColumns) && usesIndex(db, sql);
+  const matters = (mayConflict || computes) && !copiesToChildren(tables, table, updatedColumns) && usesIndex(db, sql);
   return matters ? table : undefined;
 }
 

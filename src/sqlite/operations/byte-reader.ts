@@ -41,7 +41,7 @@ export class ByteReader {
   }
 
   byte(): number {
-    const at = this.#take(1);
+    const at = this.#advance(1);
     return this.bytes[at] as number;
   }
 
@@ -79,7 +79,7 @@ export class ByteReader {
 
   /** A view of the next bytes, not a copy. */
   view(length: number): Buffer {
-    const at = this.#take(length);
+    const at = this.#advance(length);
     return this.bytes.subarray(at, at + length);
   }
 
@@ -97,13 +97,13 @@ export class ByteReader {
       case valueTags.null:
         return null;
       case valueTags.int8:
-        return BigInt(this.bytes.readInt8(this.#take(1)));
+        return BigInt(this.bytes.readInt8(this.#advance(1)));
       case valueTags.int32:
-        return BigInt(this.bytes.readInt32LE(this.#take(4)));
+        return BigInt(this.bytes.readInt32LE(this.#advance(4)));
       case valueTags.int64:
-        return this.bytes.readBigInt64LE(this.#take(8));
+        return this.bytes.readBigInt64LE(this.#advance(8));
       case valueTags.real:
-        return this.bytes.readDoubleLE(this.#take(8));
+        return this.bytes.readDoubleLE(this.#advance(8));
       case valueTags.text:
         return this.#text();
       case valueTags.blob:
@@ -118,12 +118,12 @@ export class ByteReader {
     if (tag > valueTags.blob) {
       throw malformed(`unknown value tag ${tag}`);
     }
-    this.#take(valueBytes[tag] ?? this.varint());
+    this.#advance(valueBytes[tag] ?? this.varint());
   }
 
   #text(): string | RawText {
     const length = this.varint();
-    const at = this.#take(length);
+    const at = this.#advance(length);
     const text = this.bytes.toString('utf8', at, at + length);
     if (text.includes('\uFFFD')) {
       return new RawText(this.bytes.subarray(at, at + length));
@@ -131,7 +131,7 @@ export class ByteReader {
     return text;
   }
 
-  #take(length: number): number {
+  #advance(length: number): number {
     const at = this.offset;
     if (length > this.end - at) {
       throw malformed('it ends too early');

@@ -57,7 +57,7 @@ export class RecordDescriber implements Disposable {
     const parts = [...listOperations(operations)];
     const changesSchema = parts.some(({ kind }) => kind === operationKinds.schema);
     const before = changesSchema ? this.#schemaHash : schemaHash;
-    const schema = this.#at(before ?? schemaHash);
+    const schema = this.#schemaAt(before ?? schemaHash);
     for (const { kind, payload } of parts) {
       switch (kind) {
         case operationKinds.rows:
@@ -83,13 +83,13 @@ export class RecordDescriber implements Disposable {
     }
     this.#schemaHash = schemaHash;
     if (changesSchema && (before === undefined || !this.#isExact)) {
-      this.#forgetSchema();
+      this.#disposeSchema();
     }
   }
 
-  #at(schemaHash: bigint): PastSchema {
+  #schemaAt(schemaHash: bigint): PastSchema {
     if (this.#schema === undefined || this.#schemaHash !== schemaHash) {
-      this.#forgetSchema();
+      this.#disposeSchema();
       const tables = this.#history.tablesAt(schemaHash, this.#catalogue.current);
       this.#schema = new PastSchema(tables ?? new Map());
       this.#isExact = tables !== undefined;
@@ -97,13 +97,13 @@ export class RecordDescriber implements Disposable {
     return this.#schema;
   }
 
-  #forgetSchema(): void {
+  #disposeSchema(): void {
     this.#schema?.[Symbol.dispose]();
     this.#schema = undefined;
   }
 
   [Symbol.dispose](): void {
-    this.#forgetSchema();
+    this.#disposeSchema();
   }
 }
 

@@ -47,7 +47,7 @@ export class RowChangeReader implements RowChange {
   /** See `withValues`. */
   #full: RowChangeReader | undefined;
   /** Offset of the values after the key. */
-  #content = 0;
+  #valuesOffset = 0;
   readonly #tables: TableReference[] = [];
   /** The last table that a payload has named, and the bytes that name it. */
   #lastTable: TableReference | undefined;
@@ -82,7 +82,7 @@ export class RowChangeReader implements RowChange {
       this.start = this.#reader.offset;
       const item = this.#reader.byte();
       if (item === rowItems.table) {
-        this.#nameTable();
+        this.#readTableDefinition();
       } else if (item === rowItems.switchTable) {
         this.table = this.#tables[this.#reader.varint()];
       } else {
@@ -113,7 +113,7 @@ export class RowChangeReader implements RowChange {
     return this.#full;
   }
 
-  #nameTable(): void {
+  #readTableDefinition(): void {
     const reader = this.#reader;
     // Most transactions change the same table as the one before.
     if (this.#lastTable === undefined || !reader.skip(this.#lastTableBytes)) {
@@ -142,12 +142,12 @@ export class RowChangeReader implements RowChange {
     }
     this.#values(this.key, table.keyCount);
     this.newKey.length = 0;
-    this.#content = this.#reader.offset;
+    this.#valuesOffset = this.#reader.offset;
     switch (this.kind) {
       case rowItems.insert:
-        return this.#others(this.after, table.valueCount);
+        return this.#readOrSkipValues(this.after, table.valueCount);
       case rowItems.delete:
-        return this.#others(this.before, table.valueCount);
+        return this.#readOrSkipValues(this.before, table.valueCount);
       case rowItems.update:
         return this.#update(table);
       default:
@@ -157,7 +157,7 @@ export class RowChangeReader implements RowChange {
 
   /** Hash of the other values of an inserted or deleted row. */
   contentHash(): Uint8Array {
-    return hash('sha256', this.#reader.bytes.subarray(this.#content, this.#reader.offset), 'buffer');
+    return hash('sha256', this.#reader.bytes.subarray(this.#valuesOffset, this.#reader.offset), 'buffer');
   }
 
   #update(table: TableReference): void {
@@ -192,7 +192,7 @@ export class RowChangeReader implements RowChange {
     return middle - offset !== end - middle || bytes.compare(bytes, middle, end, offset, middle) !== 0;
   }
 
-  #others(target: StoredValue[], count: number): void {
+  #readOrSkipValues(target: StoredValue[], count: number): void {
     if (!this.#keysOnly) {
       return this.#values(target, count);
     }

@@ -113,12 +113,12 @@ export class StateTable {
   /** Call this inside the transaction that the position belongs to, once for each term in it. */
   write(position: AppliedPosition): void {
     if (position.term !== this.#term) {
-      this.#noteTerm(position);
+      this.#recordTermChange(position);
     }
     this.#write.run(position.txId, position.term, position.hash);
   }
   /** Records that a new term starts, or that one is undone with its transactions. The transaction may still be rolled back. */
-  #noteTerm({ txId, term }: AppliedPosition): void {
+  #recordTermChange({ txId, term }: AppliedPosition): void {
     const before = this.read();
     this.#term = before.term === term ? term : undefined;
     if (before.term !== term) {

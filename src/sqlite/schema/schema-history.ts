@@ -53,7 +53,7 @@ export class SchemaHistory {
     const last = this.#db
       .prepare(`SELECT number, next_hash FROM main.${schemaTable} ORDER BY number DESC LIMIT 1`)
       .get();
-    if (last !== undefined && last.next_hash !== stored(before.rows.hash)) {
+    if (last !== undefined && last.next_hash !== toSigned(before.rows.hash)) {
       // Quorate 0.1.0 has changed the schema meanwhile, without storing it.
       this.#db.exec(`DELETE FROM main.${schemaTable}`);
     }
@@ -61,7 +61,7 @@ export class SchemaHistory {
     const tables = replacedTables(before, after, this.#withRebuilt(tableSuccessors(operations)));
     this.#db
       .prepare(`INSERT INTO main.${schemaTable} VALUES (?, ?, ?, ?)`)
-      .run(number, stored(before.rows.hash), stored(after.rows.hash), JSON.stringify(tables));
+      .run(number, toSigned(before.rows.hash), toSigned(after.rows.hash), JSON.stringify(tables));
     this.#db.prepare(`DELETE FROM main.${schemaTable} WHERE number <= ?`).run(number - maxChanges);
   }
 
@@ -96,7 +96,7 @@ export class SchemaHistory {
     let reached = current.rows.hash;
     const changes = this.#db.prepare(`SELECT hash, next_hash, tables FROM main.${schemaTable} ORDER BY number DESC`);
     for (const change of reached === hash ? [] : changes.iterate()) {
-      if (change.next_hash !== stored(reached)) {
+      if (change.next_hash !== toSigned(reached)) {
         return undefined;
       }
       reached = BigInt.asUintN(64, change.hash as bigint);
@@ -117,15 +117,15 @@ export class SchemaHistory {
   /** The schema hash before the oldest known change to this one. */
   hashBefore(hash: bigint): bigint | undefined {
     const select = `SELECT hash FROM main.${schemaTable} WHERE next_hash = ? ORDER BY number LIMIT 1`;
-    const row = this.#db.prepare(select, { readBigInts: true }).get(stored(hash));
+    const row = this.#db.prepare(select, { readBigInts: true }).get(toSigned(hash));
     return row && BigInt.asUintN(64, row.hash as bigint);
   }
 
   /** How many changes ago the schema had this hash, the latest time first. It can have had it several times. */
   agesOf(hash: bigint, current: SchemaSnapshot): number[] {
     const changes = this.#db.prepare(`SELECT hash FROM main.${schemaTable} ORDER BY number DESC`).all();
-    const hashes = [stored(current.rows.hash), ...changes.map((change) => BigInt(change.hash as bigint))];
-    return hashes.flatMap((one, age) => (one === stored(hash) ? [age] : []));
+    const hashes = [toSigned(current.rows.hash), ...changes.map((change) => BigInt(change.hash as bigint))];
+    return hashes.flatMap((one, age) => (one === toSigned(hash) ? [age] : []));
   }
 
   /** What became of a table in the last changes. */
@@ -133,7 +133,7 @@ export class SchemaHistory {
     const sql = `SELECT tables FROM main.${schemaTable} ORDER BY number DESC LIMIT ?`;
     const changes = this.#db.prepare(sql).all(age);
     const replaced = changes.map(({ tables }) => JSON.parse(String(tables)) as ReplacedTable[]);
-    return replaced.reduceRight(succeeded, { name: table, renames: [] });
+    return replaced.reduceRight(successorAfter, { name: table, renames: [] });
   }
 
   /** Whether any known change has rebuilt a table with this name. */
@@ -141,9 +141,10 @@ export class SchemaHistory {
     const changes = this.#db.prepare(`SELECT tables FROM main.${schemaTable}`).all();
     return changes
       .flatMap(({ tables }) => JSON.parse(String(tables)) as ReplacedTable[])
-      .some(
-        (replaced) => foldCase(replaced[3] ?? '') === foldCase(table) && (replaced[4] || continuesDropped(replaced)),
-      );
+      .some((replaced) => {
+        const [, , , next, isRebuilt] = replaced;
+        return foldCase(next ?? '') === foldCase(table) && (isRebuilt || continuesDropped(replaced));
+      });
   }
 }
 
@@ -153,7 +154,7 @@ interface Succession extends TableSuccessor {
 }
 
 /** What became of a table after one more change. */
-function succeeded(succession: Succession, change: readonly ReplacedTable[]): Succession {
+function successorAfter(succession: Succession, change: readonly ReplacedTable[]): Succession {
   const { name, renames, dropped, isRebuilt = false } = succession;
   if (name === undefined) {
     const again = change.find((table) => continuesDropped(table) && foldCase(table[0]) === foldCase(dropped ?? ''));
@@ -171,7 +172,7 @@ function continuesDropped([name, sql, , next]: ReplacedTable): boolean {
 }
 
 /** SQLite has only signed integers. */
-function stored(hash: bigint): bigint {
+function toSigned(hash: bigint): bigint {
   return BigInt.asIntN(64, hash);
 }
 
@@ -318,8 +319,8 @@ function isAllowed(code: number, first: string, second: string | null): boolean 
       return second !== 'load_extension';
     case sqlite.SQLITE_PRAGMA: {
       const name = first.toLowerCase();
-      const isOfClients = name !== 'database_list' && pragmaRefusal({ name, argument: second }) === undefined;
-      return isOfClients || loggedPragmas.has(name);
+      const isAllowedForClients = name !== 'database_list' && pragmaRefusal({ name, argument: second }) === undefined;
+      return isAllowedForClients || loggedPragmas.has(name);
     }
     default:
       return true;

@@ -6,7 +6,7 @@ import { requireCompatibleSqlite } from './sqlite-differences.ts';
 import type { SchemaSnapshot } from './table-catalogue.ts';
 
 /** Refuses problems that only the changed schema reveals, such as the new name after RENAME TO. */
-export function refuseSchema(before: SchemaSnapshot, after: SchemaSnapshot, created: string | undefined): void {
+export function validateSchemaChange(before: SchemaSnapshot, after: SchemaSnapshot, created: string | undefined): void {
   for (const [name, table] of after.tables) {
     const becomesShadow = before.tables.get(name)?.kind === 'ordinary' || name === created;
     if (table.kind === 'shadow' && becomesShadow) {

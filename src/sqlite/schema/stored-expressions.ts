@@ -71,7 +71,7 @@ class TableExpressions {
   ofIndex(sql: string): ReadonlySet<RealConversion> {
     const reader = new ExpressionReader(sql, this);
     reader.list();
-    if (reader.takes('WHERE')) {
+    if (reader.accept('WHERE')) {
       reader.expression();
     }
     return this.conversions;
@@ -156,25 +156,25 @@ class ExpressionReader {
   }
 
   /** Skips a keyword or an operator if it comes next. Each character of an operator is a token. */
-  takes(text: string): boolean {
+  accept(text: string): boolean {
     const texts = /\w/.test(text) ? [text] : [...text];
     const isNext = texts.every((one, i) => this.#tokens[this.#at + i]?.text === one);
     this.#at += isNext ? texts.length : 0;
     return isNext;
   }
 
-  #takesOne(texts: readonly string[]): boolean {
-    return texts.some((text) => this.takes(text));
+  #acceptAny(texts: readonly string[]): boolean {
+    return texts.some((text) => this.accept(text));
   }
 
   /** Reads `(expression, …)`. */
   list(): ValueType[] {
     const types: ValueType[] = [];
-    this.takes('(');
-    while (this.#at < this.#tokens.length && !this.takes(')')) {
+    this.accept('(');
+    while (this.#at < this.#tokens.length && !this.accept(')')) {
       types.push(this.expression());
-      this.#takesOne(['ASC', 'DESC']);
-      this.takes(',');
+      this.#acceptAny(['ASC', 'DESC']);
+      this.accept(',');
     }
     return types;
   }
@@ -182,14 +182,14 @@ class ExpressionReader {
   expression(): ValueType {
     let last = this.#sum();
     for (let type = last; ; type = 'integer') {
-      this.takes('NOT');
-      if (this.#takesOne(patternOperators)) {
+      this.accept('NOT');
+      if (this.#acceptAny(patternOperators)) {
         const subject = last;
         last = this.#sum();
         this.#convert([subject, last]);
-      } else if (this.#takesOne(conditions)) {
+      } else if (this.#acceptAny(conditions)) {
         last = this.#sum();
-      } else if (!this.#takesOne(['ISNULL', 'NOTNULL', 'NULL'])) {
+      } else if (!this.#acceptAny(['ISNULL', 'NOTNULL', 'NULL'])) {
         return type;
       }
     }
@@ -197,7 +197,7 @@ class ExpressionReader {
 
   #sum(): ValueType {
     const types = [this.#concatenation()];
-    while (this.#takesOne(arithmetic)) {
+    while (this.#acceptAny(arithmetic)) {
       types.push(this.#concatenation());
     }
     // Arithmetic reads text as a number, which may be a real.
@@ -207,7 +207,7 @@ class ExpressionReader {
   #concatenation(): ValueType {
     let type = this.#operand();
     for (;;) {
-      const operator = ['||', '->>', '->', 'COLLATE'].find((text) => this.takes(text));
+      const operator = ['||', '->>', '->', 'COLLATE'].find((text) => this.accept(text));
       if (operator === undefined) {
         return type;
       }
@@ -223,10 +223,10 @@ class ExpressionReader {
 
   #operand(): ValueType {
     // DISTINCT FROM is the end of the operator IS.
-    if (this.#takesOne(['-', '+', '~', 'NOT', 'DISTINCT', 'FROM'])) {
+    if (this.#acceptAny(['-', '+', '~', 'NOT', 'DISTINCT', 'FROM'])) {
       return this.#operand();
     }
-    if (this.takes('CASE')) {
+    if (this.accept('CASE')) {
       return this.#case();
     }
     const token = this.#tokens[this.#at];
@@ -242,7 +242,7 @@ class ExpressionReader {
 
   #named(token: Token): ValueType {
     const name = foldCase(identifierOf(this.#sql, token));
-    if (this.takes('.')) {
+    if (this.accept('.')) {
       return this.#operand();
     }
     if (this.#tokens[this.#at]?.text === '(') {
@@ -255,9 +255,9 @@ class ExpressionReader {
 
   #case(): ValueType {
     const results: ValueType[] = [];
-    while (this.#at < this.#tokens.length && !this.takes('END')) {
-      const isResult = this.#takesOne(['THEN', 'ELSE']);
-      this.takes('WHEN');
+    while (this.#at < this.#tokens.length && !this.accept('END')) {
+      const isResult = this.#acceptAny(['THEN', 'ELSE']);
+      this.accept('WHEN');
       const type = this.expression();
       results.push(isResult ? type : 'integer');
     }
@@ -265,9 +265,9 @@ class ExpressionReader {
   }
 
   #cast(): ValueType {
-    this.takes('(');
+    this.accept('(');
     const type = this.expression();
-    this.takes('AS');
+    this.accept('AS');
     const start = this.#at;
     for (let depth = 1; depth > 0 && this.#at < this.#tokens.length; this.#at += 1) {
       const text = this.#tokens[this.#at]?.text;

@@ -160,25 +160,25 @@ function readForeignKeys(db: DatabaseSync, table: string): ForeignKeyShape[] {
  * Shapes by the declarations that they follow from, because a failover opens the same database several times. The oldest ones are
  * dropped first.
  */
-const knownShapes = new Map<string, TableShape>();
-const maxKnownShapes = 1000;
+const shapeCache = new Map<string, TableShape>();
+const maxCachedShapes = 1000;
 
 /** Longer declarations are read each time, so that clients cannot fill the memory with them. */
-const maxKnownLength = 4096;
+const maxCacheKeyLength = 4096;
 
 /** Returns the shape of a table. @throws QuorateError UNSUPPORTED_STATEMENT if its rows cannot be identified */
 export function readTableShape(db: DatabaseSync, declaration: TableDeclaration, number: number): TableShape {
   const key = JSON.stringify([declaration.name, declaration.kind, declaration.sql]);
-  const known = knownShapes.get(key);
+  const known = shapeCache.get(key);
   if (known !== undefined) {
     return { ...known, number };
   }
   const shape = deriveTableShape(db, declaration, number);
-  if (key.length <= maxKnownLength) {
-    knownShapes.set(key, shape);
+  if (key.length <= maxCacheKeyLength) {
+    shapeCache.set(key, shape);
   }
-  if (knownShapes.size > maxKnownShapes) {
-    knownShapes.delete(knownShapes.keys().next().value as string);
+  if (shapeCache.size > maxCachedShapes) {
+    shapeCache.delete(shapeCache.keys().next().value as string);
   }
   return shape;
 }

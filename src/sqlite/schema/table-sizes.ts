@@ -1,5 +1,5 @@
 /** Tables that `tableSizesSql` lists. */
-const listed = 50;
+const maxListedTables = 50;
 
 /** What is before the last underscore: SQLite stores the virtual table `doc` in tables such as `doc_content`. */
 const owner = "substr(tbl_name, 1, length(rtrim(tbl_name, replace(tbl_name, '_', ''))) - 1)";
@@ -12,4 +12,4 @@ export const tableSizesSql = `SELECT iif(tbl_name IN (SELECT name FROM pragma_ta
   sum(bytes), sum(iif(type = 'index', bytes, 0)), max(iif(type = 'index', 0, cells))
 FROM (SELECT name, sum(pgsize) AS bytes, sum(iif(pagetype = 'leaf', ncell, 0)) AS cells FROM dbstat GROUP BY name) AS btree
 JOIN sqlite_schema ON sqlite_schema.name = btree.name
-GROUP BY 1 ORDER BY 2 DESC, 1 LIMIT ${listed}`;
+GROUP BY 1 ORDER BY 2 DESC, 1 LIMIT ${maxListedTables}`;

@@ -25,7 +25,7 @@ export function dropsTable(sql: string): boolean {
 }
 
 /** A table in the course of a transaction. */
-interface Line {
+interface Lineage {
   /** Its name before the transaction, in lower case; undefined if the transaction has created it. */
   readonly origin: string | undefined;
   readonly renames: ColumnRename[];
@@ -36,23 +36,23 @@ interface Line {
  * built again remains the same: a migration copies its rows into a new one, which then gets its name.
  */
 export function tableSuccessors(operations: Uint8Array): ReadonlyMap<string, TableSuccessor> {
-  const lines = new TableLines();
+  const tracker = new LineageTracker();
   for (const sql of schemaStatements(operations)) {
-    lines.change(sql);
+    tracker.change(sql);
   }
-  return lines.successors();
+  return tracker.successors();
 }
 
 /** All names are in lower case. */
-class TableLines {
+class LineageTracker {
   /** Tables that a statement has named, by their current names; undefined for one that is gone. */
-  readonly #tables = new Map<string, Line | undefined>();
+  readonly #tables = new Map<string, Lineage | undefined>();
   /** The last dropped table of each name. */
-  readonly #dropped = new Map<string, Line>();
+  readonly #dropped = new Map<string, Lineage>();
   /** Those among them whose rows may be in a TEMP table. */
-  readonly #copied = new Map<string, Line | undefined>();
+  readonly #copied = new Map<string, Lineage | undefined>();
   /** Renamed tables, by the names that they had before. */
-  readonly #renamed = new Map<string, Line>();
+  readonly #renamed = new Map<string, Lineage>();
   /** Dropped tables that are older than the transaction, by their names before it. */
   readonly #ended = new Set<string>();
   /** New names as the statements have them. */
@@ -78,7 +78,7 @@ class TableLines {
   }
 
   /** A table that no statement has named before is older than the transaction. */
-  #find(name: string): Line | undefined {
+  #find(name: string): Lineage | undefined {
     const folded = foldCase(name);
     if (!this.#tables.has(folded)) {
       this.#tables.set(folded, { origin: folded, renames: [] });
@@ -89,30 +89,30 @@ class TableLines {
   #rename(from: string, to: string): void {
     const before = foldCase(from);
     const after = foldCase(to);
-    const line = this.#find(before);
-    if (line !== undefined) {
+    const lineage = this.#find(before);
+    if (lineage !== undefined) {
       this.#tables.set(before, undefined);
-      this.#renamed.set(before, line);
-      this.#tables.set(after, line.origin === undefined ? (this.#dropped.get(after) ?? line) : line);
+      this.#renamed.set(before, lineage);
+      this.#tables.set(after, lineage.origin === undefined ? (this.#dropped.get(after) ?? lineage) : lineage);
       this.#names.set(after, to);
     }
   }
 
   #drop(name: string): void {
-    const line = this.#find(name);
-    if (line === undefined) {
+    const lineage = this.#find(name);
+    if (lineage === undefined) {
       return;
     }
     this.#tables.set(name, undefined);
-    this.#dropped.set(name, line);
-    if (line.origin !== undefined) {
-      this.#ended.add(line.origin);
+    this.#dropped.set(name, lineage);
+    if (lineage.origin !== undefined) {
+      this.#ended.add(lineage.origin);
     }
     // Some migrations rename the old table first, and copy its rows into a new one with the old name.
-    const [former] = [...this.#renamed].find(([, renamed]) => renamed === line) ?? [];
+    const [former] = [...this.#renamed].find(([, renamed]) => renamed === lineage) ?? [];
     const next = former === undefined ? undefined : this.#tables.get(former);
     if (former !== undefined && next !== undefined && next.origin === undefined) {
-      this.#tables.set(former, line);
+      this.#tables.set(former, lineage);
     }
   }
 
@@ -120,9 +120,9 @@ class TableLines {
     const found = new Map<string, TableSuccessor>(
       Array.from(this.#ended, (origin) => [origin, { name: undefined, renames: [] }]),
     );
-    for (const [current, line] of this.#tables) {
-      if (line?.origin !== undefined) {
-        const { origin, renames } = line;
+    for (const [current, lineage] of this.#tables) {
+      if (lineage?.origin !== undefined) {
+        const { origin, renames } = lineage;
         const successor = { name: this.#names.get(current) ?? current, renames };
         if (found.has(origin)) {
           found.set(origin, { ...successor, isRebuilt: true });

@@ -10,7 +10,7 @@ export interface PragmaCall {
 }
 
 /** Pragmas that only read, with or without an argument. */
-const readOnly = new Set([
+const readOnlyPragmas = new Set([
   'collation_list',
   'compile_options',
   'data_version',
@@ -33,19 +33,19 @@ const readOnly = new Set([
 ]);
 
 /** Set by a writer for the client's transaction. Readers ignore them, since they write nothing. */
-const ofTransactions = new Set(['defer_foreign_keys', 'foreign_keys', 'legacy_alter_table']);
+const transactionPragmas = new Set(['defer_foreign_keys', 'foreign_keys', 'legacy_alter_table']);
 
 /** Switches the triggers of the schema off for the rest of a transaction. Only in a database with several primaries. */
 export const triggersPragma = 'quorate_triggers';
 
 /** Written into the database by a writer. */
-const written = new Set(['application_id', 'optimize', 'user_version']);
+const persistentPragmas = new Set(['application_id', 'optimize', 'user_version']);
 
 /**
  * Accepted and ignored: they tune a connection that clients share, request durability that the transaction log already provides,
  * or have no effect on an existing database.
  */
-const ignored = new Set([
+const ignoredPragmas = new Set([
   'auto_vacuum',
   'automatic_index',
   'cache_size',
@@ -66,7 +66,7 @@ const ignored = new Set([
 ]);
 
 /** Also ignored, but SQLite returns their current value. */
-const answered = new Set([
+const reportOnlyPragmas = new Set([
   'analysis_limit',
   'busy_timeout',
   'hard_heap_limit',
@@ -81,7 +81,7 @@ const answered = new Set([
 ]);
 
 /** Settings that would change the behaviour or results of statements, with a hint why they keep their default value. */
-const fixed: Readonly<Record<string, string>> = {
+const fixedPragmas: Readonly<Record<string, string>> = {
   case_sensitive_like: 'It would change LIKE for other clients. Use GLOB, or compare with = and substr().',
   count_changes: 'The result of a statement already includes the number of changes.',
   full_column_names: 'Name the columns of a query with AS.',
@@ -114,16 +114,16 @@ export function parsePragma(sql: string): PragmaCall | undefined {
 
 /** Whether a pragma changes neither content nor settings. */
 export function isReadPragma({ name, argument }: PragmaCall): boolean {
-  return readOnly.has(name) || argument === null;
+  return readOnlyPragmas.has(name) || argument === null;
 }
 
 /** Read-only pragmas about the connection or the file, not about the content. */
-const ofConnection = new Set(['data_version', 'database_list', 'freelist_count', 'page_count', 'wal_checkpoint']);
+const connectionPragmas = new Set(['data_version', 'database_list', 'freelist_count', 'page_count', 'wal_checkpoint']);
 
 /** Whether the answer of a pragma depends on the content of the database. */
 export function isContentPragma({ name }: PragmaCall): boolean {
-  const others = [ofConnection, ofTransactions, ignored, answered];
-  return !Object.hasOwn(fixed, name) && !others.some((names) => names.has(name));
+  const others = [connectionPragmas, transactionPragmas, ignoredPragmas, reportOnlyPragmas];
+  return !Object.hasOwn(fixedPragmas, name) && !others.some((names) => names.has(name));
 }
 
 /** The statement to run for a client's pragma; one without effect for an ignored setting. */
@@ -142,12 +142,14 @@ export function pragmaToRun(sql: string, { writes }: { readonly writes: boolean 
   if (name === 'table_list') {
     return tableList(sql, argument);
   }
-  if (answered.has(name)) {
+  if (reportOnlyPragmas.has(name)) {
     return `PRAGMA ${name}`;
   }
   const sets = argument !== null || name === 'incremental_vacuum' || name === 'shrink_memory';
   const isIgnored =
-    ignored.has(name) || isDefault(call) || (ofTransactions.has(name) && (!writes || name === 'foreign_keys'));
+    ignoredPragmas.has(name) ||
+    isDefault(call) ||
+    (transactionPragmas.has(name) && (!writes || name === 'foreign_keys'));
   return sets && isIgnored ? noOperation : sql;
 }
 
@@ -165,7 +167,7 @@ function tableList(sql: string, table: string | null): string {
 
 /** Whether a fixed setting is set to the value that it already has. */
 function isDefault({ name, argument }: PragmaCall): boolean {
-  return Object.hasOwn(fixed, name) && isOff(argument);
+  return Object.hasOwn(fixedPragmas, name) && isOff(argument);
 }
 
 function isOff(argument: string | null): boolean {
@@ -179,7 +181,7 @@ function isOff(argument: string | null): boolean {
 export function pragmaRefusal(call: PragmaCall, isMulti = false): QuorateError | undefined {
   const { name, argument } = call;
   const suspendsTriggers = isMulti && name === triggersPragma && isOff(argument);
-  return suspendsTriggers || written.has(name) || (ofTransactions.has(name) && name !== 'foreign_keys')
+  return suspendsTriggers || persistentPragmas.has(name) || (transactionPragmas.has(name) && name !== 'foreign_keys')
     ? undefined
     : readPragmaRefusal(call);
 }
@@ -187,26 +189,26 @@ export function pragmaRefusal(call: PragmaCall, isMulti = false): QuorateError |
 /** The error for a pragma on a read-only connection, or undefined if it is allowed. */
 export function readPragmaRefusal(call: PragmaCall): QuorateError | undefined {
   const { name, argument } = call;
-  if (readOnly.has(name) || `PRAGMA ${name}` === noOperation || (argument === null && isKnown(name))) {
+  if (readOnlyPragmas.has(name) || `PRAGMA ${name}` === noOperation || (argument === null && isKnown(name))) {
     return undefined;
   }
   const what = argument === null ? name : `${name} = ${argument}`;
   return new QuorateError('UNSUPPORTED_STATEMENT', `PRAGMA ${what} is not allowed`, {
-    hint: Object.hasOwn(fixed, name) ? fixed[name] : 'docs/clients.md lists the supported pragmas.',
+    hint: Object.hasOwn(fixedPragmas, name) ? fixedPragmas[name] : 'docs/clients.md lists the supported pragmas.',
     details: { pragma: name },
   });
 }
 
 /** Whether the value of a setting can be read; `optimize` writes. */
 function isKnown(name: string): boolean {
-  const settings = [ofTransactions, ignored, answered];
-  const isStored = name === 'schema_version' || (written.has(name) && name !== 'optimize');
-  return isStored || Object.hasOwn(fixed, name) || settings.some((names) => names.has(name));
+  const settings = [transactionPragmas, ignoredPragmas, reportOnlyPragmas];
+  const isStored = name === 'schema_version' || (persistentPragmas.has(name) && name !== 'optimize');
+  return isStored || Object.hasOwn(fixedPragmas, name) || settings.some((names) => names.has(name));
 }
 
 /** Whether `ConnectionSettings` stores this pragma. */
 export function isLasting({ name }: PragmaCall): boolean {
-  return ofTransactions.has(name);
+  return transactionPragmas.has(name);
 }
 
 /** Whether SQLite interprets the argument of a pragma as "on". */

@@ -23,7 +23,7 @@ class StatementBoundary {
     return this.#begun && this.#tail !== '; END';
   }
 
-  see(token: Token): void {
+  feed(token: Token): void {
     this.#words++;
     const word = token.kind === 'word' ? token.text : '';
     if (this.#isTrigger) {
@@ -129,7 +129,7 @@ function* scanInParts(sql: string, maxStatements: number): Generator<void, Scan>
       boundary = new StatementBoundary();
       continue;
     }
-    boundary.see(token);
+    boundary.feed(token);
     start = start < 0 ? token.start : start;
     end = token.end;
   }

@@ -46,14 +46,14 @@ export function readStatement(sql: string): StatementText {
     parameters: listParameters(sql),
     isExplain: verb === 'EXPLAIN',
     inserts: verb === 'INSERT' || verb === 'REPLACE',
-    isReadOnly: kind === 'read' || (pragma !== undefined && isReadPragma(pragma)) || leavesContent(command),
+    isReadOnly: kind === 'read' || (pragma !== undefined && isReadPragma(pragma)) || isReadOnlyCommand(command),
     command,
     setting: pragma !== undefined && isLasting(pragma) ? pragma : undefined,
   };
 }
 
 /** The same classification as SQLite's sqlite3_stmt_readonly. */
-function leavesContent(command: TransactionCommand | undefined): boolean {
+function isReadOnlyCommand(command: TransactionCommand | undefined): boolean {
   return command !== undefined && !(command.action === 'begin' && command.mode === 'immediate');
 }
 

@@ -8,7 +8,7 @@ import type { StatementKind } from '../types.ts';
 import type { StatementEffects } from './statement-authorizer.ts';
 
 /** Runs a statement with a lower limit for its values. */
-export type Limited = <Result>(action: () => Result) => Result;
+export type LimitedRunner = <Result>(action: () => Result) => Result;
 
 /** https://www.sqlite.org/rescode.html#toobig */
 const tooBig = 18;
@@ -22,7 +22,7 @@ const computes = /\|\||\b(cast|select)\b/i;
  * SQLite in Node.js has no memory limit, and nothing can interrupt a statement. But its limit for a single value can change
  * between statements. So a statement that can hold many values gets a lower one.
  */
-export class ValueBudget {
+export class StatementMemoryLimit {
   readonly #db: DatabaseSync;
   readonly #maxValueBytes: number;
   readonly #writerMemoryBytes: number;
@@ -38,7 +38,7 @@ export class ValueBudget {
   }
 
   /** Undefined if the statement needs no lower limit. Call this when its capture triggers are installed. */
-  limit(sql: string, kind: StatementKind, effects: StatementEffects): Limited | undefined {
+  limit(sql: string, kind: StatementKind, effects: StatementEffects): LimitedRunner | undefined {
     const isUnlimited = this.#writerMemoryBytes === Number.POSITIVE_INFINITY;
     if (isUnlimited || kind === 'pragma' || kind === 'transaction-control' || firstKeyword(sql) === 'EXPLAIN') {
       return undefined;
@@ -201,7 +201,7 @@ const results: Readonly<Record<string, 0 | 1 | 2>> = {
 };
 
 /** https://www.sqlite.org/rescode.html#full */
-const full = 13;
+const sqliteFull = 13;
 
 /** SQLite's own limit, https://www.sqlite.org/limits.html */
 const maxPages = 4_294_967_294;
@@ -241,7 +241,7 @@ export class SizeLimit {
 
   /** Converts SQLite's error when the limit is reached. Without it, a full disk is noticed earlier (`requireFreeBytes`). */
   explain(error: unknown): unknown {
-    if (!this.#isLimited || resultCodeOf(error) !== full) {
+    if (!this.#isLimited || resultCodeOf(error) !== sqliteFull) {
       return error;
     }
     return new QuorateError('DATABASE_FULL', `the database has reached its maximum size of ${this.#maxBytes} bytes`, {

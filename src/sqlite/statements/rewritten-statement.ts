@@ -13,7 +13,7 @@ import {
 } from '../sql/tokenizer.ts';
 
 /** Options for the schema that a statement sees. */
-interface SchemaReader {
+interface VisibleSchemaOptions {
   /** Includes the triggers that a replica has suspended. A writer has none. */
   readonly suspendedTriggers: boolean;
 }
@@ -41,7 +41,7 @@ const queries: Readonly<Record<string, (rowids: string) => string>> = {
 const explainWords = new Set(['EXPLAIN', 'QUERY', 'PLAN']);
 
 /** Statements that can start with WITH. */
-const takesExpressions = new Set(['WITH', 'SELECT', 'VALUES', 'INSERT', 'REPLACE', 'UPDATE', 'DELETE']);
+const verbsAllowingCte = new Set(['WITH', 'SELECT', 'VALUES', 'INSERT', 'REPLACE', 'UPDATE', 'DELETE']);
 
 /** Whether SQLite reports reads of its schema table under this name, which is spelled as in the statement. */
 export function isSchemaTable(name: string | null): boolean {
@@ -52,14 +52,14 @@ export function isSchemaTable(name: string | null): boolean {
  * Hides Quorate's internal tables from a statement that reads the schema. It adds common table expressions with the names of
  * SQLite's schema tables, which filter their rows. Other statements are returned unchanged.
  */
-export function withVisibleSchema(text: string, reader: SchemaReader): string {
+export function withVisibleSchema(text: string, reader: VisibleSchemaOptions): string {
   if (!mentionsSchema.test(text)) {
     return text;
   }
   const sql = withPlainNames(text);
   const tokens = tokenize(sql);
   const verb = tokens.find(({ text: word }) => !explainWords.has(word))?.text ?? '';
-  if (!takesExpressions.has(verb)) {
+  if (!verbsAllowingCte.has(verb)) {
     return text;
   }
   const names = tokens.map((token) => nameOf(sql, token));
@@ -69,7 +69,7 @@ export function withVisibleSchema(text: string, reader: SchemaReader): string {
   const called = new Set(names.filter((_, i) => tokens[i + 1]?.text === '('));
   // A statement may define a common table expression of the same name itself.
   const defined = new Set(
-    names.filter((_, i) => /^(WITH|RECURSIVE|,)$/.test(tokens[i - 1]?.text ?? '') && definesExpression(tokens, i + 1)),
+    names.filter((_, i) => /^(WITH|RECURSIVE|,)$/.test(tokens[i - 1]?.text ?? '') && definesCte(tokens, i + 1)),
   );
   const tables = Object.keys(queries).filter((name) => names.includes(name) && !called.has(name) && !defined.has(name));
   const expressions = tables.map((name) => expression(name, rowids, reader));
@@ -81,7 +81,7 @@ export function withVisibleSource(sql: string): string {
   const tokens = mentionsSchema.test(sql) ? tokenize(sql) : [];
   const source = tokens[tokens.findIndex(({ text }) => text === 'AS' || text === '(') + 1];
   const isTable = tokens.slice(0, 3).some(({ text }) => text === 'TABLE');
-  return isTable && source !== undefined && takesExpressions.has(source.text)
+  return isTable && source !== undefined && verbsAllowingCte.has(source.text)
     ? sql.slice(0, source.start) + withVisibleSchema(sql.slice(source.start), { suspendedTriggers: false })
     : sql;
 }
@@ -92,11 +92,11 @@ function nameOf(sql: string, token: Token): string {
     : '';
 }
 
-function definesExpression(tokens: readonly Token[], at: number): boolean {
+function definesCte(tokens: readonly Token[], at: number): boolean {
   return tokens[at]?.text === 'AS' && /^(\(|NOT|MATERIALIZED)$/.test(tokens[at + 1]?.text ?? '');
 }
 
-function expression(name: string, rowids: readonly string[], { suspendedTriggers }: SchemaReader): string {
+function expression(name: string, rowids: readonly string[], { suspendedTriggers }: VisibleSchemaOptions): string {
   const query = queries[name] as (rowids: string) => string;
   const list = query(rowids.map((column) => `, rowid AS ${column}`).join(''));
   const hasTriggers = suspendedTriggers && isSchemaTable(name);

@@ -46,10 +46,10 @@ export class StatementCache<Entry extends Closable> {
   }
 
   /** Removes a statement from the cache for a longer use; `set` puts it back. */
-  take(sql: string): Entry | undefined {
+  checkOut(sql: string): Entry | undefined {
     const entry = this.#entries.get(sql);
     this.#entries.delete(sql);
-    this.#forget(sql);
+    this.#invalidateLast(sql);
     return entry;
   }
 
@@ -61,7 +61,7 @@ export class StatementCache<Entry extends Closable> {
     const previous = this.#entries.get(sql);
     if (previous !== undefined) {
       closeStatement(previous.statement);
-      this.#forget(sql);
+      this.#invalidateLast(sql);
     }
     this.#entries.set(sql, entry);
     if (this.#entries.size <= this.#limit) {
@@ -69,7 +69,7 @@ export class StatementCache<Entry extends Closable> {
     }
     for (const [oldest, { statement }] of this.#entries) {
       this.#entries.delete(oldest);
-      this.#forget(oldest);
+      this.#invalidateLast(oldest);
       closeStatement(statement);
       return;
     }
@@ -83,7 +83,7 @@ export class StatementCache<Entry extends Closable> {
     this.#last = undefined;
   }
 
-  #forget(sql: string): void {
+  #invalidateLast(sql: string): void {
     if (this.#lastSql === sql) {
       this.#last = undefined;
     }

@@ -58,7 +58,7 @@ class Recording {
   writtenShadowTable: string | undefined;
   refusal: QuorateError | undefined;
 
-  constructor(appliesPragmas: boolean) {
+  constructor({ appliesPragmas }: { readonly appliesPragmas: boolean }) {
     this.appliesPragmas = appliesPragmas;
   }
 
@@ -134,7 +134,7 @@ export class StatementAuthorizer {
       }
       return this.#recording === undefined
         ? sqlite.SQLITE_OK
-        : this.#record(this.#recording, { code, first, second, schema: schemaName, trigger });
+        : this.#authorize(this.#recording, { code, first, second, schema: schemaName, trigger });
     });
   }
 
@@ -143,8 +143,11 @@ export class StatementAuthorizer {
    * @param appliesPragmas false: pragmas that would change the connection have no effect
    * @throws QuorateError UNSUPPORTED_STATEMENT, or an error of SQLite
    */
-  prepare(sql: string, appliesPragmas: boolean): { statement: StatementSync; effects: StatementEffects } {
-    const recording = new Recording(appliesPragmas);
+  prepare(
+    sql: string,
+    { appliesPragmas }: { readonly appliesPragmas: boolean },
+  ): { statement: StatementSync; effects: StatementEffects } {
+    const recording = new Recording({ appliesPragmas });
     this.#recording = recording;
     try {
       const statement = this.#db.prepare(sql);
@@ -173,7 +176,7 @@ export class StatementAuthorizer {
     this.appliedPragmas.clear();
   }
 
-  #record(recording: Recording, action: Action): number {
+  #authorize(recording: Recording, action: Action): number {
     if (action.trigger !== null && isInternalName(action.trigger)) {
       return sqlite.SQLITE_OK;
     }
@@ -190,7 +193,7 @@ export class StatementAuthorizer {
       }
       this.appliedPragmas.add(pragma.name);
     }
-    this.#note(recording, action);
+    this.#recordEffects(recording, action);
     return sqlite.SQLITE_OK;
   }
 
@@ -201,19 +204,19 @@ export class StatementAuthorizer {
     return table !== null && this.#schema().tables.get(table)?.kind === 'shadow' ? shadowRefusal(table) : undefined;
   }
 
-  #note(recording: Recording, action: Action): void {
+  #recordEffects(recording: Recording, action: Action): void {
     const { code, first, second, schema, trigger } = action;
     recording.firesTriggers ||= trigger !== null;
     recording.inserts ||= code === sqlite.SQLITE_INSERT;
-    this.#noteTarget(recording, action);
+    this.#recordTarget(recording, action);
     recording.mentions += code === sqlite.SQLITE_READ || code === sqlite.SQLITE_FUNCTION ? 1 : 0;
     if (schema === 'temp' || (code === sqlite.SQLITE_ALTER_TABLE && first === 'temp')) {
-      noteTemp(recording, code, first as string);
+      recordTempChange(recording, code, first as string);
     } else if (schemaCodes.has(code)) {
       recording.changesSchema = true;
-      this.#noteSchemaChange(recording, code, first, second);
+      this.#recordSchemaChange(recording, code, first, second);
     } else if (rowCodes.has(code) && schema === 'main') {
-      this.#noteRowChange(recording, action);
+      this.#recordRowChange(recording, action);
     } else if (code === sqlite.SQLITE_SELECT) {
       recording.selects = true;
     } else if (code === sqlite.SQLITE_READ) {
@@ -226,7 +229,7 @@ export class StatementAuthorizer {
   }
 
   /** Connecting a virtual table reports writes to its shadow tables. */
-  #noteTarget(recording: Recording, { code, first, schema, trigger }: Action): void {
+  #recordTarget(recording: Recording, { code, first, schema, trigger }: Action): void {
     const name = first as string;
     const isTemp = schema === 'temp';
     recording.writesTemp ||= isTemp && rowCodes.has(code);
@@ -239,7 +242,7 @@ export class StatementAuthorizer {
     }
   }
 
-  #noteRowChange(recording: Recording, { code, first, second, trigger }: Action): void {
+  #recordRowChange(recording: Recording, { code, first, second, trigger }: Action): void {
     const table = first as string;
     if (this.#schema().tables.get(table)?.kind === 'shadow') {
       recording.writtenShadowTable ??= table;
@@ -257,7 +260,7 @@ export class StatementAuthorizer {
     }
   }
 
-  #noteSchemaChange(recording: Recording, code: number, first: string | null, second: string | null): void {
+  #recordSchemaChange(recording: Recording, code: number, first: string | null, second: string | null): void {
     if (code === sqlite.SQLITE_CREATE_TABLE) {
       recording.createdTable = first as string;
     } else if (code === sqlite.SQLITE_CREATE_INDEX) {
@@ -306,7 +309,7 @@ export class StatementAuthorizer {
 }
 
 /** Records changes in the temp schema. Creating any object there adds a row to its schema table. */
-function noteTemp(recording: Recording, code: number, name: string): void {
+function recordTempChange(recording: Recording, code: number, name: string): void {
   if (code === sqlite.SQLITE_DROP_TEMP_TRIGGER) {
     recording.droppedCaptureTrigger = name;
   } else if (code === sqlite.SQLITE_INSERT && /^sqlite_(temp_)?master$/.test(name)) {
@@ -337,13 +340,13 @@ function lateRefusal(sql: string, recording: Recording): QuorateError | undefine
   if (droppedCaptureTrigger !== undefined && alteredTables.size === 0) {
     return internalRefusal(droppedCaptureTrigger);
   }
-  return writtenShadowTable !== undefined && names(sql, writtenShadowTable)
+  return writtenShadowTable !== undefined && mentionsTable(sql, writtenShadowTable)
     ? shadowRefusal(writtenShadowTable)
     : undefined;
 }
 
 /** Whether a statement contains the name of a table, in any quotes. */
-function names(sql: string, table: string): boolean {
+function mentionsTable(sql: string, table: string): boolean {
   const name = table.toLowerCase();
   return tokenize(sql).some((token) => identifierOf(sql, token).toLowerCase() === name);
 }
@@ -358,11 +361,16 @@ export function internalRefusal(name: string): QuorateError | undefined {
 /**
  * Whether SQLite is about to reveal the path of the database file. If the authorizer returns IGNORE, SQLite returns NULL instead,
  * also in a view and when it prepares a statement again.
- * @param isOfClient whether a client's statement is being prepared; the table of the pragma runs the pragma itself
+ * @param isClientStatement whether a client's statement is being prepared; the table of the pragma runs the pragma itself
  */
-export function revealsPath(code: number, first: string | null, second: string | null, isOfClient: boolean): boolean {
+export function revealsPath(
+  code: number,
+  first: string | null,
+  second: string | null,
+  isClientStatement: boolean,
+): boolean {
   return code === sqlite.SQLITE_PRAGMA
-    ? isOfClient && first?.toLowerCase() === 'database_list'
+    ? isClientStatement && first?.toLowerCase() === 'database_list'
     : code === sqlite.SQLITE_READ && second === 'file' && first?.toLowerCase() === 'pragma_database_list';
 }
 
@@ -423,7 +431,7 @@ export function refuseInternalNames(sql: string, kind: StatementKind): void {
     return;
   }
   // In schema statements, any mention is refused: they are permanent, and the arguments of virtual tables cannot be parsed here.
-  const refusal = kind === 'schema' ? internalRefusal(found) : internalRefusal(namedIn(sql) ?? '');
+  const refusal = kind === 'schema' ? internalRefusal(found) : internalRefusal(internalNameIn(sql) ?? '');
   if (refusal !== undefined) {
     throw refusal;
   }
@@ -454,7 +462,7 @@ export function refuseHiddenFunctions(sql: string): void {
 }
 
 /** An internal name among the tokens; longer strings are data. */
-function namedIn(sql: string): string | undefined {
+function internalNameIn(sql: string): string | undefined {
   return tokenize(sql)
     .filter(({ kind, text }) => kind === 'word' || kind === 'quoted' || (kind === 'string' && nameLike.test(text)))
     .map((token) => identifierOf(sql, token))

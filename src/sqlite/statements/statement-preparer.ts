@@ -18,7 +18,7 @@ import { firstKeyword, keywordsOf, tokenize } from '../sql/tokenizer.ts';
 import type { SqlValue, Statement, StatementKind, StatementResult } from '../types.ts';
 import { stabilityOf } from './built-in-functions.ts';
 import { withLimitAsSubquery } from './limited-write.ts';
-import { type Limited, ValueBudget } from './resource-limits.ts';
+import { type LimitedRunner, StatementMemoryLimit } from './resource-limits.ts';
 import { withCopiedColumns, withSelectedValues, withVisibleSchema, withVisibleSource } from './rewritten-statement.ts';
 import { collectRows, type ResultLimits, StatementCache } from './sqlite-statement.ts';
 import {
@@ -36,7 +36,7 @@ export class StatementPreparer {
   readonly #db: DatabaseSync;
   readonly #catalogue: TableCatalogue;
   readonly #capture: ChangeCapture;
-  readonly #budget: ValueBudget;
+  readonly #memoryLimit: StatementMemoryLimit;
   readonly #cache: StatementCache<ClientStatement>;
 
   constructor(db: DatabaseSync, catalogue: TableCatalogue, capture: ChangeCapture, options: PrimaryOptions) {
@@ -44,32 +44,37 @@ export class StatementPreparer {
     this.authorizer = new StatementAuthorizer(db, () => catalogue.current);
     this.#catalogue = catalogue;
     this.#capture = capture;
-    this.#budget = new ValueBudget(db, options);
+    this.#memoryLimit = new StatementMemoryLimit(db, options);
     this.#cache = new StatementCache(options.maxCachedStatements ?? defaultMaxCachedStatements);
   }
 
   /**
-   * @param runs false: the statement is only described, so it must not change the connection
+   * Prepares a statement that is about to run, and installs the capture triggers of the tables that it may write to.
    * @throws QuorateError INVALID_ARGUMENT, UNSUPPORTED_STATEMENT, or an error of SQLite
    */
-  prepare(text: string, runs = true): ClientStatement {
-    return this.#cache.get(text) ?? this.#prepare(text, runs);
+  prepare(text: string): ClientStatement {
+    return this.#cache.get(text) ?? this.#prepare(text, { runs: true });
+  }
+
+  /** Like `prepare`, for a statement that is only described. A pragma then does not change the connection. */
+  prepareForDescribe(text: string): ClientStatement {
+    return this.#cache.get(text) ?? this.#prepare(text, { runs: false });
   }
 
   /** Call this when the schema has changed, which invalidates the cached statements. */
   clear(): void {
     this.#cache.clear();
-    this.#budget.clear();
+    this.#memoryLimit.clear();
   }
 
   /** Until the schema changes, a table is captured as net effect. False if it already was. */
   captureNetEffect({ name }: TableShape): boolean {
     const before = this.#catalogue.current;
-    return this.#follow(before, this.#catalogue.captureNet([name]));
+    return this.#invalidateIfChanged(before, this.#catalogue.captureNet([name]));
   }
 
   /** Removes the triggers and statements that were made for another form of capture, if it has changed. */
-  #follow(before: SchemaSnapshot, hasChanged: boolean): boolean {
+  #invalidateIfChanged(before: SchemaSnapshot, hasChanged: boolean): boolean {
     if (hasChanged) {
       this.#capture.triggers.follow(before);
       this.clear();
@@ -77,7 +82,7 @@ export class StatementPreparer {
     return hasChanged;
   }
 
-  #prepare(text: string, runs: boolean): ClientStatement {
+  #prepare(text: string, { runs }: { readonly runs: boolean }): ClientStatement {
     const single = singleStatement(text);
     if (firstKeyword(single) === 'VACUUM') {
       throw vacuumRefusal(single);
@@ -90,14 +95,15 @@ export class StatementPreparer {
     const rewritten = this.#rewritten(single, kind);
     const counted = kind === 'read' || kind === 'write' ? withClientTotal(rewritten) : rewritten;
     // A column without an alias has the text of its expression as its name.
-    const original = counted === rewritten ? undefined : this.authorizer.prepare(rewritten, false).statement;
-    const { sql, statement, effects } = this.#compileOnce(counted, kind, runs);
+    const original =
+      counted === rewritten ? undefined : this.authorizer.prepare(rewritten, { appliesPragmas: false }).statement;
+    const { sql, statement, effects } = this.#compileWithStableRowid(counted, kind, runs);
     if (kind === 'write' || (kind === 'schema' && effects.firesTriggers)) {
       this.#captureReplaced(sql, effects);
     }
     const schema = this.#catalogue.current;
     this.#capture.triggers.install(writtenTables(schema, effects).map(({ name }) => name));
-    const limited = this.#budget.limit(sql, kind, effects);
+    const limited = this.#memoryLimit.limit(sql, kind, effects);
     const prepared = new ClientStatement(this.#db, schema, { sql, statement, kind, effects, original }, limited);
     // Some pragmas take effect when they are prepared, and schema statements run only once.
     if (kind === 'read' || kind === 'write') {
@@ -121,7 +127,7 @@ export class StatementPreparer {
   }
 
   /** The search for replaced rows needs the final rowid, so an INSERT must not evaluate a function such as `random()` twice. */
-  #compileOnce(sql: string, kind: StatementKind, runs: boolean) {
+  #compileWithStableRowid(sql: string, kind: StatementKind, runs: boolean) {
     const compiled = this.#compile(sql, kind, runs);
     const mayDiffer = kind === 'write' && /replace/i.test(sql) && stabilityOf(compiled.effects.functions) === 'call';
     const selected = mayDiffer && keywordsOf(sql).has('REPLACE') ? withSelectedValues(sql) : undefined;
@@ -132,13 +138,13 @@ export class StatementPreparer {
   #compile(sql: string, kind: StatementKind, runs: boolean) {
     const keyed = kind === 'write' ? (this.#capture.keys?.addTo(sql) ?? sql) : sql;
     try {
-      return { sql: keyed, ...this.authorizer.prepare(keyed, runs && kind === 'pragma') };
+      return { sql: keyed, ...this.authorizer.prepare(keyed, { appliesPragmas: runs && kind === 'pragma' }) };
     } catch (error) {
       if (keyed === sql) {
         throw error;
       }
       // The error must be that of the original text. That may also name a TEMP table.
-      const prepared = this.authorizer.prepare(sql, false);
+      const prepared = this.authorizer.prepare(sql, { appliesPragmas: false });
       if (prepared.effects.writtenTables.size > 0) {
         throw error;
       }
@@ -165,7 +171,10 @@ export class StatementPreparer {
       isInsertOrReplace(sql, words) &&
       replacesExactly(this.#db, only);
     const names = replaced.map(({ name }) => name);
-    this.#follow(before, isExact ? this.#catalogue.captureReplaced(names) : this.#catalogue.captureNet(names));
+    this.#invalidateIfChanged(
+      before,
+      isExact ? this.#catalogue.captureReplaced(names) : this.#catalogue.captureNet(names),
+    );
   }
 }
 
@@ -185,18 +194,18 @@ export class ClientStatement {
   readonly finalState: FinalState | undefined;
   readonly strategy: CaptureStrategy;
   readonly counterUse: CounterUse;
-  readonly #limited: Limited | undefined;
+  readonly #limited: LimitedRunner | undefined;
   #bigint = true;
 
   /**
    * @param parts `original` has the names of the columns, if those of `statement` differ
-   * @param limited see `ValueBudget.limit`
+   * @param limited see `StatementMemoryLimit.limit`
    */
   constructor(
     db: DatabaseSync,
     schema: SchemaSnapshot,
     parts: Pick<ClientStatement, 'sql' | 'statement' | 'kind' | 'effects'> & { original: StatementSync | undefined },
-    limited: Limited | undefined,
+    limited: LimitedRunner | undefined,
   ) {
     const { sql, statement, kind, effects, original = statement } = parts;
     const columns = original.columns();
@@ -210,10 +219,10 @@ export class ClientStatement {
     this.columnTypes = columns.length === 0 ? [] : columns.map((column) => column.type);
     statement.setReadBigInts(true);
     statement.setReturnArrays(true);
-    const facts = { sql, kind, effects, returnsRows: this.returnsRows };
-    this.strategy = captureStrategy(db, schema, facts);
-    this.finalState = finalStateOf(schema, facts);
-    this.counterUse = counterUseOf(db, schema, facts);
+    const analysis = { sql, kind, effects, returnsRows: this.returnsRows };
+    this.strategy = captureStrategy(db, schema, analysis);
+    this.finalState = finalStateOf(schema, analysis);
+    this.counterUse = counterUseOf(db, schema, analysis);
   }
 
   get returnsRows(): boolean {

@@ -5,7 +5,7 @@
  * finds the values of its client there. Others cost nothing: their effect on the counters follows from their result.
  */
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
-import type { PreparedFacts } from '../capture/capture-strategy.ts';
+import type { StatementAnalysis } from '../capture/capture-strategy.ts';
 import type { ChangeCapture } from '../capture/change-capture.ts';
 import type { SchemaSnapshot } from '../schema/table-catalogue.ts';
 import type { TableShape } from '../schema/table-shape.ts';
@@ -86,8 +86,8 @@ export function definitionWithClientTotal(
   }
 }
 
-export function counterUseOf(db: DatabaseSync, { tables }: SchemaSnapshot, facts: PreparedFacts): CounterUse {
-  const { sql, kind, effects } = facts;
+export function counterUseOf(db: DatabaseSync, { tables }: SchemaSnapshot, analysis: StatementAnalysis): CounterUse {
+  const { sql, kind, effects } = analysis;
   const written = [...effects.writtenTables].map((name) => tables.get(name)).filter((table) => table !== undefined);
   const temp = effects.writesTemp && kind === 'write' ? tempTables(db) : [];
   // The authorizer does not report the functions of defaults and CHECK constraints.
@@ -134,7 +134,11 @@ const setSql = `WITH RECURSIVE endless (x) AS (SELECT 1 UNION ALL SELECT 1 FROM 
 /** No table is expected to have this rowid, so a statement that leaves it in place has inserted no row. */
 const unusedRowid = -0x71c3_9a5e_04b7_d26fn;
 
-type NativeCounters = readonly [changes: bigint, totalChanges: bigint, lastInsertRowid: bigint];
+interface NativeCounters {
+  readonly changes: bigint;
+  readonly totalChanges: bigint;
+  readonly lastInsertRowid: bigint;
+}
 
 /** Runs statements with the counters of their client, and finds their effect on them. */
 export class WriterCounters {
@@ -164,7 +168,8 @@ export class WriterCounters {
 
   /** SQLite's values now. */
   get native(): NativeCounters {
-    return this.#read.get() as unknown as NativeCounters;
+    const [changes, totalChanges, lastInsertRowid] = this.#read.get() as unknown as readonly [bigint, bigint, bigint];
+    return { changes, totalChanges, lastInsertRowid };
   }
 
   /**
@@ -174,25 +179,25 @@ export class WriterCounters {
   attempt(use: CounterUse, client: ConnectionCounters, run: () => StatementResult): StatementResult {
     const { setsRowid, insertedTable } = use;
     // Capture triggers show whether an upsert has inserted a row, which is cheaper than setting the last rowid before.
-    const isSeen = setsRowid === 'maybe' && insertedTable !== undefined && this.#capture.watchInserts(insertedTable);
-    const before = this.#prepare(use, client, setsRowid === 'maybe' && !isSeen);
+    const isWatched = setsRowid === 'maybe' && insertedTable !== undefined && this.#capture.watchInserts(insertedTable);
+    const before = this.#loadClientCounters(use, client, setsRowid === 'maybe' && !isWatched);
     const result = run();
-    this.#noteChanges(use, before);
+    this.#recordChanges(use, before);
     const changes = this.#hasSetChanges ? result.changes : 0;
-    const hasInserted = isSeen ? this.#capture.hasInserted : result.lastInsertRowid !== before?.[2];
+    const hasInserted = isWatched ? this.#capture.hasInserted : result.lastInsertRowid !== before?.lastInsertRowid;
     this.#hasSetRowid = changes > 0 && (setsRowid === 'maybe' ? hasInserted : setsRowid);
     const lastInsertRowid = this.#hasSetRowid ? result.lastInsertRowid : 0n;
     const isSame = changes === result.changes && lastInsertRowid === result.lastInsertRowid;
     return isSame ? result : { ...result, changes, lastInsertRowid };
   }
 
-  #noteChanges({ setsChanges, changesOthers }: CounterUse, before: NativeCounters | undefined): void {
+  #recordChanges({ setsChanges, changesOthers }: CounterUse, before: NativeCounters | undefined): void {
     this.#hasSetChanges = setsChanges === true;
     this.#totalChanges = undefined;
     if (before !== undefined && (changesOthers || setsChanges === 'maybe')) {
-      const [changes, total] = this.native;
-      this.#totalChanges = Number(total - before[1]);
-      this.#hasSetChanges ||= setsChanges === 'maybe' && (total !== before[1] || changes !== before[0]);
+      const { changes, totalChanges: total } = this.native;
+      this.#totalChanges = Number(total - before.totalChanges);
+      this.#hasSetChanges ||= setsChanges === 'maybe' && (total !== before.totalChanges || changes !== before.changes);
     }
   }
 
@@ -214,7 +219,7 @@ export class WriterCounters {
    * Sets what a statement reads, and what must show whether the statement sets it.
    * @returns SQLite's values then; undefined if the statement does not need them
    */
-  #prepare(use: CounterUse, client: ConnectionCounters, marksRowid: boolean): NativeCounters | undefined {
+  #loadClientCounters(use: CounterUse, client: ConnectionCounters, marksRowid: boolean): NativeCounters | undefined {
     const markedChanges = use.setsChanges === 'maybe' ? 1 : undefined;
     const changes = use.readsChanges ? client.changes : markedChanges;
     const rowid = use.readsRowid ? client.lastInsertRowid : marksRowid ? unusedRowid : undefined;
@@ -223,11 +228,14 @@ export class WriterCounters {
       return undefined;
     }
     let native = this.native;
-    if (BigInt(changes ?? native[0]) !== native[0] || (rowid ?? native[2]) !== native[2]) {
-      this.#setNative(changes ?? 1, rowid ?? native[2]);
+    if (
+      BigInt(changes ?? native.changes) !== native.changes ||
+      (rowid ?? native.lastInsertRowid) !== native.lastInsertRowid
+    ) {
+      this.#setNative(changes ?? 1, rowid ?? native.lastInsertRowid);
       native = this.native;
     }
-    this.#total.offset = native[1] - BigInt(client.totalChanges);
+    this.#total.offset = native.totalChanges - BigInt(client.totalChanges);
     return native;
   }
 

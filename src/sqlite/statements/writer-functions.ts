@@ -52,12 +52,12 @@ export class WriterFunctions {
   /** Whether every name would mean the same as on a new connection with these functions. */
   canSwitchTo(functions: readonly ProgramFunction[]): boolean {
     const isNeeded = ({ name }: ProgramFunction) => isBuiltIn(name) || functions.some((own) => own.name === name);
-    return functions === this.#current || !this.#leftOverBy(this.#usableOf(functions)).some(isNeeded);
+    return functions === this.#current || !this.#staleFunctions(this.#usableOf(functions)).some(isNeeded);
   }
 
   switchTo(functions: readonly ProgramFunction[]): void {
     this.#usable = this.#usableOf(functions);
-    this.#registered = [...this.#leftOverBy(this.#usable).map(failing), ...this.#usable];
+    this.#registered = [...this.#staleFunctions(this.#usable).map(throwingStub), ...this.#usable];
     this.#current = functions;
     this.#dependent = undefined;
     for (const registered of this.#registered) {
@@ -137,7 +137,7 @@ export class WriterFunctions {
     return this.#usable.find(({ name }) => called.has(name))?.name;
   }
 
-  #leftOverBy(functions: readonly ProgramFunction[]): readonly ProgramFunction[] {
+  #staleFunctions(functions: readonly ProgramFunction[]): readonly ProgramFunction[] {
     return this.#registered.filter((earlier) => !functions.some((own) => hasSameSignature(own, earlier)));
   }
 }
@@ -147,7 +147,7 @@ function isReserved({ name, isAggregate }: ProgramFunction): boolean {
   return usedByCapture.has(name) || (isAggregate && isBuiltIn(name));
 }
 
-function failing({ name, length }: ProgramFunction): ProgramFunction {
+function throwingStub({ name, length }: ProgramFunction): ProgramFunction {
   return scalarFunction({
     name,
     length,
