@@ -30,7 +30,7 @@ interface ExecutorParts {
   readonly savepoints: SavepointStack;
   readonly preparer: StatementPreparer;
   readonly privateSchema: PrivateSchema;
-  /** Refuses schema changes. */
+  /** Validates a schema change that has just run, and throws to refuse it. */
   readonly checkSchema: (before: SchemaSnapshot, after: SchemaSnapshot) => void;
   readonly options: PrimaryOptions;
 }
@@ -109,7 +109,7 @@ export class ClientExecutor {
     }
   }
 
-  /** Continues after errors that need other triggers before the statement is prepared. */
+  /** Prepares and runs a statement again with other capture triggers, if the present ones have caused the error. Otherwise rethrows it. */
   #retryPrepare(error: unknown, client: ClientTransaction, request: Statement, bigint: boolean): StatementResult {
     if (error instanceof AmbiguousRowid && this.#preparer.captureNetEffect(error.table)) {
       return this.#runCaptured(client, request, bigint);
@@ -194,7 +194,10 @@ export class ClientExecutor {
     }
   }
 
-  /** Continues after errors that the usual triggers have caused. Each form of capture is tried at most once for a table. */
+  /**
+   * Runs a statement again with a spill or a table diff, if its usual triggers may have caused the error. Otherwise rethrows it. Each form
+   * of capture is tried at most once for a table.
+   */
   #retryWrite(error: unknown, writes: WriteSet, execution: Execution): StatementResult {
     const capture = this.#capture;
     const retry = () => this.#writeRows(writes, execution);
@@ -223,7 +226,7 @@ export class ClientExecutor {
     }
   }
 
-  /** FTS3 creates a table at its first automatic merge, without a schema statement. */
+  /** Runs a write to a virtual table, and logs tables that it creates: FTS3 adds its `…_stat` table without a schema statement. */
   #writeVirtual(writes: WriteSet, client: ClientTransaction, execution: Execution): StatementResult {
     const version = this.#schemaVersion.get()?.schema_version;
     const result = this.#writeRows(writes, execution);
@@ -239,7 +242,7 @@ export class ClientExecutor {
     }
   }
 
-  /** A replica must reopen its virtual tables to see the new table. */
+  /** Logs the creation of new tables. `writable_schema = RESET` makes a replica reopen its virtual tables, so that they see them. */
   #logImplicitTables(client: ClientTransaction): void {
     const before = this.#catalogue.current;
     const { tables } = this.#catalogue.refresh();
@@ -372,7 +375,7 @@ export class ClientExecutor {
     }
   }
 
-  /** SQLite accepts many spellings of "on", so it is asked for the value. */
+  /** Whether `PRAGMA legacy_alter_table` is on. SQLite is asked for the value, because it accepts many spellings of "on". */
   #altersAsLegacy(): boolean {
     const isSet = this.#preparer.authorizer.appliedPragmas.has('legacy_alter_table');
     return isSet && Number(this.#db.prepare('PRAGMA legacy_alter_table').get()?.legacy_alter_table) === 1;

@@ -1,3 +1,7 @@
+/**
+ * The state of one client's transaction inside a batch, and the work at its end: logging the values that no trigger captures, and dropping
+ * its TEMP objects.
+ */
 import type { DatabaseSync } from 'node:sqlite';
 import { QuorateError } from '../errors/interface.ts';
 import type { CaptureBuffer } from './capture/capture-buffer.ts';
@@ -21,11 +25,11 @@ import type { ConnectionCounters, SqlValue } from './types.ts';
 
 /** State of the open client transaction. */
 export class ClientTransaction {
-  /** Its savepoint, or the start of the group; see `PrimaryConnection.beginClient`. */
+  /** Its savepoint, or the start of the batch; see `PrimaryConnection.beginClient`. */
   readonly start: Savepoint;
   /** The schema when it began. */
   readonly schema: SchemaSnapshot;
-  /** Statements that ran without an error. */
+  /** The number of statements that ran without an error. */
   statements = 0;
   counters: ConnectionCounters = initialCounters;
   /** Whether the client keeps its counters between transactions, so that its results must have them. */
@@ -37,8 +41,9 @@ export class ClientTransaction {
   changesSchema = false;
   /** TEMP objects were created; they are dropped at the end of the transaction. */
   usesTemp = false;
+  /** A statement may have set `user_version` or `application_id`. */
   mayChangeHeader = false;
-  /** It merges changes of other databases, whose schema it can take. */
+  /** Whether the transaction is a merge or an import, to which the multi-primary rules for clients (`ClientRules`) do not apply. */
   isMerging = false;
   /** The statistics of the query planner before the first statement that may have changed them. */
   statisticsBefore: string | undefined;
@@ -48,12 +53,15 @@ export class ClientTransaction {
     this.schema = schema;
   }
 
-  /** Whether it has no savepoint, so that only a rollback of the whole group undoes it. */
+  /** Whether it has no savepoint, so that only a rollback of the whole batch undoes it. */
   get undoesBatch(): boolean {
     return this.start.depth === 0;
   }
 
-  /** Call this before a statement that may change this state. A rollback does not take it back: an unchanged value is logged then. */
+  /**
+   * Marks state to be logged at the end of the transaction. Call this before a statement that may change it. A rollback leaves the marks,
+   * which only logs an unchanged value.
+   */
   mayChange(db: DatabaseSync, { sequences, statistics, header }: FinalState): void {
     if (sequences === 'all') {
       this.allSequences = true;
@@ -104,7 +112,7 @@ function appendStatistics(db: DatabaseSync, before: string, buffer: CaptureBuffe
   }
 }
 
-/** Returns a view that is valid until the next call. */
+/** Encodes a payload in the shared writer. The result is a view that is valid until the next call. */
 function payload(write: (target: ByteWriter) => void): Uint8Array {
   writer.truncate(0);
   write(writer);
@@ -139,7 +147,7 @@ function completeSequences(sequences: ReadonlyMap<string, SqlValue>): Uint8Array
   });
 }
 
-/** The rows of the changed tables; undefined if a table has several, because then all rows are needed. */
+/** The payload with the sqlite_sequence rows of these tables; undefined if a table has several, because then all rows must be logged. */
 function touchedSequences(db: DatabaseSync, names: ReadonlySet<string>): Uint8Array | undefined {
   const select = db.prepare('SELECT seq FROM main.sqlite_sequence WHERE name = ?', { readBigInts: true });
   const rows = [...names].map((name) => ({ name, found: select.all(name) }));

@@ -1,3 +1,7 @@
+/**
+ * Idempotency keys: their table, and their encoding in a record. A key is stored and logged with its transaction, so a write that is sent
+ * again takes effect once, even after a failover (invariant I9).
+ */
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { QuorateError } from '../errors/interface.ts';
 import { ByteReader } from './operations/byte-reader.ts';
@@ -20,10 +24,10 @@ const payloadLimitBytes = 16 * 1024;
 /** Maximum size of results that are logged with a key, in bytes. */
 const maxOutcomeBytes = 8 * 1024;
 
-/** Between a key and its owner. */
+/** Separates a key from the name of its owner in the stored key. */
 const separator = '\0';
 
-/** Sorts after all others. */
+/** The highest code point: the upper bound of the range that contains a key with any owner. */
 const lastCharacter = '\u{10ffff}';
 
 /** A transaction with a client's idempotency key: however often it is sent, it takes effect once. */

@@ -1,3 +1,7 @@
+/**
+ * Reads from a database which old records of its log must be retained: those that its hub has not merged, and those that consumers of
+ * change streams have not processed.
+ */
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { mergeTable } from './schema/internal-schema.ts';
 
@@ -19,14 +23,14 @@ const existsSql = "SELECT 1 FROM main.sqlite_schema WHERE type = 'table' AND nam
 
 const listSql = `SELECT name, tx_id, stored_at, session FROM main.quorate_consumers WHERE database_id = ? LIMIT ${maxConsumers}`;
 
-/** How far a named consumer is. */
+/** The stored progress of a named consumer. */
 export interface ConsumerRow {
   readonly name: string;
-  /** Last transaction that it does not need any more. */
+  /** The last transaction that the consumer no longer needs. */
   readonly txId: number;
-  /** When it stored that, in ISO 8601. */
+  /** When the consumer stored its progress, in ISO 8601. */
   readonly storedAt: string;
-  /** Its last stream, and what it selects. */
+  /** The id of the consumer's last stream, followed by what it selects; see `consumersTableSql`. */
   readonly session: string;
 }
 
@@ -42,7 +46,7 @@ export class LogNeedsReader {
     this.#hasConsumers = db.prepare(existsSql);
   }
 
-  /** @param databaseId that of the log */
+  /** @param databaseId the id of this database's log */
   read(databaseId: Uint8Array): LogNeeds {
     return {
       merging: Number(this.#merging.get()?.['needed'] ?? Number.POSITIVE_INFINITY),
@@ -50,7 +54,7 @@ export class LogNeedsReader {
     };
   }
 
-  /** Clients can change this table. Without its columns, it must not prevent that old log is deleted. */
+  /** Clients can alter the table of consumers. If it cannot be read, it counts as empty, so that old log is still deleted. */
   #consumers(databaseId: Uint8Array): ConsumerRow[] {
     try {
       return this.#db

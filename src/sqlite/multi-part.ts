@@ -1,5 +1,6 @@
 /**
- * What a database is in replication with several databases; ordinary databases are none of these. The content says so: `partIn` reads it.
+ * The role of a database in multi-primary replication or in a publication; an ordinary database has none. The role is stored in the
+ * database's own content, from which `partIn` reads it.
  */
 export type MultiPart =
   /** It merges the writes of its members. */
@@ -15,7 +16,7 @@ export type MultiPart =
     }
   /** It contains a part of another database on this node, and accepts no writes of clients. */
   | { readonly kind: 'publication'; readonly source: string }
-  /** The same for several databases. The names are those of the sources in it, not of databases. */
+  /** It contains parts of several databases. `sources` are the names that the collection gives them, not names of databases. */
   | { readonly kind: 'collection'; readonly sources: readonly string[] };
 
 /** Each primary has its own slot, from 0 to 63, for the keys that it assigns. */

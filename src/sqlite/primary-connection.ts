@@ -38,10 +38,10 @@ import { openForWriting, translated, WritingConnection } from './writing-connect
 /**
  * The connection that runs the writes of a primary and captures them for the log.
  *
- * One SQLite transaction (`begin` … `commit`) contains a group of client transactions (`beginClient` … `endClient` or
- * `abortClient`), each in a savepoint, so that one can fail without the others. Everything is synchronous. All methods throw
- * `QuorateError`s; errors of SQLite become SQL_ERROR, CONSTRAINT_VIOLATION, DISK_FULL, IO_ERROR, DATABASE_CORRUPT or
- * DATABASE_LOCKED.
+ * One SQLite transaction (`begin` … `commit`) contains a batch of client transactions (`beginClient` … `endClient` or `abortClient`), which
+ * share its commit. Each runs in a savepoint, so that one can fail without the others; `beginClient` has the exception. Everything is
+ * synchronous. All methods throw `QuorateError`s; errors of SQLite become SQL_ERROR, CONSTRAINT_VIOLATION, DISK_FULL, IO_ERROR,
+ * DATABASE_CORRUPT or DATABASE_LOCKED.
  */
 export class PrimaryConnection extends WritingConnection {
   readonly #db: DatabaseSync;
@@ -63,7 +63,7 @@ export class PrimaryConnection extends WritingConnection {
   readonly #skipsFirstSavepoint = isFastPathOn('no-first-savepoint');
   #client: ClientTransaction | undefined;
   #compacted = false;
-  /** Whether there was no room for something in the group. */
+  /** Whether a write of this batch has failed on a full disk. The space of its rolled-back pages is then reclaimed when the batch ends. */
   #hitDiskFull = false;
   #rollbacks = 0;
   /** Whether SQLite currently enforces foreign keys. */
@@ -146,7 +146,7 @@ export class PrimaryConnection extends WritingConnection {
     return translated(() => Object.values(this.#db.prepare(emptinessSql).get() ?? {}).some(Number));
   }
 
-  /** For merging with other databases and importing, inside a client transaction. */
+  /** The lower-level access that merges and imports use inside a client transaction. */
   get merging(): MergeConnection {
     const rollbacks = () => this.#rollbacks;
     return {
@@ -173,7 +173,7 @@ export class PrimaryConnection extends WritingConnection {
   }
 
   /**
-   * Begins a group transaction and takes the write lock.
+   * Begins the SQLite transaction of a batch and takes the write lock.
    * @param foreignKeys false: foreign keys are not enforced, and their actions do not run, as after `PRAGMA foreign_keys = OFF`
    * @throws QuorateError DATABASE_LOCKED
    */
@@ -191,7 +191,7 @@ export class PrimaryConnection extends WritingConnection {
     });
   }
 
-  /** Commits the group, which makes its changes visible to readers. */
+  /** Commits the batch, which makes its changes visible to readers. */
   commit(): void {
     assertInvariant(this.#client === undefined, 'a group commits only changes that were returned for the log');
     translated(() => this.#capture.automaticMerges.commitWithoutMerges(() => this.#savepoints.commit()));
@@ -200,7 +200,7 @@ export class PrimaryConnection extends WritingConnection {
     this.#replay?.committed();
   }
 
-  /** Rolls back the whole group, unless SQLite has already done so. @param cause the error that makes this necessary */
+  /** Rolls back the whole batch, unless SQLite has already done so. @param cause the error that makes this necessary */
   rollback(cause?: unknown): void {
     this.#detectDiskFull(cause);
     try {
@@ -213,9 +213,9 @@ export class PrimaryConnection extends WritingConnection {
   }
 
   /**
-   * Begins a client transaction inside the group. Pass `foreignKeys` to `begin` instead.
-   * @param undoesBatch whether `abortClient` may undo the whole group, for example because it is empty. Then this needs no savepoint, in
-   * which SQLite would keep a copy of each page, first in memory and then, until the group ends, in a file
+   * Begins a client transaction inside the batch. `pragmas.foreignKeys` has no effect here: pass it to `begin`.
+   * @param undoesBatch whether `abortClient` may undo the whole batch, for example because it is empty. The transaction then needs no
+   * savepoint, for which SQLite would copy each changed page, first in memory and then, until the batch ends, in a file
    */
   beginClient(pragmas?: TransactionPragmas, undoesBatch = false): void {
     const skipsSavepoint = undoesBatch && this.#skipsFirstSavepoint;
@@ -250,7 +250,7 @@ export class PrimaryConnection extends WritingConnection {
     return this.#handlingAbort(() => this.#executor.run(client, statement, bigint));
   }
 
-  /** Runs a statement, and notices if its error has ended the whole group. */
+  /** Runs a statement. If its error has made SQLite roll back the whole batch, this resets the state of the connection to match. */
   #handlingAbort<Result>(statement: () => Result): Result {
     try {
       return statement();
@@ -331,13 +331,13 @@ export class PrimaryConnection extends WritingConnection {
     return { operations: markerOperations(id), schemaHash: this.schemaHash };
   }
 
-  /** The transaction that recently used an idempotency key, in this group or before it. */
+  /** The transaction that recently used an idempotency key, in this batch or before it. */
   findKey(key: string, nowMs: number): KeyedTransaction | undefined {
     return translated(() => this.#keys.find(key, nowMs));
   }
 
   /**
-   * Rolls back the open client transaction, if there still is one, or the whole group: see `beginClient`.
+   * Rolls back the open client transaction, if there still is one, or the whole batch: see `beginClient`.
    * @param cause the error that makes this necessary
    */
   abortClient(cause?: unknown): void {
@@ -386,7 +386,7 @@ export class PrimaryConnection extends WritingConnection {
     return this.#client;
   }
 
-  /** Members take the changed rules with the new schema. */
+  /** Adapts the multi-primary rules to a changed schema in the same transaction, so that members get both together. */
   #updateRulesForSchema(client: ClientTransaction): void {
     if (client.changesSchema) {
       const { buffer } = this.#capture;
@@ -396,7 +396,7 @@ export class PrimaryConnection extends WritingConnection {
   }
 
   /**
-   * Checks this before `endClient`, and leaves the client transaction as it is, so that its client can repair the rows.
+   * Checks deferred foreign keys without ending the client transaction, so that its client can repair the rows before `endClient`.
    * @throws QuorateError CONSTRAINT_VIOLATION
    */
   checkDeferredForeignKeys(): void {
@@ -412,7 +412,7 @@ export class PrimaryConnection extends WritingConnection {
     }
   }
 
-  /** Otherwise pragmas would affect other clients, too. */
+  /** Resets the pragmas that a transaction has set, which would otherwise affect the next client of this shared connection. */
   #resetPragmas(client: ClientTransaction | undefined): void {
     if (client?.usesTemp === true) {
       this.#preparer.authorizer.appliedPragmas.add('defer_foreign_keys');

@@ -12,11 +12,11 @@ export interface DatabaseIdentity {
 
 /** Limits and settings of a `PrimaryConnection`. */
 export interface PrimaryOptions {
-  /** By this, the database finds its part in multi-primary replication in its content. */
+  /** Identifies the database, so that it can look up its multi-primary role in its content. */
   readonly identity?: DatabaseIdentity | undefined;
-  /** Its part, if the content does not say it. */
+  /** The multi-primary role. Default: the one that the content has. */
   readonly multi?: MultiPart | undefined;
-  /** The replicas of the database. What one of them cannot follow is refused. */
+  /** Returns the known replicas. A statement that one of them could not apply is refused. */
   readonly readers?: (() => readonly RecordReader[]) | undefined;
   /** Maximum size of the changes of one client transaction, in bytes. Default 64 MiB. */
   readonly maxTransactionBytes?: number | undefined;

@@ -86,9 +86,9 @@ export class ReadConnection implements Disposable {
   #readSchemaVersion: StatementSync | undefined;
   #refusal: QuorateError | undefined;
   #preparing = false;
-  /** Those of the client of the running query. */
+  /** What `changes()`, `total_changes()` and `last_insert_rowid()` return for the client of the running query. */
   readonly #counters = { current: initialCounters };
-  /** Those of the statement that is being prepared. */
+  /** Filled by the authorizer while `#usageOf` prepares a statement. */
   #usage: StatementUsage | undefined;
 
   private constructor(db: DatabaseSync, options: ReadOptions, makeshift: MakeshiftAccess | undefined) {
@@ -207,7 +207,7 @@ export class ReadConnection implements Disposable {
     });
   }
 
-  /** `readPosition` without the hash. */
+  /** The position that this connection sees. Unlike `readPosition`, it omits the hash, which makes it faster. */
   shownPosition(): Position {
     return translated(() => this.#state.position());
   }
@@ -362,7 +362,10 @@ export class ReadConnection implements Disposable {
     return pragmaToRun(text, { writes: false });
   }
 
-  /** Needed for pragmas that take effect while SQLite prepares them; other writes are detected by their first keyword. */
+  /**
+   * SQLite's authorizer callback. It refuses internal names, and pragmas that would take effect while SQLite prepares them. Other writes
+   * are detected by their first keyword.
+   */
   #authorize(code: number, first: string | null, second: string | null, inside: string | null): number {
     if (revealsPath(code, first, second, this.#preparing)) {
       return sqlite.SQLITE_IGNORE;
@@ -438,7 +441,10 @@ function isKeyLookup(db: DatabaseSync, sql: string): boolean {
   return program.length <= maxInstructions && program.every((instruction) => runsOnce(instruction, program.length - 1));
 }
 
-/** The last instruction returns from the preparations, which are at the end, to the second one. */
+/**
+ * Whether an instruction cannot be part of a loop. One backward jump is allowed: a program begins by jumping to its setup code at the end,
+ * whose last instruction jumps back to address 1.
+ */
 function runsOnce([address, name, , target]: Instruction, last: number): boolean {
   const isReturn = address === last && name === 'Goto' && target === 1;
   const isForward = target > address || (name === 'MustBeInt' && target === 0);

@@ -19,7 +19,9 @@ export class ReplicaConnection extends WritingConnection {
   readonly #applier: OperationApplier;
   readonly #begin: StatementSync;
   readonly #commit: StatementSync;
-  /** `copying` finds out whether a publication lacks rows. It is undefined in other databases. */
+  /**
+   * The statement that checks whether a publication is still copying rows, cached for one schema. Other databases have no such statement.
+   */
   #copyingCache: { readonly schemaHash: bigint; readonly copying: StatementSync | undefined } | undefined;
 
   private constructor(db: DatabaseSync) {
@@ -116,7 +118,7 @@ export class ReplicaConnection extends WritingConnection {
     return translated(() => this.#applier.repair(table, wanted));
   }
 
-  /** Describes records for display. @param schemaHash that of the record before the first one, if there is one */
+  /** Describes records for display. @param schemaHash the schema hash of the record before the first described one, if there is one */
   describer(schemaHash?: bigint): RecordDescriber {
     return this.#applier.describer(schemaHash);
   }
@@ -126,7 +128,7 @@ export class ReplicaConnection extends WritingConnection {
     translated(() => restoreTriggers(this.#db));
   }
 
-  /** Whether an applied transaction compacted the primary; true once. */
+  /** Whether an applied record says that the primary has compacted its file, so that this replica should, too. Resets the flag. */
   takeCompaction(): boolean {
     return this.#applier.takeCompaction();
   }

@@ -78,7 +78,7 @@ export class SavepointStack {
     this.#restoreStart();
   }
 
-  /** Does nothing if the last transaction has committed, or its mirrors are already restored. */
+  /** Restores the mirrors to the start of the transaction. Does nothing if it has committed, or if they are already restored. */
   #restoreStart(): void {
     const [start] = this.#savepoints;
     this.#savepoints.length = 0;
@@ -116,7 +116,9 @@ export class SavepointStack {
     this.#savepoints.length = savepoint.depth;
   }
 
-  /** The same for a savepoint or the start of the transaction, which stays. */
+  /**
+   * Like `release`, but `start` may also be the start of the transaction. Then all savepoints are released, and the transaction stays open.
+   */
   keep(start: Savepoint): void {
     const outermost = this.#savepoints[Math.max(start.depth, 1)];
     if (outermost !== undefined) {
@@ -187,7 +189,10 @@ export class SavepointStack {
     }
   }
 
-  /** SQLite knows all savepoints by their depth, so that it cannot resolve a client's name differently than this stack. */
+  /**
+   * Runs a savepoint command. In SQLite, savepoints are named after their depth, so that it cannot resolve a client's name differently than
+   * this stack.
+   */
   #execute(command: 'SAVEPOINT' | 'RELEASE' | 'ROLLBACK TO', { depth }: Savepoint): void {
     if (depth > maxPreparedDepth) {
       return this.#db.exec(`${command} _quorate_${depth}`);

@@ -1,3 +1,4 @@
+/** Converts errors of SQLite and node:sqlite to `QuorateError`s with codes and hints, and classifies them. */
 import type { DatabaseSync } from 'node:sqlite';
 import { type ErrorCode, isQuorateError, QuorateError } from '../errors/interface.ts';
 
@@ -23,7 +24,7 @@ const constraintNames: Readonly<Record<number, string>> = {
   3091: 'SQLITE_CONSTRAINT_DATATYPE',
 };
 
-/** By primary result code. */
+/** Quorate's error codes by SQLite's primary result code. All others become SQL_ERROR. */
 const codes: Readonly<Record<number, ErrorCode>> = {
   5: 'DATABASE_LOCKED',
   6: 'DATABASE_LOCKED',
@@ -44,7 +45,7 @@ const noRoomForSharedMemory = 4874;
 /** SQLITE_LOCKED_VTAB: a statement writes to an R-Tree while it reads it. Unlike other locks, waiting does not help. */
 const lockedByItself = 518;
 
-/** By extended result code, where that of the primary one would mislead. */
+/** Error codes by extended result code, where the primary result code would give a misleading one. */
 const extendedCodes: Readonly<Record<number, ErrorCode>> = {
   [noRoomForSharedMemory]: 'DISK_FULL',
   [lockedByItself]: 'SQL_ERROR',
@@ -67,7 +68,7 @@ export function violatedForeignKey(hint?: string): QuorateError {
   });
 }
 
-/** The same error as from SQLite itself. */
+/** An SQL_ERROR that looks to clients as if SQLite had reported it. */
 export function sqlError(message: string, sqliteErrorNumber = 1): QuorateError {
   return new QuorateError('SQL_ERROR', message, { details: { sqliteErrorNumber } });
 }

@@ -8,7 +8,7 @@ export interface Statement {
   readonly parameters?: SqlParameters | undefined;
   /** Whether to store every `number` as REAL, even integers. Default false. */
   readonly exactNumbers?: boolean | undefined;
-  /** Those of the client's connection. Default: as the earlier statements of the transaction have left them, starting at 0. */
+  /** The counters of the client's connection. Default: as the earlier statements of the transaction have left them, starting at 0. */
   readonly counters?: ConnectionCounters | undefined;
 }
 
@@ -42,9 +42,9 @@ export interface StatementResult extends StatementDescription {
   readonly rows: readonly (readonly SqlValue[])[];
   /** Rows inserted, updated or deleted by this statement itself. */
   readonly changes: number;
-  /** Of the last row that this statement itself has inserted; 0 if there is none, or if its table has no rowids. */
+  /** The rowid of the last row that this statement itself has inserted; 0 if there is none, or if its table has no rowids. */
   readonly lastInsertRowid: bigint;
-  /** Those after the statement, if it or an earlier one of its transaction has passed any to the writer. See `countersAfter`. */
+  /** The client's counters after the statement, if it or an earlier one of its transaction has passed `counters`. See `countersAfter`. */
   readonly counters?: ConnectionCounters | undefined;
   /** How long the statement ran, in milliseconds. Only the node that ran it knows. */
   elapsedMs?: number | undefined;

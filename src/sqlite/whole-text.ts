@@ -1,3 +1,7 @@
+/**
+ * Works around versions of node:sqlite that truncate a text at its first NUL. There, each query is wrapped in one that returns such texts
+ * as JSON strings, which are decoded again in JavaScript.
+ */
 import { randomUUID } from 'node:crypto';
 import { DatabaseSync, type SQLInputValue, type StatementSync } from 'node:sqlite';
 import { firstKeyword, outerTokens, tokenize } from './sql/tokenizer.ts';

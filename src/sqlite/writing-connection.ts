@@ -129,16 +129,16 @@ export abstract class WritingConnection implements Disposable {
     return translated(() => runCheckpoint(this.#db, mode));
   }
 
-  /** Call this after a rollback: see `freeUndonePages`. */
+  /** Gives the space of rolled-back pages back to a nearly full disk; see `freeUndonePages`. Call this after a rollback. */
   protected releaseRolledBackPages(): void {
     try {
       freeUndonePages(this.#db);
     } catch {
-      // The next rollback tries again. This one has succeeded.
+      // The rollback itself has succeeded, so it must not fail here. A later one tries again.
     }
   }
 
-  /** From now on, the caller checkpoints a long WAL, not the commits. */
+  /** Switches off SQLite's automatic checkpoints at commits. The caller must then call `checkpoint` when `hasLongWal` is true. */
   takeCheckpoints(): void {
     translated(() => this.#db.exec('PRAGMA wal_autocheckpoint = 0'));
   }

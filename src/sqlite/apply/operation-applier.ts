@@ -1,3 +1,4 @@
+/** Applies log records to a replica's database, operation by operation, and computes the inverse operations that undo a record. */
 import type { DatabaseSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
 import { CaptureBuffer } from '../capture/capture-buffer.ts';
@@ -42,7 +43,7 @@ export class OperationApplier {
   readonly #merges: MergePositions;
   readonly #history: SchemaHistory;
   readonly #statements: LoggedStatements;
-  /** The schema has changed since triggers were last suspended. */
+  /** Whether the suspended triggers are restored for a schema statement such as ALTER TABLE. `#finishSchemaChange` suspends them again. */
   #schemaChanging = false;
   #compactionDue = false;
 
@@ -102,6 +103,7 @@ export class OperationApplier {
     }
   }
 
+  /** Whether a record since the last call says that the primary has compacted its file. */
   takeCompaction(): boolean {
     const due = this.#compactionDue;
     this.#compactionDue = false;
@@ -153,7 +155,10 @@ export class OperationApplier {
     }
   }
 
-  /** ALTER TABLE rewrites triggers, so they are restored first. CREATE and DROP do not change other triggers. */
+  /**
+   * Runs a logged schema statement. ALTER TABLE rewrites the text of triggers, so the suspended ones are restored first. CREATE and DROP do
+   * not change other triggers.
+   */
   #changeSchema(sql: string): void {
     if (sql === compactionSql) {
       this.#compactionDue = true;
@@ -257,7 +262,7 @@ function bindable(value: StoredValue): SqlValue {
   return value;
 }
 
-/** Kinds that change nothing of users. */
+/** Kinds of operations that change no user data, so that an undo needs no inverse for them. */
 const withoutContent: ReadonlySet<number> = new Set([
   operationKinds.termStart,
   operationKinds.marker,

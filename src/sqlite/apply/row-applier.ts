@@ -64,7 +64,7 @@ export class RowApplier {
     this.#forceAll(tolerate);
   }
 
-  /** Changes that never match are a divergence, or are applied by force. */
+  /** Resolves the changes that are still parked: they are a divergence, or with `tolerate` they overwrite the rows. */
   #forceAll(tolerate: Tolerate | undefined): void {
     const change = this.#change;
     for (let first = this.#parked.shift(); first !== undefined; first = this.#parked.shift()) {
@@ -92,7 +92,7 @@ export class RowApplier {
     this.#lastReference = undefined;
   }
 
-  /** True if applied; otherwise the error of SQLite, or false. */
+  /** Tries to apply a change. Returns true on success, false if no row matches its old values, or the error of a violated constraint. */
   #attempt(table: TableReference, change: RowChangeReader): boolean | QuorateError {
     const writer = this.#writer(table);
     try {

@@ -1,3 +1,7 @@
+/**
+ * Repairs a diverged replica: overwrites the rows that a comparison has found to be wrong, without logging. The replica keeps applying
+ * records meanwhile, so a value is only replaced if it is still the wrong one that was found.
+ */
 import type { DatabaseSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
 import { isSameRow, RowReader, type StoredRow } from '../digest/stored-rows.ts';
@@ -24,7 +28,7 @@ export interface RepairedRow {
   readonly key: Readonly<Record<string, ReadableValue>>;
   /** All values except the key; null if the row did not exist. */
   readonly before: Readonly<Record<string, ReadableValue>> | null;
-  /** The same after the repair; null if the row was deleted. */
+  /** All values except the key after the repair; null if the row was deleted. */
   readonly after: Readonly<Record<string, ReadableValue>> | null;
 }
 

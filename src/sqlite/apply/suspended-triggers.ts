@@ -1,3 +1,7 @@
+/**
+ * A replica must not fire the triggers of the schema, because the log already contains their effects. So it moves their definitions from
+ * `sqlite_schema` to an internal table, and back when it becomes primary.
+ */
 import type { DatabaseSync } from 'node:sqlite';
 import { suspendedTable } from '../schema/internal-schema.ts';
 import type { DroppedObject } from '../schema/schema-statements.ts';
@@ -32,8 +36,8 @@ export function restoreTriggers(db: DatabaseSync): void {
 }
 
 /**
- * Triggers are only schema rows. Thousands of them are moved at once, since SQLite searches the whole schema for each CREATE
- * TRIGGER and DROP TRIGGER. The new schema version makes other connections read it again.
+ * Edits `sqlite_schema` directly, which is enough because a trigger is only a row there. CREATE TRIGGER and DROP TRIGGER each search the
+ * whole schema, which is too slow for thousands. The new schema version makes other connections read the schema again.
  */
 function rewriteSchema(db: DatabaseSync, sql: string): void {
   db.exec('PRAGMA writable_schema = ON');

@@ -20,7 +20,10 @@ function parametersWith(rawAt: ReadonlySet<number>): () => string {
   };
 }
 
-/** Applies changes to one table through prepared statements. */
+/**
+ * Applies row changes to one table through cached prepared statements. The WHERE clause of an update or delete also compares the old
+ * values, so that a row that differs from the primary's is detected instead of overwritten (invariant I7).
+ */
 export class TableWriter {
   readonly #db: DatabaseSync;
   readonly #table: TableShape;

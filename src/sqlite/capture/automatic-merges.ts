@@ -16,7 +16,7 @@ import { quoteIdentifier } from '../sql/tokenizer.ts';
 /** The row of the `…_stat` table that stores the setting: https://www.sqlite.org/fts3.html#shadow_tables */
 const settingId = 2;
 
-/** The virtual tables that the open transaction has written to. */
+/** Tracks the virtual tables that the open transaction has written to, and suppresses their automatic merges at its commit. */
 export class AutomaticMerges {
   readonly #db: DatabaseSync;
   readonly #catalogue: TableCatalogue;
@@ -27,14 +27,14 @@ export class AutomaticMerges {
     this.#catalogue = catalogue;
   }
 
-  /** Call this before a write. A rollback to a savepoint does not make the table forget that it should merge. */
+  /** Call this before a write. Rollbacks do not remove a table from the set, because FTS still intends to merge after one. */
   trackWrites(virtualTables: readonly string[]): void {
     for (const name of virtualTables) {
       this.#written.add(name);
     }
   }
 
-  /** Commits without merges. */
+  /** Runs `commit` while the written tables cannot merge their segments. */
   commitWithoutMerges(commit: () => void): void {
     if (this.#written.size === 0 || !this.#switchOffAll()) {
       return commit();
@@ -47,7 +47,7 @@ export class AutomaticMerges {
     }
   }
 
-  /** Returns whether an instance that was not reached may still merge. */
+  /** Switches automerge off for all written tables. Returns whether an instance that a schema change has replaced may still merge. */
   #switchOffAll(): boolean {
     const { tables } = this.#catalogue.current;
     const names = [...this.#written];
@@ -62,7 +62,10 @@ export class AutomaticMerges {
     return mayMerge;
   }
 
-  /** Returns whether the file has the setting. The command stores its own value, which is replaced by the earlier one. */
+  /**
+   * Switches automerge off in memory, and returns whether the file has it on. The command `automerge=0` also overwrites the stored setting,
+   * so the earlier one is put back.
+   */
   #switchOff(name: string, settings: TableShape): boolean {
     const table = quoteIdentifier(name);
     const statTable = `main.${quoteIdentifier(settings.name)}`;

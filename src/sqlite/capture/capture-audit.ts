@@ -55,7 +55,7 @@ export class CaptureAudit {
     }
   }
 
-  /** Call this before each statement, because some run without `begin`. */
+  /** Call this before each statement. Some run without `begin`, and must not be taken for the previous one. */
   resetStatement(): void {
     this.#counter = 'none';
   }
@@ -81,7 +81,7 @@ export class CaptureAudit {
     }
   }
 
-  /** The total includes the rows that capture triggers have written to the table of `CaptureSpill`. */
+  /** Subtracts the rows that capture triggers have written to the table of `CaptureSpill`, which `total_changes()` counts, too. */
   rowsSpilled(count: number): void {
     this.#changedRows -= this.#usesTotal ? count : 0;
   }

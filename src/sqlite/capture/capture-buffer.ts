@@ -1,3 +1,7 @@
+/**
+ * Encodes captured changes in the operations format (`docs/operations-format.md`). `CaptureBuffer` holds the bytes of a transaction and can
+ * rewind to a mark; `RowEncoder` writes one change into it directly from the arguments of a capture trigger.
+ */
 import { assertInvariant } from '../../errors/interface.ts';
 import { RawText, type StoredValue } from '../operations/byte-reader.ts';
 import { ByteWriter } from '../operations/byte-writer.ts';
@@ -17,7 +21,7 @@ export interface CaptureMark {
 
 const noRows = -1;
 const noTable = -1;
-/** Kind and a length of one byte; the length is extended if the payload turns out longer. */
+/** Size of an operation's header while it is open: its kind, and one byte for its length. `closeRows` makes room for a longer one. */
 const headBytes = 2;
 
 /** What a record says about a table. */
@@ -249,7 +253,7 @@ export class RowEncoder {
   #next = firstValue;
   /** Length of the last text in bytes; NaN if unknown. */
   #octets = Number.NaN;
-  /** Whether the last change could not be encoded because a text is not exact. */
+  /** Whether the last change could not be encoded because a string may differ from the bytes that SQLite has stored. */
   #needsRawForm = false;
 
   constructor(buffer: CaptureBuffer) {
@@ -289,7 +293,7 @@ export class RowEncoder {
     return true;
   }
 
-  /** False with `#needsRawForm` unset: the update changed nothing. */
+  /** Returns false if the update must not be kept: it needs the raw form (`#needsRawForm` is then set), or it has changed nothing. */
   #encodeUpdate(table: TableShape, flags: number): boolean {
     this.#needsRawForm = true;
     const rekeyed = this.#readKeys(table);
@@ -373,7 +377,7 @@ export class RowEncoder {
     return anyChanged;
   }
 
-  /** `#octets` must belong to `after`. Undefined if equal strings may hide different bytes. */
+  /** Compares an old value with the new one, which must be the last that was read. Undefined if equal strings may hide different bytes. */
   #same(before: StoredValue, beforeOctets: number, after: StoredValue): boolean | undefined {
     if (typeof before !== 'string' || typeof after !== 'string') {
       return sameValue(before, after);

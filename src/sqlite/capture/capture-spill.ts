@@ -10,7 +10,10 @@ import type { TriggerInstaller } from './trigger-installer.ts';
 
 const spillTable = '_quorate_spill';
 
-/** Factor for the size of the table: a change may contain all old and new values, while its record only has the changed ones. */
+/**
+ * How many times the spill table may exceed the size limit of a record. A spilled update may contain all old and new values, while its
+ * record only has the changed ones.
+ */
 const spillSizeFactor = 4;
 
 const pageBytes = 4096;

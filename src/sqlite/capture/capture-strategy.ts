@@ -22,7 +22,10 @@ export interface WriteSet {
   readonly replaces: boolean;
   /** The tables in which triggers cannot predict the replaced rows; see `ReplacedRows`. */
   readonly unpredictable: readonly TableShape[];
-  /** Who undoes it after an error. SQLite keeps some changes after `OR FAIL`, and all of them if an error follows the statement. */
+  /**
+   * What undoes the statement after an error. SQLite alone keeps some changes after `OR FAIL`, and all of them if the error occurs after
+   * the statement has ended, so such statements need a savepoint.
+   */
   readonly undoneBy: 'sqlite' | 'savepoint';
   readonly counter: ChangeCounter;
 }
@@ -56,7 +59,10 @@ export type CaptureStrategy =
       readonly table: TableShape;
       readonly resolvesConflicts: boolean;
     }
-  /** Its text is logged, after the rows that it changes: DROP TABLE runs the actions of foreign keys, and these fire triggers. */
+  /**
+   * A schema statement. Its text is logged after the rows that it changes: DROP TABLE runs the actions of foreign keys, and these fire
+   * triggers.
+   */
   | { readonly kind: 'schema'; readonly writes: WriteSet };
 
 export type ScanOrder = Extract<CaptureStrategy, { readonly kind: 'scan-order' }>;
@@ -126,7 +132,7 @@ function tableOfDependentRows(
 ): TableShape | undefined {
   const { insertTarget, functions, writtenByTriggers } = effects;
   const table = insertTarget?.isTemp === false ? tables.get(insertTarget.name) : undefined;
-  // RETURNING is a trigger, too.
+  // SQLite implements RETURNING as a trigger, so such an INSERT behaves the same with and without capture triggers.
   if (table?.kind !== 'ordinary' || table.keyedByPrimaryKey || !functions.has('last_insert_rowid') || returnsRows) {
     return undefined;
   }
@@ -174,7 +180,10 @@ function writeSet(
   };
 }
 
-/** A session only records tables with a primary key. */
+/**
+ * Whether the rows that a REPLACE deletes may depend on a rowid that a BEFORE trigger cannot know. Only tables with an INTEGER PRIMARY KEY
+ * qualify, because the session that finds such rows ignores tables without a primary key.
+ */
 function isUnpredictable(db: DatabaseSync, table: TableShape, effects: StatementEffects): boolean {
   const isRowidKey = !table.keyedByPrimaryKey && table.primaryKey[0] === table.keyColumns[0]?.name;
   return isRowidKey && (stabilityOf(effects.functions) === 'call' || computesUniqueFromRowid(db, table));
@@ -191,7 +200,7 @@ function rowCounter(schema: SchemaSnapshot, effects: StatementEffects): ChangeCo
   return hasIndirectChanges && !writesSqliteTables(effects) ? 'total' : 'own';
 }
 
-/** Only DROP TABLE changes rows that are not logged with a new table. */
+/** The counter that audits a schema statement. Only DROP TABLE needs one, for the rows that its foreign-key actions change. */
 function schemaCounter(schema: SchemaSnapshot, { sql, effects }: StatementAnalysis): ChangeCounter {
   const dropsTable = firstKeyword(sql) === 'DROP' && droppedObject(sql).type === 'table';
   const dropped = dropsTable ? schema.tables.get([...effects.alteredTables][0] ?? '') : undefined;
@@ -229,7 +238,7 @@ export function directWrite(schema: SchemaSnapshot, table: TableShape, dependent
   };
 }
 
-/** Undefined if the statement changes none of it. */
+/** The state without triggers that a statement may change; undefined if there is none. */
 export function finalStateOf(
   schema: SchemaSnapshot,
   { sql, kind, effects }: StatementAnalysis,

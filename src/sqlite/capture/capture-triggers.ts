@@ -70,7 +70,7 @@ function valueArguments(table: TableShape, images: readonly string[], form: Valu
   return [...keys, ...values];
 }
 
-/** Numbers are written as reals, which arrive as JS numbers. */
+/** The SQL of a function call. The leading numbers are written as reals, so that they arrive as `number` and not as `bigint`. */
 function call(name: string, first: readonly number[], rest: readonly string[]): string {
   return `${name}(${[...first.map((number) => `${number}.0`), ...rest].join(', ')})`;
 }
@@ -101,7 +101,7 @@ export function captureSql(
   return `SELECT ${call(captureRawFunction, change, raw)} ${source} WHERE ${needsRaw}`;
 }
 
-/** These calls are arguments of the final one, so they are evaluated before it. */
+/** Splits the values of a wide row into several calls. They become arguments of the final call, so SQLite evaluates them before it. */
 function partCalls(values: readonly string[]): string[] {
   const parts: string[] = [];
   const partLength = maximumArguments - 1;
@@ -168,7 +168,7 @@ export function spillTriggers(
   });
 }
 
-/** The same for rows that are deleted without a trigger: a statement that writes them into the table `target`. */
+/** A statement that spills rows which REPLACE deletes without a trigger into the table `target`. */
 export function spillDeletedSql(
   table: TableShape,
   target: string,

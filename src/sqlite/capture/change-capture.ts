@@ -1,12 +1,27 @@
 /**
- * Captures the changes of a primary's transaction as operations of the log.
+ * Captures the row changes of a primary's transaction and encodes them as the operations of a log record. Replicas apply these rows instead
+ * of running the SQL again, so the record must contain exactly what SQLite has stored (invariant I4).
  *
- * SQLite's session extension would be the obvious way, but it skips rows without a primary key and records neither rowids nor the order
- * of changes. So TEMP triggers pass each changed row to a function of this file, and a session records only the shadow tables of virtual
- * tables. `DESIGN.md` explains the cases in which triggers are not enough.
+ * SQLite's session extension would be the obvious way, but it skips rows without a primary key and records neither rowids nor the order of
+ * changes. A replica would lack rows, or give them other rowids. So each table that is written gets TEMP triggers (`capture-triggers.ts`),
+ * which pass every changed row to SQL functions that this file registers. Normally these are AFTER triggers, and the row is encoded at once
+ * into the `CaptureBuffer`.
  *
- * Every statement that changes rows goes through `run` or `updateInScanOrder`, whether a client, a merge or an import has sent it. Both audit what
- * they have captured. After a shortfall in `run`, `finish` refuses the record, so that the transaction cannot commit (invariant I4).
+ * Triggers do not see everything, and their presence changes how SQLite runs some statements. These cases take other ways:
+ *
+ * - Foreign-key actions and BEFORE triggers can change a table again before its AFTER trigger fires. Such tables are captured as the net
+ *   effect of each statement, by comparing the touched rows before and after it (`net-capture.ts`).
+ * - REPLACE deletes rows without firing triggers, so a BEFORE trigger looks up the conflicting rows (`conflict-triggers.ts`).
+ * - The shadow tables of virtual tables cannot have triggers, so a session records them (`shadow-capture.ts`).
+ * - node:sqlite keeps the arguments of all function calls until a statement ends. A statement that needs too much memory for them is
+ *   undone, and runs again with triggers that spill its changes to disk (`capture-spill.ts`).
+ * - Where a trigger would change the result of a statement, `ClientExecutor` runs it without the triggers of that table, and its rows are
+ *   read separately: see `updateInScanOrder`, `insertRowByRow`, `withReadBack` and `withTableDiff`.
+ *
+ * A missed row would let replicas diverge silently. So the captured rows are counted and compared with SQLite's own change counters
+ * (`capture-audit.ts`), whether a client, a merge or an import has sent the statement. After a shortfall in `run`, `finish` refuses the
+ * record, so that the transaction cannot commit. `SavepointStack` rewinds the capture at every rollback, so that undone changes never reach
+ * the log (I8). `../DESIGN.md` has the details of each case.
  */
 import type { DatabaseSync } from 'node:sqlite';
 import { asQuorateError, assertInvariant, QuorateError } from '../../errors/interface.ts';
@@ -47,7 +62,7 @@ const heldBlobBytes = 256;
 /** Memory for the net effect of a row after the statement has ended and its values are released, in bytes. */
 const heldNetRowBytes = 128;
 
-/** Why a table can be captured only by comparing all of its rows, and how an application avoids that. */
+/** The reasons for which a table can be captured only by a diff of all its rows, with the texts of the error if it is too large. */
 const diffReasons = {
   'trigger order': {
     problem: 'a trigger moves unique values between rows',
@@ -76,8 +91,8 @@ export interface CaptureState {
 export type WriteResult = Pick<StatementResult, 'changes' | 'lastInsertRowid'>;
 
 /**
- * Ends a REPLACE with the explicit rowid -1, which `replacedRowsTrigger` has taken for an automatic one. Its net effect must be captured
- * instead.
+ * Aborts a REPLACE whose new row has the explicit rowid -1. In a BEFORE trigger, -1 also means that SQLite will choose the rowid, so
+ * `replacedRowsTrigger` has not looked for a row with it. The statement must run again, captured as net effect.
  */
 export class AmbiguousRowid extends Error {
   readonly table: TableShape;
@@ -94,7 +109,7 @@ export class ChangeCapture {
   readonly triggers: TriggerInstaller;
   readonly shadow: ShadowCapture;
   readonly automaticMerges: AutomaticMerges;
-  /** Only if the database has several primaries. */
+  /** Allocates automatic keys in a database with several primaries; undefined in others. */
   readonly keys: KeyBlocks | undefined;
   readonly #db: DatabaseSync;
   readonly #catalogue: TableCatalogue;
@@ -108,11 +123,11 @@ export class ChangeCapture {
   #failure: QuorateError | undefined;
   /** Whether the running statement may replace rows. */
   #replaces = false;
-  /** See `updateInScanOrder`. */
+  /** The table of a running `updateInScanOrder`. */
   #scannedTable: TableShape | undefined;
-  /** See `withTableDiff`. */
+  /** The tables that `withTableDiff` is capturing. */
   readonly #diffedTables = new Map<TableShape, DiffReason>();
-  /** See `withReadBack`. */
+  /** The table of a running `withReadBack`. */
   #readBackTable: TableShape | undefined;
   /** See `watchInserts`. */
   #watchedTable: TableShape | undefined;
@@ -191,7 +206,10 @@ export class ChangeCapture {
     this.#audit.restart();
   }
 
-  /** All rows that the last statement has changed, also indirectly. Undefined, already while it runs, if the audit does not count them. */
+  /**
+   * The number of rows that the last statement has changed, including those of triggers and foreign keys. Undefined if the audit does not
+   * use `total_changes()` for it, which is already known while it runs.
+   */
   get auditedTotal(): number | undefined {
     return this.#audit.total;
   }
@@ -201,7 +219,10 @@ export class ChangeCapture {
     return this.#spilledRows;
   }
 
-  /** Call this right before a statement. Returns whether `hasInserted` will be true when it inserts a row into this table. */
+  /**
+   * Watches the next statement for inserts into this table; `hasInserted` has the result. Returns false if inserts cannot be seen, because
+   * the table's usual triggers are swapped out.
+   */
   watchInserts(table: TableShape): boolean {
     this.#watchedTable = table;
     this.#hasInserted = false;
@@ -213,7 +234,10 @@ export class ChangeCapture {
     return this.#hasInserted;
   }
 
-  /** See `CaptureAudit`. A comparison of all rows does not depend on triggers, and reports a row that changes often only once. */
+  /**
+   * The counter that the audit can rely on. A table diff reports a row once however often it has changed, so no counter matches it. While a
+   * session records shadow tables, `total_changes()` includes their rows, so only the statement's own rows are checked.
+   */
   #usableCounter(counter: ChangeCounter): ChangeCounter {
     if (this.#diffedTables.size > 0) {
       return 'none';
@@ -244,9 +268,10 @@ export class ChangeCapture {
   }
 
   /**
-   * Runs an INSERT that only adds rows to one table, without the triggers of that table. Then it reads the rows after the largest earlier
-   * rowid. Call this in a savepoint.
-   * @returns undefined if a new row has a smaller rowid, and with several primaries, whose keys need the triggers. The caller must then undo it
+   * Runs an INSERT that only adds rows to one table, without the triggers of that table, so that each row sees the `last_insert_rowid()` of
+   * the one before. Then captures the rows after the largest earlier rowid. Call this in a savepoint.
+   * @returns undefined if a new row has a smaller rowid, or if the database has several primaries, whose keys need the triggers. The caller
+   * must then roll back
    */
   insertRowByRow(table: TableShape, insert: () => StatementResult): StatementResult | undefined {
     if (this.keys !== undefined) {
@@ -353,12 +378,12 @@ export class ChangeCapture {
     }
   }
 
-  /** Whether the last statement failed because it held too much memory. */
+  /** Whether the last statement failed because the arguments of its capture triggers exceeded `maxHeldBytes`. */
   get exceedsMemoryLimit(): boolean {
     return this.#heldBytes > this.#maxHeldBytes;
   }
 
-  /** Those of these tables whose changes `withSpill` can capture now. */
+  /** The tables among `names` whose changes `withSpill` can capture; none if a spill is already running. */
   spillableTables(names: readonly string[]): TableShape[] {
     const { tables, netTables } = this.#catalogue.current;
     const hasTriggers = (table: TableShape) => table !== this.#readBackTable && !this.isDiffed(table);
@@ -368,9 +393,8 @@ export class ChangeCapture {
   }
 
   /**
-   * Runs a statement that held too much memory, now with its changes of these tables on disk. Call this in a savepoint.
-   * @throws QuorateError TRANSACTION_TOO_LARGE when the other tables still hold too much, or the changes exceed the size of a
-   * record
+   * Runs a statement while its changes of these tables are spilled to disk instead of held in memory. Call this in a savepoint.
+   * @throws QuorateError TRANSACTION_TOO_LARGE when the other tables still need too much memory, or the changes exceed the size of a record
    */
   withSpill<Result>(tables: readonly TableShape[], statement: () => Result): Result {
     const { replacedTables } = this.#catalogue.current;
@@ -445,6 +469,7 @@ export class ChangeCapture {
     return this.#capture(values, raw);
   }
 
+  /** Adds the arguments of a trigger's call to the memory that the statement holds. @throws QuorateError TRANSACTION_TOO_LARGE */
   #chargeMemory(values: readonly SqlValue[]): void {
     let bytes = this.#heldBytes;
     for (const value of values) {
@@ -520,7 +545,10 @@ function diffTooLarge({ name }: TableShape, reason: DiffReason, cause: unknown):
   return new QuorateError('TRANSACTION_TOO_LARGE', message, { cause, hint, details: { table: name } });
 }
 
-/** Tells the automatic keys of a change. Its values are the arguments of a capture trigger, in which a new key follows the old one. */
+/**
+ * Reports a used or deleted rowid to the key allocator. `values` are the arguments of a capture trigger: the table's number, the kind of
+ * change, the rowid, and for an update the new rowid.
+ */
 function trackRowid(keys: KeyBlocks, table: TableShape, item: number, values: readonly SqlValue[]): void {
   if (item !== rowItems.delete) {
     keys.used(table.number, values[item === rowItems.update ? 3 : 2] as bigint);

@@ -101,8 +101,8 @@ export function replacedRowsTrigger(
 const wrongType = /^cannot store \w+ value in \w+ column (.*)$/s;
 
 /**
- * The table whose BEFORE triggers may have caused an error. With such a trigger, SQLite checks the types of a STRICT table before its
- * constraints, and so also for a row that it would skip, or turn into an update.
+ * The table whose BEFORE capture triggers may have caused a type error. With such a trigger, SQLite checks the types of a STRICT table
+ * before its constraints, and so also for a row that it would skip, or turn into an update.
  */
 export function tableOfEarlyTypeCheck(error: unknown, schema: SchemaSnapshot): TableShape | undefined {
   const [, column] = wrongType.exec(error instanceof Error ? error.message : '') ?? [];
@@ -158,7 +158,7 @@ function equal(a: string, b: string): string {
 /** What NOT NULL ON CONFLICT REPLACE stores in a column instead of NULL. */
 interface ColumnDefault {
   readonly sql: string;
-  /** It may have another value each time. */
+  /** Whether the default is an expression or the current time, which may give another value each time. */
   readonly isComputed: boolean;
 }
 
@@ -178,7 +178,7 @@ function newRowSql(db: DatabaseSync, table: TableShape, defaults: ColumnDefaults
   return `SELECT ${columns.join(', ')}`;
 }
 
-/** A unique key. */
+/** How to find the rows that conflict with a new row on one unique key. */
 interface UniqueConflict {
   /** True for the rows `t` with the values of the row `new`. */
   readonly condition: string;

@@ -1,3 +1,7 @@
+/**
+ * Foreign-key checks that replication needs besides those of SQLite: deferred keys must be checked for each client transaction of a batch,
+ * and capture triggers change which statements SQLite accepts.
+ */
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { bound } from '../digest/stored-rows.ts';
 import type { StoredValue } from '../operations/byte-reader.ts';
@@ -14,8 +18,8 @@ const parentTable = 'temp._quorate_parent';
 const childTable = 'temp._quorate_child';
 
 /**
- * When the key of a row changes, SQLite always searches for children of the old key. For children of the new key it searches only
- * while it has counted violations.
+ * The probe tables. When the key of a row changes, SQLite always searches for children of the old key. For children of the new key it
+ * searches only while it has counted violations. Each search evaluates the generated column, whose function counts the calls.
  */
 const createSql = `
   CREATE TABLE ${parentTable} (id INTEGER PRIMARY KEY);
@@ -27,11 +31,11 @@ const createSql = `
   INSERT INTO ${childTable} VALUES (NULL);`;
 
 /**
- * Detects violated deferred foreign keys at the end of a client transaction. SQLite itself would only refuse the COMMIT of the
- * whole group, when the transaction is already in the log.
+ * Detects violated deferred foreign keys at the end of a client transaction. SQLite itself would only refuse the COMMIT of the whole batch,
+ * when the transaction is already in the log.
  *
- * SQLite counts violations, and only if there are any does it search for children that gain a parent through a changed key. Two
- * small TEMP tables reveal whether it does.
+ * node:sqlite does not expose SQLite's count of violations. But only if the count is not zero does SQLite search for children that gain a
+ * parent through a changed key. So this changes a key in two small TEMP tables, and counts the searches.
  */
 export class DeferredForeignKeys {
   readonly #changeKey: StatementSync;

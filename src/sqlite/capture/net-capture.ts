@@ -44,7 +44,7 @@ export class NetCapture {
 
   /** Records the arguments of a trigger's call. Returns false if the raw form is needed. */
   report(table: TableShape, item: number, values: readonly SqlValue[], raw: boolean): boolean {
-    // This makes an update contain all columns, including unchanged ones.
+    // The flag `unverified` makes the encoder write all columns of an update, including unchanged ones.
     const flags = item === rowItems.update ? changeFlags.unverified : 0;
     const encoded = this.#encoder.encode(table, item, values, raw, flags);
     this.#reportedRows += Number(encoded);
@@ -86,6 +86,7 @@ export class NetCapture {
     return differingRows;
   }
 
+  /** Adds the old content of a row unless a trigger has reported it. Columns that the image lacks are unchanged, so they are read now. */
   #addBeforeImage(touched: Map<TableShape, Map<string, TouchedRow>>, { table, key, values }: BeforeImage): void {
     const rows = touched.get(table) ?? new Map<string, TouchedRow>();
     touched.set(table, rows);
@@ -98,7 +99,7 @@ export class NetCapture {
     }
   }
 
-  /** Clears the reported rows after a failed statement. */
+  /** Drops the reported rows, once they are written or their statement is undone. */
   clear(): void {
     this.#reportedRows = 0;
     this.#reported.clear();

@@ -1,3 +1,4 @@
+/** Finds the tables of a schema that AFTER triggers cannot capture correctly, by following its foreign-key actions and triggers. */
 import type { ForeignKeyShape, TableShape } from '../schema/table-shape.ts';
 import type { TriggerTraits } from '../schema/trigger-traits.ts';
 import { foldCase } from '../sql/tokenizer.ts';
@@ -11,7 +12,7 @@ export interface TableTrigger extends TriggerTraits {
 interface Effect {
   readonly from: string;
   readonly to: string;
-  /** It happens before the AFTER triggers of the row. */
+  /** Whether the effect happens before the AFTER triggers of the row fire. */
   readonly isEarly: boolean;
 }
 

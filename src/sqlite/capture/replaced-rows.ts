@@ -18,7 +18,7 @@ export interface BeforeImage {
   readonly values: readonly (StoredValue | undefined)[];
 }
 
-/** Records one statement. */
+/** Records the changes of one statement with a session for each table. */
 export class ReplacedRows {
   readonly #sessions: readonly { readonly table: TableShape; readonly session: Session }[];
 

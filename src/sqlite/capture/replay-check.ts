@@ -45,7 +45,7 @@ interface Copy {
   readonly dataVersion: unknown;
 }
 
-/** The copy of one primary. */
+/** Replays the records of one primary on a copy in memory, and reports differences. */
 export class ReplayCheck {
   readonly #db: DatabaseSync;
   readonly #catalogue: TableCatalogue;
@@ -120,7 +120,7 @@ export class ReplayCheck {
     this.#dropCopy();
   }
 
-  /** Reports a failure once: the next transaction starts with a new copy. */
+  /** Runs an action on the copy. A failure is reported and drops the copy, so that one difference is not reported at every later commit. */
   #reportingFailure(action: (copy: Copy) => void): void {
     try {
       if (this.#copy !== undefined) {

@@ -46,7 +46,7 @@ export class TriggerInstaller {
         continue;
       }
       if (this.#swapped.has(name)) {
-        // The table gets its triggers when the exchange ends. If that fails instead, the rollback must forget the statement.
+        // The table gets its triggers when the swap ends. If that fails instead, the rollback must forget the statement.
         this.#version++;
       } else {
         this.#create(table);
@@ -55,8 +55,8 @@ export class TriggerInstaller {
   }
 
   /**
-   * Runs an action while a table has other triggers, or none, then gives it its own. Call this in a savepoint that is rolled back
-   * after an error.
+   * Runs an action while a table has the given triggers instead of its usual ones, and then installs the usual ones. After an error they
+   * are not reinstalled, so call this in a savepoint that is then rolled back.
    */
   withSwappedTriggers<Result>(table: TableShape, triggers: readonly CaptureTrigger[], action: () => Result): Result {
     removeCaptureTriggers(this.#db, table);
@@ -110,7 +110,7 @@ export class TriggerInstaller {
     requireAllCapturable(tables, before.tables);
   }
 
-  /** Makes the next call ask SQLite which tables have triggers. */
+  /** Drops the cached list of tables with triggers, so that it is read from SQLite again. */
   invalidate(): void {
     this.#installed = undefined;
   }

@@ -1,3 +1,7 @@
+/**
+ * Detects updates whose result may depend on the order of their rows, which capture triggers would change. `ClientExecutor` runs them
+ * without triggers, so that clients get the result of plain SQLite.
+ */
 import { createHash } from 'node:crypto';
 import type { DatabaseSync } from 'node:sqlite';
 import { readRows } from '../digest/stored-rows.ts';
@@ -51,7 +55,7 @@ export function reorderedTable(
   return matters ? table : undefined;
 }
 
-/** A table or column can be named `replace`, too. */
+/** Looks for the words `UPDATE OR REPLACE` in sequence, because a table or column can be named `replace`, too. */
 function isUpdateOrReplace(sql: string): boolean {
   const words = tokenize(sql).map(({ text }) => text);
   return words.some((word, i) => word === 'UPDATE' && words[i + 1] === 'OR' && words[i + 2] === 'REPLACE');
@@ -100,7 +104,7 @@ function copiesToChildren(tables: SchemaSnapshot['tables'], parent: TableShape, 
   );
 }
 
-/** Without an index, rows are found in the order of their keys. */
+/** Whether the query plan scans an index. Otherwise rows are found in the order of their keys, with or without triggers. */
 function usesIndex(db: DatabaseSync, sql: string): boolean {
   const plan = db.prepare(`EXPLAIN QUERY PLAN ${sql}`).all();
   return plan.some(({ detail }) => /USING (COVERING )?INDEX|MULTI-INDEX/.test(String(detail)));

@@ -14,7 +14,7 @@ export class RawText {
 /** A value in the operations format; integers are always `bigint`, reals always `number`. */
 export type StoredValue = SqlValue | RawText;
 
-/** Size of values by their tag, without it. Texts and blobs have their own. */
+/** Size of a value in bytes, without its tag, indexed by the tag. Texts and blobs store their own length. */
 const valueBytes: readonly (number | undefined)[] = [0, 1, 4, 8, 8];
 
 export function malformed(what: string): QuorateError {

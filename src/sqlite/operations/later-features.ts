@@ -1,3 +1,4 @@
+/** Protects rolling upgrades: refuses to log a feature while a known replica runs a version of Quorate that could not apply it. */
 import { QuorateError } from '../../errors/interface.ts';
 import { operationKinds } from './operation-format.ts';
 
@@ -12,7 +13,7 @@ const laterFeatures = [
 
 export type LaterFeature = (typeof laterFeatures)[number]['name'];
 
-/** A replica of this database. */
+/** A replica of this database, with what is known about the records that it can apply. */
 export interface RecordReader {
   readonly replicaName: string;
   /** Highest kind of operation that it can apply, if that is known. */
@@ -21,7 +22,7 @@ export interface RecordReader {
   readonly versions?: { readonly sqlite: string } | undefined;
 }
 
-/** Who must be upgraded before the database can have these features. */
+/** The replicas that need an upgrade, and the features that are refused until then. */
 export interface MissingUpgrade {
   /** Names of replicas. */
   readonly replicas: readonly string[];

@@ -25,7 +25,10 @@ type V8Result =
       unused: undefined,
     ];
 
-/** Uses the format of earlier versions while a known replica may not read Quorate's own: all that send their versions read it. */
+/**
+ * Encodes results in Quorate's own format, or with `v8.serialize` while a known replica may not read that. Every replica that reports its
+ * versions reads Quorate's format.
+ */
 export function encodeResults(results: readonly StatementResult[], readers: readonly RecordReader[]): Uint8Array {
   if (readers.some(({ versions }) => versions === undefined)) {
     return serialize(results.map(toV8));

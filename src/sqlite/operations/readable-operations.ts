@@ -1,3 +1,4 @@
+/** Decodes log records for people: as a list of changes with the names of tables and columns, or as counts for each table. */
 import { isQuorateError } from '../../errors/interface.ts';
 import { compactionMarker, compactionSql } from '../files/compaction.ts';
 import { decodeKey, splitKey } from '../idempotency-keys.ts';
@@ -43,10 +44,10 @@ export class RecordDescriber implements Disposable {
   #schema: PastSchema | undefined;
   /** Whether `#schema` is exactly that of the log. */
   #isExact = false;
-  /** That of the last record. */
+  /** The schema hash of the last described record. */
   #schemaHash: bigint | undefined;
 
-  /** @param schemaHash that of the record before the first one, if there is one */
+  /** @param schemaHash the schema hash of the record before the first described one, if there is one */
   constructor(history: SchemaHistory, catalogue: TableCatalogue, schemaHash: bigint | undefined) {
     this.#history = history;
     this.#catalogue = catalogue;

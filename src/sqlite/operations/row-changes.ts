@@ -1,3 +1,7 @@
+/**
+ * Decodes the operations of a log record and the row changes in them (`docs/operations-format.md`), with helpers to identify, copy and
+ * compare these changes.
+ */
 import { hash } from 'node:crypto';
 import { compactionSql } from '../files/compaction.ts';
 import type { ChangeTime } from '../merge/merge-positions.ts';
@@ -155,7 +159,7 @@ export class RowChangeReader implements RowChange {
     }
   }
 
-  /** Hash of the other values of an inserted or deleted row. */
+  /** SHA-256 of the values of the current inserted or deleted row, without its key. */
   contentHash(): Uint8Array {
     return hash('sha256', this.#reader.bytes.subarray(this.#valuesOffset, this.#reader.offset), 'buffer');
   }
@@ -182,7 +186,7 @@ export class RowChangeReader implements RowChange {
     }
   }
 
-  /** Skips an old and a new value. Returns whether they differ: the log may contain others, too. */
+  /** Skips an old and a new value. Returns whether they differ, because an update in the log may also contain unchanged columns. */
   #skipChange(): boolean {
     const { bytes, offset } = this.#reader;
     this.#reader.skipValue();
@@ -259,7 +263,7 @@ export interface SourceRecord extends ChangeTime {
   readonly hash?: Uint8Array;
 }
 
-/** The log of this database, including the transactions of the open group. */
+/** The log of this database, including the transactions of the open batch. */
 export interface RecordHistory {
   /** The oldest record kept. */
   readonly firstTxId: number;
@@ -349,12 +353,13 @@ export function updateOf(
   const changed = values.map(({ column }) => column);
   const before = values.map((value) => value.before);
   const after = values.map((value) => value.after);
-  // The first character is in no bitmap, so that a list such as `0` never finds the statement of the bitmap with the same bytes.
+  // `changedKey` is normally a bitmap in Latin-1. The prefix is outside Latin-1, so that a list such as `0` never finds the cached
+  // statement of a bitmap with the same bytes.
   const changedKey = `\u0100${changed.join()}`;
   return { kind: rowItems.update, flags, key, newKey, changed, changedKey, before, after };
 }
 
-/** A change that its reader does not overwrite. It replaces no other rows. */
+/** A copy of a change that stays valid when its reader advances. It has no flag but `rekeyed`, so it replaces no other rows. */
 export function copyOf({ kind, flags, key, newKey, changed, changedKey, before, after }: RowChange): RowChange {
   const isUpdate = kind === rowItems.update;
   return {
@@ -387,7 +392,7 @@ export function valueChanges(before: readonly StoredValue[], after: readonly Sto
   });
 }
 
-/** The values that an update has changed; the log may contain others, too. */
+/** The values that an update has really changed, without the unchanged columns that the log may contain. */
 export function changedValues({ changed, before, after }: RowChange): ChangedValue[] {
   return changed.flatMap((column, i) => {
     const value = { column, before: before[i] ?? null, after: after[i] ?? null };

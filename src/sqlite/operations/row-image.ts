@@ -1,3 +1,4 @@
+/** Encodes and compares the values of rows without losing types or bytes, and converts them to lossless JSON. */
 import { ByteReader, RawText, type StoredValue } from './byte-reader.ts';
 import { ByteWriter } from './byte-writer.ts';
 
@@ -12,7 +13,7 @@ export function encodeValues(values: readonly StoredValue[]): Buffer {
   return Buffer.from(writer.bytes.subarray(0, writer.length));
 }
 
-/** The same as a text, with one character for each byte. */
+/** Like `encodeValues`, but as a Latin-1 string, which can be the key of a map. */
 export function encodedText(values: readonly StoredValue[]): string {
   write(values);
   return writer.bytes.toString('latin1', 0, writer.length);

@@ -1,3 +1,6 @@
+/**
+ * The `_quorate_` tables that every database file has besides those of its users, and access to the log position that is stored in them.
+ */
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
 import { maxTermStarts, type Position, type TermStart } from '../../position/interface.ts';
@@ -104,7 +107,7 @@ export class StateTable {
     return { txId: Number(row?.tx_id), term: Number(row?.term), hash: row?.hash as Uint8Array };
   }
 
-  /** The same without the hash, which takes half as long. */
+  /** Like `read`, but without the hash, which takes half as long. */
   position(): Position {
     const [txId, term] = this.#readPosition.get() as unknown as readonly [number, number];
     return { txId, term };

@@ -1,3 +1,8 @@
+/**
+ * The canonical form of a schema, from which the schema hash in each log record is computed. A replica compares that hash with its own to
+ * detect a different schema.
+ */
+
 /** A row of `sqlite_schema`. */
 export interface SchemaRow {
   readonly type: string;

@@ -1,3 +1,7 @@
+/**
+ * The schema in relation to the log: the history of table definitions by which old records are read, a past schema rebuilt in memory, and
+ * the restricted execution of logged SQL.
+ */
 import { type DatabaseSync, constants as sqlite } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
 import { closeAuthorized, openDatabaseFile } from '../files/database-file.ts';
@@ -17,9 +21,12 @@ const maxChanges = 1000;
 export type TableDefinitions = ReadonlyMap<string, string>;
 
 /**
- * A table before a change: null for one that the change has created. Then the columns that it has renamed or dropped, and the new name of the
- * table, if it is another one: '' if the table was dropped. A created table with its own name there continues the one that was dropped before.
- * The last field marks a table whose rows the change has copied into a new one. Earlier versions store and read less.
+ * One table in a stored schema change. Earlier versions of Quorate store and read fewer fields.
+ *
+ * - `sql`: its definition before the change; null if the change has created it.
+ * - `renames`: the columns that the change has renamed or dropped.
+ * - `next`: its new name, if that differs; '' if it was dropped. A created table with its own name here continues a dropped one.
+ * - `isRebuilt`: whether the change has copied its rows into a new table.
  */
 type ReplacedTable = readonly [
   name: string,
@@ -66,8 +73,8 @@ export class SchemaHistory {
   }
 
   /**
-   * Without a transaction, a migration that builds a table again takes several changes: it creates a new table, drops the old one, and gives the
-   * new one its name.
+   * Recognizes a rebuild of a table that is spread over several transactions: a migration creates a new table, drops the old one, and gives
+   * the new one its name. The old table then counts as rebuilt instead of dropped.
    */
   #withRebuilt(successors: ReadonlyMap<string, TableSuccessor>): ReadonlyMap<string, TableSuccessor> {
     const renamed = [...successors].filter(([before, { name = before }]) => foldCase(name) !== before);
@@ -128,7 +135,7 @@ export class SchemaHistory {
     return hashes.flatMap((one, age) => (one === toSigned(hash) ? [age] : []));
   }
 
-  /** What became of a table in the last changes. */
+  /** What became of a table in the last `age` schema changes. */
   successor(age: number, table: string): TableSuccessor {
     const sql = `SELECT tables FROM main.${schemaTable} ORDER BY number DESC LIMIT ?`;
     const changes = this.#db.prepare(sql).all(age);
@@ -171,7 +178,7 @@ function continuesDropped([name, sql, , next]: ReplacedTable): boolean {
   return sql === null && next === name;
 }
 
-/** SQLite has only signed integers. */
+/** A hash as it is stored, because SQLite has only signed integers. */
 function toSigned(hash: bigint): bigint {
   return BigInt.asIntN(64, hash);
 }
@@ -253,7 +260,7 @@ export class PastSchema implements Disposable {
     }
   }
 
-  /** Without a table, its columns have numbers instead of names. */
+  /** Runs a statement and ignores errors. A table that is missing as a result is only shown with numbers instead of column names. */
   #run(sql: string): void {
     try {
       this.#statements.run(sql);

@@ -1,3 +1,4 @@
+/** Checks of a schema change on the primary. They run after the statement, inside its savepoint, so that a refusal undoes it. */
 import { QuorateError } from '../../errors/interface.ts';
 import { openDatabaseFile } from '../files/database-file.ts';
 import { type RecordReader, requireReaders } from '../operations/later-features.ts';
@@ -65,7 +66,8 @@ function isRefused(action: () => void): boolean {
     action();
     return false;
   } catch (error) {
-    // Other errors do not matter: some rows belong to others, and functions of this node are missing here.
+    // Other errors do not matter: some objects already exist because another one has created them, and this node's functions are missing
+    // here.
     return (error as Error).message.includes(explanation);
   }
 }

@@ -1,3 +1,4 @@
+/** Parses and edits CREATE, ALTER and DROP statements on the level of tokens, without a database. */
 import { foldCase, identifierOf, quoteIdentifier, quoteString, type Token, tokenize } from '../sql/tokenizer.ts';
 import type { TableShape } from './table-shape.ts';
 

@@ -1,3 +1,7 @@
+/**
+ * The schema features that supported versions of SQLite treat differently. A primary refuses such a schema statement while a known replica
+ * has a version that would fail on it or compute other values (invariant I7).
+ */
 import { QuorateError } from '../../errors/interface.ts';
 import type { RecordReader } from '../operations/later-features.ts';
 import { foldCase, identifierOf, type Token, tokenize } from '../sql/tokenizer.ts';

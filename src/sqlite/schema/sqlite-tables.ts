@@ -1,3 +1,7 @@
+/**
+ * SQLite's own tables `sqlite_sequence` and `sqlite_stat1` cannot have capture triggers. This file turns their content into SQL for the
+ * log, and has helpers that make SQLite read its schema again.
+ */
 import type { DatabaseSync } from 'node:sqlite';
 import { readRows } from '../digest/stored-rows.ts';
 import { sqlLiteral } from '../sql/sql-literal.ts';
@@ -28,7 +32,7 @@ export function isSequencesSql(sql: string): boolean {
   return sql.startsWith(emptySequencesSql);
 }
 
-/** Creates the table if it is missing. */
+/** Empties sqlite_stat1. The ANALYZE creates the table if it is missing. */
 const emptyStatisticsSql = 'ANALYZE main.sqlite_schema; DELETE FROM main.sqlite_stat1;';
 
 /** The statistics of ANALYZE, as SQL that copies them to another database. */

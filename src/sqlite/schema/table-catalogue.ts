@@ -15,7 +15,7 @@ export interface SchemaSnapshot {
   readonly triggersFail: boolean;
   /** Names of the tables whose changes are captured as the net effect of each statement, with the SQL of their indexes. */
   readonly netTables: ReadonlyMap<string, string>;
-  /** The same for other tables in which a statement has replaced rows; see `replacedRowsTrigger`. */
+  /** Names of the tables that have a `replacedRowsTrigger`, because a statement may replace their rows, with the SQL of their indexes. */
   readonly replacedTables: ReadonlyMap<string, string>;
   /** Some foreign key is only checked at commit. */
   readonly deferredForeignKeys: boolean;
@@ -36,10 +36,10 @@ function isTable(row: SchemaRow): boolean {
   return row.type === 'table' && isLogical(row);
 }
 
-/** Reads the schema of the main database, and later only its changes. */
+/** The cached schema of the main database. It is read once and then updated incrementally, each time as a new `SchemaSnapshot`. */
 export class TableCatalogue {
   readonly #db: DatabaseSync;
-  /** By number; never shrinks, since captured changes and triggers refer to tables by number. */
+  /** All table shapes by their number. The list never shrinks, since captured changes and triggers refer to tables by number. */
   readonly #shapes: TableShape[] = [];
   #traits = new Map<string, TriggerTraits>();
   #current: SchemaSnapshot;
@@ -68,12 +68,12 @@ export class TableCatalogue {
     return this.#current;
   }
 
-  /** Captures the changes of these tables as net effect, until the schema changes. Returns whether any was not yet. */
+  /** Captures the changes of these tables as net effect, until the schema changes. Returns whether that is new for any. */
   captureNet(names: readonly string[]): boolean {
     return this.#add('netTables', names);
   }
 
-  /** Captures the rows of these tables that new rows replace, until the schema changes. Returns whether any was not yet. */
+  /** Captures the rows of these tables that new rows replace, until the schema changes. Returns whether that is new for any. */
   captureReplaced(names: readonly string[]): boolean {
     return this.#add('replacedTables', names);
   }

@@ -1,3 +1,7 @@
+/**
+ * The shape of a table is what capture and apply need to know about it: the key that identifies its rows, its stored columns, and its
+ * constraints. This file derives it from the CREATE statement and SQLite's pragmas.
+ */
 import type { DatabaseSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
 import { type Affinity, affinityOf } from '../../formats/interface.ts';
@@ -55,7 +59,7 @@ export interface ForeignKeyShape {
   /** What happens to the child when the parent is deleted, or gets a new key: `CASCADE`, `SET NULL` … */
   readonly onDelete: string;
   readonly onUpdate: string;
-  /** One of them changes the child, instead of refusing the change of the parent. */
+  /** Whether `onDelete` or `onUpdate` changes the child, instead of refusing the change of the parent. */
   readonly acts: boolean;
 }
 
@@ -156,10 +160,7 @@ function readForeignKeys(db: DatabaseSync, table: string): ForeignKeyShape[] {
   });
 }
 
-/**
- * Shapes by the declarations that they follow from, because a failover opens the same database several times. The oldest ones are
- * dropped first.
- */
+/** A cache of shapes by their declarations, because a failover opens the same database several times. The oldest entry is evicted first. */
 const shapeCache = new Map<string, TableShape>();
 const maxCachedShapes = 1000;
 

@@ -1,7 +1,6 @@
-/** Tables that `tableSizesSql` lists. */
 const maxListedTables = 50;
 
-/** What is before the last underscore: SQLite stores the virtual table `doc` in tables such as `doc_content`. */
+/** SQL for the virtual table that owns a shadow table, which is the name up to the last underscore: `doc` for `doc_content`. */
 const owner = "substr(tbl_name, 1, length(rtrim(tbl_name, replace(tbl_name, '_', ''))) - 1)";
 
 /**

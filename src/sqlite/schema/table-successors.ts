@@ -1,3 +1,7 @@
+/**
+ * Follows the identity of tables through the schema statements of one transaction: renames, drops, and migrations that rebuild a table by
+ * copying its rows into a new one.
+ */
 import { schemaStatements } from '../operations/row-changes.ts';
 import { foldCase, tokenize } from '../sql/tokenizer.ts';
 import { type ColumnRename, createdTable, droppedColumn, droppedObject, renameIn } from './schema-statements.ts';
@@ -24,7 +28,7 @@ export function dropsTable(sql: string): boolean {
   return first?.text === 'DROP' && second?.text === 'TABLE';
 }
 
-/** A table in the course of a transaction. */
+/** The identity of a table, which stays the same when a transaction renames or rebuilds it. */
 interface Lineage {
   /** Its name before the transaction, in lower case; undefined if the transaction has created it. */
   readonly origin: string | undefined;
@@ -32,8 +36,8 @@ interface Lineage {
 }
 
 /**
- * The tables that a transaction has dropped or renamed, or whose columns it has, by their names before it in lower case. A table that is
- * built again remains the same: a migration copies its rows into a new one, which then gets its name.
+ * What became of the tables that a transaction has dropped, renamed or rebuilt, or whose columns it has renamed or dropped, by their
+ * earlier names in lower case. A rebuilt table keeps its identity: a migration copies its rows into a new one, which then gets its name.
  */
 export function tableSuccessors(operations: Uint8Array): ReadonlyMap<string, TableSuccessor> {
   const tracker = new LineageTracker();
@@ -43,13 +47,13 @@ export function tableSuccessors(operations: Uint8Array): ReadonlyMap<string, Tab
   return tracker.successors();
 }
 
-/** All names are in lower case. */
+/** Tracks the lineage of each table, statement by statement. The keys of all maps are names in lower case. */
 class LineageTracker {
   /** Tables that a statement has named, by their current names; undefined for one that is gone. */
   readonly #tables = new Map<string, Lineage | undefined>();
   /** The last dropped table of each name. */
   readonly #dropped = new Map<string, Lineage>();
-  /** Those among them whose rows may be in a TEMP table. */
+  /** The dropped tables whose rows may have been copied to a TEMP table; see `besideTempTable`. */
   readonly #copied = new Map<string, Lineage | undefined>();
   /** Renamed tables, by the names that they had before. */
   readonly #renamed = new Map<string, Lineage>();

@@ -1,3 +1,7 @@
+/**
+ * Decides what happens to each pragma of a client: it is run, ignored, stored for that client's transactions, or refused. Clients share
+ * connections, so a setting must never stay on one and affect others.
+ */
 import { QuorateError } from '../../errors/interface.ts';
 import type { Statement, StatementResult, TransactionPragmas } from '../types.ts';
 import { identifierOf, quoteString, startsWithKeyword, type Token, tokenize } from './tokenizer.ts';
@@ -32,13 +36,13 @@ const readOnlyPragmas = new Set([
   'table_xinfo',
 ]);
 
-/** Set by a writer for the client's transaction. Readers ignore them, since they write nothing. */
+/** Pragmas that the writer sets for one client's transaction. Readers ignore them, since they write nothing. */
 const transactionPragmas = new Set(['defer_foreign_keys', 'foreign_keys', 'legacy_alter_table']);
 
 /** Switches the triggers of the schema off for the rest of a transaction. Only in a database with several primaries. */
 export const triggersPragma = 'quorate_triggers';
 
-/** Written into the database by a writer. */
+/** Pragmas that write to the database file, so they run on the writer. */
 const persistentPragmas = new Set(['application_id', 'optimize', 'user_version']);
 
 /**
@@ -65,7 +69,7 @@ const ignoredPragmas = new Set([
   'trusted_schema',
 ]);
 
-/** Also ignored, but SQLite returns their current value. */
+/** Pragmas whose argument is ignored. They run without it, so that the client gets their current value. */
 const reportOnlyPragmas = new Set([
   'analysis_limit',
   'busy_timeout',
@@ -92,7 +96,7 @@ const fixedPragmas: Readonly<Record<string, string>> = {
   writable_schema: 'Change the schema with CREATE, ALTER and DROP instead.',
 };
 
-/** SQLite ignores unknown pragmas. */
+/** A statement without effect, because SQLite ignores unknown pragmas. */
 const noOperation = 'PRAGMA _quorate_ignored';
 
 /** Parses a PRAGMA statement. Undefined if it is malformed, which SQLite then reports. */

@@ -1,3 +1,7 @@
+/**
+ * Validates and evaluates SQL conditions that filter the rows of a table. A condition may depend only on one row, and must be cheap,
+ * because nothing can interrupt it.
+ */
 import { DatabaseSync, type StatementSync, constants as sqlite } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
 import { openDatabaseFile } from '../files/database-file.ts';
@@ -7,7 +11,7 @@ import { isValueError, mapSqliteError } from '../sqlite-errors.ts';
 import type { SqlValue } from '../types.ts';
 import { quoteIdentifier, tokenize } from './tokenizer.ts';
 
-/** They can depend on the current time or the time zone, which SQLite notices only when it evaluates them. */
+/** Functions that can depend on the current time or the time zone, which SQLite notices only when it evaluates them. */
 const timeFunctions = new Set(['DATE', 'TIME', 'DATETIME', 'JULIANDAY', 'UNIXEPOCH', 'STRFTIME', 'TIMEDIFF']);
 
 /**
@@ -83,7 +87,7 @@ const limits = { length: 128 * 1024 * 1024, likePatternLength: 200 };
 export class RowExpression implements Disposable {
   readonly #db: DatabaseSync;
   readonly #insert: (marks: string) => string;
-  /** By the marks of the values. */
+  /** Prepared inserts by their list of placeholders, which differs where a text is bound as a blob. */
   readonly #statements = new Map<string, StatementSync>();
   readonly #clear: StatementSync;
   /** Names of all columns, including generated ones. */
@@ -93,7 +97,7 @@ export class RowExpression implements Disposable {
     this.#db = openDatabaseFile(':memory:', {
       enableForeignKeyConstraints: false,
       returnArrays: true,
-      // Without it, a large rowid is an error.
+      // Without `readBigInts`, a rowid beyond 2^53 is an error.
       readBigInts: true,
       limits,
     });

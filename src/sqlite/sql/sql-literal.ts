@@ -35,12 +35,12 @@ function blobLiteral(bytes: Uint8Array): string {
   return `X'${Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength).toString('hex')}'`;
 }
 
-/** SQLite ends a literal at a NUL. */
+/** SQLite ends a string literal at a NUL, so such a text is written as a blob and cast. */
 function textLiteral(text: string): string {
   return text.includes('\0') ? castBytes(Buffer.from(text)) : quoteString(text);
 }
 
-/** Invalid UTF-8 would change in a string. */
+/** A JavaScript string would alter invalid UTF-8, so such a text is written as a blob and cast. */
 function rawTextLiteral(bytes: Uint8Array): string {
   const text = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength).toString('utf8');
   return Buffer.from(text).equals(bytes) ? textLiteral(text) : castBytes(bytes);

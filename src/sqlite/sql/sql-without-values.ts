@@ -1,6 +1,6 @@
 import { nextToken, type Token } from './tokenizer.ts';
 
-/** Characters of a statement that are read, and of the result. */
+/** How many characters of a statement are read, and how many the result can have. */
 const maxReadLength = 16 * 1024;
 const maxLength = 1_000;
 

@@ -1,3 +1,4 @@
+/** Splits SQL text into statements, and classifies a statement by its verb, without a connection. */
 import { QuorateError } from '../../errors/interface.ts';
 import type { StatementKind } from '../types.ts';
 import { nextToken, type Token } from './tokenizer.ts';
@@ -64,11 +65,11 @@ export function splitStatements(sql: string, maxStatements = Number.POSITIVE_INF
   return statements;
 }
 
-/** How to split a text that may take long. */
+/** Options for splitting a long text without blocking the event loop. */
 export interface TurnOptions {
   /** Stops after this many statements. */
   readonly maxStatements: number;
-  /** Resolves when the work may continue. */
+  /** Yields to other work, and resolves when splitting may continue. */
   readonly turn: () => Promise<void>;
 }
 

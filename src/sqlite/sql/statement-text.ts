@@ -1,3 +1,7 @@
+/**
+ * What the text of a statement reveals without a connection: its kind, parameters, and transaction or savepoint command. Also has the
+ * checks of savepoints and scripts that need only this.
+ */
 import { QuorateError } from '../../errors/interface.ts';
 import { isInternalName } from '../schema/internal-schema.ts';
 import { listParameters, type ParameterList } from '../statements/value-binding.ts';

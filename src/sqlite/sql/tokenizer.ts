@@ -1,3 +1,5 @@
+/** A tokenizer for SQLite's dialect of SQL, with helpers to read and edit statements token by token. */
+
 /** Kinds of SQL tokens. Comments and whitespace are not tokens. */
 export type TokenKind =
   /** A keyword or an unquoted identifier. */

@@ -1,3 +1,4 @@
+/** Knows which SQL functions are built into SQLite, and which may return another result when a statement runs again. */
 import { DatabaseSync } from 'node:sqlite';
 import { isInternalName } from '../schema/internal-schema.ts';
 
@@ -6,7 +7,7 @@ export type Stability = 'always' | 'statement' | 'call';
 
 const perCall = new Set(['random', 'randomblob', 'changes', 'total_changes', 'last_insert_rowid']);
 
-/** They can read the clock, which SQLite stops during a statement: https://www.sqlite.org/lang_datefunc.html */
+/** Functions that can read the clock, which SQLite stops during a statement: https://www.sqlite.org/lang_datefunc.html */
 const perStatement = /^(date|time|datetime|julianday|unixepoch|strftime|timediff|current_(date|time|timestamp))$/;
 
 let builtIn: ReadonlySet<unknown> | undefined;
@@ -23,7 +24,7 @@ export function isBuiltIn(name: string): boolean {
   return builtIn.has(name);
 }
 
-/** The least stability among these functions. One of the program can return anything. */
+/** The least stability among these functions. A user-defined function may return another result at each call. */
 export function stabilityOf(functions: Iterable<string>): Stability {
   const names = [...functions].map((name) => name.toLowerCase()).filter((name) => !isInternalName(name));
   if (names.some((name) => perCall.has(name) || !isBuiltIn(name))) {

@@ -1,9 +1,12 @@
-/** The counters of a client that behaves like a SQLite connection, although its statements run on connections that others use, too. */
+/**
+ * Tracks `changes()`, `total_changes()` and `last_insert_rowid()` for each client. SQLite keeps them for each connection, but the
+ * statements of a client run on connections that others use, too.
+ */
 import { verbOf } from '../sql/statement-splitter.ts';
 import type { ConnectionCounters, StatementResult } from '../types.ts';
 import { type ProgramFunction, scalarFunction } from './program-functions.ts';
 
-/** Those of a new connection. */
+/** The counters of a new connection. */
 export const initialCounters: ConnectionCounters = { changes: 0, totalChanges: 0, lastInsertRowid: 0n };
 
 /** Whether a statement sets `changes()`, also if it changes no row or fails while it runs. */

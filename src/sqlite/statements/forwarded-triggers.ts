@@ -1,4 +1,7 @@
-/** A replica has suspended its triggers, so preparing a write that it forwards does not show what they mean for it on the primary. */
+/**
+ * Inspects a replica's suspended triggers for a write that it forwards to the primary. Preparing the write on the replica does not reveal
+ * what these triggers will do, so their text is searched instead.
+ */
 import type { DatabaseSync } from 'node:sqlite';
 import { suspendedTable } from '../schema/internal-schema.ts';
 import { foldCase, identifierOf, tokenize } from '../sql/tokenizer.ts';

@@ -1,3 +1,4 @@
+/** User-defined SQL functions, which the program that embeds Quorate registers, and a search for function calls in SQL text. */
 import type { AggregateOptions, DatabaseSync, FunctionOptions, SQLInputValue, SQLOutputValue } from 'node:sqlite';
 import { foldCase, identifierOf, outerTokens, type Token, tokenize } from '../sql/tokenizer.ts';
 
@@ -91,12 +92,15 @@ export function calledFunctions(sql: string): ReadonlySet<string> {
   return callsIn(sql, beforeExpressions);
 }
 
-/** The same for the definition of a table or index, but only calls that replicas evaluate. They skip checks, and get defaults as values. */
+/**
+ * Like `calledFunctions` for the definition of a table or index, but only the calls that replicas evaluate. Replicas skip CHECK
+ * constraints, and get defaults as values.
+ */
 export function calledByReplicas(sql: string): ReadonlySet<string> {
   return callsIn(sql, ['AS']);
 }
 
-/** @param keywords those before the expressions that count, if the text defines columns */
+/** @param keywords if the text defines columns, only the expressions after these keywords are searched */
 function callsIn(sql: string, keywords: readonly string[]): ReadonlySet<string> {
   const all = tokenize(sql);
   const tokens = definesColumns(all) ? bracketsAfter(all, keywords) : all;

@@ -1,3 +1,4 @@
+/** Limits on what a client's statement may use on the writer: memory for values, and the size of the database file (invariant I11). */
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
 import { captureFunctions } from '../capture/capture-triggers.ts';
@@ -135,7 +136,10 @@ function countHeldValues(db: DatabaseSync, sql: string): number {
   return programs.reduce((sum, program) => sum + (program.some(captures) ? 0 : heldBy(program)), 0);
 }
 
-/** Clients cannot call these functions. SQLite shows the number of arguments in brackets. */
+/**
+ * Whether an instruction calls a capture function, which identifies a capture trigger: clients cannot call these. EXPLAIN shows the number
+ * of arguments in brackets after the name.
+ */
 function captures([, opcode, , , , p4]: Instruction): boolean {
   return /^(Pure)?Func/.test(opcode) && captureFunctions.has(p4?.replace(/\(.*/, '') ?? '');
 }
@@ -148,6 +152,7 @@ function heldBy(program: readonly Instruction[]): number {
   return held.count;
 }
 
+/** Counts the values that one bytecode program can hold in memory at the same time. */
 class HeldValues {
   readonly #held = new Set<string>();
   /** Cursors on tables. Their large values are shared by all registers that load them one after another. */
@@ -239,7 +244,10 @@ export class SizeLimit {
     }
   }
 
-  /** Converts SQLite's error when the limit is reached. Without it, a full disk is noticed earlier (`requireFreeBytes`). */
+  /**
+   * Converts SQLITE_FULL to DATABASE_FULL while the limit is set. A full disk gives the same code, but `requireFreeBytes` notices it
+   * earlier.
+   */
   explain(error: unknown): unknown {
     if (!this.#isLimited || resultCodeOf(error) !== sqliteFull) {
       return error;

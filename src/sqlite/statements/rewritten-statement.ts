@@ -1,3 +1,7 @@
+/**
+ * Rewrites the text of clients' statements before they are prepared. Most of this hides Quorate's internal tables from queries of the
+ * schema, so that migration tools do not rename or drop them.
+ */
 import type { DatabaseSync } from 'node:sqlite';
 import { suspendedTable } from '../schema/internal-schema.ts';
 import {
@@ -76,7 +80,7 @@ export function withVisibleSchema(text: string, reader: VisibleSchemaOptions): s
   return expressions.length === 0 ? sql : withExpressions(sql, expressions);
 }
 
-/** The same for the query in `CREATE TABLE name AS query`. */
+/** Applies `withVisibleSchema` to the query in `CREATE TABLE name AS query`. */
 export function withVisibleSource(sql: string): string {
   const tokens = mentionsSchema.test(sql) ? tokenize(sql) : [];
   const source = tokens[tokens.findIndex(({ text }) => text === 'AS' || text === '(') + 1];

@@ -1,3 +1,4 @@
+/** Helpers for the prepared statements of node:sqlite: an LRU cache, and reading rows within limits. */
 import type { StatementSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
 import { firstKeyword } from '../sql/tokenizer.ts';
@@ -19,7 +20,7 @@ export function descriptionOf(statement: StatementSync): StatementDescription {
   return { columns: columns.map(({ name }) => name), columnTypes: columns.map(({ type }) => type) };
 }
 
-/** A cache of the most recently used prepared statements. */
+/** An LRU cache of prepared statements by their SQL. An evicted statement is closed. */
 export class StatementCache<Entry extends Closable> {
   readonly #entries = new Map<string, Entry>();
   readonly #limit: number;
@@ -55,7 +56,7 @@ export class StatementCache<Entry extends Closable> {
 
   set(sql: string, entry: Entry): void {
     if (firstKeyword(sql) === 'EXPLAIN') {
-      // It runs nothing, so SQLite would not detect a changed schema or changed statistics.
+      // An EXPLAIN is not cached: it runs nothing, so SQLite would not detect a changed schema or changed statistics.
       return;
     }
     const previous = this.#entries.get(sql);
@@ -137,7 +138,7 @@ export function* stepped(statement: StatementSync, values: readonly SqlValue[]):
   }
 }
 
-/** Closing a failed statement reports its error again. */
+/** Ends an iteration and ignores errors, because closing a failed statement reports its error again. */
 export function endQuietly(rows: { return?(): unknown } | undefined): void {
   try {
     rows?.return?.();

@@ -1,3 +1,7 @@
+/**
+ * Uses SQLite's authorizer callback to learn what a client's statement will read, write and call, and to refuse what cannot be replicated
+ * (invariant I6) or would reach Quorate's internal objects.
+ */
 import { type DatabaseSync, type StatementSync, constants as sqlite } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
 import { captureFunctions } from '../capture/capture-triggers.ts';
@@ -10,6 +14,7 @@ import type { StatementKind } from '../types.ts';
 /** Effects of a statement, recorded while SQLite prepares it. */
 export type StatementEffects = Readonly<Recording>;
 
+/** Collects what the authorizer reports about one statement. In the comments of the fields, "it" is that statement. */
 class Recording {
   readonly appliesPragmas: boolean;
   /** Names of the tables in main whose rows it may change, including changes through triggers. */
@@ -68,6 +73,7 @@ class Recording {
   }
 }
 
+/** The arguments of one call of the authorizer: https://www.sqlite.org/c3ref/set_authorizer.html */
 interface Action {
   readonly code: number;
   readonly first: string | null;
@@ -166,7 +172,7 @@ export class StatementAuthorizer {
     }
   }
 
-  /** Switches off what pragmas have switched on. */
+  /** Switches off the pragmas that statements have applied since the last reset, except `foreign_keys`, which each batch sets. */
   resetPragmas(): void {
     for (const name of this.appliedPragmas) {
       if (name !== 'foreign_keys') {
@@ -228,7 +234,10 @@ export class StatementAuthorizer {
     }
   }
 
-  /** Connecting a virtual table reports writes to its shadow tables. */
+  /**
+   * Records the target of an INSERT, and writes to TEMP tables. Shadow tables are no targets: SQLite reports writes to them whenever it
+   * connects a virtual table.
+   */
   #recordTarget(recording: Recording, { code, first, schema, trigger }: Action): void {
     const name = first as string;
     const isTemp = schema === 'temp';

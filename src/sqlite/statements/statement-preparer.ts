@@ -30,7 +30,10 @@ import {
 import { type BoundParameters, bindParameters, listParameters, type ParameterList } from './value-binding.ts';
 import { type CounterUse, counterUseOf, withClientTotal } from './writer-counters.ts';
 
-/** Prepares clients' statements and caches the most recent ones. */
+/**
+ * Prepares clients' statements for the writer: checks and rewrites their text, installs the capture triggers that they need, and keeps them
+ * in an LRU cache.
+ */
 export class StatementPreparer {
   readonly authorizer: StatementAuthorizer;
   readonly #db: DatabaseSync;
@@ -67,7 +70,7 @@ export class StatementPreparer {
     this.#memoryLimit.clear();
   }
 
-  /** Until the schema changes, a table is captured as net effect. False if it already was. */
+  /** Switches a table to net-effect capture until the schema changes. Returns false if it was already captured that way. */
   captureNetEffect({ name }: TableShape): boolean {
     const before = this.#catalogue.current;
     return this.#invalidateIfChanged(before, this.#catalogue.captureNet([name]));
@@ -94,7 +97,7 @@ export class StatementPreparer {
     }
     const rewritten = this.#rewritten(single, kind);
     const counted = kind === 'read' || kind === 'write' ? withClientTotal(rewritten) : rewritten;
-    // A column without an alias has the text of its expression as its name.
+    // A column without an alias is named after the text of its expression, so the names must come from the text before this rewrite.
     const original =
       counted === rewritten ? undefined : this.authorizer.prepare(rewritten, { appliesPragmas: false }).statement;
     const { sql, statement, effects } = this.#compileWithStableRowid(counted, kind, runs);
@@ -134,7 +137,7 @@ export class StatementPreparer {
     return selected === undefined ? compiled : this.#compile(selected, kind, runs);
   }
 
-  /** In a database with several primaries, a write assigns its own keys. */
+  /** Prepares a statement. In a database with several primaries, a write is first rewritten to assign keys from this primary's blocks. */
   #compile(sql: string, kind: StatementKind, runs: boolean) {
     const keyed = kind === 'write' ? (this.#capture.keys?.addTo(sql) ?? sql) : sql;
     try {
@@ -143,7 +146,8 @@ export class StatementPreparer {
       if (keyed === sql) {
         throw error;
       }
-      // The error must be that of the original text. That may also name a TEMP table.
+      // The client must get the error of its original text. If that text is valid and writes no table of `main`, it names a TEMP table,
+      // which needs no keys.
       const prepared = this.authorizer.prepare(sql, { appliesPragmas: false });
       if (prepared.effects.writtenTables.size > 0) {
         throw error;
@@ -152,7 +156,10 @@ export class StatementPreparer {
     }
   }
 
-  /** REPLACE deletes rows without firing triggers, but the log must have these deletions. */
+  /**
+   * Chooses how to capture the rows that a statement may replace, which fire no delete triggers: with a trigger that looks them up where
+   * that is exact, otherwise as net effect.
+   */
   #captureReplaced(sql: string, effects: StatementEffects): void {
     const { keys } = this.#capture;
     const before = this.#catalogue.current;
@@ -258,7 +265,7 @@ export class ClientStatement {
   }
 }
 
-/** Whether each row that clashes with a new one is replaced. An upsert (`DO UPDATE`, `DO NOTHING`) keeps some of them. */
+/** Whether each row that conflicts with a new one is replaced. An upsert (`DO UPDATE`, `DO NOTHING`) keeps some of them. */
 function isInsertOrReplace(sql: string, words: ReadonlySet<string>): boolean {
   const [first, second, third] = tokenize(sql).map(({ text }) => text);
   const isReplace = first === 'REPLACE' || (first === 'INSERT' && second === 'OR' && third === 'REPLACE');

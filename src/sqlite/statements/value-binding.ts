@@ -1,3 +1,4 @@
+/** Finds the parameters of a statement, checks a client's values against them, and converts the values for node:sqlite. */
 import { unsupportedValue } from '../../api/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import { firstKeyword, nextToken } from '../sql/tokenizer.ts';

@@ -27,9 +27,9 @@ export interface CounterUse {
   readonly readsChanges: boolean;
   readonly readsRowid: boolean;
   readonly readsTotal: boolean;
-  /** `maybe`: DROP TABLE deletes the rows first if foreign keys need that. */
+  /** Whether it sets `changes()`. `maybe`: DROP TABLE, which first deletes the rows if foreign keys need that. */
   readonly setsChanges: boolean | 'maybe';
-  /** If it changes any rows. `maybe`: an upsert. */
+  /** Whether it sets `last_insert_rowid()`, provided that it changes any rows. `maybe`: an upsert, which may only update. */
   readonly setsRowid: boolean | 'maybe';
   /** The ordinary table that it inserts into, unless a trigger may do so, too. */
   readonly insertedTable: TableShape | undefined;
@@ -65,7 +65,10 @@ export function withClientTotal(sql: string): string {
   );
 }
 
-/** The same for a table, view or trigger. A view gets a list of its columns, whose names would otherwise follow the changed text. */
+/**
+ * Applies `withClientTotal` to the definition of a table, view or trigger. A view gets a list of its columns, whose names would otherwise
+ * follow the changed text.
+ */
 export function definitionWithClientTotal(
   db: DatabaseSync,
   { type, name, sql }: Record<'type' | 'name' | 'sql', string>,
@@ -118,7 +121,7 @@ function actsOnItself({ foreignKeys, foldedName }: TableShape): boolean {
   return foreignKeys.some((key) => key.acts && foldCase(key.parent) === foldedName);
 }
 
-/** The catalogue has only the tables of `main`. `wr`: WITHOUT ROWID. */
+/** Reads the TEMP tables, which the catalogue lacks. `wr` is 1 for a table WITHOUT ROWID. */
 function tempTables(db: DatabaseSync): readonly { name: string; sql: string; wr: number }[] {
   const select = `SELECT name, sql, EXISTS (SELECT 1 FROM pragma_index_info(t.name, 'temp')) AS wr
     FROM temp.sqlite_schema AS t WHERE type = 'table'`;
@@ -151,7 +154,10 @@ export class WriterCounters {
   /** What the last attempt has done. */
   #hasSetChanges = false;
   #hasSetRowid = false;
-  /** With the changes of triggers and foreign keys; undefined if there can be none, or if the audit has counted them. */
+  /**
+   * The rows that the last attempt has changed, with those of triggers and foreign keys; undefined if there can be no such rows, or if the
+   * audit has counted them.
+   */
   #totalChanges: number | undefined;
 
   constructor(db: DatabaseSync, capture: ChangeCapture) {
@@ -166,7 +172,7 @@ export class WriterCounters {
     this.#changeNothing = db.prepare(`DELETE FROM ${counterTable} WHERE false`);
   }
 
-  /** SQLite's values now. */
+  /** The current counters of SQLite's connection. */
   get native(): NativeCounters {
     const [changes, totalChanges, lastInsertRowid] = this.#read.get() as unknown as readonly [bigint, bigint, bigint];
     return { changes, totalChanges, lastInsertRowid };
@@ -216,8 +222,9 @@ export class WriterCounters {
   }
 
   /**
-   * Sets what a statement reads, and what must show whether the statement sets it.
-   * @returns SQLite's values then; undefined if the statement does not need them
+   * Sets the counters that a statement reads to the values of its client. Those that it may or may not set get a sentinel value, which
+   * shows afterwards whether it did.
+   * @returns SQLite's counters after that; undefined if the statement does not need them
    */
   #loadClientCounters(use: CounterUse, client: ConnectionCounters, marksRowid: boolean): NativeCounters | undefined {
     const markedChanges = use.setsChanges === 'maybe' ? 1 : undefined;

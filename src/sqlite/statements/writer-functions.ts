@@ -28,12 +28,12 @@ import type { StatementEffects } from './statement-authorizer.ts';
 /** Capture triggers and the audit call these functions of SQLite. Other functions in their place would put wrong values into the log. */
 const usedByCapture = new Set(['typeof', 'octet_length', 'iif', 'changes', 'total_changes', 'last_insert_rowid']);
 
-/** See the top of this file. */
+/** Manages the user-defined functions on the writer's connection as clients change. */
 export class WriterFunctions {
   readonly #db: DatabaseSync;
   readonly #catalogue: TableCatalogue;
   #current = noFunctions;
-  /** Those of them that the writer can call. */
+  /** The functions of the current client that the writer can call. */
   #usable = noFunctions;
   /** Each signature that was ever registered on the connection. */
   #registered = noFunctions;
@@ -118,14 +118,20 @@ export class WriterFunctions {
     return tables;
   }
 
-  /** SQLite could not read the schema again if an index called a function that it does not accept there. */
+  /**
+   * Omits reserved functions, and those that would replace a function in an index or generated column without being allowed there: SQLite
+   * could then not read the schema again.
+   */
   #usableOf(functions: readonly ProgramFunction[]): readonly ProgramFunction[] {
     const unreserved = functions.filter((own) => !isReserved(own));
     const calls = this.#callsOfSchema(unreserved.filter((own) => !own.isIndexable));
     return unreserved.filter((own) => own.isIndexable || !calls.some(({ called }) => called.has(own.name)));
   }
 
-  /** What indexes and generated columns call. Empty if that cannot be one of these functions, because only those of SQLite can be there. */
+  /**
+   * The functions that indexes and generated columns call, by table. They can only call built-in functions, so the search is skipped unless
+   * one of `functions` replaces such a function.
+   */
   #callsOfSchema(functions: readonly ProgramFunction[]): { table: string; called: ReadonlySet<string> }[] {
     const query = "SELECT tbl_name, sql FROM main.sqlite_schema WHERE type IN ('table', 'index') AND sql NOT NULL";
     const rows = functions.some(({ name }) => isBuiltIn(name)) ? this.#db.prepare(query).all() : [];
@@ -142,7 +148,7 @@ export class WriterFunctions {
   }
 }
 
-/** Internal statements use many of SQLite's aggregates. */
+/** Whether a function would replace one that Quorate relies on: one that the capture calls, or any built-in aggregate. */
 function isReserved({ name, isAggregate }: ProgramFunction): boolean {
   return usedByCapture.has(name) || (isAggregate && isBuiltIn(name));
 }
