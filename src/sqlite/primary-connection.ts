@@ -38,10 +38,10 @@ import { openForWriting, translated, WritingConnection } from './writing-connect
 /**
  * The connection that runs the writes of a primary and captures them for the log.
  *
- * One SQLite transaction (`begin` … `commit`) contains a group of client transactions (`beginClient` … `endClient` or
- * `abortClient`), each in a savepoint, so that one can fail without the others. Everything is synchronous. All methods throw
- * `QuorateError`s; errors of SQLite become SQL_ERROR, CONSTRAINT_VIOLATION, DISK_FULL, IO_ERROR, DATABASE_CORRUPT or
- * DATABASE_LOCKED.
+ * One SQLite transaction (`begin` … `commit`) contains a batch of client transactions (`beginClient` … `endClient` or `abortClient`), which
+ * share its commit. Each runs in a savepoint, so that one can fail without the others; `beginClient` has the exception. Everything is
+ * synchronous. All methods throw `QuorateError`s; errors of SQLite become SQL_ERROR, CONSTRAINT_VIOLATION, DISK_FULL, IO_ERROR,
+ * DATABASE_CORRUPT or DATABASE_LOCKED.
  */
 export class PrimaryConnection extends WritingConnection {
   readonly #db: DatabaseSync;
@@ -54,7 +54,7 @@ export class PrimaryConnection extends WritingConnection {
   readonly #history: SchemaHistory;
   readonly #privateSchema: PrivateSchema;
   readonly #rules: ClientRules | undefined;
-  readonly #size: SizeLimit | undefined;
+  readonly #sizeLimit: SizeLimit | undefined;
   readonly multi: PrimaryOptions['multi'];
   readonly #savepoints: SavepointStack;
   readonly #replay: ReplayCheck | undefined;
@@ -63,8 +63,8 @@ export class PrimaryConnection extends WritingConnection {
   readonly #skipsFirstSavepoint = isFastPathOn('no-first-savepoint');
   #client: ClientTransaction | undefined;
   #compacted = false;
-  /** Whether there was no room for something in the group. */
-  #isFull = false;
+  /** Whether a write of this batch has failed on a full disk. The space of its rolled-back pages is then reclaimed when the batch ends. */
+  #hitDiskFull = false;
   #rollbacks = 0;
   /** Whether SQLite currently enforces foreign keys. */
   #foreignKeys = true;
@@ -95,7 +95,7 @@ export class PrimaryConnection extends WritingConnection {
       appliedPragmas,
     });
     this.#rules = multi && new ClientRules(db, this.#catalogue, multi);
-    this.#size = options.maxDatabaseBytes ? new SizeLimit(db, options.maxDatabaseBytes) : undefined;
+    this.#sizeLimit = options.maxDatabaseBytes ? new SizeLimit(db, options.maxDatabaseBytes) : undefined;
     this.#executor = new ClientExecutor({
       db,
       catalogue: this.#catalogue,
@@ -146,7 +146,7 @@ export class PrimaryConnection extends WritingConnection {
     return translated(() => Object.values(this.#db.prepare(emptinessSql).get() ?? {}).some(Number));
   }
 
-  /** For merging with other databases and importing, inside a client transaction. */
+  /** The lower-level access that merges and imports use inside a client transaction. */
   get merging(): MergeConnection {
     const rollbacks = () => this.#rollbacks;
     return {
@@ -158,22 +158,22 @@ export class PrimaryConnection extends WritingConnection {
       capture: this.#capture,
       savepoints: this.#savepoints,
       hasEarlierReplicas: () => this.#readers?.().some(({ versions }) => versions === undefined) === true,
-      write: (writes, statement) => this.#guarded(() => this.#executor.write(writes, statement)),
+      write: (writes, statement) => this.#handlingAbort(() => this.#executor.write(writes, statement)),
       run: (statement) => this.#run(this.#mergingClient(), statement, false),
       asReplication: (action) => this.#mergingClient() && this.asReplication(action),
-      noteSequence: (table) => this.#openClient().sequences.add(table),
+      noteSequence: (table) => this.#requireClient().sequences.add(table),
     };
   }
 
   #mergingClient(): ClientTransaction {
-    const client = this.#openClient();
+    const client = this.#requireClient();
     client.isMerging = true;
-    this.#size?.end();
+    this.#sizeLimit?.end();
     return client;
   }
 
   /**
-   * Begins a group transaction and takes the write lock.
+   * Begins the SQLite transaction of a batch and takes the write lock.
    * @param foreignKeys false: foreign keys are not enforced, and their actions do not run, as after `PRAGMA foreign_keys = OFF`
    * @throws QuorateError DATABASE_LOCKED
    */
@@ -187,42 +187,42 @@ export class PrimaryConnection extends WritingConnection {
         this.#preparer.clear();
       }
       this.#savepoints.begin();
-      this.#replay?.begun();
+      this.#replay?.transactionBegan();
     });
   }
 
-  /** Commits the group, which makes its changes visible to readers. */
+  /** Commits the batch, which makes its changes visible to readers. */
   commit(): void {
     assertInvariant(this.#client === undefined, 'a group commits only changes that were returned for the log');
-    translated(() => this.#capture.automaticMerges.suppressedIn(() => this.#savepoints.commit()));
+    translated(() => this.#capture.automaticMerges.commitWithoutMerges(() => this.#savepoints.commit()));
     this.#compacted = false;
-    this.#freeRoom();
+    this.#reclaimSpace();
     this.#replay?.committed();
   }
 
-  /** Rolls back the whole group, unless SQLite has already done so. @param cause the error that makes this necessary */
+  /** Rolls back the whole batch, unless SQLite has already done so. @param cause the error that makes this necessary */
   rollback(cause?: unknown): void {
-    this.#noteError(cause);
+    this.#detectDiskFull(cause);
     try {
       translated(() => this.#savepoints.rollback());
     } finally {
       this.#rollbacks += 1;
       this.#closeClient();
     }
-    this.#freeRoom();
+    this.#reclaimSpace();
   }
 
   /**
-   * Begins a client transaction inside the group. Pass `foreignKeys` to `begin` instead.
-   * @param undoesGroup whether `abortClient` may undo the whole group, for example because it is empty. Then this needs no savepoint, in
-   * which SQLite would keep a copy of each page, first in memory and then, until the group ends, in a file
+   * Begins a client transaction inside the batch. `pragmas.foreignKeys` has no effect here: pass it to `begin`.
+   * @param undoesBatch whether `abortClient` may undo the whole batch, for example because it is empty. The transaction then needs no
+   * savepoint, for which SQLite would copy each changed page, first in memory and then, until the batch ends, in a file
    */
-  beginClient(pragmas?: TransactionPragmas, undoesGroup = false): void {
-    const skipsSavepoint = undoesGroup && this.#skipsFirstSavepoint;
+  beginClient(pragmas?: TransactionPragmas, undoesBatch = false): void {
+    const skipsSavepoint = undoesBatch && this.#skipsFirstSavepoint;
     const start = translated(() => (skipsSavepoint ? this.#savepoints.top : this.#savepoints.push()));
     const client = new ClientTransaction(start, this.#catalogue.current);
     this.#client = client;
-    this.#size?.begin();
+    this.#sizeLimit?.begin();
     if (pragmas !== undefined) {
       translated(() => pragmaStatements(pragmas).map((statement) => this.#run(client, statement, false)));
     }
@@ -236,7 +236,7 @@ export class PrimaryConnection extends WritingConnection {
    * SQLite
    */
   run(statement: Statement, options: { readonly bigint?: boolean | undefined } = {}): StatementResult {
-    const client = this.#openClient();
+    const client = this.#requireClient();
     if (this.#compacted && isCompaction([statement])) {
       this.#capture.buffer.append(operationKinds.marker, compactionMarker);
       return emptyResult;
@@ -247,16 +247,16 @@ export class PrimaryConnection extends WritingConnection {
   }
 
   #run(client: ClientTransaction, statement: Statement, bigint: boolean): StatementResult {
-    return this.#guarded(() => this.#executor.run(client, statement, bigint));
+    return this.#handlingAbort(() => this.#executor.run(client, statement, bigint));
   }
 
-  /** Runs a statement, and notices if its error has ended the whole group. */
-  #guarded<Result>(statement: () => Result): Result {
+  /** Runs a statement. If its error has made SQLite roll back the whole batch, this resets the state of the connection to match. */
+  #handlingAbort<Result>(statement: () => Result): Result {
     try {
       return statement();
     } catch (error) {
-      this.#noteError(error);
-      const explained = this.#size?.explain(error) ?? error;
+      this.#detectDiskFull(error);
+      const explained = this.#sizeLimit?.explain(error) ?? error;
       if (!this.#db.isTransaction) {
         this.rollback();
       }
@@ -287,19 +287,19 @@ export class PrimaryConnection extends WritingConnection {
    * has found changes that were not captured
    */
   endClient(keyed?: KeyedTransaction): CapturedTransaction {
-    const client = this.#openClient();
+    const client = this.#requireClient();
     return translated(() => {
       // Full-text tables write their pending terms now, which can reach the size limit of the database.
-      this.#guarded(() => this.#capture.flush());
+      this.#handlingAbort(() => this.#capture.flush());
       refuseLoneTempStatement(client);
       if (client.usesTemp) {
         dropTempObjects(this.#db);
         this.#preparer.clear();
       }
-      this.#followTables(client);
+      this.#updateRulesForSchema(client);
       this.#checkDeferredForeignKeys(client);
       this.#rules?.checkOwners(client, this.#capture.buffer);
-      this.#size?.end();
+      this.#sizeLimit?.end();
       appendFinalState(this.#db, client, this.#capture.buffer);
       if (keyed !== undefined) {
         this.#keys.add(keyed);
@@ -307,7 +307,7 @@ export class PrimaryConnection extends WritingConnection {
       }
       this.#resetPragmas(client);
       const schema = this.#catalogue.current;
-      const operations = this.#capture.take();
+      const operations = this.#capture.finish();
       this.#history.add(client.schema, schema, operations);
       this.#savepoints.keep(client.start);
       this.#client = undefined;
@@ -331,25 +331,25 @@ export class PrimaryConnection extends WritingConnection {
     return { operations: markerOperations(id), schemaHash: this.schemaHash };
   }
 
-  /** The transaction that recently used an idempotency key, in this group or before it. */
+  /** The transaction that recently used an idempotency key, in this batch or before it. */
   findKey(key: string, nowMs: number): KeyedTransaction | undefined {
     return translated(() => this.#keys.find(key, nowMs));
   }
 
   /**
-   * Rolls back the open client transaction, if there still is one, or the whole group: see `beginClient`.
+   * Rolls back the open client transaction, if there still is one, or the whole batch: see `beginClient`.
    * @param cause the error that makes this necessary
    */
   abortClient(cause?: unknown): void {
-    this.#noteError(cause);
+    this.#detectDiskFull(cause);
     const client = this.#client;
     if (client === undefined) {
       return;
     }
-    if (client.undoesGroup || !this.#db.isTransaction) {
+    if (client.undoesBatch || !this.#db.isTransaction) {
       return this.rollback();
     }
-    this.#size?.end();
+    this.#sizeLimit?.end();
     translated(() => this.#savepoints.undo(client.start));
     this.#closeClient();
   }
@@ -379,15 +379,15 @@ export class PrimaryConnection extends WritingConnection {
     super.close();
   }
 
-  #openClient(): ClientTransaction {
+  #requireClient(): ClientTransaction {
     if (this.#client === undefined) {
       throw new QuorateError('TRANSACTION_CLOSED', 'no client transaction is open');
     }
     return this.#client;
   }
 
-  /** Members take the changed rules with the new schema. */
-  #followTables(client: ClientTransaction): void {
+  /** Adapts the multi-primary rules to a changed schema in the same transaction, so that members get both together. */
+  #updateRulesForSchema(client: ClientTransaction): void {
     if (client.changesSchema) {
       const { buffer } = this.#capture;
       this.#rules?.followTables(buffer, (statement) => this.#run(client, statement, false));
@@ -396,12 +396,12 @@ export class PrimaryConnection extends WritingConnection {
   }
 
   /**
-   * Checks this before `endClient`, and leaves the client transaction as it is, so that its client can repair the rows.
+   * Checks deferred foreign keys without ending the client transaction, so that its client can repair the rows before `endClient`.
    * @throws QuorateError CONSTRAINT_VIOLATION
    */
   checkDeferredForeignKeys(): void {
-    const client = this.#openClient();
-    translated(() => this.#guarded(() => this.#checkDeferredForeignKeys(client)));
+    const client = this.#requireClient();
+    translated(() => this.#handlingAbort(() => this.#checkDeferredForeignKeys(client)));
   }
 
   /** Checks deferred foreign keys if the transaction may have violated any. */
@@ -412,7 +412,7 @@ export class PrimaryConnection extends WritingConnection {
     }
   }
 
-  /** Otherwise pragmas would affect other clients, too. */
+  /** Resets the pragmas that a transaction has set, which would otherwise affect the next client of this shared connection. */
   #resetPragmas(client: ClientTransaction | undefined): void {
     if (client?.usesTemp === true) {
       this.#preparer.authorizer.appliedPragmas.add('defer_foreign_keys');
@@ -422,7 +422,7 @@ export class PrimaryConnection extends WritingConnection {
 
   /** Call this after the client transaction, if there is one, was rolled back. */
   #closeClient(): void {
-    this.#size?.end();
+    this.#sizeLimit?.end();
     this.#resetPragmas(this.#client);
     this.#client = undefined;
     if (this.#capture.clearFailure()) {
@@ -432,14 +432,14 @@ export class PrimaryConnection extends WritingConnection {
     }
   }
 
-  #noteError(error: unknown): void {
-    this.#isFull ||= isDiskFull(error);
+  #detectDiskFull(error: unknown): void {
+    this.#hitDiskFull ||= isDiskFull(error);
   }
 
-  #freeRoom(): void {
-    if (this.#isFull) {
-      this.#isFull = false;
-      this.freeUndone();
+  #reclaimSpace(): void {
+    if (this.#hitDiskFull) {
+      this.#hitDiskFull = false;
+      this.releaseRolledBackPages();
     }
   }
 }

@@ -19,8 +19,10 @@ export class ReplicaConnection extends WritingConnection {
   readonly #applier: OperationApplier;
   readonly #begin: StatementSync;
   readonly #commit: StatementSync;
-  /** `copying` finds out whether a publication lacks rows. It is undefined in other databases. */
-  #known: { readonly schemaHash: bigint; readonly copying: StatementSync | undefined } | undefined;
+  /**
+   * The statement that checks whether a publication is still copying rows, cached for one schema. Other databases have no such statement.
+   */
+  #copyingCache: { readonly schemaHash: bigint; readonly copying: StatementSync | undefined } | undefined;
 
   private constructor(db: DatabaseSync) {
     super(db);
@@ -59,10 +61,10 @@ export class ReplicaConnection extends WritingConnection {
 
   get #copying(): StatementSync | undefined {
     const { schemaHash } = this;
-    if (this.#known?.schemaHash !== schemaHash) {
-      this.#known = { schemaHash, copying: translated(() => copyingStatement(this.#db)) };
+    if (this.#copyingCache?.schemaHash !== schemaHash) {
+      this.#copyingCache = { schemaHash, copying: translated(() => copyingStatement(this.#db)) };
     }
-    return this.#known.copying;
+    return this.#copyingCache.copying;
   }
 
   begin(): void {
@@ -80,7 +82,7 @@ export class ReplicaConnection extends WritingConnection {
       }
       this.#applier.reset();
     });
-    this.freeUndone();
+    this.releaseRolledBackPages();
   }
 
   /**
@@ -116,7 +118,7 @@ export class ReplicaConnection extends WritingConnection {
     return translated(() => this.#applier.repair(table, wanted));
   }
 
-  /** Describes records for display. @param schemaHash that of the record before the first one, if there is one */
+  /** Describes records for display. @param schemaHash the schema hash of the record before the first described one, if there is one */
   describer(schemaHash?: bigint): RecordDescriber {
     return this.#applier.describer(schemaHash);
   }
@@ -126,7 +128,7 @@ export class ReplicaConnection extends WritingConnection {
     translated(() => restoreTriggers(this.#db));
   }
 
-  /** Whether an applied transaction compacted the primary; true once. */
+  /** Whether an applied record says that the primary has compacted its file, so that this replica should, too. Resets the flag. */
   takeCompaction(): boolean {
     return this.#applier.takeCompaction();
   }

@@ -22,7 +22,10 @@ export interface WriteSet {
   readonly replaces: boolean;
   /** The tables in which triggers cannot predict the replaced rows; see `ReplacedRows`. */
   readonly unpredictable: readonly TableShape[];
-  /** Who undoes it after an error. SQLite keeps some changes after `OR FAIL`, and all of them if an error follows the statement. */
+  /**
+   * What undoes the statement after an error. SQLite alone keeps some changes after `OR FAIL`, and all of them if the error occurs after
+   * the statement has ended, so such statements need a savepoint.
+   */
   readonly undoneBy: 'sqlite' | 'savepoint';
   readonly counter: ChangeCounter;
 }
@@ -56,7 +59,10 @@ export type CaptureStrategy =
       readonly table: TableShape;
       readonly resolvesConflicts: boolean;
     }
-  /** Its text is logged, after the rows that it changes: DROP TABLE runs the actions of foreign keys, and these fire triggers. */
+  /**
+   * A schema statement. Its text is logged after the rows that it changes: DROP TABLE runs the actions of foreign keys, and these fire
+   * triggers.
+   */
   | { readonly kind: 'schema'; readonly writes: WriteSet };
 
 export type ScanOrder = Extract<CaptureStrategy, { readonly kind: 'scan-order' }>;
@@ -74,7 +80,7 @@ export interface FinalState {
 }
 
 /** What SQLite has reported about a statement while preparing it. */
-export interface PreparedFacts {
+export interface StatementAnalysis {
   readonly sql: string;
   readonly kind: StatementKind;
   readonly effects: StatementEffects;
@@ -82,8 +88,12 @@ export interface PreparedFacts {
 }
 
 /** The strategy for a statement. It stays valid until the schema changes. */
-export function captureStrategy(db: DatabaseSync, schema: SchemaSnapshot, facts: PreparedFacts): CaptureStrategy {
-  const { sql, kind, effects } = facts;
+export function captureStrategy(
+  db: DatabaseSync,
+  schema: SchemaSnapshot,
+  analysis: StatementAnalysis,
+): CaptureStrategy {
+  const { sql, kind, effects } = analysis;
   if (kind === 'transaction-control') {
     return { kind: 'savepoint' };
   }
@@ -91,12 +101,12 @@ export function captureStrategy(db: DatabaseSync, schema: SchemaSnapshot, facts:
     return { kind: 'none' };
   }
   const words = keywordsOf(kind === 'write' ? sql : '');
-  const writes = writeSet(db, schema, facts, words);
+  const writes = writeSet(db, schema, analysis, words);
   if (kind === 'schema') {
     return { kind: 'schema', writes };
   }
-  const appended = words.has('INSERT') ? tableOfDependentRows(schema, facts, words) : undefined;
-  const table = appended ?? (kind === 'write' ? reorderedTable(db, schema, facts) : undefined);
+  const appended = words.has('INSERT') ? tableOfDependentRows(schema, analysis, words) : undefined;
+  const table = appended ?? (kind === 'write' ? reorderedTable(db, schema, analysis) : undefined);
   if (table === undefined) {
     return { kind: 'rows', writes };
   }
@@ -117,12 +127,12 @@ export function captureStrategy(db: DatabaseSync, schema: SchemaSnapshot, facts:
 /** The table of an INSERT whose rows may depend on the rowids of each other, if it changes nothing but these rows. */
 function tableOfDependentRows(
   { tables }: SchemaSnapshot,
-  { sql, effects, returnsRows }: PreparedFacts,
+  { sql, effects, returnsRows }: StatementAnalysis,
   words: ReadonlySet<string>,
 ): TableShape | undefined {
   const { insertTarget, functions, writtenByTriggers } = effects;
   const table = insertTarget?.isTemp === false ? tables.get(insertTarget.name) : undefined;
-  // RETURNING is a trigger, too.
+  // SQLite implements RETURNING as a trigger, so such an INSERT behaves the same with and without capture triggers.
   if (table?.kind !== 'ordinary' || table.keyedByPrimaryKey || !functions.has('last_insert_rowid') || returnsRows) {
     return undefined;
   }
@@ -143,10 +153,10 @@ export function writtenTables(
 function writeSet(
   db: DatabaseSync,
   schema: SchemaSnapshot,
-  facts: PreparedFacts,
+  analysis: StatementAnalysis,
   words: ReadonlySet<string>,
 ): WriteSet {
-  const { kind, effects, returnsRows } = facts;
+  const { kind, effects, returnsRows } = analysis;
   const tables = writtenTables(schema, effects);
   const keepsChanges =
     (kind === 'write' && returnsRows) ||
@@ -166,11 +176,14 @@ function writeSet(
     replaces,
     unpredictable: effects.inserts ? replaced.filter((table) => isUnpredictable(db, table, effects)) : [],
     undoneBy: keepsChanges ? 'savepoint' : 'sqlite',
-    counter: kind === 'schema' ? schemaCounter(schema, facts) : rowCounter(schema, effects),
+    counter: kind === 'schema' ? schemaCounter(schema, analysis) : rowCounter(schema, effects),
   };
 }
 
-/** A session only records tables with a primary key. */
+/**
+ * Whether the rows that a REPLACE deletes may depend on a rowid that a BEFORE trigger cannot know. Only tables with an INTEGER PRIMARY KEY
+ * qualify, because the session that finds such rows ignores tables without a primary key.
+ */
 function isUnpredictable(db: DatabaseSync, table: TableShape, effects: StatementEffects): boolean {
   const isRowidKey = !table.keyedByPrimaryKey && table.primaryKey[0] === table.keyColumns[0]?.name;
   return isRowidKey && (stabilityOf(effects.functions) === 'call' || computesUniqueFromRowid(db, table));
@@ -187,8 +200,8 @@ function rowCounter(schema: SchemaSnapshot, effects: StatementEffects): ChangeCo
   return hasIndirectChanges && !writesSqliteTables(effects) ? 'total' : 'own';
 }
 
-/** Only DROP TABLE changes rows that are not logged with a new table. */
-function schemaCounter(schema: SchemaSnapshot, { sql, effects }: PreparedFacts): ChangeCounter {
+/** The counter that audits a schema statement. Only DROP TABLE needs one, for the rows that its foreign-key actions change. */
+function schemaCounter(schema: SchemaSnapshot, { sql, effects }: StatementAnalysis): ChangeCounter {
   const dropsTable = firstKeyword(sql) === 'DROP' && droppedObject(sql).type === 'table';
   const dropped = dropsTable ? schema.tables.get([...effects.alteredTables][0] ?? '') : undefined;
   if (dropped === undefined || writesSqliteTables(effects)) {
@@ -225,8 +238,11 @@ export function directWrite(schema: SchemaSnapshot, table: TableShape, dependent
   };
 }
 
-/** Undefined if the statement changes none of it. */
-export function finalStateOf(schema: SchemaSnapshot, { sql, kind, effects }: PreparedFacts): FinalState | undefined {
+/** The state without triggers that a statement may change; undefined if there is none. */
+export function finalStateOf(
+  schema: SchemaSnapshot,
+  { sql, kind, effects }: StatementAnalysis,
+): FinalState | undefined {
   // What a schema statement itself does to sqlite_sequence, it does on replicas, too.
   const direct = kind === 'schema' ? effects.writtenByTriggers : effects.writtenTables;
   const counted = writtenTables(schema, effects).filter((table) => table.autoincrement);

@@ -1,12 +1,27 @@
 /**
- * Captures the changes of a primary's transaction as operations of the log.
+ * Captures the row changes of a primary's transaction and encodes them as the operations of a log record. Replicas apply these rows instead
+ * of running the SQL again, so the record must contain exactly what SQLite has stored (invariant I4).
  *
- * SQLite's session extension would be the obvious way, but it skips rows without a primary key and records neither rowids nor the order
- * of changes. So TEMP triggers pass each changed row to a function of this file, and a session records only the shadow tables of virtual
- * tables. `DESIGN.md` explains the cases in which triggers are not enough.
+ * SQLite's session extension would be the obvious way, but it skips rows without a primary key and records neither rowids nor the order of
+ * changes. A replica would lack rows, or give them other rowids. So each table that is written gets TEMP triggers (`capture-triggers.ts`),
+ * which pass every changed row to SQL functions that this file registers. Normally these are AFTER triggers, and the row is encoded at once
+ * into the `CaptureBuffer`.
  *
- * Every statement that changes rows goes through `run` or `inScanOrder`, whether a client, a merge or an import has sent it. Both audit what
- * they have captured. After a shortfall in `run`, `take` refuses the record, so that the transaction cannot commit (invariant I4).
+ * Triggers do not see everything, and their presence changes how SQLite runs some statements. These cases take other ways:
+ *
+ * - Foreign-key actions and BEFORE triggers can change a table again before its AFTER trigger fires. Such tables are captured as the net
+ *   effect of each statement, by comparing the touched rows before and after it (`net-capture.ts`).
+ * - REPLACE deletes rows without firing triggers, so a BEFORE trigger looks up the conflicting rows (`conflict-triggers.ts`).
+ * - The shadow tables of virtual tables cannot have triggers, so a session records them (`shadow-capture.ts`).
+ * - node:sqlite keeps the arguments of all function calls until a statement ends. A statement that needs too much memory for them is
+ *   undone, and runs again with triggers that spill its changes to disk (`capture-spill.ts`).
+ * - Where a trigger would change the result of a statement, `ClientExecutor` runs it without the triggers of that table, and its rows are
+ *   read separately: see `updateInScanOrder`, `insertRowByRow`, `withReadBack` and `withTableDiff`.
+ *
+ * A missed row would let replicas diverge silently. So the captured rows are counted and compared with SQLite's own change counters
+ * (`capture-audit.ts`), whether a client, a merge or an import has sent the statement. After a shortfall in `run`, `finish` refuses the
+ * record, so that the transaction cannot commit. `SavepointStack` rewinds the capture at every rollback, so that undone changes never reach
+ * the log (I8). `../DESIGN.md` has the details of each case.
  */
 import type { DatabaseSync } from 'node:sqlite';
 import { asQuorateError, assertInvariant, QuorateError } from '../../errors/interface.ts';
@@ -47,8 +62,8 @@ const heldBlobBytes = 256;
 /** Memory for the net effect of a row after the statement has ended and its values are released, in bytes. */
 const heldNetRowBytes = 128;
 
-/** Why a table can be captured only by comparing all of its rows, and how an application avoids that. */
-const comparisonReasons = {
+/** The reasons for which a table can be captured only by a diff of all its rows, with the texts of the error if it is too large. */
+const diffReasons = {
   'trigger order': {
     problem: 'a trigger moves unique values between rows',
     hint: 'Update these rows with a statement of its own instead of a trigger.',
@@ -63,7 +78,7 @@ const comparisonReasons = {
   },
 } as const;
 
-type ComparisonReason = keyof typeof comparisonReasons;
+type DiffReason = keyof typeof diffReasons;
 
 /** What was captured up to a savepoint. */
 export interface CaptureState {
@@ -76,8 +91,8 @@ export interface CaptureState {
 export type WriteResult = Pick<StatementResult, 'changes' | 'lastInsertRowid'>;
 
 /**
- * Ends a REPLACE with the explicit rowid -1, which `replacedRowsTrigger` has taken for an automatic one. Its net effect must be captured
- * instead.
+ * Aborts a REPLACE whose new row has the explicit rowid -1. In a BEFORE trigger, -1 also means that SQLite will choose the rowid, so
+ * `replacedRowsTrigger` has not looked for a row with it. The statement must run again, captured as net effect.
  */
 export class AmbiguousRowid extends Error {
   readonly table: TableShape;
@@ -94,7 +109,7 @@ export class ChangeCapture {
   readonly triggers: TriggerInstaller;
   readonly shadow: ShadowCapture;
   readonly automaticMerges: AutomaticMerges;
-  /** Only if the database has several primaries. */
+  /** Allocates automatic keys in a database with several primaries; undefined in others. */
   readonly keys: KeyBlocks | undefined;
   readonly #db: DatabaseSync;
   readonly #catalogue: TableCatalogue;
@@ -108,11 +123,11 @@ export class ChangeCapture {
   #failure: QuorateError | undefined;
   /** Whether the running statement may replace rows. */
   #replaces = false;
-  /** See `inScanOrder`. */
+  /** The table of a running `updateInScanOrder`. */
   #scannedTable: TableShape | undefined;
-  /** See `comparingAllRows`. */
-  readonly #comparedTables = new Map<TableShape, ComparisonReason>();
-  /** See `readingBack`. */
+  /** The tables that `withTableDiff` is capturing. */
+  readonly #diffedTables = new Map<TableShape, DiffReason>();
+  /** The table of a running `withReadBack`. */
   #readBackTable: TableShape | undefined;
   /** See `watchInserts`. */
   #watchedTable: TableShape | undefined;
@@ -140,9 +155,9 @@ export class ChangeCapture {
     this.#spill = new CaptureSpill(db, this.triggers, limitBytes);
     this.#audit = new CaptureAudit(db);
     const traits = { useBigIntArguments: true, varargs: true };
-    db.function(captureFunction, traits, (...values) => this.#captureHeld(values as SqlValue[], false));
-    db.function(captureRawFunction, traits, (...values) => this.#captureHeld(values as SqlValue[], true));
-    db.function(capturePartFunction, traits, (...values) => this.#keepPart(values as SqlValue[]));
+    db.function(captureFunction, traits, (...values) => this.#chargeAndCapture(values as SqlValue[], false));
+    db.function(captureRawFunction, traits, (...values) => this.#chargeAndCapture(values as SqlValue[], true));
+    db.function(capturePartFunction, traits, (...values) => this.#storePart(values as SqlValue[]));
     db.function(capturePartsFunction, traits, (...values) => this.#captureParts(values as SqlValue[]));
     db.function(replacingFunction, (table) => Number(this.#mayReplace(catalogue.shape(table as number))));
   }
@@ -157,16 +172,16 @@ export class ChangeCapture {
     this.#replaces = writes.replaces;
     const replaced = writes.unpredictable.length > 0 ? new ReplacedRows(this.#db, writes.unpredictable) : undefined;
     try {
-      this.#readComparedRows(rowItems.delete);
+      this.#readDiffedRows(rowItems.delete);
       this.#audit.begin(this.#usableCounter(writes.counter), writes.tables);
       const result = statement();
       this.#audit.end(result.changes);
       this.#spilledRows = this.#spill.drain((values) => this.#capture(values, true));
       this.#audit.rowsSpilled(this.#spilledRows);
       this.#readBack(result);
-      this.#readComparedRows(rowItems.insert);
-      this.#net.settle(this.buffer, replaced?.read());
-      this.#refuseIf(this.#audit.checkRows());
+      this.#readDiffedRows(rowItems.insert);
+      this.#net.writeNetEffect(this.buffer, replaced?.read());
+      this.#failOnShortfall(this.#audit.checkRows());
       return result;
     } catch (error) {
       // A session may have recorded the row at which the statement has failed, before any trigger saw it.
@@ -182,7 +197,7 @@ export class ChangeCapture {
   #beginStatement(): void {
     this.#heldBytes = 0;
     this.#spilledRows = 0;
-    this.#audit.forgetStatement();
+    this.#audit.resetStatement();
     this.keys?.begin();
   }
 
@@ -191,7 +206,10 @@ export class ChangeCapture {
     this.#audit.restart();
   }
 
-  /** All rows that the last statement has changed, also indirectly. Undefined, already while it runs, if the audit does not count them. */
+  /**
+   * The number of rows that the last statement has changed, including those of triggers and foreign keys. Undefined if the audit does not
+   * use `total_changes()` for it, which is already known while it runs.
+   */
   get auditedTotal(): number | undefined {
     return this.#audit.total;
   }
@@ -201,11 +219,14 @@ export class ChangeCapture {
     return this.#spilledRows;
   }
 
-  /** Call this right before a statement. Returns whether `hasInserted` will be true when it inserts a row into this table. */
+  /**
+   * Watches the next statement for inserts into this table; `hasInserted` has the result. Returns false if inserts cannot be seen, because
+   * the table's usual triggers are swapped out.
+   */
   watchInserts(table: TableShape): boolean {
     this.#watchedTable = table;
     this.#hasInserted = false;
-    return !this.triggers.isExchanged(table);
+    return !this.triggers.hasSwappedTriggers(table);
   }
 
   /** See `watchInserts`. */
@@ -213,9 +234,12 @@ export class ChangeCapture {
     return this.#hasInserted;
   }
 
-  /** See `CaptureAudit`. A comparison of all rows does not depend on triggers, and reports a row that changes often only once. */
+  /**
+   * The counter that the audit can rely on. A table diff reports a row once however often it has changed, so no counter matches it. While a
+   * session records shadow tables, `total_changes()` includes their rows, so only the statement's own rows are checked.
+   */
   #usableCounter(counter: ChangeCounter): ChangeCounter {
-    if (this.#comparedTables.size > 0) {
+    if (this.#diffedTables.size > 0) {
       return 'none';
     }
     if (this.shadow.recording === undefined) {
@@ -244,11 +268,12 @@ export class ChangeCapture {
   }
 
   /**
-   * Runs an INSERT that only adds rows to one table, without the triggers of that table. Then it reads the rows after the largest earlier
-   * rowid. Call this in a savepoint.
-   * @returns undefined if a new row has a smaller rowid, and with several primaries, whose keys need the triggers. The caller must then undo it
+   * Runs an INSERT that only adds rows to one table, without the triggers of that table, so that each row sees the `last_insert_rowid()` of
+   * the one before. Then captures the rows after the largest earlier rowid. Call this in a savepoint.
+   * @returns undefined if a new row has a smaller rowid, or if the database has several primaries, whose keys need the triggers. The caller
+   * must then roll back
    */
-  appending(table: TableShape, insert: () => StatementResult): StatementResult | undefined {
+  insertRowByRow(table: TableShape, insert: () => StatementResult): StatementResult | undefined {
     if (this.keys !== undefined) {
       return undefined;
     }
@@ -256,7 +281,7 @@ export class ChangeCapture {
     const last = this.#db.prepare(`SELECT max(${rowid}) AS id FROM main.${quoteIdentifier(table.name)} AS t`).get()?.id;
     const condition = last === null ? 'true' : `${rowid} > ${last}`;
     this.#beginStatement();
-    const result = this.triggers.exchange(table, [], insert);
+    const result = this.triggers.withSwappedTriggers(table, [], insert);
     if (this.#countRows(table, condition) !== result.changes) {
       return undefined;
     }
@@ -271,12 +296,12 @@ export class ChangeCapture {
     }
   }
 
-  #readComparedRows(item: number): void {
-    for (const [table, reason] of this.#comparedTables) {
+  #readDiffedRows(item: number): void {
+    for (const [table, reason] of this.#diffedTables) {
       try {
         this.#readAllRows(table, item);
       } catch (error) {
-        throw asQuorateError(error).code === 'TRANSACTION_TOO_LARGE' ? comparisonTooLarge(table, reason, error) : error;
+        throw asQuorateError(error).code === 'TRANSACTION_TOO_LARGE' ? diffTooLarge(table, reason, error) : error;
       }
     }
   }
@@ -289,19 +314,19 @@ export class ChangeCapture {
   flush(): void {
     if (this.shadow.recording !== undefined) {
       const missed = this.#audit.checkTables(this.shadow.flush());
-      this.#audit.forgetTables();
-      this.#refuseIf(missed);
+      this.#audit.resetTables();
+      this.#failOnShortfall(missed);
     }
     this.buffer.closeRows();
   }
 
   /** Returns the operations of the transaction. @throws QuorateError if they are not complete */
-  take(): Uint8Array {
+  finish(): Uint8Array {
     if (this.#failure !== undefined) {
       throw this.#failure;
     }
-    const isSettled = this.#net.reportedRows === 0 && this.shadow.recording === undefined;
-    assertInvariant(isSettled, 'all captured changes are in the record of their transaction');
+    const isFlushed = this.#net.reportedRows === 0 && this.shadow.recording === undefined;
+    assertInvariant(isFlushed, 'all captured changes are in the record of their transaction');
     return this.buffer.take();
   }
 
@@ -310,7 +335,7 @@ export class ChangeCapture {
     this.#failure ??= cause;
   }
 
-  #refuseIf(shortfall: QuorateError | undefined): void {
+  #failOnShortfall(shortfall: QuorateError | undefined): void {
     if (shortfall !== undefined) {
       this.refuseCommit(shortfall);
       this.#onShortfall?.(shortfall);
@@ -333,10 +358,10 @@ export class ChangeCapture {
   /** For `SavepointStack`: drops what was captured since `state`. A session that was open then follows the rollback by itself. */
   restore(state: CaptureState): void {
     this.buffer.rewind(state.buffer);
-    this.#net.forget();
+    this.#net.clear();
     if (state.recording !== this.shadow.recording) {
       this.shadow.discard();
-      this.#audit.forgetTables();
+      this.#audit.resetTables();
       if (state.recording !== undefined) {
         this.refuseCommit(new QuorateError('INTERNAL', 'a rollback has dropped earlier changes of a virtual table'));
       }
@@ -344,35 +369,34 @@ export class ChangeCapture {
   }
 
   /** Runs an INSERT of at most one row without the triggers of its table, and then reads that row. Call this in a savepoint. */
-  readingBack<Result>(table: TableShape, insert: () => Result): Result {
+  withReadBack<Result>(table: TableShape, insert: () => Result): Result {
     this.#readBackTable = table;
     try {
-      return this.triggers.exchange(table, [], insert);
+      return this.triggers.withSwappedTriggers(table, [], insert);
     } finally {
       this.#readBackTable = undefined;
     }
   }
 
-  /** Whether the last statement failed because it held too much memory. */
-  get holdsTooMuch(): boolean {
+  /** Whether the last statement failed because the arguments of its capture triggers exceeded `maxHeldBytes`. */
+  get exceedsMemoryLimit(): boolean {
     return this.#heldBytes > this.#maxHeldBytes;
   }
 
-  /** Those of these tables whose changes `throughDisk` can capture now. */
-  spillable(names: readonly string[]): TableShape[] {
+  /** The tables among `names` whose changes `withSpill` can capture; none if a spill is already running. */
+  spillableTables(names: readonly string[]): TableShape[] {
     const { tables, netTables } = this.#catalogue.current;
-    const hasTriggers = (table: TableShape) => table !== this.#readBackTable && !this.compares(table);
+    const hasTriggers = (table: TableShape) => table !== this.#readBackTable && !this.isDiffed(table);
     const isSupported = (table: TableShape) =>
       !netTables.has(table.name) && hasTriggers(table) && spillWidth(table) !== undefined;
     return this.#spill.isOpen ? [] : names.flatMap((name) => tables.get(name) ?? []).filter(isSupported);
   }
 
   /**
-   * Runs a statement that held too much memory, now with its changes of these tables on disk. Call this in a savepoint.
-   * @throws QuorateError TRANSACTION_TOO_LARGE when the other tables still hold too much, or the changes exceed the size of a
-   * record
+   * Runs a statement while its changes of these tables are spilled to disk instead of held in memory. Call this in a savepoint.
+   * @throws QuorateError TRANSACTION_TOO_LARGE when the other tables still need too much memory, or the changes exceed the size of a record
    */
-  throughDisk<Result>(tables: readonly TableShape[], statement: () => Result): Result {
+  withSpill<Result>(tables: readonly TableShape[], statement: () => Result): Result {
     const { replacedTables } = this.#catalogue.current;
     return this.#spill.run(tables, { fullRows: this.buffer.fullRows, replacedTables }, statement);
   }
@@ -386,18 +410,20 @@ export class ChangeCapture {
    *
    * @returns undefined when it may have changed rows that were not reported; the caller must then undo it
    */
-  inScanOrder({ table, isRepeatable }: ScanOrder, update: () => StatementResult): StatementResult | undefined {
+  updateInScanOrder({ table, isRepeatable }: ScanOrder, update: () => StatementResult): StatementResult | undefined {
     this.#beginStatement();
     this.#scannedTable = table;
     try {
-      const isComplete = this.triggers.exchange(table, [reportingTrigger(table)], () => this.#succeeds(update));
+      const isComplete = this.triggers.withSwappedTriggers(table, [reportingTrigger(table)], () =>
+        this.#succeeds(update),
+      );
       const { reportedRows } = this.#net;
       // If the first run failed, this one fails, too, with SQLite's original error.
-      const result = this.triggers.exchange(table, [], update);
+      const result = this.triggers.withSwappedTriggers(table, [], update);
       if (!isComplete || result.changes > reportedRows) {
         return undefined;
       }
-      const differingRows = this.#net.settle(this.buffer);
+      const differingRows = this.#net.writeNetEffect(this.buffer);
       return isRepeatable || differingRows === result.changes ? result : undefined;
     } finally {
       this.#scannedTable = undefined;
@@ -405,9 +431,9 @@ export class ChangeCapture {
   }
 
   /** Runs a statement without the capture triggers of a table, to see whether it fails. Call this in a savepoint, and roll it back. */
-  tryWithout(table: TableShape, statement: () => unknown): void {
+  dryRunWithoutTriggers(table: TableShape, statement: () => unknown): void {
     this.#beginStatement();
-    this.triggers.exchange(table, [], statement);
+    this.triggers.withSwappedTriggers(table, [], statement);
   }
 
   #succeeds(action: () => unknown): boolean {
@@ -424,26 +450,27 @@ export class ChangeCapture {
    * Runs a statement without the capture triggers of a table. All rows of the table are read before and after it instead. Call this in a
    * savepoint.
    */
-  comparingAllRows<Result>(table: TableShape, reason: ComparisonReason, statement: () => Result): Result {
-    this.#comparedTables.set(table, reason);
+  withTableDiff<Result>(table: TableShape, reason: DiffReason, statement: () => Result): Result {
+    this.#diffedTables.set(table, reason);
     try {
-      return this.triggers.exchange(table, [], statement);
+      return this.triggers.withSwappedTriggers(table, [], statement);
     } finally {
-      this.#comparedTables.delete(table);
+      this.#diffedTables.delete(table);
     }
   }
 
-  /** Whether this runs inside `comparingAllRows` for a table. */
-  compares(table: TableShape): boolean {
-    return this.#comparedTables.size > 0 && this.#comparedTables.has(table);
+  /** Whether this runs inside `withTableDiff` for a table. */
+  isDiffed(table: TableShape): boolean {
+    return this.#diffedTables.size > 0 && this.#diffedTables.has(table);
   }
 
-  #captureHeld(values: readonly SqlValue[], raw: boolean): 0 | 1 {
-    this.#hold(values);
+  #chargeAndCapture(values: readonly SqlValue[], raw: boolean): 0 | 1 {
+    this.#chargeMemory(values);
     return this.#capture(values, raw);
   }
 
-  #hold(values: readonly SqlValue[]): void {
+  /** Adds the arguments of a trigger's call to the memory that the statement holds. @throws QuorateError TRANSACTION_TOO_LARGE */
+  #chargeMemory(values: readonly SqlValue[]): void {
     let bytes = this.#heldBytes;
     for (const value of values) {
       bytes += typeof value === 'string' ? value.length + heldValueBytes : heldValueBytes;
@@ -460,8 +487,8 @@ export class ChangeCapture {
     }
   }
 
-  #keepPart([index, ...values]: readonly SqlValue[]): number {
-    this.#hold(values);
+  #storePart([index, ...values]: readonly SqlValue[]): number {
+    this.#chargeMemory(values);
     this.#parts[index as number] = values;
     return 0;
   }
@@ -478,7 +505,7 @@ export class ChangeCapture {
     const table = this.#catalogue.shape(values[0] as number);
     const item = values[1] as number;
     if (this.keys !== undefined && !table.keyedByPrimaryKey) {
-      noteRowid(this.keys, table, item, values);
+      trackRowid(this.keys, table, item, values);
     }
     this.#hasInserted ||= item === rowItems.insert && table === this.#watchedTable;
     const isNet = this.#isNet(table);
@@ -500,7 +527,7 @@ export class ChangeCapture {
   }
 
   #isNet(table: TableShape): boolean {
-    return table === this.#scannedTable || this.#catalogue.current.netTables.has(table.name) || this.compares(table);
+    return table === this.#scannedTable || this.#catalogue.current.netTables.has(table.name) || this.isDiffed(table);
   }
 
   #flags(table: TableShape, item: number): number {
@@ -512,14 +539,17 @@ export class ChangeCapture {
   }
 }
 
-function comparisonTooLarge({ name }: TableShape, reason: ComparisonReason, cause: unknown): QuorateError {
-  const { problem, hint } = comparisonReasons[reason];
+function diffTooLarge({ name }: TableShape, reason: DiffReason, cause: unknown): QuorateError {
+  const { problem, hint } = diffReasons[reason];
   const message = `${problem} of ${name}, and the table is too large to find all changed rows`;
   return new QuorateError('TRANSACTION_TOO_LARGE', message, { cause, hint, details: { table: name } });
 }
 
-/** Tells the automatic keys of a change. Its values are the arguments of a capture trigger, in which a new key follows the old one. */
-function noteRowid(keys: KeyBlocks, table: TableShape, item: number, values: readonly SqlValue[]): void {
+/**
+ * Reports a used or deleted rowid to the key allocator. `values` are the arguments of a capture trigger: the table's number, the kind of
+ * change, the rowid, and for an update the new rowid.
+ */
+function trackRowid(keys: KeyBlocks, table: TableShape, item: number, values: readonly SqlValue[]): void {
   if (item !== rowItems.delete) {
     keys.used(table.number, values[item === rowItems.update ? 3 : 2] as bigint);
   } else if (hasHiddenRowid(table)) {

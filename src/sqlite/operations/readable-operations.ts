@@ -1,3 +1,4 @@
+/** Decodes log records for people: as a list of changes with the names of tables and columns, or as counts for each table. */
 import { isQuorateError } from '../../errors/interface.ts';
 import { compactionMarker, compactionSql } from '../files/compaction.ts';
 import { decodeKey, splitKey } from '../idempotency-keys.ts';
@@ -43,10 +44,10 @@ export class RecordDescriber implements Disposable {
   #schema: PastSchema | undefined;
   /** Whether `#schema` is exactly that of the log. */
   #isExact = false;
-  /** That of the last record. */
+  /** The schema hash of the last described record. */
   #schemaHash: bigint | undefined;
 
-  /** @param schemaHash that of the record before the first one, if there is one */
+  /** @param schemaHash the schema hash of the record before the first described one, if there is one */
   constructor(history: SchemaHistory, catalogue: TableCatalogue, schemaHash: bigint | undefined) {
     this.#history = history;
     this.#catalogue = catalogue;
@@ -57,7 +58,7 @@ export class RecordDescriber implements Disposable {
     const parts = [...listOperations(operations)];
     const changesSchema = parts.some(({ kind }) => kind === operationKinds.schema);
     const before = changesSchema ? this.#schemaHash : schemaHash;
-    const schema = this.#at(before ?? schemaHash);
+    const schema = this.#schemaAt(before ?? schemaHash);
     for (const { kind, payload } of parts) {
       switch (kind) {
         case operationKinds.rows:
@@ -83,13 +84,13 @@ export class RecordDescriber implements Disposable {
     }
     this.#schemaHash = schemaHash;
     if (changesSchema && (before === undefined || !this.#isExact)) {
-      this.#forgetSchema();
+      this.#disposeSchema();
     }
   }
 
-  #at(schemaHash: bigint): PastSchema {
+  #schemaAt(schemaHash: bigint): PastSchema {
     if (this.#schema === undefined || this.#schemaHash !== schemaHash) {
-      this.#forgetSchema();
+      this.#disposeSchema();
       const tables = this.#history.tablesAt(schemaHash, this.#catalogue.current);
       this.#schema = new PastSchema(tables ?? new Map());
       this.#isExact = tables !== undefined;
@@ -97,13 +98,13 @@ export class RecordDescriber implements Disposable {
     return this.#schema;
   }
 
-  #forgetSchema(): void {
+  #disposeSchema(): void {
     this.#schema?.[Symbol.dispose]();
     this.#schema = undefined;
   }
 
   [Symbol.dispose](): void {
-    this.#forgetSchema();
+    this.#disposeSchema();
   }
 }
 

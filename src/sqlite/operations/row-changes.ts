@@ -1,3 +1,7 @@
+/**
+ * Decodes the operations of a log record and the row changes in them (`docs/operations-format.md`), with helpers to identify, copy and
+ * compare these changes.
+ */
 import { hash } from 'node:crypto';
 import { compactionSql } from '../files/compaction.ts';
 import type { ChangeTime } from '../merge/merge-positions.ts';
@@ -47,7 +51,7 @@ export class RowChangeReader implements RowChange {
   /** See `withValues`. */
   #full: RowChangeReader | undefined;
   /** Offset of the values after the key. */
-  #content = 0;
+  #valuesOffset = 0;
   readonly #tables: TableReference[] = [];
   /** The last table that a payload has named, and the bytes that name it. */
   #lastTable: TableReference | undefined;
@@ -82,7 +86,7 @@ export class RowChangeReader implements RowChange {
       this.start = this.#reader.offset;
       const item = this.#reader.byte();
       if (item === rowItems.table) {
-        this.#nameTable();
+        this.#readTableDefinition();
       } else if (item === rowItems.switchTable) {
         this.table = this.#tables[this.#reader.varint()];
       } else {
@@ -113,7 +117,7 @@ export class RowChangeReader implements RowChange {
     return this.#full;
   }
 
-  #nameTable(): void {
+  #readTableDefinition(): void {
     const reader = this.#reader;
     // Most transactions change the same table as the one before.
     if (this.#lastTable === undefined || !reader.skip(this.#lastTableBytes)) {
@@ -142,12 +146,12 @@ export class RowChangeReader implements RowChange {
     }
     this.#values(this.key, table.keyCount);
     this.newKey.length = 0;
-    this.#content = this.#reader.offset;
+    this.#valuesOffset = this.#reader.offset;
     switch (this.kind) {
       case rowItems.insert:
-        return this.#others(this.after, table.valueCount);
+        return this.#readOrSkipValues(this.after, table.valueCount);
       case rowItems.delete:
-        return this.#others(this.before, table.valueCount);
+        return this.#readOrSkipValues(this.before, table.valueCount);
       case rowItems.update:
         return this.#update(table);
       default:
@@ -155,9 +159,9 @@ export class RowChangeReader implements RowChange {
     }
   }
 
-  /** Hash of the other values of an inserted or deleted row. */
+  /** SHA-256 of the values of the current inserted or deleted row, without its key. */
   contentHash(): Uint8Array {
-    return hash('sha256', this.#reader.bytes.subarray(this.#content, this.#reader.offset), 'buffer');
+    return hash('sha256', this.#reader.bytes.subarray(this.#valuesOffset, this.#reader.offset), 'buffer');
   }
 
   #update(table: TableReference): void {
@@ -182,7 +186,7 @@ export class RowChangeReader implements RowChange {
     }
   }
 
-  /** Skips an old and a new value. Returns whether they differ: the log may contain others, too. */
+  /** Skips an old and a new value. Returns whether they differ, because an update in the log may also contain unchanged columns. */
   #skipChange(): boolean {
     const { bytes, offset } = this.#reader;
     this.#reader.skipValue();
@@ -192,7 +196,7 @@ export class RowChangeReader implements RowChange {
     return middle - offset !== end - middle || bytes.compare(bytes, middle, end, offset, middle) !== 0;
   }
 
-  #others(target: StoredValue[], count: number): void {
+  #readOrSkipValues(target: StoredValue[], count: number): void {
     if (!this.#keysOnly) {
       return this.#values(target, count);
     }
@@ -259,7 +263,7 @@ export interface SourceRecord extends ChangeTime {
   readonly hash?: Uint8Array;
 }
 
-/** The log of this database, including the transactions of the open group. */
+/** The log of this database, including the transactions of the open batch. */
 export interface RecordHistory {
   /** The oldest record kept. */
   readonly firstTxId: number;
@@ -349,12 +353,13 @@ export function updateOf(
   const changed = values.map(({ column }) => column);
   const before = values.map((value) => value.before);
   const after = values.map((value) => value.after);
-  // The first character is in no bitmap, so that a list such as `0` never finds the statement of the bitmap with the same bytes.
+  // `changedKey` is normally a bitmap in Latin-1. The prefix is outside Latin-1, so that a list such as `0` never finds the cached
+  // statement of a bitmap with the same bytes.
   const changedKey = `\u0100${changed.join()}`;
   return { kind: rowItems.update, flags, key, newKey, changed, changedKey, before, after };
 }
 
-/** A change that its reader does not overwrite. It replaces no other rows. */
+/** A copy of a change that stays valid when its reader advances. It has no flag but `rekeyed`, so it replaces no other rows. */
 export function copyOf({ kind, flags, key, newKey, changed, changedKey, before, after }: RowChange): RowChange {
   const isUpdate = kind === rowItems.update;
   return {
@@ -387,7 +392,7 @@ export function valueChanges(before: readonly StoredValue[], after: readonly Sto
   });
 }
 
-/** The values that an update has changed; the log may contain others, too. */
+/** The values that an update has really changed, without the unchanged columns that the log may contain. */
 export function changedValues({ changed, before, after }: RowChange): ChangedValue[] {
   return changed.flatMap((column, i) => {
     const value = { column, before: before[i] ?? null, after: after[i] ?? null };

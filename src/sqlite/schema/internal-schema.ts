@@ -1,3 +1,6 @@
+/**
+ * The `_quorate_` tables that every database file has besides those of its users, and access to the log position that is stored in them.
+ */
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
 import { maxTermStarts, type Position, type TermStart } from '../../position/interface.ts';
@@ -104,7 +107,7 @@ export class StateTable {
     return { txId: Number(row?.tx_id), term: Number(row?.term), hash: row?.hash as Uint8Array };
   }
 
-  /** The same without the hash, which takes half as long. */
+  /** Like `read`, but without the hash, which takes half as long. */
   position(): Position {
     const [txId, term] = this.#readPosition.get() as unknown as readonly [number, number];
     return { txId, term };
@@ -113,12 +116,12 @@ export class StateTable {
   /** Call this inside the transaction that the position belongs to, once for each term in it. */
   write(position: AppliedPosition): void {
     if (position.term !== this.#term) {
-      this.#noteTerm(position);
+      this.#recordTermChange(position);
     }
     this.#write.run(position.txId, position.term, position.hash);
   }
   /** Records that a new term starts, or that one is undone with its transactions. The transaction may still be rolled back. */
-  #noteTerm({ txId, term }: AppliedPosition): void {
+  #recordTermChange({ txId, term }: AppliedPosition): void {
     const before = this.read();
     this.#term = before.term === term ? term : undefined;
     if (before.term !== term) {

@@ -1,3 +1,7 @@
+/**
+ * The schema in relation to the log: the history of table definitions by which old records are read, a past schema rebuilt in memory, and
+ * the restricted execution of logged SQL.
+ */
 import { type DatabaseSync, constants as sqlite } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
 import { closeAuthorized, openDatabaseFile } from '../files/database-file.ts';
@@ -17,9 +21,12 @@ const maxChanges = 1000;
 export type TableDefinitions = ReadonlyMap<string, string>;
 
 /**
- * A table before a change: null for one that the change has created. Then the columns that it has renamed or dropped, and the new name of the
- * table, if it is another one: '' if the table was dropped. A created table with its own name there continues the one that was dropped before.
- * The last field marks a table whose rows the change has copied into a new one. Earlier versions store and read less.
+ * One table in a stored schema change. Earlier versions of Quorate store and read fewer fields.
+ *
+ * - `sql`: its definition before the change; null if the change has created it.
+ * - `renames`: the columns that the change has renamed or dropped.
+ * - `next`: its new name, if that differs; '' if it was dropped. A created table with its own name here continues a dropped one.
+ * - `isRebuilt`: whether the change has copied its rows into a new table.
  */
 type ReplacedTable = readonly [
   name: string,
@@ -53,7 +60,7 @@ export class SchemaHistory {
     const last = this.#db
       .prepare(`SELECT number, next_hash FROM main.${schemaTable} ORDER BY number DESC LIMIT 1`)
       .get();
-    if (last !== undefined && last.next_hash !== stored(before.rows.hash)) {
+    if (last !== undefined && last.next_hash !== toSigned(before.rows.hash)) {
       // Quorate 0.1.0 has changed the schema meanwhile, without storing it.
       this.#db.exec(`DELETE FROM main.${schemaTable}`);
     }
@@ -61,13 +68,13 @@ export class SchemaHistory {
     const tables = replacedTables(before, after, this.#withRebuilt(tableSuccessors(operations)));
     this.#db
       .prepare(`INSERT INTO main.${schemaTable} VALUES (?, ?, ?, ?)`)
-      .run(number, stored(before.rows.hash), stored(after.rows.hash), JSON.stringify(tables));
+      .run(number, toSigned(before.rows.hash), toSigned(after.rows.hash), JSON.stringify(tables));
     this.#db.prepare(`DELETE FROM main.${schemaTable} WHERE number <= ?`).run(number - maxChanges);
   }
 
   /**
-   * Without a transaction, a migration that builds a table again takes several changes: it creates a new table, drops the old one, and gives the
-   * new one its name.
+   * Recognizes a rebuild of a table that is spread over several transactions: a migration creates a new table, drops the old one, and gives
+   * the new one its name. The old table then counts as rebuilt instead of dropped.
    */
   #withRebuilt(successors: ReadonlyMap<string, TableSuccessor>): ReadonlyMap<string, TableSuccessor> {
     const renamed = [...successors].filter(([before, { name = before }]) => foldCase(name) !== before);
@@ -96,7 +103,7 @@ export class SchemaHistory {
     let reached = current.rows.hash;
     const changes = this.#db.prepare(`SELECT hash, next_hash, tables FROM main.${schemaTable} ORDER BY number DESC`);
     for (const change of reached === hash ? [] : changes.iterate()) {
-      if (change.next_hash !== stored(reached)) {
+      if (change.next_hash !== toSigned(reached)) {
         return undefined;
       }
       reached = BigInt.asUintN(64, change.hash as bigint);
@@ -117,23 +124,23 @@ export class SchemaHistory {
   /** The schema hash before the oldest known change to this one. */
   hashBefore(hash: bigint): bigint | undefined {
     const select = `SELECT hash FROM main.${schemaTable} WHERE next_hash = ? ORDER BY number LIMIT 1`;
-    const row = this.#db.prepare(select, { readBigInts: true }).get(stored(hash));
+    const row = this.#db.prepare(select, { readBigInts: true }).get(toSigned(hash));
     return row && BigInt.asUintN(64, row.hash as bigint);
   }
 
   /** How many changes ago the schema had this hash, the latest time first. It can have had it several times. */
   agesOf(hash: bigint, current: SchemaSnapshot): number[] {
     const changes = this.#db.prepare(`SELECT hash FROM main.${schemaTable} ORDER BY number DESC`).all();
-    const hashes = [stored(current.rows.hash), ...changes.map((change) => BigInt(change.hash as bigint))];
-    return hashes.flatMap((one, age) => (one === stored(hash) ? [age] : []));
+    const hashes = [toSigned(current.rows.hash), ...changes.map((change) => BigInt(change.hash as bigint))];
+    return hashes.flatMap((one, age) => (one === toSigned(hash) ? [age] : []));
   }
 
-  /** What became of a table in the last changes. */
+  /** What became of a table in the last `age` schema changes. */
   successor(age: number, table: string): TableSuccessor {
     const sql = `SELECT tables FROM main.${schemaTable} ORDER BY number DESC LIMIT ?`;
     const changes = this.#db.prepare(sql).all(age);
     const replaced = changes.map(({ tables }) => JSON.parse(String(tables)) as ReplacedTable[]);
-    return replaced.reduceRight(succeeded, { name: table, renames: [] });
+    return replaced.reduceRight(successorAfter, { name: table, renames: [] });
   }
 
   /** Whether any known change has rebuilt a table with this name. */
@@ -141,9 +148,10 @@ export class SchemaHistory {
     const changes = this.#db.prepare(`SELECT tables FROM main.${schemaTable}`).all();
     return changes
       .flatMap(({ tables }) => JSON.parse(String(tables)) as ReplacedTable[])
-      .some(
-        (replaced) => foldCase(replaced[3] ?? '') === foldCase(table) && (replaced[4] || continuesDropped(replaced)),
-      );
+      .some((replaced) => {
+        const [, , , next, isRebuilt] = replaced;
+        return foldCase(next ?? '') === foldCase(table) && (isRebuilt || continuesDropped(replaced));
+      });
   }
 }
 
@@ -153,7 +161,7 @@ interface Succession extends TableSuccessor {
 }
 
 /** What became of a table after one more change. */
-function succeeded(succession: Succession, change: readonly ReplacedTable[]): Succession {
+function successorAfter(succession: Succession, change: readonly ReplacedTable[]): Succession {
   const { name, renames, dropped, isRebuilt = false } = succession;
   if (name === undefined) {
     const again = change.find((table) => continuesDropped(table) && foldCase(table[0]) === foldCase(dropped ?? ''));
@@ -170,8 +178,8 @@ function continuesDropped([name, sql, , next]: ReplacedTable): boolean {
   return sql === null && next === name;
 }
 
-/** SQLite has only signed integers. */
-function stored(hash: bigint): bigint {
+/** A hash as it is stored, because SQLite has only signed integers. */
+function toSigned(hash: bigint): bigint {
   return BigInt.asIntN(64, hash);
 }
 
@@ -252,7 +260,7 @@ export class PastSchema implements Disposable {
     }
   }
 
-  /** Without a table, its columns have numbers instead of names. */
+  /** Runs a statement and ignores errors. A table that is missing as a result is only shown with numbers instead of column names. */
   #run(sql: string): void {
     try {
       this.#statements.run(sql);
@@ -318,8 +326,8 @@ function isAllowed(code: number, first: string, second: string | null): boolean 
       return second !== 'load_extension';
     case sqlite.SQLITE_PRAGMA: {
       const name = first.toLowerCase();
-      const isOfClients = name !== 'database_list' && pragmaRefusal({ name, argument: second }) === undefined;
-      return isOfClients || loggedPragmas.has(name);
+      const isAllowedForClients = name !== 'database_list' && pragmaRefusal({ name, argument: second }) === undefined;
+      return isAllowedForClients || loggedPragmas.has(name);
     }
     default:
       return true;

@@ -1,3 +1,4 @@
+/** Checks of a schema change on the primary. They run after the statement, inside its savepoint, so that a refusal undoes it. */
 import { QuorateError } from '../../errors/interface.ts';
 import { openDatabaseFile } from '../files/database-file.ts';
 import { type RecordReader, requireReaders } from '../operations/later-features.ts';
@@ -6,7 +7,7 @@ import { requireCompatibleSqlite } from './sqlite-differences.ts';
 import type { SchemaSnapshot } from './table-catalogue.ts';
 
 /** Refuses problems that only the changed schema reveals, such as the new name after RENAME TO. */
-export function refuseSchema(before: SchemaSnapshot, after: SchemaSnapshot, created: string | undefined): void {
+export function validateSchemaChange(before: SchemaSnapshot, after: SchemaSnapshot, created: string | undefined): void {
   for (const [name, table] of after.tables) {
     const becomesShadow = before.tables.get(name)?.kind === 'ordinary' || name === created;
     if (table.kind === 'shadow' && becomesShadow) {
@@ -65,7 +66,8 @@ function isRefused(action: () => void): boolean {
     action();
     return false;
   } catch (error) {
-    // Other errors do not matter: some rows belong to others, and functions of this node are missing here.
+    // Other errors do not matter: some objects already exist because another one has created them, and this node's functions are missing
+    // here.
     return (error as Error).message.includes(explanation);
   }
 }

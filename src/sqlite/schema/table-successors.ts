@@ -1,3 +1,7 @@
+/**
+ * Follows the identity of tables through the schema statements of one transaction: renames, drops, and migrations that rebuild a table by
+ * copying its rows into a new one.
+ */
 import { schemaStatements } from '../operations/row-changes.ts';
 import { foldCase, tokenize } from '../sql/tokenizer.ts';
 import { type ColumnRename, createdTable, droppedColumn, droppedObject, renameIn } from './schema-statements.ts';
@@ -24,35 +28,35 @@ export function dropsTable(sql: string): boolean {
   return first?.text === 'DROP' && second?.text === 'TABLE';
 }
 
-/** A table in the course of a transaction. */
-interface Line {
+/** The identity of a table, which stays the same when a transaction renames or rebuilds it. */
+interface Lineage {
   /** Its name before the transaction, in lower case; undefined if the transaction has created it. */
   readonly origin: string | undefined;
   readonly renames: ColumnRename[];
 }
 
 /**
- * The tables that a transaction has dropped or renamed, or whose columns it has, by their names before it in lower case. A table that is
- * built again remains the same: a migration copies its rows into a new one, which then gets its name.
+ * What became of the tables that a transaction has dropped, renamed or rebuilt, or whose columns it has renamed or dropped, by their
+ * earlier names in lower case. A rebuilt table keeps its identity: a migration copies its rows into a new one, which then gets its name.
  */
 export function tableSuccessors(operations: Uint8Array): ReadonlyMap<string, TableSuccessor> {
-  const lines = new TableLines();
+  const tracker = new LineageTracker();
   for (const sql of schemaStatements(operations)) {
-    lines.change(sql);
+    tracker.change(sql);
   }
-  return lines.successors();
+  return tracker.successors();
 }
 
-/** All names are in lower case. */
-class TableLines {
+/** Tracks the lineage of each table, statement by statement. The keys of all maps are names in lower case. */
+class LineageTracker {
   /** Tables that a statement has named, by their current names; undefined for one that is gone. */
-  readonly #tables = new Map<string, Line | undefined>();
+  readonly #tables = new Map<string, Lineage | undefined>();
   /** The last dropped table of each name. */
-  readonly #dropped = new Map<string, Line>();
-  /** Those among them whose rows may be in a TEMP table. */
-  readonly #copied = new Map<string, Line | undefined>();
+  readonly #dropped = new Map<string, Lineage>();
+  /** The dropped tables whose rows may have been copied to a TEMP table; see `besideTempTable`. */
+  readonly #copied = new Map<string, Lineage | undefined>();
   /** Renamed tables, by the names that they had before. */
-  readonly #renamed = new Map<string, Line>();
+  readonly #renamed = new Map<string, Lineage>();
   /** Dropped tables that are older than the transaction, by their names before it. */
   readonly #ended = new Set<string>();
   /** New names as the statements have them. */
@@ -78,7 +82,7 @@ class TableLines {
   }
 
   /** A table that no statement has named before is older than the transaction. */
-  #find(name: string): Line | undefined {
+  #find(name: string): Lineage | undefined {
     const folded = foldCase(name);
     if (!this.#tables.has(folded)) {
       this.#tables.set(folded, { origin: folded, renames: [] });
@@ -89,30 +93,30 @@ class TableLines {
   #rename(from: string, to: string): void {
     const before = foldCase(from);
     const after = foldCase(to);
-    const line = this.#find(before);
-    if (line !== undefined) {
+    const lineage = this.#find(before);
+    if (lineage !== undefined) {
       this.#tables.set(before, undefined);
-      this.#renamed.set(before, line);
-      this.#tables.set(after, line.origin === undefined ? (this.#dropped.get(after) ?? line) : line);
+      this.#renamed.set(before, lineage);
+      this.#tables.set(after, lineage.origin === undefined ? (this.#dropped.get(after) ?? lineage) : lineage);
       this.#names.set(after, to);
     }
   }
 
   #drop(name: string): void {
-    const line = this.#find(name);
-    if (line === undefined) {
+    const lineage = this.#find(name);
+    if (lineage === undefined) {
       return;
     }
     this.#tables.set(name, undefined);
-    this.#dropped.set(name, line);
-    if (line.origin !== undefined) {
-      this.#ended.add(line.origin);
+    this.#dropped.set(name, lineage);
+    if (lineage.origin !== undefined) {
+      this.#ended.add(lineage.origin);
     }
     // Some migrations rename the old table first, and copy its rows into a new one with the old name.
-    const [former] = [...this.#renamed].find(([, renamed]) => renamed === line) ?? [];
+    const [former] = [...this.#renamed].find(([, renamed]) => renamed === lineage) ?? [];
     const next = former === undefined ? undefined : this.#tables.get(former);
     if (former !== undefined && next !== undefined && next.origin === undefined) {
-      this.#tables.set(former, line);
+      this.#tables.set(former, lineage);
     }
   }
 
@@ -120,9 +124,9 @@ class TableLines {
     const found = new Map<string, TableSuccessor>(
       Array.from(this.#ended, (origin) => [origin, { name: undefined, renames: [] }]),
     );
-    for (const [current, line] of this.#tables) {
-      if (line?.origin !== undefined) {
-        const { origin, renames } = line;
+    for (const [current, lineage] of this.#tables) {
+      if (lineage?.origin !== undefined) {
+        const { origin, renames } = lineage;
         const successor = { name: this.#names.get(current) ?? current, renames };
         if (found.has(origin)) {
           found.set(origin, { ...successor, isRebuilt: true });

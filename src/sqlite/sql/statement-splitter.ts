@@ -1,3 +1,4 @@
+/** Splits SQL text into statements, and classifies a statement by its verb, without a connection. */
 import { QuorateError } from '../../errors/interface.ts';
 import type { StatementKind } from '../types.ts';
 import { nextToken, type Token } from './tokenizer.ts';
@@ -23,7 +24,7 @@ class StatementBoundary {
     return this.#begun && this.#tail !== '; END';
   }
 
-  see(token: Token): void {
+  feed(token: Token): void {
     this.#words++;
     const word = token.kind === 'word' ? token.text : '';
     if (this.#isTrigger) {
@@ -64,11 +65,11 @@ export function splitStatements(sql: string, maxStatements = Number.POSITIVE_INF
   return statements;
 }
 
-/** How to split a text that may take long. */
+/** Options for splitting a long text without blocking the event loop. */
 export interface TurnOptions {
   /** Stops after this many statements. */
   readonly maxStatements: number;
-  /** Resolves when the work may continue. */
+  /** Yields to other work, and resolves when splitting may continue. */
   readonly turn: () => Promise<void>;
 }
 
@@ -129,7 +130,7 @@ function* scanInParts(sql: string, maxStatements: number): Generator<void, Scan>
       boundary = new StatementBoundary();
       continue;
     }
-    boundary.see(token);
+    boundary.feed(token);
     start = start < 0 ? token.start : start;
     end = token.end;
   }

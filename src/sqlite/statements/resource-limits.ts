@@ -1,3 +1,4 @@
+/** Limits on what a client's statement may use on the writer: memory for values, and the size of the database file (invariant I11). */
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
 import { captureFunctions } from '../capture/capture-triggers.ts';
@@ -8,7 +9,7 @@ import type { StatementKind } from '../types.ts';
 import type { StatementEffects } from './statement-authorizer.ts';
 
 /** Runs a statement with a lower limit for its values. */
-export type Limited = <Result>(action: () => Result) => Result;
+export type LimitedRunner = <Result>(action: () => Result) => Result;
 
 /** https://www.sqlite.org/rescode.html#toobig */
 const tooBig = 18;
@@ -22,7 +23,7 @@ const computes = /\|\||\b(cast|select)\b/i;
  * SQLite in Node.js has no memory limit, and nothing can interrupt a statement. But its limit for a single value can change
  * between statements. So a statement that can hold many values gets a lower one.
  */
-export class ValueBudget {
+export class StatementMemoryLimit {
   readonly #db: DatabaseSync;
   readonly #maxValueBytes: number;
   readonly #writerMemoryBytes: number;
@@ -38,7 +39,7 @@ export class ValueBudget {
   }
 
   /** Undefined if the statement needs no lower limit. Call this when its capture triggers are installed. */
-  limit(sql: string, kind: StatementKind, effects: StatementEffects): Limited | undefined {
+  limit(sql: string, kind: StatementKind, effects: StatementEffects): LimitedRunner | undefined {
     const isUnlimited = this.#writerMemoryBytes === Number.POSITIVE_INFINITY;
     if (isUnlimited || kind === 'pragma' || kind === 'transaction-control' || firstKeyword(sql) === 'EXPLAIN') {
       return undefined;
@@ -135,7 +136,10 @@ function countHeldValues(db: DatabaseSync, sql: string): number {
   return programs.reduce((sum, program) => sum + (program.some(captures) ? 0 : heldBy(program)), 0);
 }
 
-/** Clients cannot call these functions. SQLite shows the number of arguments in brackets. */
+/**
+ * Whether an instruction calls a capture function, which identifies a capture trigger: clients cannot call these. EXPLAIN shows the number
+ * of arguments in brackets after the name.
+ */
 function captures([, opcode, , , , p4]: Instruction): boolean {
   return /^(Pure)?Func/.test(opcode) && captureFunctions.has(p4?.replace(/\(.*/, '') ?? '');
 }
@@ -148,6 +152,7 @@ function heldBy(program: readonly Instruction[]): number {
   return held.count;
 }
 
+/** Counts the values that one bytecode program can hold in memory at the same time. */
 class HeldValues {
   readonly #held = new Set<string>();
   /** Cursors on tables. Their large values are shared by all registers that load them one after another. */
@@ -201,7 +206,7 @@ const results: Readonly<Record<string, 0 | 1 | 2>> = {
 };
 
 /** https://www.sqlite.org/rescode.html#full */
-const full = 13;
+const sqliteFull = 13;
 
 /** SQLite's own limit, https://www.sqlite.org/limits.html */
 const maxPages = 4_294_967_294;
@@ -239,9 +244,12 @@ export class SizeLimit {
     }
   }
 
-  /** Converts SQLite's error when the limit is reached. Without it, a full disk is noticed earlier (`requireFreeBytes`). */
+  /**
+   * Converts SQLITE_FULL to DATABASE_FULL while the limit is set. A full disk gives the same code, but `requireFreeBytes` notices it
+   * earlier.
+   */
   explain(error: unknown): unknown {
-    if (!this.#isLimited || resultCodeOf(error) !== full) {
+    if (!this.#isLimited || resultCodeOf(error) !== sqliteFull) {
       return error;
     }
     return new QuorateError('DATABASE_FULL', `the database has reached its maximum size of ${this.#maxBytes} bytes`, {

@@ -1,3 +1,4 @@
+/** Helpers for the prepared statements of node:sqlite: an LRU cache, and reading rows within limits. */
 import type { StatementSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
 import { firstKeyword } from '../sql/tokenizer.ts';
@@ -19,7 +20,7 @@ export function descriptionOf(statement: StatementSync): StatementDescription {
   return { columns: columns.map(({ name }) => name), columnTypes: columns.map(({ type }) => type) };
 }
 
-/** A cache of the most recently used prepared statements. */
+/** An LRU cache of prepared statements by their SQL. An evicted statement is closed. */
 export class StatementCache<Entry extends Closable> {
   readonly #entries = new Map<string, Entry>();
   readonly #limit: number;
@@ -46,22 +47,22 @@ export class StatementCache<Entry extends Closable> {
   }
 
   /** Removes a statement from the cache for a longer use; `set` puts it back. */
-  take(sql: string): Entry | undefined {
+  checkOut(sql: string): Entry | undefined {
     const entry = this.#entries.get(sql);
     this.#entries.delete(sql);
-    this.#forget(sql);
+    this.#invalidateLast(sql);
     return entry;
   }
 
   set(sql: string, entry: Entry): void {
     if (firstKeyword(sql) === 'EXPLAIN') {
-      // It runs nothing, so SQLite would not detect a changed schema or changed statistics.
+      // An EXPLAIN is not cached: it runs nothing, so SQLite would not detect a changed schema or changed statistics.
       return;
     }
     const previous = this.#entries.get(sql);
     if (previous !== undefined) {
       closeStatement(previous.statement);
-      this.#forget(sql);
+      this.#invalidateLast(sql);
     }
     this.#entries.set(sql, entry);
     if (this.#entries.size <= this.#limit) {
@@ -69,7 +70,7 @@ export class StatementCache<Entry extends Closable> {
     }
     for (const [oldest, { statement }] of this.#entries) {
       this.#entries.delete(oldest);
-      this.#forget(oldest);
+      this.#invalidateLast(oldest);
       closeStatement(statement);
       return;
     }
@@ -83,7 +84,7 @@ export class StatementCache<Entry extends Closable> {
     this.#last = undefined;
   }
 
-  #forget(sql: string): void {
+  #invalidateLast(sql: string): void {
     if (this.#lastSql === sql) {
       this.#last = undefined;
     }
@@ -137,7 +138,7 @@ export function* stepped(statement: StatementSync, values: readonly SqlValue[]):
   }
 }
 
-/** Closing a failed statement reports its error again. */
+/** Ends an iteration and ignores errors, because closing a failed statement reports its error again. */
 export function endQuietly(rows: { return?(): unknown } | undefined): void {
   try {
     rows?.return?.();

@@ -5,7 +5,7 @@
  * finds the values of its client there. Others cost nothing: their effect on the counters follows from their result.
  */
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
-import type { PreparedFacts } from '../capture/capture-strategy.ts';
+import type { StatementAnalysis } from '../capture/capture-strategy.ts';
 import type { ChangeCapture } from '../capture/change-capture.ts';
 import type { SchemaSnapshot } from '../schema/table-catalogue.ts';
 import type { TableShape } from '../schema/table-shape.ts';
@@ -27,9 +27,9 @@ export interface CounterUse {
   readonly readsChanges: boolean;
   readonly readsRowid: boolean;
   readonly readsTotal: boolean;
-  /** `maybe`: DROP TABLE deletes the rows first if foreign keys need that. */
+  /** Whether it sets `changes()`. `maybe`: DROP TABLE, which first deletes the rows if foreign keys need that. */
   readonly setsChanges: boolean | 'maybe';
-  /** If it changes any rows. `maybe`: an upsert. */
+  /** Whether it sets `last_insert_rowid()`, provided that it changes any rows. `maybe`: an upsert, which may only update. */
   readonly setsRowid: boolean | 'maybe';
   /** The ordinary table that it inserts into, unless a trigger may do so, too. */
   readonly insertedTable: TableShape | undefined;
@@ -65,7 +65,10 @@ export function withClientTotal(sql: string): string {
   );
 }
 
-/** The same for a table, view or trigger. A view gets a list of its columns, whose names would otherwise follow the changed text. */
+/**
+ * Applies `withClientTotal` to the definition of a table, view or trigger. A view gets a list of its columns, whose names would otherwise
+ * follow the changed text.
+ */
 export function definitionWithClientTotal(
   db: DatabaseSync,
   { type, name, sql }: Record<'type' | 'name' | 'sql', string>,
@@ -86,8 +89,8 @@ export function definitionWithClientTotal(
   }
 }
 
-export function counterUseOf(db: DatabaseSync, { tables }: SchemaSnapshot, facts: PreparedFacts): CounterUse {
-  const { sql, kind, effects } = facts;
+export function counterUseOf(db: DatabaseSync, { tables }: SchemaSnapshot, analysis: StatementAnalysis): CounterUse {
+  const { sql, kind, effects } = analysis;
   const written = [...effects.writtenTables].map((name) => tables.get(name)).filter((table) => table !== undefined);
   const temp = effects.writesTemp && kind === 'write' ? tempTables(db) : [];
   // The authorizer does not report the functions of defaults and CHECK constraints.
@@ -118,7 +121,7 @@ function actsOnItself({ foreignKeys, foldedName }: TableShape): boolean {
   return foreignKeys.some((key) => key.acts && foldCase(key.parent) === foldedName);
 }
 
-/** The catalogue has only the tables of `main`. `wr`: WITHOUT ROWID. */
+/** Reads the TEMP tables, which the catalogue lacks. `wr` is 1 for a table WITHOUT ROWID. */
 function tempTables(db: DatabaseSync): readonly { name: string; sql: string; wr: number }[] {
   const select = `SELECT name, sql, EXISTS (SELECT 1 FROM pragma_index_info(t.name, 'temp')) AS wr
     FROM temp.sqlite_schema AS t WHERE type = 'table'`;
@@ -134,7 +137,11 @@ const setSql = `WITH RECURSIVE endless (x) AS (SELECT 1 UNION ALL SELECT 1 FROM 
 /** No table is expected to have this rowid, so a statement that leaves it in place has inserted no row. */
 const unusedRowid = -0x71c3_9a5e_04b7_d26fn;
 
-type NativeCounters = readonly [changes: bigint, totalChanges: bigint, lastInsertRowid: bigint];
+interface NativeCounters {
+  readonly changes: bigint;
+  readonly totalChanges: bigint;
+  readonly lastInsertRowid: bigint;
+}
 
 /** Runs statements with the counters of their client, and finds their effect on them. */
 export class WriterCounters {
@@ -147,7 +154,10 @@ export class WriterCounters {
   /** What the last attempt has done. */
   #hasSetChanges = false;
   #hasSetRowid = false;
-  /** With the changes of triggers and foreign keys; undefined if there can be none, or if the audit has counted them. */
+  /**
+   * The rows that the last attempt has changed, with those of triggers and foreign keys; undefined if there can be no such rows, or if the
+   * audit has counted them.
+   */
   #totalChanges: number | undefined;
 
   constructor(db: DatabaseSync, capture: ChangeCapture) {
@@ -162,9 +172,10 @@ export class WriterCounters {
     this.#changeNothing = db.prepare(`DELETE FROM ${counterTable} WHERE false`);
   }
 
-  /** SQLite's values now. */
+  /** The current counters of SQLite's connection. */
   get native(): NativeCounters {
-    return this.#read.get() as unknown as NativeCounters;
+    const [changes, totalChanges, lastInsertRowid] = this.#read.get() as unknown as readonly [bigint, bigint, bigint];
+    return { changes, totalChanges, lastInsertRowid };
   }
 
   /**
@@ -174,25 +185,25 @@ export class WriterCounters {
   attempt(use: CounterUse, client: ConnectionCounters, run: () => StatementResult): StatementResult {
     const { setsRowid, insertedTable } = use;
     // Capture triggers show whether an upsert has inserted a row, which is cheaper than setting the last rowid before.
-    const isSeen = setsRowid === 'maybe' && insertedTable !== undefined && this.#capture.watchInserts(insertedTable);
-    const before = this.#prepare(use, client, setsRowid === 'maybe' && !isSeen);
+    const isWatched = setsRowid === 'maybe' && insertedTable !== undefined && this.#capture.watchInserts(insertedTable);
+    const before = this.#loadClientCounters(use, client, setsRowid === 'maybe' && !isWatched);
     const result = run();
-    this.#noteChanges(use, before);
+    this.#recordChanges(use, before);
     const changes = this.#hasSetChanges ? result.changes : 0;
-    const hasInserted = isSeen ? this.#capture.hasInserted : result.lastInsertRowid !== before?.[2];
+    const hasInserted = isWatched ? this.#capture.hasInserted : result.lastInsertRowid !== before?.lastInsertRowid;
     this.#hasSetRowid = changes > 0 && (setsRowid === 'maybe' ? hasInserted : setsRowid);
     const lastInsertRowid = this.#hasSetRowid ? result.lastInsertRowid : 0n;
     const isSame = changes === result.changes && lastInsertRowid === result.lastInsertRowid;
     return isSame ? result : { ...result, changes, lastInsertRowid };
   }
 
-  #noteChanges({ setsChanges, changesOthers }: CounterUse, before: NativeCounters | undefined): void {
+  #recordChanges({ setsChanges, changesOthers }: CounterUse, before: NativeCounters | undefined): void {
     this.#hasSetChanges = setsChanges === true;
     this.#totalChanges = undefined;
     if (before !== undefined && (changesOthers || setsChanges === 'maybe')) {
-      const [changes, total] = this.native;
-      this.#totalChanges = Number(total - before[1]);
-      this.#hasSetChanges ||= setsChanges === 'maybe' && (total !== before[1] || changes !== before[0]);
+      const { changes, totalChanges: total } = this.native;
+      this.#totalChanges = Number(total - before.totalChanges);
+      this.#hasSetChanges ||= setsChanges === 'maybe' && (total !== before.totalChanges || changes !== before.changes);
     }
   }
 
@@ -211,10 +222,11 @@ export class WriterCounters {
   }
 
   /**
-   * Sets what a statement reads, and what must show whether the statement sets it.
-   * @returns SQLite's values then; undefined if the statement does not need them
+   * Sets the counters that a statement reads to the values of its client. Those that it may or may not set get a sentinel value, which
+   * shows afterwards whether it did.
+   * @returns SQLite's counters after that; undefined if the statement does not need them
    */
-  #prepare(use: CounterUse, client: ConnectionCounters, marksRowid: boolean): NativeCounters | undefined {
+  #loadClientCounters(use: CounterUse, client: ConnectionCounters, marksRowid: boolean): NativeCounters | undefined {
     const markedChanges = use.setsChanges === 'maybe' ? 1 : undefined;
     const changes = use.readsChanges ? client.changes : markedChanges;
     const rowid = use.readsRowid ? client.lastInsertRowid : marksRowid ? unusedRowid : undefined;
@@ -223,11 +235,14 @@ export class WriterCounters {
       return undefined;
     }
     let native = this.native;
-    if (BigInt(changes ?? native[0]) !== native[0] || (rowid ?? native[2]) !== native[2]) {
-      this.#setNative(changes ?? 1, rowid ?? native[2]);
+    if (
+      BigInt(changes ?? native.changes) !== native.changes ||
+      (rowid ?? native.lastInsertRowid) !== native.lastInsertRowid
+    ) {
+      this.#setNative(changes ?? 1, rowid ?? native.lastInsertRowid);
       native = this.native;
     }
-    this.#total.offset = native[1] - BigInt(client.totalChanges);
+    this.#total.offset = native.totalChanges - BigInt(client.totalChanges);
     return native;
   }
 
