@@ -54,25 +54,25 @@ interface StandaloneViewOptions {
 }
 
 /** Milliseconds for which a response of the upstream is cached. */
-const freshMs = 1_000;
+const cacheTtlMs = 1_000;
 /** How long a client waits for a response of the upstream, in milliseconds; after that, it gets the cached one. */
-const askLimitMs = 500;
+const upstreamWaitMs = 500;
 
 /** Latest response of a database's upstream. */
-interface UpstreamWord {
+interface CachedStatus {
   readonly status: StatusResponse | undefined;
   readonly askedAtMs: number;
   readonly isReachable: boolean;
 }
 
-const nothingKnown: UpstreamWord = { status: undefined, askedAtMs: -Infinity, isReachable: false };
+const nothingKnown: CachedStatus = { status: undefined, askedAtMs: -Infinity, isReachable: false };
 
 /** Cluster view for databases without a group: a primary knows its connected replicas, and a replica asks its upstream. */
 export class StandaloneView implements ClusterView {
   readonly #options: StandaloneViewOptions;
   /** By database; deleted databases are removed. */
-  readonly #words = new Map<string, UpstreamWord>();
-  readonly #asking = new Map<string, Promise<void>>();
+  readonly #cache = new Map<string, CachedStatus>();
+  readonly #inFlight = new Map<string, Promise<void>>();
 
   constructor(options: StandaloneViewOptions) {
     this.#options = options;
@@ -84,9 +84,9 @@ export class StandaloneView implements ClusterView {
     const { role, replication } = databases.get(name).settings ?? {};
     const { database: upstreamName = name } = replication?.upstream ?? {};
     const standsForPrimary = role === 'replica' && upstreamName !== name;
-    const word = role === 'replica' && !standsForPrimary ? await this.#word(name) : nothingKnown;
+    const cached = role === 'replica' && !standsForPrimary ? await this.#upstreamStatus(name) : nothingKnown;
     const own = status(name);
-    const views = word.status === undefined ? [own] : [own, word.status];
+    const views = cached.status === undefined ? [own] : [own, cached.status];
     const best = views.reduce((a, b) => (termOf(b) >= termOf(a) ? b : a));
     return {
       database: name,
@@ -96,7 +96,7 @@ export class StandaloneView implements ClusterView {
       primary: best.databases[0]?.role === 'primary' ? best.nodeId : null,
       standsForPrimary,
       asOfMs: Math.floor(runtime.clock.nowMs()),
-      members: membersOf(own, word).map((member) => (member.nodeId === own.nodeId ? { ...member, zone } : member)),
+      members: membersOf(own, cached).map((member) => (member.nodeId === own.nodeId ? { ...member, zone } : member)),
     };
   }
 
@@ -110,39 +110,39 @@ export class StandaloneView implements ClusterView {
     await Promise.resolve();
   }
 
-  async #word(name: string): Promise<UpstreamWord> {
+  async #upstreamStatus(name: string): Promise<CachedStatus> {
     const { clock, timers } = this.#options.runtime;
-    const known = this.#words.get(name) ?? nothingKnown;
-    if (clock.monotonicMs() - known.askedAtMs < freshMs) {
+    const known = this.#cache.get(name) ?? nothingKnown;
+    if (clock.monotonicMs() - known.askedAtMs < cacheTtlMs) {
       return known;
     }
-    const asking = this.#asking.get(name) ?? this.#ask(name, known);
+    const asking = this.#inFlight.get(name) ?? this.#refresh(name, known);
     const stop = new AbortController();
-    await Promise.race([asking, timers.sleep(askLimitMs, stop.signal).catch(() => {})]);
+    await Promise.race([asking, timers.sleep(upstreamWaitMs, stop.signal).catch(() => {})]);
     stop.abort();
-    return this.#words.get(name) ?? nothingKnown;
+    return this.#cache.get(name) ?? nothingKnown;
   }
 
-  #ask(name: string, known: UpstreamWord): Promise<void> {
+  #refresh(name: string, known: CachedStatus): Promise<void> {
     const { databases, upstreams, runtime } = this.#options;
-    const note = (status: StatusResponse | undefined, isReachable: boolean) =>
-      this.#words.set(name, { status, askedAtMs: runtime.clock.monotonicMs(), isReachable });
+    const store = (status: StatusResponse | undefined, isReachable: boolean) =>
+      this.#cache.set(name, { status, askedAtMs: runtime.clock.monotonicMs(), isReachable });
     const ask = async () => {
       const database = databases.get(name);
       const { settings = database.require().settings } = database;
-      note(await upstreams.use({ name, settings }, (client: NodeClient, there) => client.status(there)), true);
+      store(await upstreams.use({ name, settings }, (client: NodeClient, there) => client.status(there)), true);
     };
     const asking = ask()
-      .catch(() => void note(known.status, false))
-      .finally(() => this.#asking.delete(name));
-    this.#asking.set(name, asking);
+      .catch(() => void store(known.status, false))
+      .finally(() => this.#inFlight.delete(name));
+    this.#inFlight.set(name, asking);
     return asking;
   }
 
   #forgetDeleted(): void {
-    for (const name of this.#words.keys()) {
+    for (const name of this.#cache.keys()) {
       if (!this.#options.databases.has(name)) {
-        this.#words.delete(name);
+        this.#cache.delete(name);
       }
     }
   }
@@ -153,7 +153,7 @@ function termOf({ databases }: StatusResponse): number {
 }
 
 /** A node's own view takes precedence over the views of others. */
-function membersOf(own: StatusResponse, { status, isReachable }: UpstreamWord): ClusterMember[] {
+function membersOf(own: StatusResponse, { status, isReachable }: CachedStatus): ClusterMember[] {
   const members = new Map<string, ClusterMember>();
   for (const [view, reachable] of [[status, isReachable] as const, [own, true] as const]) {
     const [database] = view?.databases ?? [];

@@ -212,13 +212,13 @@ export class NodeDirectory implements Disposable {
   }
 
   /** Whether the files about idle databases are current. */
-  get knowsIdle(): boolean {
+  get hasIdleMarker(): boolean {
     return this.#runtime.files.existsSync(path.join(this.#workPath, idleMarker));
   }
 
   /** Call this when the first such file was written. */
-  noteIdle(): void {
-    if (!this.knowsIdle) {
+  writeIdleMarker(): void {
+    if (!this.hasIdleMarker) {
       this.#runtime.files.writeFileAtomicSync(path.join(this.#workPath, idleMarker), new Uint8Array(0));
     }
   }

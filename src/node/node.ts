@@ -332,14 +332,14 @@ export class Node implements AsyncDisposable {
     this.#httpAddress = httpAddress;
     const { options, runtime } = this;
     if (address !== undefined) {
-      this.#noteStart();
+      this.#recordStart();
     }
     await this.backups.check();
     const systemPath = this.#directory.databasePath(systemDatabaseName);
     const settings = this.databases.find(systemDatabaseName)?.settings;
-    const flagged = { options, runtime, systemPath, settings, address };
-    await checkReplicationFlags(flagged);
-    warnOfUnusedFlags(flagged);
+    const starting = { options, runtime, systemPath, settings, address };
+    await checkReplicationFlags(starting);
+    warnOfUnusedFlags(starting);
     this.#isJoining = mustJoin(options, settings);
     if (!this.#isJoining && wasRemoved(options, settings)) {
       runtime.logger.warn(
@@ -376,17 +376,17 @@ export class Node implements AsyncDisposable {
     return new WriterWatch({ runtime, threads, databases: open, timeoutMs: options.limits.writerStallTimeoutMs });
   }
 
-  #noteStart(): void {
+  #recordStart(): void {
     const { history, identity } = this;
     const [last] = history.list();
-    const isSudden = last !== undefined && last.kind !== 'stopped';
+    const wasUnclean = last !== undefined && last.kind !== 'stopped';
     history.record({
       kind: 'started',
-      level: isSudden ? 'at-risk' : 'fine',
-      text: isSudden
+      level: wasUnclean ? 'at-risk' : 'fine',
+      text: wasUnclean
         ? `${identity.nodeName} started again after it had ended suddenly`
         : `${identity.nodeName} started`,
-      detail: isSudden ? 'It was killed, or its machine failed.' : `Version ${version}.`,
+      detail: wasUnclean ? 'It was killed, or its machine failed.' : `Version ${version}.`,
       databases: [],
     });
     if (cutsTextAtNul()) {
@@ -413,7 +413,7 @@ export class Node implements AsyncDisposable {
       httpAddress: () => this.#httpAddress,
       onDeleted: (database) => this.security.forgetDatabase(database),
       isSecure: this.certificate !== undefined,
-      onPrimary: (database) => this.#nowPrimary(database),
+      onPrimary: (database) => this.#onBecamePrimary(database),
       onRole: options.onRole,
       threads: this.threads,
       etcd: this.#etcd,
@@ -423,7 +423,7 @@ export class Node implements AsyncDisposable {
   }
 
   /** Other nodes accept this node's tokens only if they know its key, which only the primary of `systemdb` can publish. */
-  #nowPrimary(database: string): void {
+  #onBecamePrimary(database: string): void {
     if (database === systemDatabaseName) {
       this.security.publishKeys().catch((error: unknown) => {
         this.runtime.logger.warn({ error: asQuorateError(error).message }, 'could not publish the key of this node');

@@ -7,14 +7,14 @@ export class SerialQueue {
 
   /** @throws the error passed to `end` if the action has not started by then */
   run<T>(action: () => Promise<T>): Promise<T> {
-    const turn = this.#tail.then(() => {
+    const result = this.#tail.then(() => {
       if (this.#refusal !== undefined) {
         throw this.#refusal;
       }
       return action();
     });
-    this.#tail = turn.catch(() => {});
-    return turn;
+    this.#tail = result.catch(() => {});
+    return result;
   }
 
   /** Rejects waiting and future actions. */

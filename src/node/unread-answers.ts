@@ -7,7 +7,7 @@ import type { NodeLimits } from './node-options.ts';
 const intervalMs = 250;
 
 /** Milliseconds without reading after which a peer may be disconnected to free memory. */
-const patienceMs = 2_000;
+const stallThresholdMs = 2_000;
 
 /** Responses up to this size in bytes are always allowed, so that errors arrive. */
 const smallBytes = 64 * 1024;
@@ -30,7 +30,7 @@ interface Unread {
   /** Position of the peer when it last made progress. */
   position: number | undefined;
   /** Time of the last progress, by the monotonic clock. */
-  readMs: number;
+  progressAtMs: number;
 }
 
 type UnreadLimits = Pick<NodeLimits, 'unreadTimeoutMs' | 'maxUserUnreadBytes' | 'maxUnreadBytes'>;
@@ -93,7 +93,7 @@ export class UnreadAnswers {
 
   /** Called before work with a possibly large response. @throws QuorateError OVERLOADED */
   admit(owner: string): void {
-    if (this.#hasTooMuch(owner)) {
+    if (this.#isOverLimit(owner)) {
       throw new QuorateError(
         'OVERLOADED',
         `${this.#bytesOf.get(owner) ?? 0} bytes of earlier responses are still unread`,
@@ -109,14 +109,14 @@ export class UnreadAnswers {
     if (bytes === 0) {
       return () => {};
     }
-    if (bytes > smallBytes && this.#hasTooMuch(peer.owner)) {
-      this.#makeRoom();
-      if (this.#hasTooMuch(peer.owner)) {
+    if (bytes > smallBytes && this.#isOverLimit(peer.owner)) {
+      this.#evictStalled();
+      if (this.#isOverLimit(peer.owner)) {
         this.#disconnect(peer, 'too much unread data');
         return () => {};
       }
     }
-    const unread: Unread = { peer, bytes, position: undefined, readMs: this.#runtime.clock.monotonicMs() };
+    const unread: Unread = { peer, bytes, position: undefined, progressAtMs: this.#runtime.clock.monotonicMs() };
     this.#unread.add(unread);
     this.#count(peer.owner, bytes);
     this.#schedule.every(intervalMs, () => this.#check());
@@ -133,7 +133,7 @@ export class UnreadAnswers {
   }
 
   /** Whether an owner has reached its limit, or is one of the largest while the total limit is reached. */
-  #hasTooMuch(owner: string): boolean {
+  #isOverLimit(owner: string): boolean {
     const { maxUserUnreadBytes, maxUnreadBytes } = this.#limits;
     return (
       (this.#bytesOf.get(owner) ?? 0) >= maxUserUnreadBytes ||
@@ -163,27 +163,27 @@ export class UnreadAnswers {
     for (const unread of this.#unread) {
       const position = unread.peer.position?.();
       if (position !== undefined && position - (unread.position ?? position) >= minReadBytes) {
-        unread.readMs = nowMs;
+        unread.progressAtMs = nowMs;
         unread.position = position;
       }
       unread.position ??= position;
-      if (position !== undefined && nowMs - unread.readMs >= this.#limits.unreadTimeoutMs) {
+      if (position !== undefined && nowMs - unread.progressAtMs >= this.#limits.unreadTimeoutMs) {
         this.#disconnect(unread.peer, 'the client does not read its responses');
       }
     }
-    this.#makeRoom();
+    this.#evictStalled();
     return this.#unread.size > 0;
   }
 
   /** Disconnects the peers that have been stalled the longest, as long as their owners have too much unread data. */
-  #makeRoom(): void {
-    if (![...this.#bytesOf.keys()].some((owner) => this.#hasTooMuch(owner))) {
+  #evictStalled(): void {
+    if (![...this.#bytesOf.keys()].some((owner) => this.#isOverLimit(owner))) {
       return;
     }
-    const untilMs = this.#runtime.clock.monotonicMs() - patienceMs;
-    const stalled = [...this.#unread].filter(({ readMs }) => readMs <= untilMs).sort((a, b) => a.readMs - b.readMs);
+    const untilMs = this.#runtime.clock.monotonicMs() - stallThresholdMs;
+    const stalled = [...this.#unread].filter(({ progressAtMs }) => progressAtMs <= untilMs).sort((a, b) => a.progressAtMs - b.progressAtMs);
     for (const unread of stalled) {
-      if (this.#unread.has(unread) && this.#hasTooMuch(unread.peer.owner)) {
+      if (this.#unread.has(unread) && this.#isOverLimit(unread.peer.owner)) {
         this.#disconnect(unread.peer, 'too much unread data');
       }
     }

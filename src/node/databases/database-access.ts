@@ -100,7 +100,7 @@ interface DeferOptions extends BeginOptions {
   readonly readonly?: boolean | undefined;
 }
 
-type Watched<Outcome> = Pick<ClientTransaction, 'run' | 'describe' | 'rollback'> & {
+type TransactionHandle<Outcome> = Pick<ClientTransaction, 'run' | 'describe' | 'rollback'> & {
   commit(key?: string): Promise<Outcome>;
 };
 
@@ -210,7 +210,7 @@ export class DatabaseAccess {
     { bigint = true, key: given, keepsResults, acks: level, pragmas, lockTimeoutMs }: SqlWriteOptions = {},
   ): Promise<SqlResults> {
     const { node } = this.#endpoint;
-    node.waiting.callAll(this.name);
+    node.waiting.wakeAll(this.name);
     const { user, keyOwner, isNode } = this.identity;
     const writer = writerOf(node, database, isNode);
     const key = ownedKey(given, keyOwner);
@@ -232,7 +232,7 @@ export class DatabaseAccess {
   async begin(options: BeginOptions | undefined, signal?: AbortSignal): Promise<InteractiveTransaction> {
     const tracked = this.#endpoint.node.activity.open(this);
     try {
-      const { transaction, release } = await this.#take(options, tracked, signal);
+      const { transaction, release } = await this.#acquireWriteLock(options, tracked, signal);
       return { ...this.#tracked('write', transaction, tracked, release), position: transaction.position };
     } catch (error) {
       tracked.close();
@@ -241,23 +241,23 @@ export class DatabaseAccess {
   }
 
   /** Takes the write lock for a transaction. Call `release` at its end. */
-  async #take(options: BeginOptions | undefined, tracked: TrackedTransaction, signal: AbortSignal | undefined) {
+  async #acquireWriteLock(options: BeginOptions | undefined, tracked: TrackedTransaction, signal: AbortSignal | undefined) {
     const { user, keyOwner, isNode } = this.identity;
     const { node } = this.#endpoint;
     const found = this.#find('write');
-    node.waiting.callAll(this.name);
-    const taken = await tracked.takeLock(() =>
+    node.waiting.wakeAll(this.name);
+    const locked = await tracked.takeLock(() =>
       found.use(async (database) => {
         const begun = writerOf(node, database, isNode).begin({ ...options, user });
-        return await this.#within(begun, signal, tracked);
+        return await this.#limitLockWait(begun, signal, tracked);
       }),
     );
     const transaction: InteractiveTransaction = {
-      position: taken.position,
-      run: (...request) => taken.run(...request),
-      describe: (sql) => taken.describe(sql),
-      commit: (key) => taken.commit(ownedKey(key, keyOwner)),
-      rollback: () => taken.rollback(),
+      position: locked.position,
+      run: (...request) => locked.run(...request),
+      describe: (sql) => locked.describe(sql),
+      commit: (key) => locked.commit(ownedKey(key, keyOwner)),
+      rollback: () => locked.rollback(),
     };
     return { transaction, release: found.hold() };
   }
@@ -272,8 +272,8 @@ export class DatabaseAccess {
     const { node } = this.#endpoint;
     const tracked = node.activity.open(this);
     const begin = async () => {
-      const { transaction, release } = await this.#take(options, tracked, signal);
-      return { ...this.#watched('write', transaction, release), position: transaction.position };
+      const { transaction, release } = await this.#acquireWriteLock(options, tracked, signal);
+      return { ...this.#guardPermission('write', transaction, release), position: transaction.position };
     };
     const transaction = new DeferredTransaction({
       pin: () => this.#pin(tracked),
@@ -307,11 +307,11 @@ export class DatabaseAccess {
   /** Shows a transaction to others, who may end it. */
   #tracked<Outcome extends Position | undefined>(
     action: Action,
-    transaction: Watched<Outcome>,
+    transaction: TransactionHandle<Outcome>,
     tracked: TrackedTransaction,
     release: () => void,
-  ): Watched<Outcome> {
-    const watched = this.#watched(action, transaction, () => {
+  ): TransactionHandle<Outcome> {
+    const guarded = this.#guardPermission(action, transaction, () => {
       tracked.close();
       release();
     });
@@ -320,28 +320,28 @@ export class DatabaseAccess {
     return {
       async run(statement, options) {
         tracked.requireOpen();
-        return await tracked.run(statement, () => watched.run(statement, options));
+        return await tracked.run(statement, () => guarded.run(statement, options));
       },
       async describe(sql) {
         tracked.requireOpen();
-        return await watched.describe(sql);
+        return await guarded.describe(sql);
       },
       async commit(key) {
         tracked.requireOpen();
-        const outcome = await tracked.commit(() => watched.commit(key));
+        const outcome = await tracked.commit(() => guarded.commit(key));
         counts.writes += tracked.hasWrittenHere ? 1 : 0;
         return outcome;
       },
-      rollback: () => watched.rollback(),
+      rollback: () => guarded.rollback(),
     };
   }
 
   /** Makes a transaction end as soon as its user loses the permission. @param release called at its end */
-  #watched<Outcome extends Position | undefined>(
+  #guardPermission<Outcome extends Position | undefined>(
     action: Action,
-    transaction: Watched<Outcome>,
+    transaction: TransactionHandle<Outcome>,
     release: () => void,
-  ): Watched<Outcome> {
+  ): TransactionHandle<Outcome> {
     const check = () => this.identity.require(this.name, action);
     const end = () => void transaction.rollback().catch(() => {});
     const watch = () => this.#endpoint.node.security.streams.add({ check, end });
@@ -379,7 +379,7 @@ export class DatabaseAccess {
   }
 
   /** Rolls back a transaction that starts after the client has stopped waiting for it. */
-  #within(
+  #limitLockWait(
     begun: Promise<InteractiveTransaction>,
     signal: AbortSignal | undefined,
     tracked: TrackedTransaction,

@@ -22,7 +22,7 @@ import {
   newSettings,
   thisNode,
 } from '../following/follow-settings.ts';
-import { recallIdle } from '../idle/idle-database.ts';
+import { readIdleFile } from '../idle/idle-database.ts';
 import type { CreationMarks } from '../node-directory.ts';
 import type { FollowRequest } from '../node-options.ts';
 import { databaseContext, type NodeServices } from '../node-services.ts';
@@ -45,9 +45,9 @@ export class DatabaseCatalog {
     this.#services = services;
     this.#restores = new UnfinishedRestores(services.directory.restoringPath, services.runtime);
     const names = services.directory.databaseNames();
-    const mayRest = services.directory.knowsIdle && names.length > services.open.limits.least;
+    const mayStayIdle = services.directory.hasIdleMarker && names.length > services.open.limits.least;
     for (const name of names) {
-      this.#databases.set(name, foundDatabase(name, services, mayRest));
+      this.#databases.set(name, existingDatabase(name, services, mayStayIdle));
     }
   }
 
@@ -125,7 +125,7 @@ export class DatabaseCatalog {
     }
     const waiting = this.list().filter((database) => database.state === 'opening');
     const openNext = async (next: ManagedDatabase) => (signal?.aborted ? undefined : await next.open());
-    await Promise.all(waiting.map((database) => open.opening(() => openNext(database))));
+    await Promise.all(waiting.map((database) => open.withOpenSlot(() => openNext(database))));
     if (signal?.aborted) {
       throw new QuorateError('CANCELLED', 'the server was stopped during startup');
     }
@@ -392,21 +392,21 @@ export class DatabaseCatalog {
 
   async closeAll(): Promise<void> {
     this.#restores[Symbol.dispose]();
-    const mayRest = this.#databases.size > this.#services.open.limits.least;
+    const mayStayIdle = this.#databases.size > this.#services.open.limits.least;
     try {
-      await Promise.all(this.list().map((database) => database.shutDown(mayRest)));
+      await Promise.all(this.list().map((database) => database.shutDown(mayStayIdle)));
     } finally {
       await this.#services.threads[Symbol.asyncDispose]();
     }
   }
 }
 
-/** A database that a node finds in its folder when it starts. @param mayRest whether it stays closed if it was closed cleanly */
-function foundDatabase(name: string, services: NodeServices, mayRest: boolean): ManagedDatabase {
+/** A database that a node finds in its folder when it starts. @param mayStayIdle whether it stays closed if it was closed cleanly */
+function existingDatabase(name: string, services: NodeServices, mayStayIdle: boolean): ManagedDatabase {
   if (services.directory.isUnloaded(name)) {
     return new ManagedDatabase(name, services, 'unloaded');
   }
-  const idle = mayRest ? recallIdle(databaseContext(services, name)) : undefined;
+  const idle = mayStayIdle ? readIdleFile(databaseContext(services, name)) : undefined;
   if (idle !== undefined) {
     const database = new ManagedDatabase(name, services, 'idle', idle);
     // The options may now name other places for backups.

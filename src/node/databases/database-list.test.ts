@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { databaseList, type Listed } from './database-list.ts';
+import { databaseList, type DatabaseSummary } from './database-list.ts';
 
-const shop: Listed = { name: 'shop', state: 'open', databaseId: Buffer.alloc(16, 1), path: ['two/shop'] };
+const shop: DatabaseSummary = { name: 'shop', state: 'open', databaseId: Buffer.alloc(16, 1), path: ['two/shop'] };
 
-function list(databases: readonly Listed[], knownDigest: Uint8Array = new Uint8Array()) {
+function list(databases: readonly DatabaseSummary[], knownDigest: Uint8Array = new Uint8Array()) {
   return databaseList('one', databases, knownDigest);
 }
 
@@ -14,7 +14,7 @@ test('the databases of a node are listed again only when one was added, removed,
   assert.deepEqual(list([shop], digest), { nodeId: 'one', databases: [], digest });
   // Databases close and open all the time.
   assert.deepEqual(list([{ ...shop, state: 'idle' }], digest).databases, []);
-  const changes: Listed[][] = [
+  const changes: DatabaseSummary[][] = [
     [],
     [shop, { ...shop, name: 'blog' }],
     [{ ...shop, state: 'unloaded' }],

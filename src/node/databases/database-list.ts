@@ -3,7 +3,7 @@ import type { DatabaseSettings } from '../../database/interface.ts';
 import type { ListDatabasesResponse } from '../../proto/interface.ts';
 import type { ManagedDatabase } from './managed-database.ts';
 
-export interface Listed extends Pick<ManagedDatabase, 'name' | 'state' | 'databaseId' | 'path'> {
+export interface DatabaseSummary extends Pick<ManagedDatabase, 'name' | 'state' | 'databaseId' | 'path'> {
   readonly settings?: Pick<DatabaseSettings, 'role'> | undefined;
 }
 
@@ -13,12 +13,12 @@ export interface Listed extends Pick<ManagedDatabase, 'name' | 'state' | 'databa
  */
 export function databaseList(
   nodeId: string,
-  databases: readonly Listed[],
+  databases: readonly DatabaseSummary[],
   knownDigest: Uint8Array,
 ): ListDatabasesResponse {
   const hash = createHash('sha256').update(nodeId);
   for (const { name, state, databaseId, path, settings } of databases) {
-    hash.update(JSON.stringify([name, shownState(state), path, settings?.role])).update(databaseId ?? '');
+    hash.update(JSON.stringify([name, reportedState(state), path, settings?.role])).update(databaseId ?? '');
   }
   const digest = hash.digest();
   const isKnown = Buffer.compare(digest, knownDigest) === 0;
@@ -31,11 +31,11 @@ function listedDatabase({
   databaseId,
   path,
   settings,
-}: Listed): ListDatabasesResponse['databases'][number] {
+}: DatabaseSummary): ListDatabasesResponse['databases'][number] {
   const role = settings && { role: settings.role };
   return {
     database: name,
-    state: shownState(state),
+    state: reportedState(state),
     databaseId: Buffer.from(databaseId ?? []),
     path: [...path],
     ...role,
@@ -43,6 +43,6 @@ function listedDatabase({
 }
 
 /** Earlier versions follow only open databases. */
-function shownState(state: Listed['state']): string {
+function reportedState(state: DatabaseSummary['state']): string {
   return state === 'idle' ? 'open' : state;
 }

@@ -28,7 +28,7 @@ import type { ManagedDatabase } from './managed-database.ts';
 import type { ScrubStatus } from './scrubber.ts';
 import type { DatabaseSpecification } from './specification.ts';
 
-const nothing: DatabasePositions = { tip: 0, durable: 0, commit: 0, applied: 0, term: 0 };
+const emptyPositions: DatabasePositions = { tip: 0, durable: 0, commit: 0, applied: 0, term: 0 };
 
 type ErrorReport = (failure: DatabaseFailure | undefined) => ErrorInfo | undefined;
 
@@ -44,7 +44,7 @@ export function databaseStatus(
   const { opened, idle, scrubber, failure, specification } = managed;
   const { settings } = specification;
   // Read once, and before the lag: the writer's thread moves them, and no other field may contradict them.
-  const positions = opened?.positions() ?? idle?.positions ?? nothing;
+  const positions = opened?.positions() ?? idle?.positions ?? emptyPositions;
   const { replicatorStatus } = managed;
   const storage = storageStatus(managed, options.databaseLimits);
   const differences = differenceStatus(managed);

@@ -19,7 +19,7 @@ import { DatabaseBackup, type TestedBackupStatus } from '../backup/database-back
 import { Following, type InboundStream } from '../following/following.ts';
 import { findForkPointOf, rejoinRequest } from '../following/rejoining.ts';
 import { DatabaseUse } from '../idle/database-use.ts';
-import { forgetIdle, type IdleDatabase, rememberIdle } from '../idle/idle-database.ts';
+import { removeIdleFile, type IdleDatabase, writeIdleFile } from '../idle/idle-database.ts';
 import { databaseContext, type NodeServices } from '../node-services.ts';
 import { lacksSource } from '../publications/source-check.ts';
 import { SerialQueue } from '../serial-queue.ts';
@@ -54,8 +54,8 @@ export class ManagedDatabase {
   /** Changes of what a publication contains take turns, because each builds on the definition before it. */
   readonly definitions = new SerialQueue();
   readonly #services: NodeServices;
-  readonly #turns = new SerialQueue();
-  readonly #use: DatabaseUse;
+  readonly #lifecycleQueue = new SerialQueue();
+  readonly #usage: DatabaseUse;
   #state: DatabaseState;
   #opened: Opened | undefined;
   #idle: IdleDatabase | undefined;
@@ -74,7 +74,7 @@ export class ManagedDatabase {
     this.#services = services;
     this.#state = state;
     this.#idle = idle;
-    this.#use = new DatabaseUse(services.runtime.clock);
+    this.#usage = new DatabaseUse(services.runtime.clock);
     this.writerRestarts = new WriterRestarts(services.runtime);
     this.following = new Following({
       name,
@@ -217,7 +217,7 @@ export class ManagedDatabase {
   }
 
   #require(): Opened {
-    this.#use.note();
+    this.#usage.touch();
     if (this.#opened === undefined) {
       throw notOpen(this.name, this.#state, this.#failure);
     }
@@ -234,7 +234,7 @@ export class ManagedDatabase {
   /** Returns the database, which is opened first if it is idle. @throws QuorateError as `require` does */
   async wake(): Promise<Database> {
     if (this.#idle !== undefined) {
-      this.#waking ??= this.#turns
+      this.#waking ??= this.#lifecycleQueue
         .run(() => this.#wake())
         .finally(() => {
           this.#waking = undefined;
@@ -247,7 +247,7 @@ export class ManagedDatabase {
   /** The same within a turn. */
   async #wake(): Promise<Opened> {
     if (this.#state === 'idle') {
-      await this.#services.open.opening(() => this.#open());
+      await this.#services.open.withOpenSlot(() => this.#open());
       if (this.#opened === undefined) {
         // It could be opened before, so the cause may be temporary, for example too many open files.
         this.writerRestarts.schedule(() => this.#reopen());
@@ -268,18 +268,18 @@ export class ManagedDatabase {
 
   /** Keeps the database open until the returned function is called. It need not be open yet. */
   hold(): () => void {
-    return this.#use.begin();
+    return this.#usage.begin();
   }
 
   /** Runs a change after others. */
-  #turn<T>(action: () => Promise<T>): Promise<T> {
+  #enqueue<T>(action: () => Promise<T>): Promise<T> {
     const release = this.hold();
-    return this.#turns.run(action).finally(release);
+    return this.#lifecycleQueue.run(action).finally(release);
   }
 
   /** The same with the database open. @throws QuorateError as `require` does */
-  #change<T>(action: (opened: Opened) => Promise<T>): Promise<T> {
-    return this.#turn(async () => await action(await this.#wake()));
+  #enqueueOpen<T>(action: (opened: Opened) => Promise<T>): Promise<T> {
+    return this.#enqueue(async () => await action(await this.#wake()));
   }
 
   /** Applies new settings without a restart. */
@@ -296,7 +296,7 @@ export class ManagedDatabase {
    * database is not idle.
    */
   updateIdle(change: (current: DatabaseSettings) => DatabaseSettings): Promise<boolean> {
-    return this.#turns.run(async () => {
+    return this.#lifecycleQueue.run(async () => {
       if (this.#idle !== undefined) {
         this.#idle = { ...this.#idle, settings: change(this.#idle.settings) };
         this.#keepsTerm = false;
@@ -308,7 +308,7 @@ export class ManagedDatabase {
 
   /** Runs an action that may change what this database follows: stops that before and starts it afterwards. */
   reconfigure<T>(action: (database: Database) => Promise<T>): Promise<T> {
-    return this.#change(async ({ database, exporter }) => {
+    return this.#enqueueOpen(async ({ database, exporter }) => {
       await this.following.stop('the settings of this database were changed');
       exporter.uncount();
       try {
@@ -339,12 +339,12 @@ export class ManagedDatabase {
    * @throws QuorateError WRONG_ROLE if it has not diverged; UNAVAILABLE, DISK_FULL …
    */
   rejoin(snapshot: boolean): Promise<RejoinReport> {
-    return this.#turn(async () => {
+    return this.#enqueue(async () => {
       const { replicatorStatus: replicator, specification } = this;
       // It cannot be opened, or a user wants to replace a different database with that of the upstream.
       const isUnusable = this.#state === 'failed' || (snapshot && replicator?.lastError?.code === 'WRONG_DATABASE');
       if (isUnusable && specification.upstream !== undefined) {
-        return await this.#startFromScratch();
+        return await this.#resetContent();
       }
       const { database, exporter } = await this.#wake();
       const { upstreams } = this.#services;
@@ -382,11 +382,11 @@ export class ManagedDatabase {
   /** Becomes a new replica of another database. The old content is kept in a separate folder. */
   async becomeReplica(settings: (current: DatabaseSettings) => DatabaseSettings): Promise<void> {
     await this.update(settings);
-    await this.#turn(() => this.#startFromScratch());
+    await this.#enqueue(() => this.#resetContent());
   }
 
   /** Copies everything from the upstream, like a new replica. The old content is kept. */
-  async #startFromScratch(): Promise<RejoinReport> {
+  async #resetContent(): Promise<RejoinReport> {
     let file = '';
     await this.#openAfter('opening', () => {
       this.#rejoins += 1;
@@ -403,13 +403,13 @@ export class ManagedDatabase {
 
   async repair(request: RepairRequest): Promise<RepairReport> {
     const report = await this.use((database) => database.repair(request));
-    this.scrubber?.beginAgain();
+    this.scrubber?.restart();
     return report;
   }
 
   /** Lets a replica that stopped at a wrong row continue during its repair, or ends that. @throws QuorateError WRONG_ROLE */
   setRepairPhase(phase: RepairPhase): Promise<void> {
-    return this.#change(async ({ database }) => {
+    return this.#enqueueOpen(async ({ database }) => {
       await database.setRepairPhase(phase);
       if (phase === 'goes-on' && this.replicatorStatus?.state === 'diverged') {
         await this.following.stop('this database is being repaired');
@@ -458,7 +458,7 @@ export class ManagedDatabase {
 
   /** When it was last used, by the monotonic clock; undefined if that was after `latestMs`, and while it must stay open. */
   #lastUseMs(latestMs = Number.POSITIVE_INFINITY): number | undefined {
-    const usedAtMs = this.opened && this.#use.lastMs(this.opened.positions());
+    const usedAtMs = this.opened && this.#usage.lastMs(this.opened.positions());
     // Most are in use, and looking at everything else takes longer.
     return usedAtMs !== undefined && usedAtMs <= latestMs && !this.#mustStayOpen ? usedAtMs : undefined;
   }
@@ -492,12 +492,12 @@ export class ManagedDatabase {
   async closeUnused(sinceMs: number): Promise<void> {
     if (this.#closeRule !== 'with the group') {
       const mayClose = () => this.unusedSinceMs() === sinceMs && this.#closeRule !== 'with the group';
-      return await this.#turns.run(async () => (mayClose() ? await this.#closeAlone() : undefined));
+      return await this.#lifecycleQueue.run(async () => (mayClose() ? await this.#closeAlone() : undefined));
     }
     const unusedMs = this.#services.runtime.clock.monotonicMs() - sinceMs;
     // The others may have opened it a moment later.
     if ((await this.#services.groups()?.becomeIdle(this.name, unusedMs / 2)) !== true) {
-      this.#use.note();
+      this.#usage.touch();
     }
   }
 
@@ -507,7 +507,7 @@ export class ManagedDatabase {
     let isClean = false;
     this.#keepsTerm = this.specification.isInGroup && database?.settings.role === 'primary';
     try {
-      await this.#end('idle');
+      await this.#close('idle');
       isClean = database?.positions().tip === tip && database?.failure() === undefined;
     } finally {
       this.#keepsTerm &&= isClean;
@@ -517,9 +517,9 @@ export class ManagedDatabase {
 
   /** Closes the database because no member of its group uses it. Returns false if it is used here after all. */
   closeWithGroup(): Promise<boolean> {
-    return this.#turns.run(async () => {
+    return this.#lifecycleQueue.run(async () => {
       const mayClose = this.unusedMs !== undefined;
-      await (mayClose ? this.#end('idle') : undefined);
+      await (mayClose ? this.#close('idle') : undefined);
       return mayClose;
     });
   }
@@ -527,18 +527,18 @@ export class ManagedDatabase {
   /** Closes the database when the node stops. @param mayStayClosed whether the next start may leave it closed */
   shutDown(mayStayClosed: boolean): Promise<void> {
     const { isInGroup } = this.specification;
-    return this.#turns.run(() => this.#end(mayStayClosed && !isInGroup && !this.#mustStayOpen ? 'idle' : 'unloaded'));
+    return this.#lifecycleQueue.run(() => this.#close(mayStayClosed && !isInGroup && !this.#mustStayOpen ? 'idle' : 'unloaded'));
   }
 
   /** Creates the database on disk and opens it. @param make fills a folder outside that of the databases until it is complete */
   create(make: (context: DatabaseContext) => Promise<void>): Promise<void> {
-    return this.#turns.run(async () => {
+    return this.#lifecycleQueue.run(async () => {
       const { directory, runtime } = this.#services;
       const workPath = directory.newWorkPath();
       try {
         await make({ ...this.#context(), directory: workPath });
         directory.adoptDatabase(workPath, this.name);
-        this.#begin(await Database.open(this.#context()));
+        this.#activate(await Database.open(this.#context()));
       } catch (error) {
         this.deleted();
         runtime.files.removeSync(workPath);
@@ -549,7 +549,7 @@ export class ManagedDatabase {
 
   /** Closes the database while its content is replaced. @param replace gets no database if it could not be opened */
   replaceContent(replace: (closed: Database | undefined, context: DatabaseContext) => Promise<void>): Promise<void> {
-    return this.#turn(async () => {
+    return this.#enqueue(async () => {
       const closed = this.#state === 'failed' ? undefined : (await this.#wake()).database;
       await this.#openAfter('importing', () => replace(closed, this.#context()));
     });
@@ -558,7 +558,7 @@ export class ManagedDatabase {
   /** Within a turn: closes the database, and opens it again after an action that replaces its content. */
   async #openAfter(state: DatabaseState, action: () => Promise<void> | void): Promise<void> {
     this.opened?.markReplaced();
-    await this.#end(state);
+    await this.#close(state);
     try {
       await action();
     } finally {
@@ -568,7 +568,7 @@ export class ManagedDatabase {
 
   /** Opens the database, after `first`. A failure becomes its state, so that other databases keep working. */
   open(first: () => void = () => {}): Promise<void> {
-    return this.#turns.run(() => {
+    return this.#lifecycleQueue.run(() => {
       first();
       return this.#open();
     });
@@ -576,7 +576,7 @@ export class ManagedDatabase {
 
   /** Opens the database if it waits for that, as all do in a node that is not started. */
   async openIfPending(): Promise<void> {
-    await this.#turns.run(async () => (this.#state === 'opening' ? await this.#open() : undefined));
+    await this.#lifecycleQueue.run(async () => (this.#state === 'opening' ? await this.#open() : undefined));
   }
 
   async #open(): Promise<void> {
@@ -589,19 +589,19 @@ export class ManagedDatabase {
       const { settings } = this.#idle ?? {};
       const resumes = settings?.role === 'replica' || this.#keepsTerm ? settings : undefined;
       const context = { ...this.#context(), awaitsReader: this.backup.targets.length > 0, resumes };
-      this.#forgetIdle(context);
-      this.#begin(await Database.open(context));
+      this.#removeIdleFile(context);
+      this.#activate(await Database.open(context));
     } catch (error) {
       this.#fail(asQuorateError(error));
     }
   }
 
   /** On a read-only disk, the database can be read, and the file is removed later. */
-  #forgetIdle(context: DatabaseContext): void {
+  #removeIdleFile(context: DatabaseContext): void {
     try {
-      forgetIdle(context);
+      removeIdleFile(context);
     } catch (error) {
-      if (retryOnDisk(error, context.runtime, async () => this.#forgetIdle(context)) === undefined) {
+      if (retryOnDisk(error, context.runtime, async () => this.#removeIdleFile(context)) === undefined) {
         throw error;
       }
     }
@@ -611,8 +611,8 @@ export class ManagedDatabase {
   async #restart(crashed: AsyncDisposable, reason: QuorateError): Promise<void> {
     this.writerRestarts.crashed(reason);
     // Even if closing fails, the database is closed afterwards.
-    await this.#turns
-      .run(async () => (this.opened === crashed ? await this.#end('opening') : undefined))
+    await this.#lifecycleQueue
+      .run(async () => (this.opened === crashed ? await this.#close('opening') : undefined))
       .catch(() => {});
     this.writerRestarts.schedule(() => this.#reopen());
   }
@@ -620,7 +620,7 @@ export class ManagedDatabase {
   /** Returns whether the database is open, or was unloaded or deleted by other means. */
   async #reopen(): Promise<boolean> {
     const isClosed = () => this.#opened === undefined && (this.#state === 'opening' || this.#state === 'failed');
-    await this.#turns.run(async () => (isClosed() ? await this.#open() : undefined)).catch(() => {});
+    await this.#lifecycleQueue.run(async () => (isClosed() ? await this.#open() : undefined)).catch(() => {});
     return !isClosed();
   }
 
@@ -631,16 +631,16 @@ export class ManagedDatabase {
    * @throws QuorateError DATABASE_NOT_FOUND if it was deleted meanwhile
    */
   close(state: DatabaseState, then: () => void = () => {}, check: () => void = () => {}): Promise<void> {
-    return this.#turns.run(async () => {
+    return this.#lifecycleQueue.run(async () => {
       check();
-      await this.#end(state);
+      await this.#close(state);
       then();
     });
   }
 
   /** Rejects pending and future requests, because a new database may get the same name. */
   deleted(): void {
-    this.#turns.end(new QuorateError('DATABASE_NOT_FOUND', `database ${this.name} was deleted`));
+    this.#lifecycleQueue.end(new QuorateError('DATABASE_NOT_FOUND', `database ${this.name} was deleted`));
   }
 
   #context(): DatabaseContext {
@@ -648,7 +648,7 @@ export class ManagedDatabase {
     return { ...databaseContext(this.#services, this.name), onWriterEnded };
   }
 
-  #begin(database: Database): void {
+  #activate(database: Database): void {
     const services = this.#services;
     this.#opened = { database, exporter: newExporter(database, services, () => this.path) };
     this.#state = 'open';
@@ -671,17 +671,17 @@ export class ManagedDatabase {
     this.#failure = failureOf(error, runtime.clock.nowMs());
     const level = error.code === 'CANCELLED' ? 'info' : 'error';
     runtime.logger[level]({ database: this.name, code: error.code }, `could not open the database: ${error.message}`);
-    this.#closed();
+    this.#onClosed();
     retryOnDisk(error, runtime, async () => (this.#state === 'failed' ? await this.open() : undefined));
   }
 
-  async #end(state: DatabaseState): Promise<void> {
+  async #close(state: DatabaseState): Promise<void> {
     const opened = this.#opened;
     this.#state = state;
     this.#keepsTerm &&= state === 'idle';
     if (opened === undefined) {
       this.#idle = undefined;
-      return this.#closed();
+      return this.#onClosed();
     }
     const { database, exporter } = opened;
     const isIdle = state === 'idle';
@@ -700,26 +700,26 @@ export class ManagedDatabase {
       if (idle !== undefined) {
         // Closing has moved the WAL into the file.
         this.#idle = { ...idle, databaseBytes: database.source.databaseBytes() };
-        this.#remember(this.#idle);
+        this.#saveIdleFile(this.#idle);
       }
     } finally {
       // Also after an error: an idle replica must learn when its upstream changes.
-      this.#closed();
+      this.#onClosed();
     }
   }
 
   /** Without this, the next start opens the database. */
-  #remember(idle: IdleDatabase): void {
+  #saveIdleFile(idle: IdleDatabase): void {
     const { directory, runtime } = this.#services;
     try {
-      directory.noteIdle();
-      rememberIdle(this.#context(), idle);
+      directory.writeIdleMarker();
+      writeIdleFile(this.#context(), idle);
     } catch (error) {
       runtime.logger.warn({ database: this.name, error: String(error) }, 'cannot remember that a database is idle');
     }
   }
 
-  #closed(): void {
+  #onClosed(): void {
     this.awaitChanges();
     this.#services.waiting.check(this.name);
     this.#services.groups()?.closed(this.name);

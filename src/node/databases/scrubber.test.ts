@@ -27,8 +27,8 @@ function hourlyScrubber(options: Partial<ConstructorParameters<typeof Scrubber>[
     here: node,
     withUpstream: (action) => action(node),
     isFollowing: () => true,
-    standsAt: () => undefined,
-    openedAt: 0,
+    caughtUpTxId: () => undefined,
+    openedAtTxId: 0,
     databaseBytes: () => 0,
     onDifference: () => {},
     onEqual: () => {},
@@ -43,7 +43,7 @@ test('a new round begins at once when it is asked for, however long the interval
   await using scrubber = hourlyScrubber({});
   scrubber.start();
   for (const rounds of [1, 2]) {
-    scrubber.beginAgain();
+    scrubber.restart();
     for (const end = Date.now() + patienceMs; scrubber.status().rounds < rounds; await sleep(5)) {
       assertInTime(Date.now() < end, `round ${rounds} does not begin`);
     }
@@ -60,7 +60,7 @@ test('an alarm ends when the content is replaced, without waiting for the next r
     isDifferenceOpen: () => isOpen,
   });
   scrubber.start();
-  scrubber.beginAgain();
+  scrubber.restart();
   await until('the round ends', () => scrubber.status().rounds === 1);
   assert.equal(scrubber.found.alarm?.code, 'DIVERGED');
   isOpen = false;

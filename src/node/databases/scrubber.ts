@@ -15,16 +15,16 @@ import type { UpstreamClients } from '../following/upstream-clients.ts';
  * Size of one step: the data due within this many milliseconds, compared without a pause and at low priority. Pinning a
  * snapshot costs writers something; reading it costs them little.
  */
-const piecePeriodMs = 10_000;
+const stepBudgetMs = 10_000;
 
 /** Maximum time in milliseconds that a step keeps snapshots pinned; meanwhile, SQLite cannot shorten its WAL. */
-const maxPieceMs = 10_000;
+const maxStepMs = 10_000;
 
 /** Bytes of rows per request to a node; small, so that a step ends soon after its time. */
-const stepBytes = 1024 * 1024;
+const maxRequestBytes = 1024 * 1024;
 
 /** Minimum pause between two steps, in milliseconds. */
-const pieceIntervalMs = 500;
+const stepIntervalMs = 500;
 
 /** Maximum number of differing rows to count; one is enough for an alarm. */
 const maxDifferences = 100;
@@ -40,9 +40,9 @@ interface ScrubberOptions {
   /** Whether the replica is streaming, so that comparing makes sense. */
   readonly isFollowing: () => boolean;
   /** The transaction that both nodes show, as far as known here; undefined while the replica lags. */
-  readonly standsAt: () => number | undefined;
+  readonly caughtUpTxId: () => number | undefined;
   /** The transaction that the replica showed when it was opened; 0 for a new one. */
-  readonly openedAt: number;
+  readonly openedAtTxId: number;
   /** Size of the database in bytes. */
   readonly databaseBytes: () => number;
   /** Current number of milliseconds between two scrubs. */
@@ -89,15 +89,15 @@ export interface ScrubStatus {
 export class Scrubber implements AsyncDisposable {
   readonly #options: ScrubberOptions;
   readonly #stop = new AbortController();
-  #again = new AbortController();
+  #restart = new AbortController();
   #running: Promise<void> | undefined;
   #cursor: ComparisonCursor | undefined;
   /** The common transaction when the last wait began. */
-  #stoodAt: number | undefined;
+  #txIdBeforeWait: number | undefined;
   /** When the rate limit allows the next step, by the monotonic clock. */
-  #paidAtMs = 0;
-  #found = 0;
-  #foundBefore = 0;
+  #throttledUntilMs = 0;
+  #differences = 0;
+  #previousDifferences = 0;
   #rounds = 0;
   #finishedAtMs = 0;
   #durationMs = 0;
@@ -106,7 +106,7 @@ export class Scrubber implements AsyncDisposable {
   #alarm: QuorateError | undefined;
   #alarmAtMs = 0;
   /** Error of the last step, so that it is logged only once. */
-  #obstacle = '';
+  #lastError = '';
 
   constructor(options: ScrubberOptions) {
     this.#options = options;
@@ -123,7 +123,7 @@ export class Scrubber implements AsyncDisposable {
 
   status(): ScrubStatus {
     const { intervalMs, bytesPerSecond, databaseBytes } = this.#options;
-    const differences = this.#options.isDifferenceOpen() ? Math.max(this.#found, this.#foundBefore) : 0;
+    const differences = this.#options.isDifferenceOpen() ? Math.max(this.#differences, this.#previousDifferences) : 0;
     const running = this.#beganAtMs !== undefined;
     return {
       running,
@@ -142,65 +142,65 @@ export class Scrubber implements AsyncDisposable {
     // Spreads the load of replicas that started together.
     const firstMs = intervalMs() * (0.5 + runtime.random.next() / 2);
     for (let waitMs = firstMs; await this.#wait(waitMs); ) {
-      const pauseMs = (await this.#piece()) ? intervalMs() : pieceIntervalMs;
-      waitMs = Math.max(pauseMs, this.#paidAtMs - runtime.clock.monotonicMs());
+      const pauseMs = (await this.#step()) ? intervalMs() : stepIntervalMs;
+      waitMs = Math.max(pauseMs, this.#throttledUntilMs - runtime.clock.monotonicMs());
     }
   }
 
   /** Whether the replica has changed since it was opened, and no scrub was completed. */
-  get awaitsFirst(): boolean {
-    const { standsAt, openedAt } = this.#options;
+  get needsFirstScrub(): boolean {
+    const { caughtUpTxId, openedAtTxId } = this.#options;
     // A new replica was copied with a checksum.
-    return this.#rounds === 0 && openedAt !== 0 && ![undefined, openedAt].includes(standsAt());
+    return this.#rounds === 0 && openedAtTxId !== 0 && ![undefined, openedAtTxId].includes(caughtUpTxId());
   }
 
   /** Begins the first scrub now, because the replica will be closed after it. */
-  beginFirst(): void {
+  startFirstScrub(): void {
     if (this.#beganAtMs === undefined) {
-      this.beginAgain();
+      this.restart();
     }
   }
 
   /** Restarts scrubbing at once, because a repair may have changed the result. */
-  beginAgain(): void {
-    this.#again.abort();
+  restart(): void {
+    this.#restart.abort();
   }
 
   /** Waits for the next step or a restart; returns false when scrubbing ends. */
   async #wait(delayMs: number): Promise<boolean> {
     const { timers, clock } = this.#options.runtime;
-    this.#stoodAt = this.#options.standsAt();
+    this.#txIdBeforeWait = this.#options.caughtUpTxId();
     this.#nextAtMs = clock.nowMs() + delayMs;
     // Either signal only ends the wait.
-    await timers.sleep(delayMs, AbortSignal.any([this.#stop.signal, this.#again.signal])).catch(() => {});
-    if (this.#again.signal.aborted) {
-      this.#again = new AbortController();
-      this.#stoodAt = this.#options.standsAt();
+    await timers.sleep(delayMs, AbortSignal.any([this.#stop.signal, this.#restart.signal])).catch(() => {});
+    if (this.#restart.signal.aborted) {
+      this.#restart = new AbortController();
+      this.#txIdBeforeWait = this.#options.caughtUpTxId();
       this.#cursor = undefined;
       this.#beganAtMs = undefined;
-      this.#found = 0;
+      this.#differences = 0;
     }
     return !this.#stop.signal.aborted;
   }
 
   /** Runs one step; returns true if the scrub is complete or cannot continue now. */
-  async #piece(): Promise<boolean> {
+  async #step(): Promise<boolean> {
     const { runtime, database, isFollowing, withUpstream } = this.#options;
     if (!isFollowing()) {
       return true;
     }
     this.#beganAtMs ??= runtime.clock.monotonicMs();
     try {
-      const work = withUpstream((upstream) => this.#compareSomehow(upstream));
+      const work = withUpstream((upstream) => this.#compareAtCommonPosition(upstream));
       const comparison = await this.#unlessStopped(work);
-      this.#note(comparison);
-      this.#obstacle = '';
+      this.#recordResult(comparison);
+      this.#lastError = '';
       return comparison.next === undefined;
     } catch (error) {
       const { code, message } = asQuorateError(error);
       const isTemporary = errorCodes[code].retry !== undefined;
-      const isKnown = isTemporary || code === 'NOT_IMPLEMENTED' || this.#obstacle === message;
-      this.#obstacle = message;
+      const isKnown = isTemporary || code === 'NOT_IMPLEMENTED' || this.#lastError === message;
+      this.#lastError = message;
       runtime.logger[isKnown ? 'debug' : 'warn'](
         { database, code, error: message },
         'could not compare the replica with its upstream',
@@ -211,9 +211,9 @@ export class Scrubber implements AsyncDisposable {
   }
 
   /** Compares the nodes directly if nothing was written for a while, otherwise at a marker in the log. */
-  async #compareSomehow(upstream: ComparedNode): Promise<Comparison> {
-    const standsAt = this.#options.standsAt();
-    if (standsAt === undefined || standsAt !== this.#stoodAt) {
+  async #compareAtCommonPosition(upstream: ComparedNode): Promise<Comparison> {
+    const caughtUpTxId = this.#options.caughtUpTxId();
+    if (caughtUpTxId === undefined || caughtUpTxId !== this.#txIdBeforeWait) {
       return await this.#compare(upstream, false);
     }
     try {
@@ -252,20 +252,20 @@ export class Scrubber implements AsyncDisposable {
       maxDifferences,
       content: false,
       from: this.#cursor,
-      stepBytes,
+      stepBytes: maxRequestBytes,
       mayGoOn: (sizeBytes) =>
-        sizeBytes < bytesPerMs * piecePeriodMs &&
-        runtime.clock.monotonicMs() < beganMs + maxPieceMs &&
+        sizeBytes < bytesPerMs * stepBudgetMs &&
+        runtime.clock.monotonicMs() < beganMs + maxStepMs &&
         !this.#stop.signal.aborted,
     });
-    this.#paidAtMs = beganMs + comparison.sizeBytes / bytesPerMs;
+    this.#throttledUntilMs = beganMs + comparison.sizeBytes / bytesPerMs;
     return comparison;
   }
 
-  #note(comparison: Comparison): void {
+  #recordResult(comparison: Comparison): void {
     const { runtime, database } = this.#options;
     this.#cursor = comparison.next;
-    this.#found += comparison.differences.length;
+    this.#differences += comparison.differences.length;
     if (comparison.differences.length > 0) {
       this.#alarm = alarmOf(database, comparison);
       this.#alarmAtMs = runtime.clock.nowMs();
@@ -273,12 +273,12 @@ export class Scrubber implements AsyncDisposable {
       this.#options.onDifference(`differs from its upstream in ${differingParts(comparison.differences)}`);
     }
     if (comparison.next === undefined) {
-      if (this.#found === 0) {
+      if (this.#differences === 0) {
         this.#alarm = undefined;
         this.#options.onEqual();
       }
-      this.#foundBefore = this.#found;
-      this.#found = 0;
+      this.#previousDifferences = this.#differences;
+      this.#differences = 0;
       this.#rounds += 1;
       this.#finishedAtMs = runtime.clock.nowMs();
       this.#durationMs = runtime.clock.monotonicMs() - (this.#beganAtMs ?? runtime.clock.monotonicMs());

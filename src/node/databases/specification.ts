@@ -8,7 +8,7 @@ import { isPartial, type MultiPart } from '../../sqlite/interface.ts';
  */
 export type DatabaseKind = 'primary' | MultiPart['kind'] | 'replica' | 'unknown';
 
-interface Described {
+interface SpecificationInput {
   readonly name: string;
   /** Undefined if they cannot be read. */
   readonly settings: DatabaseSettings | undefined;
@@ -31,7 +31,7 @@ export class DatabaseSpecification {
   /** Whether it has only a part of another database, or of several. */
   readonly isPartial: boolean;
 
-  constructor({ name, settings, part, isPartial: isPart = false }: Described) {
+  constructor({ name, settings, part, isPartial: isPart = false }: SpecificationInput) {
     this.name = name;
     this.settings = settings;
     const { role = 'unknown' } = settings ?? {};

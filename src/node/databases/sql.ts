@@ -70,7 +70,7 @@ async function splitAll(statements: readonly Statement[], longWork: LongWork): P
 }
 
 /** Characters of SQL that a request may read in one turn; they take a few milliseconds. */
-const turnLength = 64 * 1024;
+const charactersPerTick = 64 * 1024;
 
 /**
  * Turns of the event loop for long computations, such as reading an SQL text of many megabytes. Each turn goes to one request, so
@@ -95,7 +95,7 @@ export class LongWork {
     let length = 0;
     return async (sql) => {
       length += sql.length;
-      if (length > turnLength) {
+      if (length > charactersPerTick) {
         length = 0;
         await this.turn();
       }

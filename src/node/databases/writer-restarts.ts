@@ -3,7 +3,7 @@ import type { QuorateError } from '../../errors/interface.ts';
 import type { Runtime } from '../../runtime/interface.ts';
 
 /** A writer that ran at least this long is restarted at once, in milliseconds. */
-const steadyMs = 60_000;
+const stableRunMs = 60_000;
 const firstDelayMs = 1_000;
 const longestDelayMs = 60_000;
 
@@ -41,8 +41,8 @@ export class WriterRestarts {
   schedule(restart: () => Promise<boolean>): void {
     const { clock, timers } = this.#runtime;
     const nowMs = clock.monotonicMs();
-    const isSteady = nowMs - this.#lastMs > this.#delayMs + steadyMs;
-    this.#delayMs = isSteady ? 0 : Math.min(Math.max(firstDelayMs, this.#delayMs * 2), longestDelayMs);
+    const wasStable = nowMs - this.#lastMs > this.#delayMs + stableRunMs;
+    this.#delayMs = wasStable ? 0 : Math.min(Math.max(firstDelayMs, this.#delayMs * 2), longestDelayMs);
     this.#lastMs = nowMs;
     timers.after(this.#delayMs, () => void restart().then((isDone) => isDone || this.schedule(restart)));
   }

@@ -44,21 +44,21 @@ export class WriterWatch implements Disposable {
 
   #check(): void {
     const { databases, threads, timeoutMs } = this.#options;
-    const gone = new Set(this.#stalled.keys());
+    const recovered = new Set(this.#stalled.keys());
     for (const database of threads.hasBusyWriter ? databases : []) {
       const silentMs = database.writerSilentMs();
       if (timeoutMs > 0 && silentMs >= timeoutMs) {
-        gone.delete(database.name);
-        this.#begin(database.name, silentMs);
+        recovered.delete(database.name);
+        this.#reportStall(database.name, silentMs);
       }
     }
-    for (const name of gone) {
+    for (const name of recovered) {
       this.#stalled.delete(name);
       this.#options.runtime.logger.warn({ database: name }, 'the stalled writer has recovered');
     }
   }
 
-  #begin(database: string, silentMs: number): void {
+  #reportStall(database: string, silentMs: number): void {
     if (this.#stalled.has(database)) {
       return;
     }
@@ -81,7 +81,7 @@ export class WriterWatch implements Disposable {
 const hungIntervalMs = 100;
 
 /** Minimum time in milliseconds after which a writer counts as hung: any writer may be busy for a moment. */
-const leastPatienceMs = 1_000;
+const minHangMs = 1_000;
 
 export interface HungWritersOptions {
   readonly runtime: Runtime;
@@ -120,7 +120,7 @@ export class HungWriters implements Disposable {
   #check(): void {
     const { databases, patienceMs } = this.#options;
     for (const database of databases) {
-      if (!this.#hung.has(database) && database.writerSilentMs(true) >= Math.max(patienceMs, leastPatienceMs)) {
+      if (!this.#hung.has(database) && database.writerSilentMs(true) >= Math.max(patienceMs, minHangMs)) {
         this.#hung.add(database);
         database.abandonWriter();
       }

@@ -54,9 +54,9 @@ export function writerOf(node: Node, database: Database, isForwarded: boolean): 
     const { upstreams, runtime, options } = node;
     const membership = () => groups.find(database.name);
     const { groupWriteWaitMs } = options.limits;
-    const shownMs = options.databaseLimits.queryTimeoutMs;
+    const visibilityWaitMs = options.databaseLimits.queryTimeoutMs;
     const own = () => localWriter(node, database);
-    const waits = { waitMs: groupWriteWaitMs, shownMs };
+    const waits = { waitMs: groupWriteWaitMs, visibilityWaitMs };
     return new GroupWriter({ database, own, membership, upstreams, runtime, ...waits, checkDisk, pacer: groups.pacer });
   }
   if (database.settings.role === 'primary') {
@@ -132,7 +132,7 @@ class ForwardingWriter implements Writer {
 
   async transact(statements: readonly Statement[], options?: TransactOptions): Promise<TransactResult> {
     const result = await this.#remote.transact(statements, options);
-    await this.#shown(result.position);
+    await this.#awaitVisible(result.position);
     return result;
   }
 
@@ -144,25 +144,25 @@ class ForwardingWriter implements Writer {
       describe: (sql) => transaction.describe(sql),
       commit: async (key) => {
         const position = await transaction.commit(key);
-        await this.#shown(position);
+        await this.#awaitVisible(position);
         return position;
       },
       rollback: () => transaction.rollback(),
     };
   }
 
-  async #shown(position: Position): Promise<void> {
+  async #awaitVisible(position: Position): Promise<void> {
     try {
       await this.#database.waitFor(position, this.#waitMs);
     } catch (cause) {
       throw isQuorateError(cause) && cause.code === 'DIVERGED'
-        ? lostAgain(position, cause)
-        : notShown(position, cause, this.#waitMs);
+        ? lostInFailoverError(position, cause)
+        : notVisibleError(position, cause, this.#waitMs);
     }
   }
 }
 
-function notShown({ txId, term }: Position, cause: unknown, waitMs: number): QuorateError {
+function notVisibleError({ txId, term }: Position, cause: unknown, waitMs: number): QuorateError {
   const message = `transaction ${txId} is committed on the primary, but did not reach this replica within ${waitMs} ms`;
   return new QuorateError('COMMIT_IN_DOUBT', message, {
     cause,
@@ -171,7 +171,7 @@ function notShown({ txId, term }: Position, cause: unknown, waitMs: number): Quo
   });
 }
 
-function lostAgain({ txId, term }: Position, cause: QuorateError): QuorateError {
+function lostInFailoverError({ txId, term }: Position, cause: QuorateError): QuorateError {
   const message = `transaction ${txId} was committed on a primary that has since been replaced: ${cause.message}`;
   return new QuorateError('COMMIT_IN_DOUBT', message, { cause, hint: cause.hint, details: { txId, term } });
 }
@@ -190,7 +190,7 @@ interface GroupWriterOptions {
   /** Milliseconds that a write waits for a new primary. */
   readonly waitMs: number;
   /** Milliseconds to wait until this node shows a forwarded write. */
-  readonly shownMs: number;
+  readonly visibilityWaitMs: number;
 }
 
 /** Backoff between attempts in milliseconds. Hundreds of writes may wait during a failover; a change of the group ends their pauses. */
@@ -206,15 +206,15 @@ export class GroupWriter implements Writer {
 
   transact(statements: readonly Statement[], options: TransactOptions = {}): Promise<TransactResult> {
     const idempotency = options.key === undefined ? 'none' : 'caller-key';
-    return this.#retried(idempotency, options, (writer, limited) => writer.transact(statements, limited));
+    return this.#withRetries(idempotency, options, (writer, limited) => writer.transact(statements, limited));
   }
 
   begin(options: BeginOptions = {}): Promise<InteractiveTransaction> {
-    return this.#retried('no-effect', options, (writer, limited) => writer.begin(limited));
+    return this.#withRetries('no-effect', options, (writer, limited) => writer.begin(limited));
   }
 
   /** @throws QuorateError COMMIT_IN_DOUBT if any attempt may have taken effect, whatever became of later ones */
-  async #retried<Options extends BeginOptions | TransactOptions, Result>(
+  async #withRetries<Options extends BeginOptions | TransactOptions, Result>(
     idempotency: Idempotency,
     options: Options,
     action: (writer: Writer, options: Options) => Promise<Result>,
@@ -239,13 +239,13 @@ export class GroupWriter implements Writer {
           throw doubt ?? deadline.explain(failed);
         }
       }
-      pause ??= this.#pauses(untilMs);
+      pause ??= this.#newBackoffWait(untilMs);
       await pause();
     }
   }
 
   /** Returns a function that waits until the next attempt, and puts the election of this group ahead of those that nobody waits for. */
-  #pauses(untilMs: number): () => Promise<void> {
+  #newBackoffWait(untilMs: number): () => Promise<void> {
     const { clock, random, timers } = this.#options.runtime;
     const backoff = createBackoff(random, backoffMs.initial, backoffMs.max);
     let term: number | undefined;
@@ -264,13 +264,13 @@ export class GroupWriter implements Writer {
 
   /** @throws QuorateError UNAVAILABLE while no primary is known; DATABASE_NOT_FOUND after the deletion of the database */
   #writer(): Writer {
-    const { database, own, upstreams, shownMs } = this.#options;
+    const { database, own, upstreams, visibilityWaitMs } = this.#options;
     const { config, leader } = this.#options.membership() ?? {};
     if (config?.deleted) {
       throw new QuorateError('DATABASE_NOT_FOUND', `database ${database.name} was deleted`);
     }
     if (leader === undefined) {
-      throw this.#leaderless();
+      throw this.#noPrimaryError();
     }
     if (leader.isSelf) {
       return own?.() ?? database.writer;
@@ -279,9 +279,9 @@ export class GroupWriter implements Writer {
     // Writes are forwarded to the upstream of this database, which may still be the previous primary.
     const { upstream } = database.settings.replication;
     if (upstream?.host !== leader.member.host || upstream.port !== leader.member.port) {
-      throw this.#leaderless();
+      throw this.#noPrimaryError();
     }
-    return new ForwardingWriter(database, upstreams, shownMs, leader.gone);
+    return new ForwardingWriter(database, upstreams, visibilityWaitMs, leader.gone);
   }
 
   /**
@@ -290,10 +290,10 @@ export class GroupWriter implements Writer {
    */
   #asFailover(error: QuorateError): QuorateError {
     const isNoPrimary = errorCodes[error.code].retry === 'on the primary' && error.details?.['hub'] === undefined;
-    return isNoPrimary ? this.#leaderless(error) : error;
+    return isNoPrimary ? this.#noPrimaryError(error) : error;
   }
 
-  #leaderless(cause?: QuorateError): QuorateError {
+  #noPrimaryError(cause?: QuorateError): QuorateError {
     const { database, waitMs } = this.#options;
     return new QuorateError('UNAVAILABLE', `the group ${database.name} has had no primary for ${waitMs} ms`, {
       cause,

@@ -89,12 +89,12 @@ export function changedSettings(
     database: change.primaryDatabase ?? upstream?.database ?? '',
     username: change.primaryUsername ?? upstream?.username ?? '',
     password: change.primaryPassword ?? upstream?.password ?? '',
-    ...changedHandling(current, change),
+    ...changedReplicaOptions(current, change),
     followed: isFollowingChanged(change) ? undefined : current.replication.followed,
   };
   const settings = settingsOf(name, checkRole(request.role), current.term, request, own);
   if (change.primaryPassword === undefined) {
-    refuseBorrowedPassword(upstream, settings.replication.upstream);
+    refusePasswordReuse(upstream, settings.replication.upstream);
   }
   const { group, backupTo } = current;
   return {
@@ -111,7 +111,7 @@ function storedPort(upstream: Upstream | undefined): number {
 }
 
 /** The stored password belongs to one user and database on one server. A user who may change these settings need not know it. */
-function refuseBorrowedPassword(stored: Upstream | undefined, next: Upstream | undefined): void {
+function refusePasswordReuse(stored: Upstream | undefined, next: Upstream | undefined): void {
   const isSame =
     stored?.host === next?.host &&
     (stored?.host === thisNode || stored?.port === next?.port) &&
@@ -129,7 +129,7 @@ function refuseBorrowedPassword(stored: Upstream | undefined, next: Upstream | u
 }
 
 /** Settings that only a replica has: delay, schedule and forwarding of writes. */
-function changedHandling(
+function changedReplicaOptions(
   { replication }: DatabaseSettings,
   { role, replicationDelayMs, replicationSnapshotSchedule, replicationForwardWrites }: UpdateDatabaseRequest,
 ): Pick<FollowRequest, 'delayMs' | 'snapshotSchedule' | 'forwardWrites'> {

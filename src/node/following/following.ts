@@ -44,7 +44,7 @@ const scrubsPerInterval = 4;
 
 /** How often the upstream of an embedded replica is checked, and how long it may be gone before another one is followed, in milliseconds. */
 const upstreamCheckMs = 250;
-const upstreamPatienceMs = 500;
+const upstreamGraceMs = 500;
 
 /** How often it asks for the members of the upstream's group, in milliseconds. */
 const groupMembersMs = 60_000;
@@ -82,13 +82,13 @@ export class Following {
   #scrubber: Scrubber | undefined;
   #reporter: DifferenceReporter | undefined;
   #upstreamWatch: Schedule | undefined;
-  #member: HubLink | undefined;
+  #hubLink: HubLink | undefined;
   /** One, or one for each source. */
   #publications: readonly PublicationLink[] = [];
   #isCollection = false;
   /** Of the upstream. */
-  #changes: UpstreamChanges | undefined;
-  #waiting: ClosedReplica | undefined;
+  #upstreamChanges: UpstreamChanges | undefined;
+  #closedReplica: ClosedReplica | undefined;
 
   constructor({ name, services, upstreamPath = [], ...listeners }: FollowingOptions) {
     this.#name = name;
@@ -103,7 +103,7 @@ export class Following {
   }
 
   #sourceStatus(): ReplicatorStatus | undefined {
-    const status = this.#waiting?.status() ?? this.#replicator?.status();
+    const status = this.#closedReplica?.status() ?? this.#replicator?.status();
     if (status !== undefined || this.#inbound === undefined) {
       return status;
     }
@@ -152,9 +152,9 @@ export class Following {
       identity: this.identity,
       open: onChanged,
       isDone: (): boolean =>
-        this.#services.signal?.aborted === true || (this.#waiting !== waiting && !this.#isCatchingUp),
+        this.#services.signal?.aborted === true || (this.#closedReplica !== waiting && !this.#isCatchingUp),
     });
-    this.#waiting = waiting;
+    this.#closedReplica = waiting;
   }
 
   get #isCatchingUp(): boolean {
@@ -167,8 +167,8 @@ export class Following {
 
   /** Returns whether an idle replica has waited until now. */
   endWaiting(): boolean {
-    const waiting = this.#waiting;
-    this.#waiting = undefined;
+    const waiting = this.#closedReplica;
+    this.#closedReplica = undefined;
     waiting?.end();
     return waiting?.isCurrent === true;
   }
@@ -185,7 +185,7 @@ export class Following {
 
   /** How a member exchanges changes with its hub; undefined for others. */
   get member(): MemberStatus | undefined {
-    return this.#member?.status();
+    return this.#hubLink?.status();
   }
 
   /** How a publication or a collection follows its sources; undefined for others. */
@@ -196,7 +196,7 @@ export class Following {
 
   /** Starts what the database should do. @throws QuorateError if the upstream cannot be used */
   start(database: Database, { part, upstream, sources, isInGroup }: DatabaseSpecification): void {
-    const wasSync = this.#waiting?.status().isSync;
+    const wasSync = this.#closedReplica?.status().isSync;
     const isCurrent = this.endWaiting();
     if (upstream !== undefined) {
       const resolved = resolveUpstream(upstream, this.#services.address());
@@ -207,7 +207,7 @@ export class Following {
       }
     }
     if (part?.kind === 'member') {
-      this.#member = this.#newMember(database, part.hub);
+      this.#hubLink = this.#newMember(database, part.hub);
     } else {
       const names = part?.kind === 'collection' ? part.sources : undefined;
       this.#isCollection = names !== undefined;
@@ -242,7 +242,7 @@ export class Following {
     const { runtime, upstreams, find } = this.#services;
     const file = hubNodesFile(runtime, database);
     const hub = () => find(database.name);
-    const nodes = new HubNodes({ hub, upstreams, runtime, file, patienceMs: upstreamPatienceMs });
+    const nodes = new HubNodes({ hub, upstreams, runtime, file, patienceMs: upstreamGraceMs });
     const schedule = new Schedule(runtime.timers);
     this.#upstreamWatch = schedule;
     const check = async () => {
@@ -296,7 +296,7 @@ export class Following {
     const identity = this.identity;
     const { runtime, transport, upstreams, options, backups } = this.#services;
     const changes = this.#services.upstreamChanges.of(upstream);
-    this.#changes = changes;
+    this.#upstreamChanges = changes;
     const current = () => ({
       database: upstream.database,
       databaseId: database.databaseId,
@@ -363,7 +363,7 @@ export class Following {
     if (this.#replicator instanceof Replicator) {
       const { state, isSync } = this.#replicator.status();
       // One that waits already can also wait while it is closed, even if its upstream is gone.
-      return state === 'idle' || (this.#replicator.isCaughtUp && !isSync && this.#changes?.isConnected === true);
+      return state === 'idle' || (this.#replicator.isCaughtUp && !isSync && this.#upstreamChanges?.isConnected === true);
     }
     return this.#replicator === undefined && this.#inbound === undefined;
   }
@@ -392,8 +392,8 @@ export class Following {
       here: new LocalNode(database, () => replicator.status(), upstreams),
       withUpstream: (action) => upstreams.use(database, (client, name) => action(client.verification.database(name))),
       isFollowing: () => replicator.status().state === 'streaming',
-      standsAt: () => (replicator.isCaughtUp ? database.positions().applied : undefined),
-      openedAt: database.positions().applied,
+      caughtUpTxId: () => (replicator.isCaughtUp ? database.positions().applied : undefined),
+      openedAtTxId: database.positions().applied,
       databaseBytes: () => database.source.databaseBytes(),
       intervalMs: () => scrubIntervalMs * Math.max(1, scrubbers.size / scrubsPerInterval),
       bytesPerSecond,
@@ -424,8 +424,8 @@ export class Following {
     if (scrubber !== undefined) {
       this.#services.scrubbers.delete(scrubber);
     }
-    const member = this.#member;
-    this.#member = undefined;
+    const member = this.#hubLink;
+    this.#hubLink = undefined;
     const publications = this.#publications;
     this.#publications = [];
     await Promise.all([replicator, scrubber, member, ...publications].map((one) => one?.[Symbol.asyncDispose]()));

@@ -26,7 +26,7 @@ function followRequest({ replication }: NodeOptions, database: string): FollowRe
 }
 
 /** A server before startup. */
-interface FlaggedNode {
+interface StartingNode {
   readonly options: NodeOptions;
   readonly runtime: Runtime;
   /** Folder of `systemdb`. */
@@ -41,7 +41,7 @@ interface FlaggedNode {
  * the configured upstream never gets. A promoted replica keeps its options and stays a primary.
  * @throws QuorateError WRONG_ROLE
  */
-export async function checkReplicationFlags(node: FlaggedNode): Promise<void> {
+export async function checkReplicationFlags(node: StartingNode): Promise<void> {
   const { options, runtime, systemPath, settings, address } = node;
   if (!options.replication.enabled || settings?.role !== 'primary') {
     return;
@@ -62,7 +62,7 @@ export async function checkReplicationFlags(node: FlaggedNode): Promise<void> {
 }
 
 /** Warns if a server is a primary although its options name another one, or a coordinator that it does not use. */
-export function warnOfUnusedFlags({ options, runtime, settings }: FlaggedNode): void {
+export function warnOfUnusedFlags({ options, runtime, settings }: StartingNode): void {
   const { enabled, host, port, database, username, password } = options.replication;
   const namesPrimary = [host, port, database, username, password].some((value) => value !== undefined);
   if (namesPrimary && enabled === undefined && settings?.role !== 'replica') {

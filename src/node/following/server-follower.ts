@@ -13,7 +13,7 @@ import { type FollowPlan, type LocalDatabase, planFollowing } from './follow-pla
 const intervalPerDatabaseMs = 1;
 
 /** How many databases are created at the same time. */
-const createAtOnce = 4;
+const maxConcurrentCreations = 4;
 
 /** How long a new replica may delay the creation of the next one, in milliseconds: large databases are copied beside others. */
 const contentWaitMs = 5_000;
@@ -48,12 +48,12 @@ export class ServerFollower implements AsyncDisposable {
   readonly #options: ServerFollowerOptions;
   readonly #schedule: Schedule;
   readonly #backoff: Backoff;
-  readonly #missing = new Map<string, number>();
+  readonly #missingCounts = new Map<string, number>();
   #leftAlone: ReadonlyMap<string, string> = new Map();
   /** Databases of which both servers are primaries: they were promoted here, and the followed server accepts writes again. */
-  #split: ReadonlySet<string> = new Set();
+  #splitBrain: ReadonlySet<string> = new Set();
   /** The last one. */
-  #answer: ListDatabasesResponse | undefined;
+  #lastAnswer: ListDatabasesResponse | undefined;
   #state = 'asking';
   /** Whether this node once had all databases of the upstream. */
   #isComplete = false;
@@ -83,7 +83,7 @@ export class ServerFollower implements AsyncDisposable {
 
   /** Address of the followed server if it is a primary of this database, too; otherwise undefined. */
   otherPrimaryOf(database: string): string | undefined {
-    return this.#split.has(database) ? this.status().upstream : undefined;
+    return this.#splitBrain.has(database) ? this.status().upstream : undefined;
   }
 
   /** @throws QuorateError UNAVAILABLE while databases of the upstream may be missing here since the start */
@@ -104,37 +104,37 @@ export class ServerFollower implements AsyncDisposable {
   async #run(): Promise<void> {
     let delayMs = 0;
     do {
-      delayMs = await this.#round();
+      delayMs = await this.#poll();
     } while (await this.#schedule.pause(delayMs));
   }
 
   /** Polls once and applies the result; returns the wait until the next poll. */
-  async #round(): Promise<number> {
+  async #poll(): Promise<number> {
     const { directory, intervalMs } = this.#options;
     const upstream = this.#options.upstream();
     if (upstream === undefined) {
       this.#state = 'stopped';
-      this.#split = new Set();
+      this.#splitBrain = new Set();
       return intervalMs;
     }
     let answer: ListDatabasesResponse;
     try {
-      answer = await directory.listDatabases(upstream, this.#schedule.signal, this.#answer);
+      answer = await directory.listDatabases(upstream, this.#schedule.signal, this.#lastAnswer);
     } catch (error) {
-      this.#unreachable(asQuorateError(error));
+      this.#reportUnreachable(asQuorateError(error));
       return this.#backoff.nextDelayMs();
     }
-    this.#answer = answer;
+    this.#lastAnswer = answer;
     this.#backoff.reset();
     this.#state = 'following';
     this.#lastError = undefined;
-    this.#compareRoles(answer);
+    this.#detectSplitBrain(answer);
     await this.#follow(answer, upstream);
     this.#isComplete = true;
     return Math.max(intervalMs, answer.databases.length * intervalPerDatabaseMs);
   }
 
-  #unreachable({ code, message, hint = '' }: QuorateError): void {
+  #reportUnreachable({ code, message, hint = '' }: QuorateError): void {
     const { runtime } = this.#options;
     if (this.#schedule.hasEnded) {
       return;
@@ -143,11 +143,11 @@ export class ServerFollower implements AsyncDisposable {
       runtime.logger.warn({ code, error: message }, 'could not list the databases of the followed server');
     }
     this.#state = 'unreachable';
-    this.#split = new Set();
+    this.#splitBrain = new Set();
     this.#lastError = { code, message, hint, atMs: runtime.clock.nowMs() };
   }
 
-  #compareRoles({ databases: listed }: ListDatabasesResponse): void {
+  #detectSplitBrain({ databases: listed }: ListDatabasesResponse): void {
     const { databases, runtime } = this.#options;
     const theirs = new Map(
       listed.filter(({ role }) => role === 'primary').map((one) => [one.database, one.databaseId]),
@@ -155,13 +155,13 @@ export class ServerFollower implements AsyncDisposable {
     const isSplit = ({ name, databaseId, settings }: ManagedDatabase) =>
       settings?.role === 'primary' && databaseId !== undefined && theirs.get(name)?.equals(databaseId) === true;
     const split = databases.list().filter(isSplit);
-    for (const { name } of split.filter((one) => !this.#split.has(one.name))) {
+    for (const { name } of split.filter((one) => !this.#splitBrain.has(one.name))) {
       runtime.logger.error(
         { database: name },
         'two primaries: the followed server accepts writes to this database, too',
       );
     }
-    this.#split = new Set(split.map(({ name }) => name));
+    this.#splitBrain = new Set(split.map(({ name }) => name));
   }
 
   async #follow(answer: ListDatabasesResponse, upstream: Upstream): Promise<void> {
@@ -181,16 +181,16 @@ export class ServerFollower implements AsyncDisposable {
         leftAlone.set(name, asQuorateError(error).message);
       }
     };
-    await this.#carryOut(plan, { id: answer.nodeId, upstream }, attempt);
-    this.#leave(leftAlone);
+    await this.#execute(plan, { id: answer.nodeId, upstream }, attempt);
+    this.#reportSkipped(leftAlone);
   }
 
-  async #carryOut(
+  async #execute(
     { create, redirect, missing }: FollowPlan,
     server: FollowedServer,
     attempt: (name: string, action: () => Promise<unknown>) => Promise<void>,
   ): Promise<void> {
-    await mapConcurrently(create, createAtOnce, (name) => attempt(name, () => this.#create(name, server)));
+    await mapConcurrently(create, maxConcurrentCreations, (name) => attempt(name, () => this.#create(name, server)));
     for (const name of redirect) {
       await attempt(name, () => this.#redirect(name, server));
     }
@@ -201,10 +201,10 @@ export class ServerFollower implements AsyncDisposable {
 
   /** Names of databases that were missing in enough consecutive responses. */
   #countMissing(missing: readonly string[]): string[] {
-    const counts = missing.map((name) => [name, (this.#missing.get(name) ?? 0) + 1] as const);
-    this.#missing.clear();
+    const counts = missing.map((name) => [name, (this.#missingCounts.get(name) ?? 0) + 1] as const);
+    this.#missingCounts.clear();
     for (const [name, count] of counts) {
-      this.#missing.set(name, count);
+      this.#missingCounts.set(name, count);
     }
     return counts.filter(([, count]) => count >= answersBeforeDeletion).map(([name]) => name);
   }
@@ -239,12 +239,12 @@ export class ServerFollower implements AsyncDisposable {
   async #delete(name: string, { id }: FollowedServer): Promise<void> {
     const { databases, runtime } = this.#options;
     await databases.delete(name, ({ settings }) => requireFollowed(name, settings?.replication.followed, id));
-    this.#missing.delete(name);
+    this.#missingCounts.delete(name);
     runtime.logger.warn({ database: name }, 'deleted a database because it was deleted on the followed server');
   }
 
   /** Logs each name once for each reason. */
-  #leave(leftAlone: ReadonlyMap<string, string>): void {
+  #reportSkipped(leftAlone: ReadonlyMap<string, string>): void {
     for (const [database, reason] of leftAlone) {
       if (this.#leftAlone.get(database) !== reason) {
         this.#options.runtime.logger.warn({ database, reason }, 'cannot follow a database of the followed server');

@@ -73,13 +73,13 @@ export class SharedStreams implements StreamSharing {
 
   noteStreaming(): void {
     if (this.#blocked !== undefined) {
-      this.noteReachable();
+      this.markReachable();
       this.#options.connectNow();
     }
   }
 
   /** Call this when the upstream has answered, even with an error. */
-  noteReachable(): void {
+  markReachable(): void {
     const blocked = this.#blocked ?? [];
     this.#blocked = undefined;
     for (const wake of blocked) {
@@ -87,7 +87,7 @@ export class SharedStreams implements StreamSharing {
     }
   }
 
-  noteUnreachable(): void {
+  markUnreachable(): void {
     this.#blocked ??= new Set();
   }
 

@@ -71,7 +71,7 @@ export async function joinCluster(node: JoiningNode, signal: AbortSignal | undef
       hasCreated ||= await createGroups(node, signal);
       await joinGroups(node, signal, () => backoff.reset());
       await checkReplicas(node);
-      await tellOfAbsence(node);
+      await warnOfAbsentMembers(node);
       return hasCreated;
     } catch (thrown) {
       if (signal?.aborted) {
@@ -123,7 +123,7 @@ async function joinGroups(node: JoiningNode, signal: AbortSignal | undefined, on
   const groups = node.requireGroups();
   const copies = new RunningCopies(node, signal);
   const join = async (database: string) => {
-    await copies.untilRoom();
+    await copies.awaitSlot();
     await groups.join({ database, self: undefined, replace: true }, true);
     copies.add(database);
     onJoined();
@@ -132,7 +132,7 @@ async function joinGroups(node: JoiningNode, signal: AbortSignal | undefined, on
   // Databases can be created meanwhile. This node gets them by itself once it is in the group of `systemdb`.
   for (let found = await missing(); found.length > 0; found = await missing()) {
     await checkOwnData(node);
-    checkRoom(node, found);
+    checkDatabaseLimit(node, found);
     const names = found.map(({ database }) => database);
     await forEachGroup({ runtime, signal, activity: 'joining the groups of the cluster' }, names, join);
   }
@@ -154,7 +154,7 @@ class RunningCopies {
   }
 
   /** @throws the reason of the signal */
-  async untilRoom(): Promise<void> {
+  async awaitSlot(): Promise<void> {
     const hasRoom = () => {
       this.#signal?.throwIfAborted();
       this.#databases = this.#databases.filter((database) => this.#isCopying(database));
@@ -173,7 +173,7 @@ class RunningCopies {
 }
 
 /** Tells of a limit that is too low before anything is copied. @throws QuorateError OVERLOADED */
-function checkRoom({ databases, identity, options }: JoiningNode, missing: readonly Group[]): void {
+function checkDatabaseLimit({ databases, identity, options }: JoiningNode, missing: readonly Group[]): void {
   const replacesWitness = ({ members }: Group) =>
     members.some(({ name, witness }) => witness && name === identity.nodeName);
   const added = missing.filter((group) => !databases.has(group.database) && !replacesWitness(group));
@@ -205,7 +205,7 @@ async function checkReplicas(node: JoiningNode): Promise<void> {
 }
 
 /** With each member that joins, lost ones that are still members make writes need more of the others. */
-async function tellOfAbsence(node: JoiningNode): Promise<void> {
+async function warnOfAbsentMembers(node: JoiningNode): Promise<void> {
   const groups = node.requireGroups();
   const [group] = await groups.commands.health.examine(await groups.list(systemDatabaseName));
   const absence = group && countedAbsence(group);

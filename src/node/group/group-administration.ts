@@ -12,7 +12,7 @@ import type { LocalMember } from './local-member.ts';
 import type { OwnGroupsOptions } from './own-groups.ts';
 import { maxViews } from './view-batches.ts';
 
-interface GroupCommandsOptions {
+interface GroupAdministrationOptions {
   /** @throws QuorateError NOT_IN_GROUP, NODE_ID_IN_USE */
   readonly get: (database: string) => Membership;
   /** The same after opening the database if it is idle, and waiting for its primary then. */
@@ -27,11 +27,11 @@ interface GroupCommandsOptions {
 
 /** Group commands and queries, which any member accepts and forwards to the member that must execute them. */
 export class GroupAdministration {
-  readonly #options: GroupCommandsOptions;
+  readonly #options: GroupAdministrationOptions;
   /** Checks the current health of groups. */
   readonly health: GroupHealthCheck;
 
-  constructor(options: GroupCommandsOptions) {
+  constructor(options: GroupAdministrationOptions) {
     const { runtime, peers, nodeId } = options;
     this.#options = options;
     const view = (member: wire.GroupMember, database: string) =>

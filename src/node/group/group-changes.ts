@@ -62,7 +62,7 @@ export function newConfig(request: CreateGroupRequest, own: OwnMember, database:
  * Configuration for a new database on a member of the group for all databases: same members and rules. The other members are
  * learners until they have the database.
  */
-export function sameGroup(all: GroupConfig, own: GroupMember, database: Database, name: string): GroupConfig {
+export function inheritedConfig(all: GroupConfig, own: GroupMember, database: Database, name: string): GroupConfig {
   const others = all.members.filter(({ nodeId }) => nodeId !== own.nodeId);
   return {
     database: name,

@@ -66,7 +66,7 @@ function notUpgraded(database: string, names: readonly string[]): QuorateError {
 }
 
 /** @throws QuorateError NOT_IMPLEMENTED if the primary, which did not answer in time before, ignores the request */
-async function askPrimary({ database, change }: Deletion): Promise<void> {
+async function deleteViaPrimary({ database, change }: Deletion): Promise<void> {
   const { deleted, members, leader } = await change({ database, deleteDatabase: true });
   if (!deleted) {
     const primary = members.filter(({ nodeId }) => nodeId === leader);
@@ -90,7 +90,7 @@ async function markDeleted(
   const { database, hasPrimary } = deletion;
   for (;;) {
     try {
-      await askPrimary(deletion);
+      await deleteViaPrimary(deletion);
       return;
     } catch (error) {
       const state = await store.read();
@@ -139,7 +139,7 @@ interface Departure {
 }
 
 /** Cleans up after others have removed this node from a group or deleted the database. Errors are logged. */
-export async function cleanUp(
+export async function cleanUpAfterRemoval(
   context: Context & Pick<OwnGroupsOptions, 'runtime'>,
   departure: Departure,
 ): Promise<void> {

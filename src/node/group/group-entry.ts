@@ -17,7 +17,7 @@ export interface GroupEntryContext
 }
 
 /** The change that adds this node as a member, and the one that undoes it. */
-interface Entry {
+interface JoinPlan {
   readonly member: GroupMember;
   readonly replaced: GroupMember | undefined;
   readonly undo: Partial<wire.ChangeGroupRequest>;
@@ -41,7 +41,7 @@ export async function enterGroup(context: GroupEntryContext, request: wire.JoinG
   }
   const contact = await findContact(context, config, lastLeader?.nodeId);
   context.checkLeader(contact);
-  const { member, replaced, undo } = await entryOf(context, config, request);
+  const { member, replaced, undo } = await planJoin(context, config, request);
   if (replaced !== undefined) {
     // A primary of an earlier version does not check it.
     await requireGone(peers, { heldBy: () => 0 }, name, replaced);
@@ -51,7 +51,7 @@ export async function enterGroup(context: GroupEntryContext, request: wire.JoinG
   }
   const remove = replaced?.nodeId ?? '';
   const change = { ...noChange, database: name, member, remove, onlyIfGone: replaced !== undefined };
-  const group = await peers.change(contact, change).catch((error: unknown) => unlessDone(store, member, error));
+  const group = await peers.change(contact, change).catch((error: unknown) => rethrowUnlessApplied(store, member, error));
   const leaderId = group.leader || lastLeader?.nodeId;
   const leader = config.members.find(({ nodeId }) => nodeId === leaderId && nodeId !== remove) ?? contact;
   if (!member.witness) {
@@ -59,7 +59,7 @@ export async function enterGroup(context: GroupEntryContext, request: wire.JoinG
       context.checkLeader(leader);
       await prepareReplica(context, name, config, leader);
     } catch (error) {
-      await takeBack(context, leader, { ...noChange, database: name, ...undo });
+      await undoJoin(context, leader, { ...noChange, database: name, ...undo });
       throw error;
     }
   }
@@ -67,7 +67,7 @@ export async function enterGroup(context: GroupEntryContext, request: wire.JoinG
 }
 
 /** Undoes the change. If that fails too, this node keeps trying to create its replica. */
-async function takeBack(
+async function undoJoin(
   { peers, runtime }: GroupEntryContext,
   leader: GroupMember,
   undo: wire.ChangeGroupRequest,
@@ -108,11 +108,11 @@ async function findContact(
 }
 
 /** @throws QuorateError INVALID_ARGUMENT, NODE_ID_IN_USE */
-async function entryOf(
+async function planJoin(
   { identity, peers, self }: GroupEntryContext,
   config: GroupConfig,
   { self: asked, replace = false }: wire.JoinGroupRequest,
-): Promise<Entry> {
+): Promise<JoinPlan> {
   const own = { nodeId: identity.nodeId, name: identity.nodeName, ...self() };
   const known = config.members.find(({ nodeId }) => nodeId === own.nodeId);
   const refusal = known && (await nodeIdInUse(peers, config.database, known, own));
@@ -135,7 +135,7 @@ async function entryOf(
 }
 
 /** After a broken connection, only the coordinator knows whether the primary applied the change. */
-async function unlessDone(store: GroupStore, member: GroupMember, error: unknown): Promise<wire.Group> {
+async function rethrowUnlessApplied(store: GroupStore, member: GroupMember, error: unknown): Promise<wire.Group> {
   const { config } = await store.read().catch(() => ({ config: undefined }));
   if (config?.members.some((one) => isDeepStrictEqual(one, { ...one, ...member })) !== true) {
     throw error;

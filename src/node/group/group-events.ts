@@ -24,22 +24,22 @@ interface GroupEventsOptions {
 export class GroupEvents {
   readonly #options: GroupEventsOptions;
   /** The last role of this node, and the last primary, by database. */
-  readonly #told = new Map<string, string>();
+  readonly #lastReported = new Map<string, string>();
 
   constructor(options: GroupEventsOptions) {
     this.#options = options;
   }
 
   /** Call this when a different primary, or none, is known. */
-  led(database: string, leader: KnownLeader | undefined): void {
+  leaderChanged(database: string, leader: KnownLeader | undefined): void {
     const { hooks, runtime } = this.#options;
     const event = roleEvent(database, leader);
     const { role, term, primary } = event;
     // After an idle time, the same member continues.
-    if (this.#told.get(database) !== `${role} ${primary}`) {
-      this.#told.set(database, `${role} ${primary}`);
+    if (this.#lastReported.get(database) !== `${role} ${primary}`) {
+      this.#lastReported.set(database, `${role} ${primary}`);
       runtime.logger.info({ database, role, term, primary }, 'the primary of a group changed');
-      hooks.tell(event);
+      hooks.notify(event);
     }
     if (role === 'primary') {
       this.#options.onPrimary(database);
@@ -47,7 +47,7 @@ export class GroupEvents {
   }
 
   /** Call this for an election of this node. */
-  decided(store: GroupStore, decision: Decision): void {
+  electionDecided(store: GroupStore, decision: Decision): void {
     const { logger } = this.#options.runtime;
     const { database, kind, term, refusal, timings } = decision;
     if (refusal === undefined) {
@@ -64,6 +64,6 @@ export class GroupEvents {
 
   /** Call this when this node has left a group. */
   forget(database: string): void {
-    this.#told.delete(database);
+    this.#lastReported.delete(database);
   }
 }

@@ -11,7 +11,7 @@ export interface GroupHealthOptions {
 }
 
 /** Milliseconds after which a silent member counts as unreachable. */
-export const answerLimitMs = 2_000;
+export const answerTimeoutMs = 2_000;
 
 /** The answers of members, by node id. */
 type Views = ReadonlyMap<string, wire.MemberView | undefined>;
@@ -19,7 +19,7 @@ type Views = ReadonlyMap<string, wire.MemberView | undefined>;
 /** Checks the health of groups by asking their members. Concurrent checks of the same group share one answer. */
 export class GroupHealthCheck {
   readonly #options: GroupHealthOptions;
-  readonly #asking = new Map<string, Promise<Views>>();
+  readonly #inFlight = new Map<string, Promise<Views>>();
 
   constructor(options: GroupHealthOptions) {
     this.#options = options;
@@ -28,7 +28,7 @@ export class GroupHealthCheck {
   /** Adds their health to the groups that are not idle. */
   async examine(groups: readonly wire.Group[], coordinator?: Promise<CoordinatorState>): Promise<wire.Group[]> {
     const examined = async (group: wire.Group) => {
-      const [answers, state] = await Promise.all([this.#of(group), coordinator]);
+      const [answers, state] = await Promise.all([this.#viewsOf(group), coordinator]);
       const views = group.members.map(({ nodeId }) => answers.get(nodeId));
       return { ...group, health: groupHealth(group, views, this.#options.runtime.clock.nowMs(), state) };
     };
@@ -36,18 +36,18 @@ export class GroupHealthCheck {
     return await Promise.all(groups.map(async (group) => (group.idle ? group : await examined(group))));
   }
 
-  #of(group: wire.Group): Promise<Views> {
+  #viewsOf(group: wire.Group): Promise<Views> {
     const key = [group.database, ...group.members.map(({ nodeId }) => nodeId)].join(' ');
-    const asking = this.#asking.get(key) ?? this.#ask(group).finally(() => this.#asking.delete(key));
-    this.#asking.set(key, asking);
+    const asking = this.#inFlight.get(key) ?? this.#requestViews(group).finally(() => this.#inFlight.delete(key));
+    this.#inFlight.set(key, asking);
     return asking;
   }
 
-  async #ask(group: wire.Group): Promise<Views> {
+  async #requestViews(group: wire.Group): Promise<Views> {
     const { runtime, view } = this.#options;
     const late = () => new Error('no answer');
     const answers = group.members.map(async (member) => {
-      const answer = inTime(runtime.timers, answerLimitMs, view(member, group.database), late);
+      const answer = inTime(runtime.timers, answerTimeoutMs, view(member, group.database), late);
       return [member.nodeId, await answer.catch(() => undefined)] as const;
     });
     return new Map(await Promise.all(answers));
@@ -102,8 +102,8 @@ function memberHealth(
 ): wire.MemberHealth {
   const { version = '', versions, position, lagMs, diskFull } = view ?? {};
   const appliedTxId = position?.appliedTxId ?? 0;
-  const shown = leader?.position?.appliedTxId ?? 0;
-  const lagTransactions = position === undefined ? 0 : Math.max(0, shown - appliedTxId);
+  const primaryTxId = leader?.position?.appliedTxId ?? 0;
+  const lagTransactions = position === undefined ? 0 : Math.max(0, primaryTxId - appliedTxId);
   return {
     nodeId,
     reachable: view !== undefined,

@@ -16,7 +16,7 @@ const majorityWaits = { limitMs: 10_000, tickMs: 4 };
  * The group that all new databases get, as soon as this node knows it; undefined if there is none.
  * @throws QuorateError UNAVAILABLE if the coordinator does not answer in time
  */
-export async function groupOfAll(
+export async function clusterGroupConfig(
   { databases, runtime }: { readonly databases: DatabaseCatalog; readonly runtime: Runtime },
   config: () => GroupConfig | undefined,
 ): Promise<GroupConfig | undefined> {
@@ -31,7 +31,7 @@ export async function groupOfAll(
 }
 
 /** Resolves when the members that count for acknowledgements are a majority of another group, or after the time limit. */
-export async function majorityCounts(
+export async function awaitMajority(
   runtime: Runtime,
   { members }: GroupConfig,
   present: () => GroupConfig | undefined,

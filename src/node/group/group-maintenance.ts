@@ -25,7 +25,7 @@ export interface GroupMaintenanceOptions
 }
 
 /** How many transactions a learner may lag when it becomes a full member. */
-const learnerLag = 100;
+const maxLearnerLag = 100;
 /** Milliseconds for which a learner that has caught up waits for the others, so that one change promotes all. */
 const promotionDelayMs = 50;
 /** Milliseconds between two checks for members that are not connected, and for a full disk. */
@@ -43,7 +43,7 @@ export class GroupMaintenance {
   readonly #checkedAtMs = new Map<string, number>();
 
   /** Since when the disk is full, or the last attempt to hand over, by database; and why that one failed. */
-  readonly #full = new Map<string, { readonly sinceMs: number; readonly refusal?: string }>();
+  readonly #diskFull = new Map<string, { readonly sinceMs: number; readonly refusal?: string }>();
 
   constructor(options: GroupMaintenanceOptions) {
     this.#options = options;
@@ -58,8 +58,8 @@ export class GroupMaintenance {
     const isDue = nowMs - checkedAtMs >= checkIntervalMs;
     this.#checkedAtMs.set(name, isDue ? nowMs : checkedAtMs);
     if (isDue) {
-      this.#callMissing(name, config);
-      this.#leaveFullDisk(name, config);
+      this.#wakeDisconnected(name, config);
+      this.#handOverIfDiskFull(name, config);
     }
   }
 
@@ -67,7 +67,7 @@ export class GroupMaintenance {
   forget(name: string): void {
     this.#checkedAtMs.delete(name);
     this.#readySinceMs.delete(name);
-    this.#full.delete(name);
+    this.#diskFull.delete(name);
   }
 
   /** Turns learners that have caught up into full members. */
@@ -80,7 +80,7 @@ export class GroupMaintenance {
     }
     const hasCaughtUp = ({ nodeId, learner, witness }: GroupMember) => {
       const heldTxId = learner && !witness ? local(name).heldBy(nodeId) : 0;
-      return heldTxId > 0 && heldTxId + learnerLag >= opened.positions().durable;
+      return heldTxId > 0 && heldTxId + maxLearnerLag >= opened.positions().durable;
     };
     const ready = learners.filter(hasCaughtUp);
     if (ready.length === 0 || (ready.length < learners.length && this.#waitsForOthers(name))) {
@@ -109,7 +109,7 @@ export class GroupMaintenance {
    * A member may have the database closed although it is needed: it could not be reached when the group became active, or it has
    * thousands of other databases to catch up with. A question opens the database at once.
    */
-  #callMissing(name: string, { members }: GroupConfig): void {
+  #wakeDisconnected(name: string, { members }: GroupConfig): void {
     const { identity, peers, local, isAlive } = this.#options;
     const others = members.filter(({ nodeId, witness }) => nodeId !== identity.nodeId && !witness);
     for (const member of others.filter(({ nodeId }) => local(name).heldBy(nodeId) === 0 && isAlive(nodeId) !== false)) {
@@ -117,26 +117,26 @@ export class GroupMaintenance {
     }
   }
 
-  #leaveFullDisk(name: string, config: GroupConfig): void {
+  #handOverIfDiskFull(name: string, config: GroupConfig): void {
     const { runtime, local } = this.#options;
     const { failover, pausedUntilMs = 0 } = config;
     const nowMs = runtime.clock.monotonicMs();
-    const full = this.#full.get(name) ?? { sinceMs: nowMs };
+    const full = this.#diskFull.get(name) ?? { sinceMs: nowMs };
     if (!local(name).isDiskFull || !failover.automatic || pausedUntilMs > runtime.clock.nowMs()) {
-      this.#full.delete(name);
+      this.#diskFull.delete(name);
     } else if (nowMs - full.sinceMs < fullDiskMs) {
-      this.#full.set(name, full);
+      this.#diskFull.set(name, full);
     } else {
       // The next attempt follows after the same time.
-      this.#full.set(name, { ...full, sinceMs: nowMs });
+      this.#diskFull.set(name, { ...full, sinceMs: nowMs });
       const refused = (error: unknown) => {
         const { code, message } = asQuorateError(error);
         if (message !== full.refusal) {
           runtime.logger.warn({ database: name, code }, `the disk is full, and no other member takes over: ${message}`);
         }
-        this.#full.set(name, { sinceMs: nowMs, refusal: message });
+        this.#diskFull.set(name, { sinceMs: nowMs, refusal: message });
       };
-      this.#handOver(name, config).then(() => this.#full.delete(name), refused);
+      this.#handOver(name, config).then(() => this.#diskFull.delete(name), refused);
     }
   }
 

@@ -39,9 +39,9 @@ import { positionOf, viewOf } from './group-wire.ts';
 import { ViewBatches } from './view-batches.ts';
 
 /** Timeout of queries in milliseconds; callers may use a shorter one. */
-const callLimitMs = 3_000;
+const queryTimeoutMs = 3_000;
 /** Timeout in milliseconds of commands, which include becoming primary or changing a group. */
-const commandLimitMs = 60_000;
+const commandTimeoutMs = 60_000;
 
 /** Reconnect quickly after a member was unreachable. */
 const channelOptions = {
@@ -82,7 +82,7 @@ export class GrpcGroupPeers implements GroupPeers, Disposable {
   readonly #clock: Clock;
   readonly #secret: string;
   readonly #connections = new Map<string, Connection>();
-  readonly #batches = new ViewBatches((node, databases) => this.#views(node, databases, callLimitMs));
+  readonly #batches = new ViewBatches((node, databases) => this.#views(node, databases, queryTimeoutMs));
 
   constructor(transport: GrpcReplicationTransport, clock: Clock, secret: string) {
     this.#transport = transport;
@@ -117,7 +117,7 @@ export class GrpcGroupPeers implements GroupPeers, Disposable {
   async #ask(member: GroupMember, request: MemberRequest): Promise<WireView> {
     const view = await this.#call<WireView>(
       member,
-      callLimitMs,
+      queryTimeoutMs,
       (client, metadata, options) => (callback) => client.ask(request, metadata, options, callback),
     );
     checkMember(member.nodeId, view.nodeId);
@@ -131,7 +131,7 @@ export class GrpcGroupPeers implements GroupPeers, Disposable {
   /** What a node tells the status of another one; nothing if it runs an earlier version. */
   async report(node: NodeContact, unsharedWith: string): Promise<Pick<NodeReport, 'unshared' | 'transactions'>> {
     try {
-      const { unshared, transactions } = await this.#askNode(node, { databases: [], unsharedWith }, callLimitMs);
+      const { unshared, transactions } = await this.#askNode(node, { databases: [], unsharedWith }, queryTimeoutMs);
       return { unshared, transactions };
     } catch (error) {
       if (isQuorateError(error) && error.code === 'NOT_IMPLEMENTED') {
@@ -159,7 +159,7 @@ export class GrpcGroupPeers implements GroupPeers, Disposable {
     const request = { ...confirmation, member: node.nodeId };
     await this.#call<unknown>(
       node,
-      callLimitMs,
+      queryTimeoutMs,
       (client, metadata, options) => (callback) => client.confirmLease(request, metadata, options, callback),
     );
   }
@@ -167,7 +167,7 @@ export class GrpcGroupPeers implements GroupPeers, Disposable {
   async promise(member: GroupMember, database: string, term: number, candidate: string): Promise<MemberPosition> {
     const position = await this.#call<WirePosition>(
       member,
-      callLimitMs,
+      queryTimeoutMs,
       (client, metadata, options) => (callback) =>
         client.promise({ database, term, candidate, member: member.nodeId }, metadata, options, callback),
     );
@@ -178,7 +178,7 @@ export class GrpcGroupPeers implements GroupPeers, Disposable {
     const request = { database, term, forMs: Math.round(forMs), member: member.nodeId };
     await this.#call<unknown>(
       member,
-      callLimitMs,
+      queryTimeoutMs,
       (client, metadata, options) => (callback) => client.confirm(request, metadata, options, callback),
     );
   }
@@ -186,7 +186,7 @@ export class GrpcGroupPeers implements GroupPeers, Disposable {
   async takeOver(member: GroupMember, database: string): Promise<void> {
     await this.#call<DecisionResponse>(
       member,
-      commandLimitMs,
+      commandTimeoutMs,
       (client, metadata, options) => (callback) => client.takeOver({ database }, metadata, options, callback),
     );
   }
@@ -195,7 +195,7 @@ export class GrpcGroupPeers implements GroupPeers, Disposable {
   async change(member: GroupMember, request: ChangeGroupRequest): Promise<Group> {
     return await this.#call<Group>(
       member,
-      commandLimitMs,
+      commandTimeoutMs,
       (client, metadata, options) => (callback) => client.change(request, metadata, options, callback),
     );
   }
@@ -220,14 +220,14 @@ export class GrpcGroupPeers implements GroupPeers, Disposable {
   async relay(member: GroupMember, request: Omit<RelayRequest, 'member'>): Promise<RelayResponse> {
     return await this.#call<RelayResponse>(
       member,
-      callLimitMs,
+      queryTimeoutMs,
       (client, metadata, options) => (callback) =>
         client.relay({ ...request, member: member.nodeId }, metadata, options, callback),
     );
   }
 
   async #command<Response>(member: GroupMember, start: Start<GroupsClient, Response>): Promise<Response> {
-    return await this.#call<Response>(member, commandLimitMs, (_client, metadata, options) =>
+    return await this.#call<Response>(member, commandTimeoutMs, (_client, metadata, options) =>
       start(this.#connection(member).groups, metadata, options),
     );
   }
@@ -286,17 +286,17 @@ export class GrpcGroupPeers implements GroupPeers, Disposable {
   }
 }
 
-type Asking = Pick<GrpcGroupPeers, 'ask'>;
+type MemberQueries = Pick<GrpcGroupPeers, 'ask'>;
 
 /** Whether a member answers at its known address, which may belong to another node by now. */
-async function answers(peers: Asking, database: string, member: GroupMember): Promise<boolean> {
+async function answers(peers: MemberQueries, database: string, member: GroupMember): Promise<boolean> {
   const view = await peers.ask(member, database, 'status').catch(() => undefined);
   return view?.nodeId === member.nodeId;
 }
 
 /** @throws QuorateError WRONG_ROLE if a member is connected to this primary or reachable */
 export async function requireGone(
-  peers: Asking,
+  peers: MemberQueries,
   local: Pick<MemberDatabase, 'heldBy'>,
   database: string,
   member: GroupMember,
@@ -317,7 +317,7 @@ export async function requireGone(
  * @param present current address of this node
  */
 export async function nodeIdInUse(
-  peers: Asking,
+  peers: MemberQueries,
   database: string,
   own: GroupMember,
   present: Pick<GroupMember, 'host' | 'port'>,

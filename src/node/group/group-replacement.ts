@@ -1,7 +1,7 @@
 import type { GroupConfig } from '../../cluster/interface.ts';
 import { holdsInTime } from '../../runtime/interface.ts';
 import type { Node } from '../node.ts';
-import { majorityCounts } from './group-joining.ts';
+import { awaitMajority } from './group-joining.ts';
 
 /** How long this member may take to become primary, and how often that is checked, in milliseconds. */
 const waits = { limitMs: 10_000, tickMs: 10 };
@@ -43,5 +43,5 @@ export async function replaceInGroup(
     await swap();
     return config;
   });
-  await majorityCounts(runtime, before, () => groups.find(name)?.config);
+  await awaitMajority(runtime, before, () => groups.find(name)?.config);
 }

@@ -4,7 +4,7 @@ import { inTime, type Runtime } from '../../runtime/interface.ts';
 import { systemDatabaseName } from '../auth/permissions.ts';
 import type { DatabaseCatalog } from '../databases/database-catalog.ts';
 import type { CoordinatorState } from './group-forecast.ts';
-import { answerLimitMs, type GroupHealthCheck } from './group-health.ts';
+import { answerTimeoutMs, type GroupHealthCheck } from './group-health.ts';
 import type { GrpcGroupPeers } from './group-peers.ts';
 
 export interface GroupSurveyorOptions {
@@ -106,6 +106,6 @@ export class GroupSurveyor {
   }
 
   #inTime<T>(answer: Promise<T>): Promise<T> {
-    return inTime(this.#options.runtime.timers, answerLimitMs, answer, () => new Error('no answer'));
+    return inTime(this.#options.runtime.timers, answerTimeoutMs, answer, () => new Error('no answer'));
   }
 }

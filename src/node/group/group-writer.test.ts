@@ -42,7 +42,7 @@ test('a write waits until this node knows its groups, and follows the primary of
     upstreams: { writer },
     runtime,
     waitMs: 60_000,
-    shownMs: 1_000,
+    visibilityWaitMs: 1_000,
   });
   assert.deepEqual(await group.transact([{ sql: 'SELECT 1' }]), result);
   assert.deepEqual(sentTo, ['present']);
@@ -70,7 +70,7 @@ test('a write whose outcome is unknown is repeated only with an idempotency key'
     upstreams: { writer },
     runtime: createNodeRuntime(),
     waitMs: 60_000,
-    shownMs: 1_000,
+    visibilityWaitMs: 1_000,
   });
   assert.deepEqual(await group.transact([{ sql: 'SELECT 1' }], { key: 'once' }), result);
   await assert.rejects(group.transact([{ sql: 'SELECT 1' }]), { code: 'COMMIT_IN_DOUBT' });
@@ -93,7 +93,7 @@ test('a write that may have taken effect is not reported as refused because repe
       upstreams: { writer: () => ({ transact }) as unknown as Writer },
       runtime: createNodeRuntime(),
       waitMs: 50,
-      shownMs: 1_000,
+      visibilityWaitMs: 1_000,
     });
     const expected = { code: 'COMMIT_IN_DOUBT', details: { txId: 7, term: 2 } };
     await assert.rejects(group.transact([{ sql: 'SELECT 1' }], { key: 'once' }), expected, code);
@@ -121,7 +121,7 @@ test('a transaction that a stalled primary has not started begins on the next on
     membership,
     runtime: createNodeRuntime(),
     waitMs: 60_000,
-    shownMs: 1_000,
+    visibilityWaitMs: 1_000,
     upstreams: { writer: writer as unknown as () => Writer },
   });
   assert.deepEqual((await group.begin()).position, begun.position);
@@ -139,7 +139,7 @@ function electedButNotLeading(waitMs: number, onAttempt: (options: TransactOptio
     upstreams: { writer: () => assert.fail('nothing is forwarded') },
     runtime: createNodeRuntime(),
     waitMs,
-    shownMs: 1_000,
+    visibilityWaitMs: 1_000,
   });
 }
 

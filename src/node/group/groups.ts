@@ -22,11 +22,11 @@ import type { NodeHistory } from '../history/node-history.ts';
 import type { NodeIdentity } from '../node-directory.ts';
 import { checkExport } from './export-rule.ts';
 import { changeGroup, GroupAdministration } from './group-administration.ts';
-import { newConfig, noChange, noGroup, sameGroup } from './group-changes.ts';
-import { cleanUp, deleteOnAllMembers, deleteOwnCopy } from './group-deletion.ts';
+import { newConfig, noChange, noGroup, inheritedConfig } from './group-changes.ts';
+import { cleanUpAfterRemoval, deleteOnAllMembers, deleteOwnCopy } from './group-deletion.ts';
 import { enterGroup } from './group-entry.ts';
 import { GroupEvents, roleEvent } from './group-events.ts';
-import { checkSharedUsers, groupOfAll, majorityCounts, withoutGroup } from './group-joining.ts';
+import { checkSharedUsers, clusterGroupConfig, awaitMajority, withoutGroup } from './group-joining.ts';
 import { GroupMaintenance } from './group-maintenance.ts';
 import { type GrpcGroupPeers, nodeIdInUse } from './group-peers.ts';
 import { GroupSurveyor } from './group-survey.ts';
@@ -74,12 +74,12 @@ export class Groups implements AsyncDisposable {
   /** Groups that this node was removed from, until it has cleaned up. */
   readonly #leaving = new Set<string>();
   /** Pending departures from groups, by membership. */
-  readonly #forgetting = new WeakMap<Membership, Promise<void>>();
-  readonly #own: OwnGroups;
+  readonly #departures = new WeakMap<Membership, Promise<void>>();
+  readonly #reconciler: OwnGroups;
   readonly #maintenance: GroupMaintenance;
   readonly #coordination: NodeCoordination;
   readonly #events: GroupEvents;
-  readonly #guard: RollbackGuard | undefined;
+  readonly #rollbackGuard: RollbackGuard | undefined;
   readonly #remembered: RememberedGroups | undefined;
   readonly #leftBehind: LeftBehindWrites | undefined;
 
@@ -99,27 +99,27 @@ export class Groups implements AsyncDisposable {
       self: () => ({ name: identity.nodeName, ...options.self() }),
       hasBusyWriter: () => options.threads.hasBusyWriter,
       onGroupsChanged: (change) => {
-        this.#own.changed(change);
+        this.#reconciler.changed(change);
         this.#remember(change.databases);
       },
     });
     const { managedDirectory: directory, coordinator } = options;
     if (directory !== undefined) {
-      const isTwin = () => this.#isTwin();
-      this.#guard = new RollbackGuard({ directory, nodeId: identity.nodeId, coordinator, runtime, isTwin });
+      const isDuplicateNode = () => this.#isDuplicateNode();
+      this.#rollbackGuard = new RollbackGuard({ directory, nodeId: identity.nodeId, coordinator, runtime, isDuplicateNode });
       this.#remembered = new RememberedGroups(directory, runtime);
       this.#leftBehind = new LeftBehindWrites({ ...options, map: this.#coordination.map });
     }
     this.#events = new GroupEvents(options);
     this.pacer = new WritePacer(runtime);
     const local = (database: string) => this.#local(database);
-    this.#own = new OwnGroups({
+    this.#reconciler = new OwnGroups({
       ...options,
       coordination: this.#coordination,
       takesPart: (name) => [this.#memberships, this.#refusals, this.#leaving].some((names) => names.has(name)),
       awaitPromotion: (name) => this.#awaitPromotion(name),
       join: (name) => void this.#join(name),
-      keepOut: (name, refusal) => this.#keepOut(name, refusal),
+      exclude: (name, refusal) => this.#exclude(name, refusal),
       deleted: (config) => deleteOwnCopy(options, config),
     });
     this.#maintenance = new GroupMaintenance({
@@ -149,11 +149,11 @@ export class Groups implements AsyncDisposable {
       this.#join(name);
     }
     const start = () => this.#coordination.start();
-    this.#guard === undefined ? start() : this.#guard.start(start);
+    this.#rollbackGuard === undefined ? start() : this.#rollbackGuard.start(start);
   }
 
   /** Whether a node with the id of this one answers at the address that the cluster knows. */
-  async #isTwin(): Promise<boolean> {
+  async #isDuplicateNode(): Promise<boolean> {
     const { coordinator, identity, peers, self } = this.#options;
     const { config } = await new GroupStore(coordinator, systemDatabaseName).read();
     const listed = config?.members.find(({ nodeId }) => nodeId === identity.nodeId);
@@ -171,7 +171,7 @@ export class Groups implements AsyncDisposable {
   }
 
   /** Stops taking part in a group because another node uses this node's id, or because it has no usable replica. */
-  async #keepOut(database: string, refusal: QuorateError): Promise<void> {
+  async #exclude(database: string, refusal: QuorateError): Promise<void> {
     const { code, message, hint } = refusal;
     const { runtime, databases } = this.#options;
     if (this.#refusals.has(database)) {
@@ -202,9 +202,9 @@ export class Groups implements AsyncDisposable {
       coordination: this.#coordination,
       peers,
       runtime,
-      mayVote: () => this.#guard?.mayVote ?? true,
+      mayVote: () => this.#rollbackGuard?.mayVote ?? true,
       local: databases.isInGroup(name) ? this.#local(name) : undefined,
-      onDecision: (decision) => this.#events.decided(membership.store, decision),
+      onDecision: (decision) => this.#events.electionDecided(membership.store, decision),
       onLeading: (config) => this.#maintenance.run(name, config),
       onLeader: (leader) => this.#onLeader(name, membership, leader),
       onRemoved: () => this.#removed(name, membership),
@@ -217,7 +217,7 @@ export class Groups implements AsyncDisposable {
   /** When a node fails, thousands of idle databases lose their primary. Hooks learn of each when it is used again. */
   #onLeader(name: string, membership: Membership, leader: KnownLeader | undefined): void {
     if (!membership.isIdle) {
-      this.#events.led(name, leader);
+      this.#events.leaderChanged(name, leader);
     }
   }
 
@@ -236,8 +236,8 @@ export class Groups implements AsyncDisposable {
     if (!this.#refusals.has(name) && !this.#leaving.has(name)) {
       const membership = this.#join(name);
       membership.opened();
-      membership.leader && this.#events.led(name, membership.leader);
-      this.#own.prioritize(name);
+      membership.leader && this.#events.leaderChanged(name, membership.leader);
+      this.#reconciler.prioritize(name);
     }
   }
 
@@ -278,7 +278,7 @@ export class Groups implements AsyncDisposable {
    * @throws QuorateError NOT_IN_GROUP, NODE_ID_IN_USE
    */
   async wake(name: string): Promise<Membership> {
-    this.#own.prioritize(name);
+    this.#reconciler.prioritize(name);
     if (this.get(name).isIdle && this.#options.databases.isInGroup(name)) {
       await this.#options.databases.wake(name);
     }
@@ -305,7 +305,7 @@ export class Groups implements AsyncDisposable {
 
   /** Waits until the group of an open database has a primary, for a limited time. Returns at once if it has no group. */
   async awaitPrimary(name: string): Promise<void> {
-    await this.#until(name, (membership) => {
+    await this.#waitUntil(name, (membership) => {
       const { leader, term } = membership;
       // A primary whose node has begun a new epoch must attach its term first.
       const isDetached = term !== undefined && !term.lease.hasHeartbeat && !membership.hasNodeLease;
@@ -318,13 +318,13 @@ export class Groups implements AsyncDisposable {
 
   async #awaitPromotion(name: string): Promise<void> {
     const { nodeId } = this.#options.identity;
-    await this.#until(name, ({ config, leader }) => {
+    await this.#waitUntil(name, ({ config, leader }) => {
       const isLearner = config?.members.some((member) => member.nodeId === nodeId && member.learner) ?? true;
       return !isLearner && leader !== undefined;
     });
   }
 
-  async #until(name: string, condition: (membership: Membership) => boolean): Promise<void> {
+  async #waitUntil(name: string, condition: (membership: Membership) => boolean): Promise<void> {
     const { clock } = this.#options.runtime;
     const untilMs = clock.monotonicMs() + wakeLimitMs;
     for (let membership = this.find(name); membership !== undefined; membership = this.find(name)) {
@@ -342,17 +342,17 @@ export class Groups implements AsyncDisposable {
 
   /** Another member has removed this node from the group or deleted the database, perhaps while this node was offline. */
   #removed(database: string, membership: Membership): void {
-    if (!this.#forgetting.has(membership)) {
+    if (!this.#departures.has(membership)) {
       const deleted = membership.config?.deleted === true ? membership.config : undefined;
       const what = deleted ? 'the database was deleted' : 'this node was removed from the group and stops replicating';
       this.#options.runtime.logger.warn({ database }, what);
       this.#leaving.add(database);
       const wasMember = this.#options.databases.isInGroup(database);
-      const forgotten = this.#forget(database, membership, false);
-      void cleanUp(this.#options, { database, forgotten, deleted, wasMember }).then(() => {
+      const forgotten = this.#leaveOnce(database, membership, false);
+      void cleanUpAfterRemoval(this.#options, { database, forgotten, deleted, wasMember }).then(() => {
         // A new database may have taken the name meanwhile.
         this.#leaving.delete(database);
-        this.#own.checkAgain(database);
+        this.#reconciler.recheck(database);
       });
     }
   }
@@ -435,13 +435,13 @@ export class Groups implements AsyncDisposable {
       });
     }
     const own = { nodeId: identity.nodeId, name: identity.nodeName, ...self() };
-    return await this.#make(newConfig(request, own, database));
+    return await this.#createAndLead(newConfig(request, own, database));
   }
 
   /** Checks that a new database can get its group, before a long creation. @throws QuorateError GROUP_EXISTS; UNAVAILABLE */
   async checkNew(name: string): Promise<void> {
-    const all = await groupOfAll(this.#options, () => this.find(systemDatabaseName)?.config);
-    await (all?.newDatabases ? requireFree(this.#options, name) : undefined);
+    const all = await clusterGroupConfig(this.#options, () => this.find(systemDatabaseName)?.config);
+    await (all?.newDatabases ? requireNoGroup(this.#options, name) : undefined);
   }
 
   /**
@@ -451,7 +451,7 @@ export class Groups implements AsyncDisposable {
    */
   async include(name: string): Promise<void> {
     const { databases, identity, runtime } = this.#options;
-    const all = await groupOfAll(this.#options, () => this.find(systemDatabaseName)?.config);
+    const all = await clusterGroupConfig(this.#options, () => this.find(systemDatabaseName)?.config);
     const own = all?.members.find(({ nodeId }) => nodeId === identity.nodeId);
     const database = await databases.wake(name);
     if (all?.newDatabases !== true || own === undefined || !databases.get(name).specification.mayGetGroup) {
@@ -462,15 +462,15 @@ export class Groups implements AsyncDisposable {
         hint: `Create it on another member of the group ${systemDatabaseName}.`,
       });
     }
-    await this.#make(sameGroup(all, own, database, name));
-    await majorityCounts(runtime, all, () => {
+    await this.#createAndLead(inheritedConfig(all, own, database, name));
+    await awaitMajority(runtime, all, () => {
       const { config } = this.find(name) ?? {};
       config && this.#maintenance.run(name, config);
       return config;
     });
   }
 
-  async #make(config: GroupConfig): Promise<wire.Group> {
+  async #createAndLead(config: GroupConfig): Promise<wire.Group> {
     const { databases, runtime } = this.#options;
     const name = config.database;
     const sinceMs = runtime.clock.monotonicMs();
@@ -488,7 +488,7 @@ export class Groups implements AsyncDisposable {
       isSysadmin || checkSharedUsers(this.#memberships.get(systemDatabaseName)?.config, leader);
     const context = { ...this.#options, checkLeader, isAlive: (nodeId: string) => this.isAlive(nodeId) };
     // `OwnGroups` would otherwise start the same copy as soon as the map lists this node.
-    const group = await this.#own.alone(request.database, () => enterGroup(context, request));
+    const group = await this.#reconciler.runExclusive(request.database, () => enterGroup(context, request));
     this.#join(request.database).reload();
     return group;
   }
@@ -518,7 +518,7 @@ export class Groups implements AsyncDisposable {
         ? await this.change({ database: name, remove: leaving })
         : wireGroup(config ?? noGroup(name), membership.leader);
     if (isSelf) {
-      await this.#forget(name, membership, false);
+      await this.#leaveOnce(name, membership, false);
     }
     return group;
   }
@@ -531,18 +531,18 @@ export class Groups implements AsyncDisposable {
     const acquiredRevision = await membership.asPrimary(async (term) => term.acquiredRevision);
     this.#leaving.add(name);
     try {
-      await this.#forget(name, membership, true);
+      await this.#leaveOnce(name, membership, true);
       await new GroupStore(this.#options.coordinator, name).remove(acquiredRevision);
     } finally {
       this.#leaving.delete(name);
-      this.#own.checkAgain(name);
+      this.#reconciler.recheck(name);
     }
   }
 
-  #forget(name: string, membership: Membership, isPrimary: boolean): Promise<void> {
-    const forgetting = this.#forgetting.get(membership) ?? this.#leaveGroup(name, membership, isPrimary);
-    this.#forgetting.set(membership, forgetting);
-    return forgetting;
+  #leaveOnce(name: string, membership: Membership, isPrimary: boolean): Promise<void> {
+    const departure = this.#departures.get(membership) ?? this.#leaveGroup(name, membership, isPrimary);
+    this.#departures.set(membership, departure);
+    return departure;
   }
 
   async #leaveGroup(name: string, membership: Membership, isPrimary: boolean): Promise<void> {
@@ -648,10 +648,10 @@ export class Groups implements AsyncDisposable {
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    this.#guard?.[Symbol.dispose]();
+    this.#rollbackGuard?.[Symbol.dispose]();
     this.#remembered?.[Symbol.dispose]();
     this.#leftBehind?.[Symbol.dispose]();
-    this.#own[Symbol.dispose]();
+    this.#reconciler[Symbol.dispose]();
     await this.#coordination.release();
     await Promise.all([...this.#memberships.values()].map((membership) => membership[Symbol.asyncDispose]()));
     await this.#coordination[Symbol.asyncDispose]();
@@ -686,7 +686,7 @@ type Context = Pick<OwnGroupsOptions, 'coordinator' | 'identity'>;
  * they return, they copy the new database.
  * @throws QuorateError GROUP_EXISTS
  */
-async function requireFree({ coordinator }: Pick<Context, 'coordinator'>, database: string): Promise<GroupState> {
+async function requireNoGroup({ coordinator }: Pick<Context, 'coordinator'>, database: string): Promise<GroupState> {
   const state = await new GroupStore(coordinator, database).read();
   if (state.config !== undefined && !state.config.deleted) {
     throw new QuorateError('GROUP_EXISTS', `a group for database ${database} already exists`, {
@@ -696,12 +696,12 @@ async function requireFree({ coordinator }: Pick<Context, 'coordinator'>, databa
   return state;
 }
 
-/** Creates a group that this node leads. Returns the revision at which it began to. @throws QuorateError as `requireFree` does */
+/** Creates a group that this node leads. Returns the revision at which it began to. @throws QuorateError as `requireNoGroup` does */
 async function createGroup(context: Context, config: GroupConfig): Promise<number> {
   const { coordinator, identity } = context;
   const store = new GroupStore(coordinator, config.database);
   for (;;) {
-    const former = await requireFree(context, config.database);
+    const former = await requireNoGroup(context, config.database);
     // Members that are away have promised terms of the former group.
     const termBase = Math.max(config.termBase, former.config?.termBase ?? 0);
     const acquiredRevision = await store.create({ ...config, termBase }, identity.nodeId, former);

@@ -11,7 +11,7 @@ import { GrpcGroupPeers } from './group-peers.ts';
 import { Groups, type GroupsOptions } from './groups.ts';
 import { type RoleEvent, RoleHooks } from './role-hooks.ts';
 
-export interface GroupSurroundings {
+export interface OpenGroupsOptions {
   readonly identity: NodeIdentity;
   readonly databases: DatabaseCatalog;
   readonly threads: GroupsOptions['threads'];
@@ -33,9 +33,9 @@ export interface GroupSurroundings {
 /** Opens the groups of a node; undefined without a coordinator. @throws QuorateError INVALID_ARGUMENT, COORDINATOR_UNAVAILABLE */
 export async function openGroups(
   settings: ClusterSettings | undefined,
-  { transport, address, httpAddress, isSecure, etcd, onRole: listener, ...surroundings }: GroupSurroundings,
+  { transport, address, httpAddress, isSecure, etcd, onRole: listener, ...options }: OpenGroupsOptions,
 ): Promise<Groups | undefined> {
-  const { identity, databases, runtime } = surroundings;
+  const { identity, databases, runtime } = options;
   const coordinator = settings && (await openCoordinator(settings, runtime, etcd));
   if (settings === undefined || coordinator === undefined) {
     for (const { name } of databases.list().filter(({ specification }) => specification.isInGroup)) {
@@ -62,5 +62,5 @@ export async function openGroups(
   const peers = new GrpcGroupPeers(transport, runtime.clock, clusterSecret);
   const { onRoleChange: command, roleChangeWebhook: webhook } = settings;
   const hooks = new RoleHooks({ command, webhook, listener, nodeName: identity.nodeName, runtime });
-  return new Groups({ ...surroundings, coordinator, peers, self, hooks, nodeLease: settings.nodeLease });
+  return new Groups({ ...options, coordinator, peers, self, hooks, nodeLease: settings.nodeLease });
 }

@@ -35,7 +35,7 @@ export interface OwnGroupsOptions {
   /** Ends the part of this node in the group of a deleted database whose copy is in no group here. */
   readonly deleted: (config: GroupConfig) => Promise<void>;
   /** Stops this node from taking part in a group. */
-  readonly keepOut: (database: string, refusal: QuorateError) => Promise<void>;
+  readonly exclude: (database: string, refusal: QuorateError) => Promise<void>;
 }
 
 /** Milliseconds until the next attempt after an error. */
@@ -56,12 +56,12 @@ export class OwnGroups implements Disposable {
   readonly #schedule: Schedule;
   /** Databases that wait for a check. Urgent ones are open, or have just changed. */
   readonly #due = { urgent: new Set<string>(), background: new Set<string>() };
-  readonly #failed = new Set<string>();
+  readonly #awaitingRetry = new Set<string>();
   /** The last check or exclusive action of each database that has one running. */
   readonly #running = new Map<string, Promise<unknown>>();
-  #checks = 0;
+  #runningChecks = 0;
   /** For each database, the `versionOf` its group at the last check. */
-  readonly #checked = new Map<string, string>();
+  readonly #checkedVersions = new Map<string, string>();
   /** Groups in which this node has reported that it cannot have its name. */
   readonly #reportedNames = new Set<string>();
 
@@ -75,7 +75,7 @@ export class OwnGroups implements Disposable {
     const { databases } = this.#options;
     for (const name of isComplete ? [...databases.creations.interrupted, ...names] : names) {
       const isUrgent = !isComplete || databases.find(name)?.opened !== undefined;
-      if (this.#checked.get(name) !== this.#versionOf(name)) {
+      if (this.#checkedVersions.get(name) !== this.#versionOf(name)) {
         this.#due[isUrgent ? 'urgent' : 'background'].add(name);
       }
     }
@@ -91,13 +91,13 @@ export class OwnGroups implements Disposable {
   }
 
   /** Checks the group of a database that this node has left. */
-  checkAgain(name: string): void {
+  recheck(name: string): void {
     this.#due.urgent.add(name);
     this.#startChecks();
   }
 
   /** Runs an action exclusively: the database is not prepared for its group meanwhile. */
-  async alone<T>(name: string, action: () => Promise<T>): Promise<T> {
+  async runExclusive<T>(name: string, action: () => Promise<T>): Promise<T> {
     const done = (this.#running.get(name) ?? Promise.resolve()).then(action);
     const settled = done.catch(() => {});
     this.#running.set(name, settled);
@@ -124,7 +124,7 @@ export class OwnGroups implements Disposable {
     for (const priority of ['urgent', 'background'] as const) {
       for (const name of this.#due[priority]) {
         if (
-          this.#checks >= maxChecks[priority] ||
+          this.#runningChecks >= maxChecks[priority] ||
           this.#schedule.hasEnded ||
           !this.#options.coordination.map.isLoaded
         ) {
@@ -141,9 +141,9 @@ export class OwnGroups implements Disposable {
 
   /** An error, such as a damaged database, must not keep this node out of other groups. */
   async #run(name: string): Promise<void> {
-    this.#checks += 1;
+    this.#runningChecks += 1;
     try {
-      await this.alone(name, () => this.#check(name));
+      await this.runExclusive(name, () => this.#check(name));
     } catch (thrown) {
       const { code, message } = asQuorateError(thrown);
       if (!this.#schedule.hasEnded) {
@@ -152,29 +152,29 @@ export class OwnGroups implements Disposable {
       }
       this.#retryLater(name);
     }
-    this.#checks -= 1;
+    this.#runningChecks -= 1;
     this.#startChecks();
   }
 
   async #check(name: string): Promise<void> {
     const { coordination, databases } = this.#options;
     const mapped = coordination.map.group(name);
-    mapped.config === undefined ? this.#checked.delete(name) : this.#checked.set(name, this.#versionOf(name));
+    mapped.config === undefined ? this.#checkedVersions.delete(name) : this.#checkedVersions.set(name, this.#versionOf(name));
     const expected = this.#nextStep(name, mapped);
     if (passiveSteps.has(expected) && this.#outdatedSelf(mapped) === undefined) {
-      return await this.#carryOut(expected, name, mapped);
+      return await this.#execute(expected, name, mapped);
     }
     // The map may lag, and some steps delete a database.
     const store = coordination.storeOf(name);
     const state = await store.read();
     while (databases.creations.of(name) === 'interrupted' && !this.#schedule.hasEnded) {
-      await this.#carryOut(this.#nextStep(name, state), name, state);
+      await this.#execute(this.#nextStep(name, state), name, state);
     }
-    await this.#announce(store, state);
+    await this.#publishAddress(store, state);
     const step = this.#schedule.hasEnded ? 'nothing' : this.#nextStep(name, state);
-    await this.#carryOut(step, name, state);
+    await this.#execute(step, name, state);
     if (step === 'open') {
-      await this.#carryOut(this.#nextStep(name, state), name, state);
+      await this.#execute(this.#nextStep(name, state), name, state);
     }
     if (step === 'open' || step === 'copy from the primary') {
       await this.#options.awaitPromotion(name);
@@ -199,7 +199,7 @@ export class OwnGroups implements Disposable {
     });
   }
 
-  async #carryOut(step: MemberStep, name: string, { config, leader }: GroupState): Promise<void> {
+  async #execute(step: MemberStep, name: string, { config, leader }: GroupState): Promise<void> {
     const { databases, join, deleted } = this.#options;
     switch (step) {
       case 'wait':
@@ -248,8 +248,8 @@ export class OwnGroups implements Disposable {
   }
 
   /** Publishes this node's address in the group, unless another node uses the same id. */
-  async #announce(store: GroupStore, state: GroupState): Promise<void> {
-    const { identity, peers, runtime, keepOut } = this.#options;
+  async #publishAddress(store: GroupStore, state: GroupState): Promise<void> {
+    const { identity, peers, runtime, exclude } = this.#options;
     const { config } = state;
     const { listed, present } = this.#outdatedSelf(state) ?? {};
     if (config === undefined || listed === undefined || present === undefined) {
@@ -263,7 +263,7 @@ export class OwnGroups implements Disposable {
     }
     const refusal = await nodeIdInUse(peers, database, listed, present);
     if (refusal !== undefined) {
-      return await keepOut(database, refusal);
+      return await exclude(database, refusal);
     }
     const members = config.members.map((member) => (member === listed ? present : member));
     if (JSON.stringify(present) !== JSON.stringify(listed) && !(await store.amend(state, { ...config, members }))) {
@@ -278,14 +278,14 @@ export class OwnGroups implements Disposable {
   /** Copies the database as a learner. Returns whether this node can take part in the group. */
   async #copy(config: GroupConfig, leaderId: string | undefined): Promise<boolean> {
     const { database: name, members } = config;
-    const { keepOut } = this.#options;
+    const { exclude } = this.#options;
     const primary = members.find(({ nodeId }) => nodeId === leaderId) ?? members[0];
     try {
       await prepareReplica(this.#options, name, config, primary as GroupMember);
       return true;
     } catch (error) {
       if (isQuorateError(error) && (error.code === 'WRONG_DATABASE' || error.code === 'OVERLOADED')) {
-        await keepOut(name, error);
+        await exclude(name, error);
         return false;
       }
       throw error;
@@ -293,12 +293,12 @@ export class OwnGroups implements Disposable {
   }
 
   #retryLater(name: string): void {
-    this.#failed.add(name);
+    this.#awaitingRetry.add(name);
     this.#schedule.within(retryMs, () => {
-      for (const failed of this.#failed) {
+      for (const failed of this.#awaitingRetry) {
         this.#due.background.add(failed);
       }
-      this.#failed.clear();
+      this.#awaitingRetry.clear();
       this.#startChecks();
     });
   }

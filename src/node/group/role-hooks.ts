@@ -24,14 +24,14 @@ export interface RoleHooksOptions {
 }
 
 /** Maximum number of queued events; beyond it, the oldest are dropped and counted. */
-const maxWaiting = 100;
+const maxQueuedEvents = 100;
 /** Timeout of a hook in milliseconds. */
-const limitMs = 10_000;
+const hookTimeoutMs = 10_000;
 
 /** Runs the user's hooks when a primary changes: one event at a time, in order. */
 export class RoleHooks {
   readonly #options: RoleHooksOptions;
-  readonly #waiting: { readonly event: RoleEvent; readonly at: string }[] = [];
+  readonly #queue: { readonly event: RoleEvent; readonly at: string }[] = [];
   #isRunning = false;
   #dropped = 0;
   #failed = 0;
@@ -42,29 +42,29 @@ export class RoleHooks {
 
   /** Number of queued events, dropped events and failed hooks. */
   counts(): { readonly waiting: number; readonly limit: number; readonly dropped: number; readonly failed: number } {
-    return { waiting: this.#waiting.length, limit: maxWaiting, dropped: this.#dropped, failed: this.#failed };
+    return { waiting: this.#queue.length, limit: maxQueuedEvents, dropped: this.#dropped, failed: this.#failed };
   }
 
-  tell(event: RoleEvent): void {
+  notify(event: RoleEvent): void {
     const { command, webhook, listener, runtime } = this.#options;
     listener?.(event);
     if (command === undefined && webhook === undefined) {
       return;
     }
-    this.#waiting.push({ event, at: isoTime(runtime.clock.nowMs()) });
-    if (this.#waiting.length > maxWaiting) {
-      this.#waiting.shift();
+    this.#queue.push({ event, at: isoTime(runtime.clock.nowMs()) });
+    if (this.#queue.length > maxQueuedEvents) {
+      this.#queue.shift();
       this.#dropped += 1;
     }
-    void this.#run();
+    void this.#drain();
   }
 
-  async #run(): Promise<void> {
+  async #drain(): Promise<void> {
     if (this.#isRunning) {
       return;
     }
     this.#isRunning = true;
-    for (let next = this.#waiting.shift(); next !== undefined; next = this.#waiting.shift()) {
+    for (let next = this.#queue.shift(); next !== undefined; next = this.#queue.shift()) {
       const { event, at } = next;
       await Promise.all([
         this.#attempt('command', () => this.#runCommand(event, at)),
@@ -103,7 +103,7 @@ export class RoleHooks {
         shell: true,
         stdio: 'ignore',
         env: { ...ownEnvironment(), ...variables },
-        timeout: limitMs,
+        timeout: hookTimeoutMs,
       });
       child.once('error', reject);
       child.once('close', (code, signal) =>
@@ -119,7 +119,7 @@ export class RoleHooks {
     }
     const body = JSON.stringify({ event: 'role-change', ...event, node: nodeName, at });
     const headers = { 'content-type': 'application/json' };
-    const response = await fetch(webhook, { method: 'POST', headers, body, signal: AbortSignal.timeout(limitMs) });
+    const response = await fetch(webhook, { method: 'POST', headers, body, signal: AbortSignal.timeout(hookTimeoutMs) });
     await response.body?.cancel();
     if (!response.ok) {
       throw new Error(`${webhook} answered ${response.status}`);

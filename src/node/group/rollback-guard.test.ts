@@ -40,8 +40,8 @@ async function setUp(t: TestContext, counters: { readonly stored: number; readon
   return { directory, coordinator, isLearner };
 }
 
-async function checked(directory: string, coordinator: Coordinator, isTwin = false): Promise<RollbackGuard> {
-  const guard = new RollbackGuard({ directory, nodeId: 'one', coordinator, runtime, isTwin: async () => isTwin });
+async function checked(directory: string, coordinator: Coordinator, isDuplicateNode = false): Promise<RollbackGuard> {
+  const guard = new RollbackGuard({ directory, nodeId: 'one', coordinator, runtime, isDuplicateNode: async () => isDuplicateNode });
   const started = new Promise<void>((resolve) => guard.start(resolve));
   assert.equal(guard.mayVote, false);
   await started;
@@ -49,7 +49,7 @@ async function checked(directory: string, coordinator: Coordinator, isTwin = fal
   return guard;
 }
 
-for (const [situation, stored, isTwin, expected] of [
+for (const [situation, stored, isDuplicateNode, expected] of [
   ['a folder that is behind the coordinator loses its votes', 4, false, true],
   ['a current folder keeps its votes', 5, false, false],
   ['a folder that is ahead of the coordinator keeps its votes', 6, false, false],
@@ -57,7 +57,7 @@ for (const [situation, stored, isTwin, expected] of [
 ] as const) {
   test(situation, async (t) => {
     const { directory, coordinator, isLearner } = await setUp(t, { stored, published: 5 });
-    using _guard = await checked(directory, coordinator, isTwin);
+    using _guard = await checked(directory, coordinator, isDuplicateNode);
     assert.equal(await isLearner(), expected);
   });
 }

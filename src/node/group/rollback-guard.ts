@@ -27,7 +27,7 @@ export interface RollbackGuardOptions {
   readonly coordinator: Coordinator;
   readonly runtime: Runtime;
   /** Whether another running node has this id. This folder is then a second copy, and must not take the votes of the original. */
-  readonly isTwin: () => Promise<boolean>;
+  readonly isDuplicateNode: () => Promise<boolean>;
 }
 
 /** See the top of this file. */
@@ -74,9 +74,9 @@ export class RollbackGuard implements Disposable {
 
   /** Returns false for a twin. The counter catches up only after all votes are withdrawn, so a crash in between repeats this. */
   async #check(): Promise<boolean> {
-    const { coordinator, nodeId, runtime, isTwin } = this.#options;
+    const { coordinator, nodeId, runtime, isDuplicateNode } = this.#options;
     const published = Number((await coordinator.get(this.#key))?.value ?? 0);
-    if (await isTwin()) {
+    if (await isDuplicateNode()) {
       return false;
     }
     if (published > this.#counter) {

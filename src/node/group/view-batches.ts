@@ -14,7 +14,7 @@ interface Batch {
 export class ViewBatches {
   readonly #send: (node: NodeContact, databases: string[]) => Promise<MemberView[]>;
   /** The batches that are not sent yet, by node and address. */
-  readonly #open = new Map<string, Batch>();
+  readonly #pending = new Map<string, Batch>();
 
   constructor(send: (node: NodeContact, databases: string[]) => Promise<MemberView[]>) {
     this.#send = send;
@@ -33,17 +33,17 @@ export class ViewBatches {
 
   #batchFor(node: NodeContact): Batch {
     const key = `${node.nodeId} ${node.host} ${node.port}`;
-    const known = this.#open.get(key);
+    const known = this.#pending.get(key);
     if (known !== undefined && known.databases.length < maxViews) {
       return known;
     }
     const databases: string[] = [];
     const send = () => {
-      this.#open.delete(key);
+      this.#pending.delete(key);
       return this.#send(node, databases);
     };
     const batch = { databases, views: Promise.resolve().then(send) };
-    this.#open.set(key, batch);
+    this.#pending.set(key, batch);
     return batch;
   }
 }

@@ -51,13 +51,13 @@ export class WritePacer {
   /** Starts a write at once, or when it is its turn. @throws QuorateError OVERLOADED */
   run<T>(start: () => Promise<T>): Promise<T> {
     if (this.#started >= this.#limit) {
-      return this.#awaitTurn().then(start);
+      return this.#enqueue().then(start);
     }
-    this.#count();
+    this.#countStart();
     return start();
   }
 
-  #awaitTurn(): Promise<void> {
+  #enqueue(): Promise<void> {
     const sinceMs = this.#runtime.clock.monotonicMs();
     if (this.#waiting.length === 0) {
       this.#emptyAtMs = sinceMs;
@@ -65,7 +65,7 @@ export class WritePacer {
     return new Promise((start, refuse) => this.#waiting.push({ sinceMs, start, refuse }));
   }
 
-  #count(): void {
+  #countStart(): void {
     this.#started += 1;
     if (this.#started === 1) {
       const dueMs = this.#runtime.clock.monotonicMs() + tickMs;
@@ -82,7 +82,7 @@ export class WritePacer {
     this.#started = 0;
     this.#shed();
     for (const { start } of this.#waiting.splice(0, this.#limit)) {
-      this.#count();
+      this.#countStart();
       start();
     }
   }

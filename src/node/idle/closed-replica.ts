@@ -31,7 +31,7 @@ export class ClosedReplica {
   /** Aborted to leave the queue of outdated replicas; undefined outside of it. */
   #queued: AbortController | undefined;
   #isOutdated = false;
-  #isCalled = false;
+  #isWoken = false;
 
   constructor(options: ClosedReplicaOptions) {
     const { upstream, idle, identity } = options;
@@ -47,7 +47,7 @@ export class ClosedReplica {
 
   /** Whether it still has everything, as far as known. */
   get isCurrent(): boolean {
-    return !this.#isOutdated && !this.#isCalled;
+    return !this.#isOutdated && !this.#isWoken;
   }
 
   status(): ReplicatorStatus {
@@ -68,7 +68,7 @@ export class ClosedReplica {
   }
 
   #open(): void {
-    this.#isCalled = true;
+    this.#isWoken = true;
     this.#queued?.abort();
     this.#options.open();
   }

@@ -4,7 +4,7 @@ import type { Clock } from '../../runtime/interface.ts';
 /** Knows when an open database was last used. */
 export class DatabaseUse {
   readonly #clock: Clock;
-  #users = 0;
+  #activeUses = 0;
   #usedAtMs: number;
   #tipTxId = 0;
 
@@ -14,18 +14,18 @@ export class DatabaseUse {
   }
 
   /** Notes a short use. */
-  note(): void {
+  touch(): void {
     this.#usedAtMs = this.#clock.monotonicMs();
   }
 
   /** Begins a longer use, and returns a function that ends it. */
   begin(): () => void {
-    this.#users += 1;
-    let isOver = false;
+    this.#activeUses += 1;
+    let isReleased = false;
     return () => {
-      this.#users -= Number(!isOver);
-      isOver = true;
-      this.note();
+      this.#activeUses -= Number(!isReleased);
+      isReleased = true;
+      this.touch();
     };
   }
 
@@ -33,8 +33,8 @@ export class DatabaseUse {
   lastMs({ tip }: DatabasePositions): number | undefined {
     if (tip !== this.#tipTxId) {
       this.#tipTxId = tip;
-      this.note();
+      this.touch();
     }
-    return this.#users === 0 ? this.#usedAtMs : undefined;
+    return this.#activeUses === 0 ? this.#usedAtMs : undefined;
   }
 }

@@ -60,9 +60,9 @@ interface StoredIdle extends Omit<IdleDatabase, 'settings' | 'databaseId'> {
   readonly databaseId?: string | undefined;
 }
 
-type Place = Pick<DatabaseContext, 'runtime' | 'directory'>;
+type DatabaseFolder = Pick<DatabaseContext, 'runtime' | 'directory'>;
 
-function fileOf({ directory }: Place): string {
+function fileOf({ directory }: DatabaseFolder): string {
   return path.join(directory, 'idle');
 }
 
@@ -71,33 +71,33 @@ function fileOf({ directory }: Place): string {
  * missing or damaged, and the database is opened.
  * @throws QuorateError DISK_FULL, IO_ERROR
  */
-export function rememberIdle(place: Place, { settings, databaseId, ...rest }: IdleDatabase): void {
+export function writeIdleFile(folder: DatabaseFolder, { settings, databaseId, ...rest }: IdleDatabase): void {
   const id = databaseId && Buffer.from(databaseId).toString('hex');
   const stored: StoredIdle = { format: fileFormat, databaseId: id, ...rest };
-  place.runtime.files.replaceFileSync(fileOf(place), Buffer.from(JSON.stringify(stored)));
+  folder.runtime.files.replaceFileSync(fileOf(folder), Buffer.from(JSON.stringify(stored)));
 }
 
 /**
  * Call this before the database is opened. Opening it syncs the folder before anything is written, so no power failure brings the
  * file back when it is outdated.
  */
-export function forgetIdle(place: Place): void {
-  if (place.runtime.files.existsSync(fileOf(place))) {
-    place.runtime.files.removeSync(fileOf(place));
+export function removeIdleFile(folder: DatabaseFolder): void {
+  if (folder.runtime.files.existsSync(fileOf(folder))) {
+    folder.runtime.files.removeSync(fileOf(folder));
   }
 }
 
 /** Returns undefined if the database was not closed cleanly, or its settings cannot be read. */
-export function recallIdle(place: Place): IdleDatabase | undefined {
-  const { files } = place.runtime;
+export function readIdleFile(folder: DatabaseFolder): IdleDatabase | undefined {
+  const { files } = folder.runtime;
   try {
-    if (!files.existsSync(fileOf(place))) {
+    if (!files.existsSync(fileOf(folder))) {
       return undefined;
     }
-    const text = Buffer.from(files.readFileSync(fileOf(place))).toString();
+    const text = Buffer.from(files.readFileSync(fileOf(folder))).toString();
     const { format, databaseId, ...rest } = JSON.parse(text) as StoredIdle;
     const id = databaseId === undefined ? undefined : Buffer.from(databaseId, 'hex');
-    return format === fileFormat ? { ...rest, settings: lastSettings(place), databaseId: id } : undefined;
+    return format === fileFormat ? { ...rest, settings: lastSettings(folder), databaseId: id } : undefined;
   } catch {
     // Opening the database shows what is wrong.
     return undefined;

@@ -85,9 +85,9 @@ test('replicas that have changed are compared with their upstream before they cl
   for (const name of ['one', 'two', 'three']) {
     // The upstream of the second is gone.
     const scrubber = {
-      awaitsFirst: name !== 'three',
-      beginFirst: () => {
-        scrubber.awaitsFirst = name === 'two';
+      needsFirstScrub: name !== 'three',
+      startFirstScrub: () => {
+        scrubber.needsFirstScrub = name === 'two';
         done.push(`compare ${name}`);
       },
     };

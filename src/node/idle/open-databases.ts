@@ -7,22 +7,22 @@ import type { DatabaseSpecification } from '../databases/specification.ts';
 import type { NodeOptions } from '../node-options.ts';
 
 /** How many databases are opened or closed in parallel; each uses a core for a moment. */
-const atOnce = 4;
+const maxConcurrency = 4;
 
 /** How long a database must be unused before it is closed, in milliseconds: opening it again costs more than keeping it a moment. */
-const restMs = 3_000;
+const minUnusedMs = 3_000;
 
 /** After this time, in milliseconds, an unused database is closed even if there is room for more open ones. */
-const longRestMs = 60_000;
+const idleTimeoutMs = 60_000;
 
 /** After this time, in milliseconds, a replica that has changed is compared with its upstream, while both are still open. */
-const compareMs = 30_000;
+const scrubAfterUnusedMs = 30_000;
 
 /** How long it may stay open until that is done, in milliseconds: its upstream may be gone. */
-const maxCompareMs = 600_000;
+const maxScrubWaitMs = 600_000;
 
 /** Maximum number of such comparisons in each quarter of a minute. */
-const maxComparisons = 8;
+const maxScrubStarts = 8;
 
 /** Interval of attempts to close databases while too many are open, and its minimum for each open one, in milliseconds. */
 const intervalMs = 250;
@@ -60,12 +60,12 @@ export interface Closable {
   /** Milliseconds since it was last used, even if other members of its group decide when it closes; undefined while it is in use. */
   readonly unusedMs: number | undefined;
   /** Compares a replica with its upstream. */
-  readonly scrubber: Pick<Scrubber, 'awaitsFirst' | 'beginFirst'> | undefined;
+  readonly scrubber: Pick<Scrubber, 'needsFirstScrub' | 'startFirstScrub'> | undefined;
   /** Closes it, unless something has used it after `sinceMs`. */
   closeUnused(sinceMs: number): Promise<void>;
 }
 
-interface Unused {
+interface EvictionCandidate {
   readonly database: Closable;
   readonly sinceMs: number;
 }
@@ -79,7 +79,7 @@ export class OpenDatabases implements Disposable {
   readonly limits: OpenLimits;
   readonly #schedule: Schedule;
   readonly #open = new Set<Closable>();
-  readonly #opening = new Slots(atOnce);
+  readonly #opening = new Slots(maxConcurrency);
 
   constructor(runtime: Runtime, limits: OpenLimits) {
     this.#runtime = runtime;
@@ -101,7 +101,7 @@ export class OpenDatabases implements Disposable {
 
   add(database: Closable): void {
     this.#open.add(database);
-    this.#closeSoon();
+    this.#scheduleEviction();
   }
 
   delete(database: Closable): void {
@@ -110,7 +110,7 @@ export class OpenDatabases implements Disposable {
   }
 
   /** Runs an opening after others, if many are running. @throws QuorateError UNAVAILABLE while the node stops */
-  async opening<T>(open: () => Promise<T>): Promise<T> {
+  async withOpenSlot<T>(open: () => Promise<T>): Promise<T> {
     using _slot = await this.#opening.take();
     if (this.#schedule.hasEnded) {
       throw new QuorateError('UNAVAILABLE', 'this server is stopping');
@@ -118,34 +118,34 @@ export class OpenDatabases implements Disposable {
     return await open();
   }
 
-  #closeSoon(): void {
+  #scheduleEviction(): void {
     const { size } = this.#open;
     const { least } = this.limits;
-    const close = () => void this.#closeUnused().then(() => this.#closeSoon());
-    if (this.#tooMany > 0 || this.#tooManyInGroups > 0) {
+    const close = () => void this.#evict().then(() => this.#scheduleEviction());
+    if (this.#excess > 0 || this.#excessInGroups > 0) {
       this.#schedule.within(Math.max(intervalMs, size * intervalPerDatabaseMs), close, 'soon');
     } else if (size > least) {
       const work = () => {
-        this.#compareUnused();
+        this.#scrubUnused();
         close();
       };
-      this.#schedule.within(longRestMs / 4, work, 'later');
+      this.#schedule.within(idleTimeoutMs / 4, work, 'later');
     }
   }
 
   /** While a database is closed, the background comparison does not notice differences. */
-  #compareUnused(): void {
-    const isDue = (database: Closable) => database.scrubber?.awaitsFirst && (database.unusedMs ?? 0) >= compareMs;
-    for (const { scrubber } of [...this.#open].filter(isDue).slice(0, maxComparisons)) {
-      scrubber?.beginFirst();
+  #scrubUnused(): void {
+    const isDue = (database: Closable) => database.scrubber?.needsFirstScrub && (database.unusedMs ?? 0) >= scrubAfterUnusedMs;
+    for (const { scrubber } of [...this.#open].filter(isDue).slice(0, maxScrubStarts)) {
+      scrubber?.startFirstScrub();
     }
   }
 
-  get #tooMany(): number {
+  get #excess(): number {
     return this.#open.size - this.limits.most;
   }
 
-  get #tooManyInGroups(): number {
+  get #excessInGroups(): number {
     return [...this.#open].filter((database) => this.#countsAsGroup(database)).length - this.limits.mostInGroups;
   }
 
@@ -153,20 +153,20 @@ export class OpenDatabases implements Disposable {
     return this.limits.countsAllGroups ? database.specification.isInGroup : database.hasHeartbeat;
   }
 
-  async #closeUnused(): Promise<void> {
+  async #evict(): Promise<void> {
     const { size } = this.#open;
     const { least } = this.limits;
     const nowMs = this.#runtime.clock.monotonicMs();
-    const isLong = ({ database, sinceMs }: Unused) =>
-      nowMs - sinceMs >= (database.scrubber?.awaitsFirst ? maxCompareMs : longRestMs);
-    const all = this.#unused();
-    const tooMany = all.slice(0, Math.max(0, this.#tooMany));
+    const isExpired = ({ database, sinceMs }: EvictionCandidate) =>
+      nowMs - sinceMs >= (database.scrubber?.needsFirstScrub ? maxScrubWaitMs : idleTimeoutMs);
+    const all = this.#evictionCandidates();
+    const tooMany = all.slice(0, Math.max(0, this.#excess));
     const inGroups = all
       .filter(({ database }) => this.#countsAsGroup(database))
-      .slice(0, Math.max(0, this.#tooManyInGroups));
-    const longUnused = all.filter(isLong).slice(0, Math.max(0, size - least));
+      .slice(0, Math.max(0, this.#excessInGroups));
+    const longUnused = all.filter(isExpired).slice(0, Math.max(0, size - least));
     const unused = [...new Set([...longUnused, ...tooMany, ...inGroups])];
-    await mapConcurrently(unused, atOnce, async ({ database, sinceMs }) => {
+    await mapConcurrently(unused, maxConcurrency, async ({ database, sinceMs }) => {
       if (!this.#schedule.hasEnded) {
         await database.closeUnused(sinceMs).catch((error: unknown) => {
           const fields = { database: database.name, error: String(error) };
@@ -177,9 +177,9 @@ export class OpenDatabases implements Disposable {
   }
 
   /** The databases that may be closed, beginning with the one that was not used for the longest time. */
-  #unused(): Unused[] {
+  #evictionCandidates(): EvictionCandidate[] {
     const needed = new Set([...this.#open].flatMap(({ specification }) => specification.sources));
-    const latestMs = this.#runtime.clock.monotonicMs() - restMs;
+    const latestMs = this.#runtime.clock.monotonicMs() - minUnusedMs;
     return [...this.#open]
       .map((database) => ({ database, sinceMs: database.unusedSinceMs(latestMs) ?? Number.POSITIVE_INFINITY }))
       .filter(({ database, sinceMs }) => sinceMs <= latestMs && !needed.has(database.name))

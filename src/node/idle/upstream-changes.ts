@@ -17,10 +17,10 @@ import { SharedStreams } from '../following/shared-streams.ts';
 const batchMs = 5;
 
 /** Maximum number of replicas in one message. */
-const maxNamed = 500;
+const maxReplicasPerMessage = 500;
 
 /** After this time, in milliseconds, the same reason is news again. */
-const newsMs = 60_000;
+const repeatedReasonMs = 60_000;
 
 /** Maximum number of outdated idle replicas that are opened to catch up at the same time. Requests need the other slots for opening. */
 export const maxCatchUps = 3;
@@ -59,13 +59,13 @@ export class UpstreamChanges implements ChannelListener<AwaitChangesResponse>, D
   readonly #backoff: Backoff;
   readonly #waiting = new Map<number, Waiting>();
   /** Numbers that the upstream does not know yet. */
-  #unnamed: number[] = [];
+  #unregistered: number[] = [];
   #lastNumber = 0;
   #channel: MessageChannel<AwaitChangesRequest> | undefined;
   /** Whether a new attempt to connect must wait. */
-  #isPausing = false;
+  #isBackingOff = false;
   #isConnected = false;
-  #heardAtMs: number;
+  #lastMessageAtMs: number;
   #error: QuorateError | undefined;
   #upstreamVersions: NodeVersions | undefined;
   /** Reasons of replicas here for losing their connections, with the time by the monotonic clock. */
@@ -77,7 +77,7 @@ export class UpstreamChanges implements ChannelListener<AwaitChangesResponse>, D
     this.#options = options;
     this.#schedule = new Schedule(runtime.timers);
     this.#backoff = createBackoff(runtime.random, limits.backoffInitialMs, limits.backoffMaxMs);
-    this.#heardAtMs = runtime.clock.monotonicMs();
+    this.#lastMessageAtMs = runtime.clock.monotonicMs();
     this.streams = new SharedStreams({
       runtime,
       limits,
@@ -100,9 +100,9 @@ export class UpstreamChanges implements ChannelListener<AwaitChangesResponse>, D
     this.#lastNumber += 1;
     const number = this.#lastNumber;
     this.#waiting.set(number, { replica, onChanged, onOutdated });
-    this.#unnamed.push(number);
+    this.#unregistered.push(number);
     this.#connect();
-    this.#schedule.within(batchMs, () => this.#name(), 'name');
+    this.#schedule.within(batchMs, () => this.#register(), 'name');
     return () => {
       if (this.#waiting.delete(number)) {
         this.#channel?.send({ replicas: [], ended: [number] });
@@ -123,7 +123,7 @@ export class UpstreamChanges implements ChannelListener<AwaitChangesResponse>, D
 
   /** Status of a waiting replica: it has everything while this stream works. */
   status({ txId }: Position): LagReport & Pick<ReplicatorStatus, 'reason' | 'upstreamVersions'> {
-    const silenceMs = this.#options.runtime.clock.monotonicMs() - this.#heardAtMs;
+    const silenceMs = this.#options.runtime.clock.monotonicMs() - this.#lastMessageAtMs;
     const isBroken = !this.#isConnected;
     return {
       upstreamTipTxId: txId,
@@ -145,7 +145,7 @@ export class UpstreamChanges implements ChannelListener<AwaitChangesResponse>, D
   isNews(reason: string): boolean {
     const nowMs = this.#options.runtime.clock.monotonicMs();
     for (const [known, atMs] of this.#reasons) {
-      if (nowMs - atMs >= newsMs) {
+      if (nowMs - atMs >= repeatedReasonMs) {
         this.#reasons.delete(known);
       }
     }
@@ -157,20 +157,20 @@ export class UpstreamChanges implements ChannelListener<AwaitChangesResponse>, D
   }
 
   #connect(): void {
-    if (this.#channel === undefined && !this.#isPausing && !this.#schedule.hasEnded) {
-      this.#unnamed = [...this.#waiting.keys()];
+    if (this.#channel === undefined && !this.#isBackingOff && !this.#schedule.hasEnded) {
+      this.#unregistered = [...this.#waiting.keys()];
       this.#channel = this.#options.transport.openChanges(this.#upstream, this);
-      this.#name();
+      this.#register();
       // Last, because the upstream answers this at once, and each answer confirms that the waiting replicas are current.
       this.#channel.send({ replicas: [], ended: [], streamId: this.streams.streamId });
-      this.#watch();
+      this.#startWatchdog();
     }
   }
 
   /** Their number is limited by that of the databases, so the channel may buffer all of them. */
-  #name(): void {
-    while (this.#channel !== undefined && this.#unnamed.length > 0) {
-      const replicas = this.#unnamed.splice(0, maxNamed).flatMap((number) => {
+  #register(): void {
+    while (this.#channel !== undefined && this.#unregistered.length > 0) {
+      const replicas = this.#unregistered.splice(0, maxReplicasPerMessage).flatMap((number) => {
         const waiting = this.#waiting.get(number);
         return waiting === undefined ? [] : [wireReplica(number, waiting)];
       });
@@ -179,11 +179,11 @@ export class UpstreamChanges implements ChannelListener<AwaitChangesResponse>, D
   }
 
   /** Treats an upstream that is silent for too long as gone, even if its socket is open. */
-  #watch(): void {
+  #startWatchdog(): void {
     const { runtime, limits } = this.#options;
     const sinceMs = runtime.clock.monotonicMs();
-    const look = () => {
-      const silenceMs = runtime.clock.monotonicMs() - Math.max(this.#heardAtMs, sinceMs);
+    const check = () => {
+      const silenceMs = runtime.clock.monotonicMs() - Math.max(this.#lastMessageAtMs, sinceMs);
       if (this.#channel !== undefined && silenceMs > limits.upstreamTimeoutMs) {
         this.#channel.end();
         this.onEnd(new QuorateError('UNAVAILABLE', `no message from the upstream for ${limits.upstreamTimeoutMs} ms`));
@@ -191,25 +191,25 @@ export class UpstreamChanges implements ChannelListener<AwaitChangesResponse>, D
       return this.#channel !== undefined;
     };
     this.#schedule.cancel('watch');
-    this.#schedule.every(limits.upstreamTimeoutMs / 4, look, 'watch');
+    this.#schedule.every(limits.upstreamTimeoutMs / 4, check, 'watch');
   }
 
   onMessage({ changed, outdated, quiet, versions }: AwaitChangesResponse): void {
     this.#upstreamVersions = checkedVersions(versions);
-    this.#heardAtMs = this.#options.runtime.clock.monotonicMs();
+    this.#lastMessageAtMs = this.#options.runtime.clock.monotonicMs();
     this.#isConnected = true;
     this.#backoff.reset();
-    this.streams.noteReachable();
+    this.streams.markReachable();
     this.streams.receive(quiet);
     for (const number of outdated) {
       this.#waiting.get(number)?.onOutdated?.();
     }
     for (const number of changed) {
-      this.#call(number);
+      this.#wake(number);
     }
   }
 
-  #call(number: number): void {
+  #wake(number: number): void {
     const waiting = this.#waiting.get(number);
     this.#waiting.delete(number);
     waiting?.onChanged();
@@ -223,24 +223,24 @@ export class UpstreamChanges implements ChannelListener<AwaitChangesResponse>, D
     this.#channel = undefined;
     this.#isConnected = false;
     this.#error = error ?? new QuorateError('UNAVAILABLE', 'the upstream closed the stream');
-    this.#isPausing = true;
+    this.#isBackingOff = true;
     if (this.#error.code === 'UNAVAILABLE') {
-      this.streams.noteUnreachable();
+      this.streams.markUnreachable();
     } else {
-      this.streams.noteReachable();
+      this.streams.markReachable();
     }
     const delayMs = isUnsupported ? refusedRetryMs : this.#backoff.nextDelayMs();
     this.#schedule.after(delayMs, () => this.#retry(), 'connect');
     if (isUnsupported) {
       // Each replica needs a stream of its own.
       for (const number of [...this.#waiting.keys()]) {
-        this.#call(number);
+        this.#wake(number);
       }
     }
   }
 
   #retry(): void {
-    this.#isPausing = false;
+    this.#isBackingOff = false;
     if (this.#waiting.size > 0 || this.streams.isUsed) {
       this.#connect();
     }

@@ -46,7 +46,7 @@ test('an outdated replica waits until a write needs it, and counts only for tran
     waiting.of('shop').map(({ durableTxId }) => durableTxId),
     [5, 0],
   );
-  waiting.callAll('shop');
+  waiting.wakeAll('shop');
   assert.deepEqual(news, ['behind changed', 'forked changed']);
 });
 

@@ -51,9 +51,9 @@ export class WaitingReplicas {
   /** Waiters that know that they are outdated, with the last transaction that they are known to have of this history. */
   readonly #deferred = new WeakMap<Waiter, number>();
   /** Waiters outside of a group whose primary is here. Unlike members, they cannot see that its lease has expired. */
-  readonly #outsiders = new Set<Waiter>();
+  readonly #nonMembers = new Set<Waiter>();
   /** Databases whose writers report changes here. */
-  readonly #followed = new WeakSet<Database>();
+  readonly #subscribed = new WeakSet<Database>();
   /** Functions that end the streams of other nodes. */
   readonly #streams = new Set<(reason: QuorateError) => void>();
 
@@ -86,12 +86,12 @@ export class WaitingReplicas {
     this.#waiters.set(database, waiters.add(waiter));
     this.#count += 1;
     const found = this.#find(database);
-    this.#follow(found?.opened);
-    noteVersions(waiter.replica, found);
+    this.#subscribe(found?.opened);
+    recordVersions(waiter.replica, found);
     if (this.#count > maxWaitingReplicas) {
-      this.#call(waiter);
+      this.#wake(waiter);
     } else if (isOutdated(waiter.replica, found)) {
-      this.#callWhenFree(waiter);
+      this.#wakeOrDefer(waiter);
     } else {
       this.#watchLease(waiter, found);
     }
@@ -105,30 +105,30 @@ export class WaitingReplicas {
     const isPrimary = isLeading || (database?.opened ?? database?.idle)?.settings.role === 'primary';
     const isMember = config?.members.some(({ nodeId }) => replicaIdOf(nodeId, name) === replicaId);
     if (isPrimary && isMember === false && !this.#deferred.has(waiter)) {
-      this.#outsiders.add(waiter);
+      this.#nonMembers.add(waiter);
       this.#schedule.every(leaseCheckMs, () => this.#checkLeases());
     }
   }
 
   /** Returns whether to check again. */
   #checkLeases(): boolean {
-    for (const waiter of this.#outsiders) {
+    for (const waiter of this.#nonMembers) {
       if (this.#membership(waiter.replica.database)?.isLeading !== true) {
-        this.#outsiders.delete(waiter);
-        this.#callWhenFree(waiter);
+        this.#nonMembers.delete(waiter);
+        this.#wakeOrDefer(waiter);
       }
     }
-    return this.#outsiders.size > 0;
+    return this.#nonMembers.size > 0;
   }
 
   /** Lets a replica connect when its node has time, unless a write waits or the replica is not a copy of this database. */
-  #callWhenFree(waiter: Waiter): void {
+  #wakeOrDefer(waiter: Waiter): void {
     const { replica } = waiter;
     const database = this.#find(replica.database);
     const last = lastPosition(database);
     const isNeeded = database?.opened?.source.awaited() !== undefined;
     if (replica.mayDefer !== true || isNeeded || last === undefined || !isCopy(replica, database)) {
-      this.#call(waiter);
+      this.#wake(waiter);
       return;
     }
     const isPrefix = replica.term === last.term && replica.txId <= last.txId;
@@ -141,7 +141,7 @@ export class WaitingReplicas {
     const waiters = this.#waiters.get(database);
     const isFound = waiters?.delete(waiter) === true;
     this.#count -= Number(isFound);
-    this.#outsiders.delete(waiter);
+    this.#nonMembers.delete(waiter);
     if (waiters?.size === 0) {
       this.#waiters.delete(database);
     }
@@ -151,16 +151,16 @@ export class WaitingReplicas {
     return isFound;
   }
 
-  #call(waiter: Waiter): void {
+  #wake(waiter: Waiter): void {
     if (this.#remove(waiter)) {
       waiter.onChanged();
     }
   }
 
   /** Lets the replicas of a database connect: a client is about to write, and may need their acknowledgements. */
-  callAll(database: string): void {
+  wakeAll(database: string): void {
     for (const waiter of this.#waiters.get(database) ?? []) {
-      this.#call(waiter);
+      this.#wake(waiter);
     }
   }
 
@@ -171,21 +171,21 @@ export class WaitingReplicas {
       return;
     }
     const database = this.#find(name);
-    this.#follow(database?.opened);
+    this.#subscribe(database?.opened);
     for (const waiter of waiters) {
-      noteVersions(waiter.replica, database);
+      recordVersions(waiter.replica, database);
       if (!isOutdated(waiter.replica, database)) {
         this.#watchLease(waiter, database);
       } else if (!this.#deferred.has(waiter) || database?.idle === undefined) {
-        this.#call(waiter);
+        this.#wake(waiter);
       }
     }
   }
 
   /** The subscription ends with the database. */
-  #follow(opened: Database | undefined): void {
-    if (opened !== undefined && !this.#followed.has(opened)) {
-      this.#followed.add(opened);
+  #subscribe(opened: Database | undefined): void {
+    if (opened !== undefined && !this.#subscribed.has(opened)) {
+      this.#subscribed.add(opened);
       opened.source.subscribe(() => this.check(opened.name), false);
     }
   }
@@ -203,7 +203,7 @@ export class WaitingReplicas {
   }
 }
 
-function noteVersions({ replicaId, versions }: WaitingReplica, database: FollowedDatabase | undefined): void {
+function recordVersions({ replicaId, versions }: WaitingReplica, database: FollowedDatabase | undefined): void {
   database?.opened?.knownReplicas.noteVersions(replicaId, checkedVersions(versions));
 }
 
