@@ -125,15 +125,16 @@ export class StandaloneView implements ClusterView {
 
   #refresh(name: string, known: CachedStatus): Promise<void> {
     const { databases, upstreams, runtime } = this.#options;
-    const store = (status: StatusResponse | undefined, isReachable: boolean) =>
+    const store = ({ status, isReachable }: Omit<CachedStatus, 'askedAtMs'>) =>
       this.#cache.set(name, { status, askedAtMs: runtime.clock.monotonicMs(), isReachable });
     const ask = async () => {
       const database = databases.get(name);
       const { settings = database.require().settings } = database;
-      store(await upstreams.use({ name, settings }, (client: NodeClient, there) => client.status(there)), true);
+      const status = await upstreams.use({ name, settings }, (client: NodeClient, there) => client.status(there));
+      store({ status, isReachable: true });
     };
     const asking = ask()
-      .catch(() => void store(known.status, false))
+      .catch(() => void store({ status: known.status, isReachable: false }))
       .finally(() => this.#inFlight.delete(name));
     this.#inFlight.set(name, asking);
     return asking;
@@ -164,7 +165,7 @@ function membersOf(own: StatusResponse, { status, isReachable }: CachedStatus): 
     for (const member of database.publication === undefined ? attachedMembers(database) : []) {
       members.set(member.nodeId, member);
     }
-    members.set(view.nodeId, selfMember(view, database, reachable));
+    members.set(view.nodeId, selfMember(view, database, { reachable }));
   }
   return [...members.values()];
 }
@@ -173,7 +174,7 @@ function membersOf(own: StatusResponse, { status, isReachable }: CachedStatus): 
 function selfMember(
   { nodeId, nodeName, httpUrl }: StatusResponse,
   status: DatabaseStatus,
-  reachable: boolean,
+  { reachable }: { readonly reachable: boolean },
 ): ClusterMember {
   const { role, replicator, appliedTxId } = status;
   const isPrimary = role === 'primary';
@@ -287,7 +288,7 @@ function memberOf(
 function knownOf(nodeId: string, own: StatusResponse): ClusterMember | undefined {
   const [status] = own.databases;
   if (status === undefined || nodeId === own.nodeId) {
-    return status && selfMember(own, status, true);
+    return status && selfMember(own, status, { reachable: true });
   }
   return attachedMembers(status).find((member) => member.nodeId === nodeId);
 }

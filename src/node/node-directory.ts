@@ -200,7 +200,7 @@ export class NodeDirectory implements Disposable {
     );
   }
 
-  setUnloaded(name: string, unloaded: boolean): void {
+  setUnloaded(name: string, { unloaded }: { readonly unloaded: boolean }): void {
     this.creations.delete(name);
     const marker = path.join(this.databasePath(name), 'unloaded');
     if (unloaded) {

@@ -47,7 +47,7 @@ export class DatabaseCatalog {
     const names = services.directory.databaseNames();
     const mayStayIdle = services.directory.hasIdleMarker && names.length > services.open.limits.least;
     for (const name of names) {
-      this.#databases.set(name, existingDatabase(name, services, mayStayIdle));
+      this.#databases.set(name, existingDatabase(name, services, { mayStayIdle }));
     }
   }
 
@@ -346,7 +346,7 @@ export class DatabaseCatalog {
 
   async load(name: string): Promise<ManagedDatabase> {
     const database = this.get(name);
-    await database.open(() => this.#services.directory.setUnloaded(name, false));
+    await database.open(() => this.#services.directory.setUnloaded(name, { unloaded: false }));
     database.require();
     return database;
   }
@@ -356,7 +356,7 @@ export class DatabaseCatalog {
     if (name === systemDatabaseName) {
       throw new QuorateError('INVALID_ARGUMENT', `${name} holds the users of this server and cannot be unloaded`);
     }
-    await database.close('unloaded', () => this.#services.directory.setUnloaded(name, true));
+    await database.close('unloaded', () => this.#services.directory.setUnloaded(name, { unloaded: true }));
     return database;
   }
 
@@ -394,7 +394,7 @@ export class DatabaseCatalog {
     this.#restores[Symbol.dispose]();
     const mayStayIdle = this.#databases.size > this.#services.open.limits.least;
     try {
-      await Promise.all(this.list().map((database) => database.shutDown(mayStayIdle)));
+      await Promise.all(this.list().map((database) => database.shutDown({ mayStayIdle })));
     } finally {
       await this.#services.threads[Symbol.asyncDispose]();
     }
@@ -402,7 +402,7 @@ export class DatabaseCatalog {
 }
 
 /** A database that a node finds in its folder when it starts. @param mayStayIdle whether it stays closed if it was closed cleanly */
-function existingDatabase(name: string, services: NodeServices, mayStayIdle: boolean): ManagedDatabase {
+function existingDatabase(name: string, services: NodeServices, { mayStayIdle }: { readonly mayStayIdle: boolean }): ManagedDatabase {
   if (services.directory.isUnloaded(name)) {
     return new ManagedDatabase(name, services, 'unloaded');
   }

@@ -524,10 +524,10 @@ export class ManagedDatabase {
     });
   }
 
-  /** Closes the database when the node stops. @param mayStayClosed whether the next start may leave it closed */
-  shutDown(mayStayClosed: boolean): Promise<void> {
+  /** Closes the database when the node stops. @param mayStayIdle whether the next start may leave it closed */
+  shutDown({ mayStayIdle }: { readonly mayStayIdle: boolean }): Promise<void> {
     const { isInGroup } = this.specification;
-    return this.#lifecycleQueue.run(() => this.#close(mayStayClosed && !isInGroup && !this.#mustStayOpen ? 'idle' : 'unloaded'));
+    return this.#lifecycleQueue.run(() => this.#close(mayStayIdle && !isInGroup && !this.#mustStayOpen ? 'idle' : 'unloaded'));
   }
 
   /** Creates the database on disk and opens it. @param make fills a folder outside that of the databases until it is complete */
@@ -691,7 +691,7 @@ export class ManagedDatabase {
     this.#services.open.delete(this);
     const reason = new QuorateError('DATABASE_UNLOADED', `database ${this.name} was closed on this node`);
     try {
-      await this.following.stop(reason.message, isIdle);
+      await this.following.stop(reason.message, { isIdle });
       exporter.close(isIdle ? new QuorateError('DATABASE_IDLE', `database ${this.name} is not used now`) : reason);
       // A database that opens again continues its backup: it must not wait for a slow upload. Replaced content does not continue.
       await this.backup.close(state !== 'opening');

@@ -214,13 +214,13 @@ export class Scrubber implements AsyncDisposable {
   async #compareAtCommonPosition(upstream: ComparedNode): Promise<Comparison> {
     const caughtUpTxId = this.#options.caughtUpTxId();
     if (caughtUpTxId === undefined || caughtUpTxId !== this.#txIdBeforeWait) {
-      return await this.#compare(upstream, false);
+      return await this.#compare(upstream, { still: false });
     }
     try {
-      return await this.#compare(upstream, true);
+      return await this.#compare(upstream, { still: true });
     } catch (error) {
       if (asQuorateError(error).code === 'WAIT_TIMEOUT') {
-        return await this.#compare(upstream, false);
+        return await this.#compare(upstream, { still: false });
       }
       throw error;
     }
@@ -239,7 +239,7 @@ export class Scrubber implements AsyncDisposable {
     }
   }
 
-  async #compare(upstream: ComparedNode, still: boolean): Promise<Comparison> {
+  async #compare(upstream: ComparedNode, { still }: { readonly still: boolean }): Promise<Comparison> {
     const { here, runtime, bytesPerSecond } = this.#options;
     const beganMs = runtime.clock.monotonicMs();
     const bytesPerMs = bytesPerSecond / millisecondsPerSecond;

@@ -410,7 +410,7 @@ export class Following {
   }
 
   /** @param isIdle whether the database follows the same upstream when it is used again */
-  async stop(reason: string, isIdle = false): Promise<void> {
+  async stop(reason: string, { isIdle = false } = {}): Promise<void> {
     this.#upstreamWatch?.[Symbol.dispose]();
     this.#upstreamWatch = undefined;
     this.#reporter?.[Symbol.dispose]();

@@ -118,7 +118,7 @@ async function markDeleted(
 export async function deleteOwnCopy(
   { coordinator, databases, identity, onDeleted }: Context,
   { database, databaseId }: Pick<GroupConfig, 'database' | 'databaseId'>,
-  wasMember = false,
+  { wasMember = false } = {},
 ): Promise<void> {
   const own = databases.find(database);
   if (own !== undefined && (wasMember || hexId(own) === databaseId)) {
@@ -146,7 +146,7 @@ export async function cleanUpAfterRemoval(
   const { database, forgotten, deleted, wasMember } = departure;
   try {
     await forgotten;
-    await (deleted && deleteOwnCopy(context, deleted, wasMember));
+    await (deleted && deleteOwnCopy(context, deleted, { wasMember }));
   } catch (thrown) {
     const { code, message: error } = asQuorateError(thrown);
     context.runtime.logger.error({ database, code, error }, 'could not clean up after leaving the group');

@@ -82,10 +82,17 @@ interface Situation extends Surroundings {
   readonly numbers: PromotionNumbers;
 }
 
-interface Scenario extends Situation {
+/** Whether unknown facts, such as the state of a member that was not asked, are assumed to be favourable. */
+interface Assumption {
+  readonly isBestCase: boolean;
+}
+
+const bestCase: Assumption = { isBestCase: true };
+const worstCase: Assumption = { isBestCase: false };
+
+interface Scenario extends Situation, Assumption {
   /** Names of the nodes that fail. */
   readonly failed: readonly string[];
-  readonly isBestCase: boolean;
   /** The members that run afterwards. */
   readonly up: readonly Member[];
 }
@@ -97,7 +104,7 @@ export function groupForecast(group: Group, surroundings: Surroundings): GroupFo
   const members = group.members.map((member) => ({ ...member, state: stateOf(member.nodeId) }));
   const numbers = numbersOf(group);
   const situation = { ...surroundings, group, members, numbers };
-  const present = scenario(situation, [], true);
+  const present = scenario(situation, [], bestCase);
   const writesProblem = health?.writesProblem || obstacle(present);
   // The primary of a group with health has just confirmed that it accepts writes.
   const writes = writesProblem !== '' ? 'no' : health === undefined ? verdict(situation, []) : 'yes';
@@ -109,7 +116,7 @@ export function groupForecast(group: Group, surroundings: Surroundings): GroupFo
   return {
     writes,
     writesProblem,
-    failoverProblem: failoverObstacle(scenario(situation, primary, true)),
+    failoverProblem: failoverObstacle(scenario(situation, primary, bestCase)),
     isPaused: group.pausedUntilMs > surroundings.nowMs,
     hasPrimary: members.some(({ nodeId, state }) => nodeId === leader && state?.reachable),
     candidate: members.find((member) => member.state?.reachable && mayBeElected(member) && acknowledges(member))?.name,
@@ -140,28 +147,28 @@ function forcedRemovals(one: Scenario): string[] {
   return away.filter((lost) => lacksPrimary || lacksHolders(lost)).map(({ name }) => name);
 }
 
-function scenario(situation: Situation, failed: readonly string[], isBestCase: boolean): Scenario {
+function scenario(situation: Situation, failed: readonly string[], { isBestCase }: Assumption): Scenario {
   const up = situation.members.filter(({ name, state }) => !failed.includes(name) && (state?.reachable ?? isBestCase));
   return { ...situation, failed, isBestCase, up };
 }
 
 function verdict(situation: Situation, failed: readonly string[]): Verdict {
-  if (obstacle(scenario(situation, failed, false)) === '') {
+  if (obstacle(scenario(situation, failed, worstCase)) === '') {
     return 'yes';
   }
-  return obstacle(scenario(situation, failed, true)) === '' ? 'unknown' : 'no';
+  return obstacle(scenario(situation, failed, bestCase)) === '' ? 'unknown' : 'no';
 }
 
 /** Candidates count as members with data, and those as voters, so no order of failures is worse than this one. */
 function spareMembers(situation: Situation): number {
   const weight = (member: Member) =>
     member.nodeId === situation.group.leader ? 3 : acknowledges(member) ? 1 + Number(mayBeElected(member)) : 0;
-  const { up } = scenario(situation, [], false);
+  const { up } = scenario(situation, [], worstCase);
   const order = up.toSorted((a, b) => weight(b) - weight(a)).map(({ name }) => name);
   // The primary needs its connected replicas if it is not among those that fail.
   const others = order.slice(1);
   const survives = (count: number) =>
-    [order, others].every((names) => obstacle(scenario(situation, names.slice(0, count), false)) === '');
+    [order, others].every((names) => obstacle(scenario(situation, names.slice(0, count), worstCase)) === '');
   return order.findIndex((_, index) => !survives(index + 1));
 }
 

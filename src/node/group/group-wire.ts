@@ -10,7 +10,7 @@ import { version, versions } from '../version.ts';
 export function wireGroup(
   config: GroupConfig,
   leader: { readonly member: Pick<GroupMember, 'nodeId'>; readonly term: number } | undefined,
-  idle = false,
+  { idle = false } = {},
 ): wire.Group {
   const {
     database,

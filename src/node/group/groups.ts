@@ -60,6 +60,11 @@ export interface GroupsOptions {
   readonly onDeleted: (database: string) => Promise<void>;
 }
 
+interface LeaveOptions {
+  /** Whether the database continues as a standalone primary, as that of the last member does. */
+  readonly becomesPrimary: boolean;
+}
+
 /** Milliseconds that a request waits until a group that was idle has a primary, and that a new copy keeps others waiting for their turn. */
 const wakeLimitMs = 5_000;
 /** Milliseconds between two checks of such a wait, unless the group changes. */
@@ -348,7 +353,7 @@ export class Groups implements AsyncDisposable {
       this.#options.runtime.logger.warn({ database }, what);
       this.#leaving.add(database);
       const wasMember = this.#options.databases.isInGroup(database);
-      const forgotten = this.#leaveOnce(database, membership, false);
+      const forgotten = this.#leaveOnce(database, membership, { becomesPrimary: false });
       void cleanUpAfterRemoval(this.#options, { database, forgotten, deleted, wasMember }).then(() => {
         // A new database may have taken the name meanwhile.
         this.#leaving.delete(database);
@@ -518,7 +523,7 @@ export class Groups implements AsyncDisposable {
         ? await this.change({ database: name, remove: leaving })
         : wireGroup(config ?? noGroup(name), membership.leader);
     if (isSelf) {
-      await this.#leaveOnce(name, membership, false);
+      await this.#leaveOnce(name, membership, { becomesPrimary: false });
     }
     return group;
   }
@@ -531,7 +536,7 @@ export class Groups implements AsyncDisposable {
     const acquiredRevision = await membership.asPrimary(async (term) => term.acquiredRevision);
     this.#leaving.add(name);
     try {
-      await this.#leaveOnce(name, membership, true);
+      await this.#leaveOnce(name, membership, { becomesPrimary: true });
       await new GroupStore(this.#options.coordinator, name).remove(acquiredRevision);
     } finally {
       this.#leaving.delete(name);
@@ -539,13 +544,13 @@ export class Groups implements AsyncDisposable {
     }
   }
 
-  #leaveOnce(name: string, membership: Membership, isPrimary: boolean): Promise<void> {
-    const departure = this.#departures.get(membership) ?? this.#leaveGroup(name, membership, isPrimary);
+  #leaveOnce(name: string, membership: Membership, options: LeaveOptions): Promise<void> {
+    const departure = this.#departures.get(membership) ?? this.#leaveGroup(name, membership, options);
     this.#departures.set(membership, departure);
     return departure;
   }
 
-  async #leaveGroup(name: string, membership: Membership, isPrimary: boolean): Promise<void> {
+  async #leaveGroup(name: string, membership: Membership, { becomesPrimary }: LeaveOptions): Promise<void> {
     this.#memberships.delete(name);
     this.#events.forget(name);
     this.#maintenance.forget(name);
@@ -557,7 +562,7 @@ export class Groups implements AsyncDisposable {
       await this.#leftBehind?.save(database, membership.config);
     }
     await database?.update(withoutGroup);
-    if (isPrimary) {
+    if (becomesPrimary) {
       await database?.update((current) => ({ ...current, role: 'primary' }));
     } else if (database?.opened?.merging.part()?.kind === 'member') {
       await databases.deleteHubReplica(name);
@@ -634,7 +639,7 @@ export class Groups implements AsyncDisposable {
     }
     const last = leader === undefined ? membership?.leader : { member: leader, term: leader.term };
     const vacant = membership?.leader === undefined && leader?.idleAt === undefined;
-    return { ...wireGroup(config, last, true), vacant };
+    return { ...wireGroup(config, last, { idle: true }), vacant };
   }
 
   #wireGroup(name: string): wire.Group {
