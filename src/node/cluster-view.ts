@@ -31,8 +31,8 @@ interface ClusterReport {
   /** Node id of the primary of that term; null if unknown. */
   readonly primary: string | null;
   /**
-   * Whether this is a replica whose upstream has the database under another name. Clients cannot use that node, because the name can
-   * mean another database there. So this replica takes their writes, and forwards or refuses them.
+   * Whether this is a replica whose upstream has the database under another name. Clients cannot use that node, because the name can mean
+   * another database there. So they send their writes to this replica, which forwards or refuses them.
    */
   readonly standsForPrimary: boolean;
   /** Milliseconds since 1970. */
@@ -161,7 +161,7 @@ function membersOf(own: StatusResponse, { status, isReachable }: CachedStatus): 
     if (view === undefined || database === undefined) {
       continue;
     }
-    // Clients log in to members with their passwords, and the replicas of a publication can belong to partners.
+    // Do not list the replicas of a publication: they can belong to third parties, and clients send their passwords to listed members.
     for (const member of database.publication === undefined ? attachedMembers(database) : []) {
       members.set(member.nodeId, member);
     }
@@ -194,7 +194,7 @@ function selfMember(
   };
 }
 
-/** A request opens an idle database, and an idle replica has everything. */
+/** The state for clients. An idle database is reported as available, because a request opens it and an idle replica has no lag. */
 function stateOf({ replicator, state }: DatabaseStatus): string {
   if (replicator !== undefined) {
     return hasContact(replicator) ? 'streaming' : replicator.state;

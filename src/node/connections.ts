@@ -29,15 +29,15 @@ export interface Connection {
   readonly protocol: 'http' | 'grpc';
   /** By the monotonic clock, in milliseconds. */
   readonly sinceMs: number;
-  /** Who has used it last; empty before a login. */
+  /** The last user of the connection; empty before a login. */
   user: string;
 }
 
-/** The TCP connections of a node. Only they show how much data has left; TLS and HTTP/2 do not. */
+/** The TCP connections of a node. Only the TCP socket shows how many bytes were really sent; the TLS and HTTP/2 layers do not. */
 export class Connections {
   readonly #clock: Clock;
   readonly #byKey = new Map<string, Connection>();
-  /** By the layers that have been seen, because their addresses are slow to read. */
+  /** Cache by the socket or session object of a request, because reading its addresses is slow. */
   readonly #byLayer = new WeakMap<ConnectionEnds, Connection>();
   #lastId = 0;
 
@@ -55,7 +55,7 @@ export class Connections {
     socket.once('close', () => this.#byKey.delete(key));
   }
 
-  /** Notes who uses a connection. */
+  /** Records the user of a connection. */
   use(ends: ConnectionEnds, user: string): void {
     let connection = this.#byLayer.get(ends);
     if (connection === undefined) {
@@ -84,7 +84,10 @@ export class Connections {
   }
 }
 
-/** The only measure of how much of a large write has left; Node uses it, too, before it calls a connection idle. */
+/**
+ * Bytes that are written but not yet sent. This internal field is the only measure of progress within a large write; Node.js uses it, too,
+ * to decide whether a connection is idle.
+ */
 function queuedBytes(socket: Socket): number {
   const { _handle: handle } = socket as { readonly _handle?: { readonly writeQueueSize?: number } | null };
   return handle?.writeQueueSize ?? 0;

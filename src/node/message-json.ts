@@ -1,3 +1,4 @@
+/** Converts gRPC messages to the JSON that users see, with readable ids and times. */
 import type {
   CreateTokenResponse,
   DatabaseStatus,

@@ -12,12 +12,15 @@ import {
 } from '../runtime/interface.ts';
 import { FileLock } from '../sqlite/interface.ts';
 
-/** The folder as a whole. Its steps get the path; files with a version of their own are upgraded separately. */
+/**
+ * The format of the data folder as a whole. Its upgrade steps get the folder's path; files with a version of their own are upgraded
+ * separately.
+ */
 const dataFolder: StoredFormat<(root: string) => void> = { name: 'data folder', first: 1, steps: [] };
 
 /**
- * File in `work`. Versions that do not know idle databases empty that folder when they start, and open all databases: then the files
- * about idle ones are outdated.
+ * Marker file in `work` that says that the `idle` files of databases are valid. Versions without idle databases open all databases without
+ * removing those files, but they also empty `work` at startup, which removes this marker.
  */
 const idleMarker = 'idle';
 
@@ -106,7 +109,7 @@ export class NodeDirectory implements Disposable {
     upgradeStored(dataFolder, { version, place: this.#root, target: this.#root, save });
   }
 
-  /** Keep the folder itself: a full disk may have no room to create it again. */
+  /** Removes temporary files but keeps the folder, because a full disk may have no room to create it again. */
   #emptyWork(): void {
     const { files, logger } = this.#runtime;
     try {
@@ -211,12 +214,12 @@ export class NodeDirectory implements Disposable {
     }
   }
 
-  /** Whether the files about idle databases are current. */
+  /** Whether the `idle` files of databases can be trusted; see `idleMarker`. */
   get hasIdleMarker(): boolean {
     return this.#runtime.files.existsSync(path.join(this.#workPath, idleMarker));
   }
 
-  /** Call this when the first such file was written. */
+  /** Call this before an `idle` file is written. */
   writeIdleMarker(): void {
     if (!this.hasIdleMarker) {
       this.#runtime.files.writeFileAtomicSync(path.join(this.#workPath, idleMarker), new Uint8Array(0));
@@ -238,7 +241,7 @@ export class NodeDirectory implements Disposable {
   /** Moves a completed database folder to its final place. */
   adoptDatabase(from: string, name: string): void {
     if (this.creations.of(name) === 'interrupted') {
-      // That was another one.
+      // The marker is left from an earlier, interrupted creation with the same name.
       this.creations.delete(name);
     }
     this.#runtime.files.renameSync(from, this.databasePath(name));
@@ -268,8 +271,8 @@ export class NodeDirectory implements Disposable {
 export type Creation = 'running' | 'interrupted';
 
 /**
- * Names of new databases that may lack a group. Until a creation is complete, no user was told that the database exists: after a crash,
- * another member may have created one with the same name. So this node does not open it before it knows the groups.
+ * Markers on disk for new databases that may still lack their group. After a crash, no user was told that such a database exists, and
+ * another member may have created one with the same name. So this node keeps it closed until it knows the groups.
  */
 export class CreationMarks {
   readonly #directory: string;

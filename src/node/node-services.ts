@@ -41,9 +41,9 @@ export interface NodeServices {
   readonly transport: GrpcReplicationTransport;
   readonly heartbeats: CoalescedHeartbeats;
   readonly directBudget: DirectBudget;
-  /** Of all replicas here. */
+  /** The scrubbers of all replicas on this node. */
   readonly scrubbers: Set<Scrubber>;
-  /** Taken by replicas that copy a snapshot. */
+  /** Limits how many replicas copy a snapshot at the same time. */
   readonly copies: Slots;
   readonly upstreams: UpstreamClients;
   readonly writers: Pick<WriterWatch, 'failureOf'>;
@@ -52,7 +52,7 @@ export interface NodeServices {
   readonly open: OpenDatabases;
   /** Changes of upstreams, for replicas without a stream of their own. */
   readonly upstreamChanges: ChangesOfUpstreams;
-  /** Such replicas of the databases here. */
+  /** Replicas on other nodes that wait for changes here without a stream of their own. */
   readonly waiting: WaitingReplicas;
   /** Ends change streams and idle readers of a database before it is closed. */
   endReads(database: Database, reason: QuorateError): Promise<void>;

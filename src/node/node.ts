@@ -59,7 +59,7 @@ import type { NodeServices } from './node-services.ts';
 import { PastStates } from './recovery/past-states.ts';
 import { version, versions } from './version.ts';
 
-/** Default interval in milliseconds. */
+/** Default interval of polling a followed server for new databases, in milliseconds. */
 const defaultDiscoveryIntervalMs = 2_000;
 
 /** A node: the databases of one data folder and the services that they share. The network endpoints are separate. */
@@ -94,7 +94,7 @@ export class Node implements AsyncDisposable {
   readonly waiting: WaitingReplicas;
   /** Sends the heartbeats of quiet streams to other nodes. */
   readonly heartbeats: CoalescedHeartbeats;
-  /** Taken by replicas here that copy a snapshot. */
+  /** Limits how many replicas on this node copy a snapshot at the same time. */
   readonly copies: Slots;
   readonly #upstreamChanges: ChangesOfUpstreams;
   /** Detects stalled writers. */
@@ -153,7 +153,7 @@ export class Node implements AsyncDisposable {
     this.upstreams = new UpstreamClients({
       transport: this.#transport,
       runtime,
-      // A second attempt may reach the next primary.
+      // Use half the time of a write, so that a second attempt can still reach the next primary.
       connectMs: limits.groupWriteWaitMs / 2,
       address: () => this.#address,
     });
@@ -204,7 +204,7 @@ export class Node implements AsyncDisposable {
     }
   }
 
-  /** For the series of the last hour. */
+  /** Samples the node for its time series of the last hour. */
   #state(): NodeState {
     const lags = [...this.open].map(({ name }) => this.databases.find(name)?.replicatorStatus?.lagMs ?? 0);
     const lagMs = lags.reduce((most, lag) => Math.max(most, lag), 0);
@@ -360,7 +360,7 @@ export class Node implements AsyncDisposable {
     if (this.#isJoining) {
       const isFirst = await joinCluster(this, this.#signal);
       this.#generatedPassword = isFirst ? this.#generatedPassword : undefined;
-      // The backups are those of the cluster, whose data this node gets.
+      // A node that joins gets its data from the cluster, so the cluster's backups need no warning.
       unrestored = isFirst ? unrestored : [];
       this.#isJoining = false;
     }
@@ -562,14 +562,14 @@ export class Node implements AsyncDisposable {
     await this.changeStreams[Symbol.asyncDispose]();
     await this.past[Symbol.asyncDispose]();
     await this.readers[Symbol.asyncDispose]();
-    // It ends with the uploads that it may be waiting for.
+    // A backup test may be waiting for uploads, which end only when the databases close, so it is awaited after them.
     const tests = this.backupTester[Symbol.asyncDispose]();
     await this.databases.closeAll();
     await tests;
     await this.backups[Symbol.asyncDispose]();
     this.security[Symbol.dispose]();
     this.certificate?.[Symbol.dispose]();
-    // That of an application comes and goes with it.
+    // Only a node that listens records its start and stop: an embedded one starts and stops with its application.
     if (this.#address !== undefined) {
       const text = `${this.identity.nodeName} stopped`;
       this.history.record({ kind: 'stopped', level: 'note', text, detail: '', databases: [] });
@@ -591,7 +591,10 @@ interface StartingNode {
   readonly follower: ServerFollower | undefined;
 }
 
-/** While a node starts, a missing database or group proves nothing. @throws QuorateError UNAVAILABLE */
+/**
+ * Call this before reporting a database or group as missing: during startup, it may just not be loaded yet.
+ * @throws QuorateError UNAVAILABLE
+ */
 function requireReady(isReady: boolean): void {
   if (!isReady) {
     throw new QuorateError('UNAVAILABLE', 'this server is starting or stopping', { hint: 'Try again in a moment.' });

@@ -8,9 +8,9 @@ import type { NodeLimits } from './node-options.ts';
  */
 const smallBytes = 64 * 1024;
 
-/** What has been received of one request. */
+/** Accounts for the memory of one request. */
 export interface ReceivedRequest {
-  /** Counts more of it. @throws QuorateError OVERLOADED when the user has too much; then this part does not count */
+  /** Counts more received bytes. @throws QuorateError OVERLOADED if the user would exceed the limit; these bytes are then not counted */
   add(bytes: number): void;
   /** Call this when the request no longer needs memory; may be repeated. */
   end(): void;

@@ -1,4 +1,7 @@
-/** Types that the declarations of the library refer to. Beside code that uses a `Node`, they would bring all its types into the package. */
+/**
+ * Types that the public declarations of the library refer to. They have a file of their own, because next to code that uses a `Node` they
+ * would pull all of its types into the package.
+ */
 import type { ChangeRequest } from '../changes/interface.ts';
 
 /** A request for a change stream. */

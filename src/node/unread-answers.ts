@@ -181,7 +181,9 @@ export class UnreadAnswers {
       return;
     }
     const untilMs = this.#runtime.clock.monotonicMs() - stallThresholdMs;
-    const stalled = [...this.#unread].filter(({ progressAtMs }) => progressAtMs <= untilMs).sort((a, b) => a.progressAtMs - b.progressAtMs);
+    const stalled = [...this.#unread]
+      .filter(({ progressAtMs }) => progressAtMs <= untilMs)
+      .sort((a, b) => a.progressAtMs - b.progressAtMs);
     for (const unread of stalled) {
       if (this.#unread.has(unread) && this.#isOverLimit(unread.peer.owner)) {
         this.#disconnect(unread.peer, 'too much unread data');

@@ -4,7 +4,7 @@ import process from 'node:process';
 import { fileURLToPath } from 'node:url';
 import { asQuorateError, QuorateError, type SerializedError } from '../errors/interface.ts';
 
-/** What the process of `workResults` sends. It continues after each result when it gets a message. */
+/** A message from the child process. After each result, the child waits for a message from its parent, which provides backpressure. */
 type WorkReply = { readonly result: unknown } | { readonly error: SerializedError } | { readonly done: true };
 
 /**
@@ -44,7 +44,7 @@ export async function* workResults<Result>(
   signal.addEventListener('abort', cancel, { once: true });
   try {
     for (let message = request; ; message = 'next') {
-      // If the process ends before it has the message, that is the reason.
+      // Ignore a failed send: it means that the process has ended, which the handlers above report.
       child.send(message as object, () => {});
       const answer = await reply.promise;
       if ('error' in answer) {

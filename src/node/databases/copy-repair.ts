@@ -7,10 +7,13 @@ import { markerIdBytes } from '../../sqlite/interface.ts';
 import type { DatabaseBackup } from '../backup/database-backup.ts';
 import type { DatabaseSpecification } from './specification.ts';
 
-/** How long the start of a repair waits for its marker, in milliseconds. Writes can be blocked by the very replicas that it repairs. */
+/**
+ * How long the start of a repair waits for its marker to commit, in milliseconds. The wait is limited because the replicas that need the
+ * repair may be the ones that block writes.
+ */
 const markerWaitMs = 2_000;
 
-/** The user of reports that this node makes about its replicas. */
+/** The user name in reports that this node creates itself about its replicas. */
 const thisNode = '';
 
 /** The part of a `ManagedDatabase` that a repair uses. */
@@ -25,8 +28,8 @@ interface RepairedDatabase {
 }
 
 /**
- * The upstream's part in finding and repairing differences: it takes the reports of replicas and, as the primary, makes them and the
- * backup take its content. docs/divergence.md describes the procedure.
+ * The upstream's part in finding and repairing divergence: it collects the reports of replicas and, as the primary, makes them and the
+ * backup copy its content. docs/divergence.md describes the procedure.
  *
  * Replicas fetch the repair themselves, because the primary cannot reach all of them: they may be embedded, down, or follow another
  * replica. `begin` starts a new generation (see `RepairPoint`), and each replica copies a snapshot when it next connects.
@@ -41,7 +44,8 @@ export class CopyRepair {
   }
 
   /**
-   * Takes the reports of a replica, or the result of `quorate verify` for this copy. Returns the generation of the last repair here.
+   * Stores the reports of a replica or, with an empty `replicaId`, the result of `quorate verify` for this copy. Reports from before the
+   * last repair are ignored. Returns the generation of that repair.
    * @throws QuorateError PERMISSION_DENIED if the earlier reports of this replica are from another user
    */
   receive({ replicaId, reports, repairGeneration }: ReportRequest, user: ReplicaUser): Promise<number> {
@@ -64,8 +68,8 @@ export class CopyRepair {
   }
 
   /**
-   * Records that a node or a command line of an earlier version has asked for the rows of a table, which it does only if they differ.
-   * A hub and its members differ all the time, by the rows that are on their way.
+   * Records a difference for a node or a command line of an earlier version, which sends no reports but asks for the rows of a table only
+   * if they differ. Hubs and members are exempt: they always differ by the rows in transit.
    */
   noteEarlierCaller(caller: string, table: string): void {
     const { opened, specification } = this.#managed;
@@ -127,7 +131,10 @@ export class CopyRepair {
     });
   }
 
-  /** Gives the backup a snapshot of the primary. Returns the number of its places. @throws QuorateError WRONG_ROLE … */
+  /**
+   * Ends the repair by uploading a snapshot of the primary to the backup. Returns the number of backup targets.
+   * @throws QuorateError WRONG_ROLE …
+   */
   end(signal: AbortSignal): Promise<number> {
     return this.#managed.use(async ({ differences }) => {
       this.#requirePrimary();

@@ -52,9 +52,9 @@ export interface SqlEndpoint {
 /** An open transaction. */
 export type OpenTransaction = ClientTransaction & Partial<Pick<DeferredTransaction, 'survives'>>;
 
-/** Details of executed statements. */
+/** The position and the durability of executed statements. */
 export interface Receipt {
-  /** Position that the results show. */
+  /** Position of the database that the results reflect. */
   readonly position: Position;
   /** Replicas that held the write durably when it was answered. */
   readonly acks: number;
@@ -164,7 +164,7 @@ export class DatabaseAccess {
     try {
       const { results, appliedTxId, appliedTerm } = await found.use(() =>
         readAt(node, this.name, consistency, () => {
-          // It may have been closed meanwhile, and must not be opened again for this.
+          // `require` throws if the database was closed meanwhile: a reader must not open its file again.
           const writer = node.databases.require(this.name);
           const options = { ...limits, timeoutMs, bigint, signal, writer, onQueued };
           return node.readers.query(writer.filePath, statements, options);
@@ -219,7 +219,7 @@ export class DatabaseAccess {
     try {
       const { results, position, acks } = await writer.transact(statements, options);
       node.activity.answered(running, results);
-      // Another node counts what it has run.
+      // Count only writes that ran here: the primary counts the forwarded ones.
       node.activity.counts.writes += results[0]?.elapsedMs === undefined ? 0 : 1;
       return { results, position, acks, repeated: results.length < statements.length };
     } catch (error) {
@@ -241,7 +241,11 @@ export class DatabaseAccess {
   }
 
   /** Takes the write lock for a transaction. Call `release` at its end. */
-  async #acquireWriteLock(options: BeginOptions | undefined, tracked: TrackedTransaction, signal: AbortSignal | undefined) {
+  async #acquireWriteLock(
+    options: BeginOptions | undefined,
+    tracked: TrackedTransaction,
+    signal: AbortSignal | undefined,
+  ) {
     const { user, keyOwner, isNode } = this.identity;
     const { node } = this.#endpoint;
     const found = this.#find('write');
@@ -304,7 +308,7 @@ export class DatabaseAccess {
     return snapshot;
   }
 
-  /** Shows a transaction to others, who may end it. */
+  /** Registers a transaction in the node's activity, where other users can see it and roll it back. */
   #tracked<Outcome extends Position | undefined>(
     action: Action,
     transaction: TransactionHandle<Outcome>,
@@ -378,7 +382,10 @@ export class DatabaseAccess {
     };
   }
 
-  /** Rolls back a transaction that starts after the client has stopped waiting for it. */
+  /**
+   * Waits for the write lock until the timeout or a cancellation. A transaction that begins after that is rolled back, so that it does not
+   * keep the lock.
+   */
   #limitLockWait(
     begun: Promise<InteractiveTransaction>,
     signal: AbortSignal | undefined,
@@ -412,7 +419,7 @@ export class DatabaseAccess {
   }
 
   /**
-   * Waits until this node shows a transaction; returns undefined if it does.
+   * Waits until a transaction is visible on this node; returns undefined if it is already.
    * @throws QuorateError WAIT_TIMEOUT; DIVERGED if it was lost in a failover
    */
   waitFor(position: Position, signal: AbortSignal, waitMs = Infinity): Promise<void> | undefined {
@@ -496,7 +503,8 @@ function checkLag(
     throw tooStale(`replica ${name} follows another replica, so its lag is unknown`);
   }
   const { state, staleMs: streamStaleMs = Infinity, lagTransactions = Infinity } = replicatorStatus ?? {};
-  // An idle primary keeps telling its waiting replicas that nothing has changed, even after it has lost its lease.
+  // An idle primary keeps confirming to its waiting replicas that nothing has changed, even after it has lost its lease. So the time since
+  // the last renewal of that lease also counts as staleness.
   const staleMs = Math.max(streamStaleMs, state === 'idle' ? leaseSilentMs : 0);
   if (staleMs > maxLagMs || lagTransactions > maxLagTransactions) {
     const age = Number.isFinite(staleMs) ? `${Math.ceil(staleMs)} ms` : 'an unknown time';

@@ -31,11 +31,14 @@ import { fillDatabase, replaceDatabase, UnfinishedRestores } from './database-fi
 import { builtInDatabases, refuseBuiltIn, refuseSystemDatabase } from './database-names.ts';
 import { ManagedDatabase } from './managed-database.ts';
 
-/** The databases of a node, by name. */
+/**
+ * The databases of a node, by name. Creates, imports, restores, loads, unloads and deletes them, and checks the rules that involve several
+ * databases.
+ */
 export class DatabaseCatalog {
   readonly #services: NodeServices;
   readonly #databases = new Map<string, ManagedDatabase>();
-  /** By name; undefined after a change. */
+  /** Cache of `list`; undefined after a change. */
   #sorted: readonly ManagedDatabase[] | undefined;
   /** Databases that a restore will replace. */
   readonly #replacing = new Set<string>();
@@ -82,11 +85,11 @@ export class DatabaseCatalog {
     return this.#databases.get(name);
   }
 
-  /** The same for a database that others rely on: opens it if it is idle. */
+  /** Like `find`, and starts to open the database if it is idle, because another database depends on it. */
   findAwake(name: string): ManagedDatabase | undefined {
     const database = this.find(name);
     if (database?.idle !== undefined) {
-      // Its status has the reason if this fails.
+      // A failure to open appears in the status of the database.
       database.wake().catch(() => {});
     }
     return database;
@@ -106,7 +109,7 @@ export class DatabaseCatalog {
     return this.get(name).require();
   }
 
-  /** The same, and opens it first if it is idle. */
+  /** Like `require`, but opens the database first if it is idle. */
   async wake(name: string): Promise<Database> {
     return await this.get(name).wake();
   }
@@ -161,9 +164,10 @@ export class DatabaseCatalog {
   }
 
   /**
-   * Creates a database from a backup. With `replace`, it can take the place of a primary with the same name, which works until then.
-   * @param fill restores the backup into the folder of the context; the other one keeps an interrupted restore for the next attempt
-   * @param swapIn runs the step that replaces the content, which a database in a group needs
+   * Creates a database from a backup. With `replace`, it replaces a primary of the same name, which stays usable until the restore is
+   * complete.
+   * @param fill restores the backup into the folder of the context; `unfinishedPath` keeps an interrupted restore for the next attempt
+   * @param swapIn wraps the step that replaces the content; required for a database in a group
    * @throws QuorateError DATABASE_EXISTS, WRONG_ROLE, OVERLOADED; errors of `fill`
    */
   async restore(
@@ -213,7 +217,10 @@ export class DatabaseCatalog {
     return Number(results[0]?.rows[0]?.[0]);
   }
 
-  /** Creates a database and its group. If this node is killed meanwhile, its next start completes or undoes that. */
+  /**
+   * Runs `create`, which creates a database and its group, under a marker on disk. If this node is killed meanwhile, its next start finds
+   * the marker and completes or undoes the creation.
+   */
   async createMarked(name: string, create: () => Promise<void>): Promise<void> {
     this.checkNew(name);
     this.creations.add(name);
@@ -247,14 +254,15 @@ export class DatabaseCatalog {
   }
 
   /**
-   * Checks the disk before a file with content is written, which must leave more room than the writes of other users need.
+   * Checks that a new file of this size leaves `minFreeBytes` free beyond the usual minimum, so that it does not stop the writes of other
+   * users.
    * @throws QuorateError DISK_FULL
    */
   checkDiskForFile(sizeBytes: number): void {
     this.#requireFreeBytes(sizeBytes + this.#services.options.databaseLimits.minFreeBytes);
   }
 
-  /** Does this for a copy of a database. Its own file can be smaller, because new content is in the WAL first. */
+  /** Checks the disk for a copy of a database. It asks SQLite for the size, because the file lacks content that is still in the WAL. */
   async checkDiskForCopy(name: string): Promise<void> {
     this.checkDiskForFile(await this.#readNumber(name, contentSizeSql));
   }
@@ -308,7 +316,7 @@ export class DatabaseCatalog {
     this.#refuseForGroup(name, 'changed', `quorate group update ${name}`);
     const { kind, isPartial } = this.get(name).specification;
     if (request.role === 'primary' && kind === 'replica' && isPartial) {
-      // Unlike the copy of a hub, that of a publication cannot replace it.
+      // A replica of a publication has only a part of the data, so unlike a replica of a hub it cannot replace its upstream.
       refuseIfNeeded(name, this.list());
       await this.wake(name);
       if (this.get(name).lacksSource) {
@@ -380,8 +388,8 @@ export class DatabaseCatalog {
   }
 
   /**
-   * Deletes the replica of the hub that a member of a multi-primary database has needed, unless it has replaced a lost hub. Otherwise, a
-   * node that leaves the failover group of the member could later write in its name.
+   * Deletes the replica of the hub that a member of a multi-primary database kept on this node, unless it has replaced a lost hub.
+   * Otherwise a node that has left the member's failover group could later write in the member's name.
    */
   async deleteHubReplica(member: string): Promise<void> {
     const { name, specification } = this.find(hubNameOf(member)) ?? {};
@@ -402,14 +410,18 @@ export class DatabaseCatalog {
 }
 
 /** A database that a node finds in its folder when it starts. @param mayStayIdle whether it stays closed if it was closed cleanly */
-function existingDatabase(name: string, services: NodeServices, { mayStayIdle }: { readonly mayStayIdle: boolean }): ManagedDatabase {
+function existingDatabase(
+  name: string,
+  services: NodeServices,
+  { mayStayIdle }: { readonly mayStayIdle: boolean },
+): ManagedDatabase {
   if (services.directory.isUnloaded(name)) {
     return new ManagedDatabase(name, services, 'unloaded');
   }
   const idle = mayStayIdle ? readIdleFile(databaseContext(services, name)) : undefined;
   if (idle !== undefined) {
     const database = new ManagedDatabase(name, services, 'idle', idle);
-    // The options may now name other places for backups.
+    // Stay idle only if the backup targets are unchanged: a new target needs the database open for its first upload.
     const known = idle.backups.map(({ target }) => target);
     if (isDeepStrictEqual(database.backup.targets, known)) {
       return database;
@@ -524,7 +536,7 @@ export async function createFromTemplate(
   }
   await databases.get(template).use(async (source) => {
     source.requireContent();
-    // With another name, a copy of a publication would take itself for a publication.
+    // A copy would inherit the role that is stored in the content, and act as a publication or multi-primary database under another name.
     if (hasPart(source)) {
       throw new QuorateError('WRONG_ROLE', `the template ${template} is a multi-primary database or a publication`, {
         hint: `Use an ordinary database. To make one: quorate database export ${template} FILE, then quorate database import`,

@@ -1,3 +1,7 @@
+/**
+ * Gives an existing database new content, from an imported SQLite file or a restored backup, and keeps interrupted restores for the next
+ * attempt.
+ */
 import path from 'node:path';
 import { adoptContent, type Database, type DatabaseContext, fillContent } from '../../database/interface.ts';
 import { asQuorateError, QuorateError } from '../../errors/interface.ts';
@@ -52,7 +56,10 @@ interface Replacement {
   readonly swapIn?: ((swap: () => Promise<void>) => Promise<void>) | undefined;
 }
 
-/** Replaces a database, which works until the new one is complete. @throws QuorateError WRONG_ROLE for a replica without a group */
+/**
+ * Builds new content in a temporary folder and swaps it in. The database stays usable until then.
+ * @throws QuorateError WRONG_ROLE for a replica without a group
+ */
 export async function replaceDatabase(
   services: NodeServices,
   database: ManagedDatabase,
@@ -90,8 +97,8 @@ export async function replaceDatabase(
 const keptMs = 7 * 24 * 60 * 60 * 1000;
 
 /**
- * The folders of restores. What an interrupted one has restored is kept for the next attempt, but not forever: it takes as much space
- * as the database. A restart of the node begins this time again.
+ * Manages the working folders of restores. The folder of an interrupted restore is kept for the next attempt, but expires after `keptMs`,
+ * because it is as large as the database. A restart of the node restarts that period.
  */
 export class UnfinishedRestores implements Disposable {
   readonly #parent: string;
@@ -107,7 +114,7 @@ export class UnfinishedRestores implements Disposable {
     }
   }
 
-  /** Runs a restore to this name; there must not be two at a time. It moves its folder away when it is complete. */
+  /** Runs a restore to this name; there must not be two at a time. A successful `restore` moves its folder away. */
   async run(name: string, restore: (directory: string) => Promise<void>): Promise<void> {
     const { files } = this.#runtime;
     const directory = path.join(this.#parent, name);

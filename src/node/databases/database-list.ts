@@ -8,8 +8,8 @@ export interface DatabaseSummary extends Pick<ManagedDatabase, 'name' | 'state' 
 }
 
 /**
- * The databases of a node for servers that follow it. With thousands of them, the list itself takes both sides a tenth of a second, so a
- * caller that names its digest gets no list again.
+ * Lists the databases of a node for servers that follow it. A list of thousands costs both sides a tenth of a second, so it is left out if
+ * the caller already has its digest, as with an ETag.
  */
 export function databaseList(
   nodeId: string,
@@ -42,7 +42,7 @@ function listedDatabase({
   };
 }
 
-/** Earlier versions follow only open databases. */
+/** Reports an idle database as open, because followers of earlier versions replicate only open databases. */
 function reportedState(state: DatabaseSummary['state']): string {
   return state === 'idle' ? 'open' : state;
 }

@@ -43,7 +43,7 @@ export function databaseStatus(
     failure && { ...failure, message: withoutFolder(failure.message, options) };
   const { opened, idle, scrubber, failure, specification } = managed;
   const { settings } = specification;
-  // Read once, and before the lag: the writer's thread moves them, and no other field may contradict them.
+  // Read the positions once, and before the lag: the writer's thread advances them, and no other field may contradict them.
   const positions = opened?.positions() ?? idle?.positions ?? emptyPositions;
   const { replicatorStatus } = managed;
   const storage = storageStatus(managed, options.databaseLimits);
@@ -63,7 +63,7 @@ export function databaseStatus(
     replicator: replicatorStatus && {
       ...replicatorInfo(replicatorStatus, settings?.replication.delayMs ?? 0),
       lastError: errorInfo(replicatorStatus.lastError),
-      // Its path begins with this database and its upstream.
+      // The path begins with this database and its upstream, so a third entry is the upstream's own upstream.
       upstreamIsReplica: managed.path.length > 2,
     },
     replicas: managed.attachedReplicas.map(({ isNode, ...replica }) => replica),
@@ -77,7 +77,7 @@ export function databaseStatus(
     differences,
     backups: managed.backups.map((status) => ({
       ...status,
-      // The backup has the same log as the replicas.
+      // The backup is made from the same log as the replicas, so a difference in any copy puts it in doubt, too.
       state: status.state === 'current' && differences !== undefined ? 'differs' : status.state,
       exposureMs: Math.round(status.exposureMs),
       lastError: errorInfo(status.lastError),
@@ -111,7 +111,7 @@ function publicationStatus(
   if (!isPartial) {
     return undefined;
   }
-  // A copy of a publication, or one that is closed.
+  // Without a running link, the lag is unknown: this is a replica of a publication, or a closed publication.
   const unknown = { takenTxId: 0, lagTransactions: 0, isIncomplete: false, sources: [] };
   return {
     ...unknown,
@@ -147,7 +147,7 @@ function primaryStatus(managed: ManagedDatabase, positions: DatabasePositions): 
   };
 }
 
-/** Who has transactions of a primary. The hub has those of a member. */
+/** The nodes that hold copies of a primary's transactions: its replicas and, for a connected multi-primary member, its hub. */
 function holders({ attachedReplicas, following: { member } }: ManagedDatabase): readonly Holder[] {
   return member?.state === 'connected'
     ? [...attachedReplicas, { replicaName: 'hub', durableTxId: member.mergedTxId }]

@@ -30,7 +30,7 @@ function differingNodes(managed: ManagedDatabase): DifferingCopy[] {
   return [{ ...own, kind: 'node', nodeName, replicaId: '', copying: false }, ...replicas];
 }
 
-/** The failure of the test restore is left out, because it can name the place of the backup. */
+/** Reports a backup whose test restore differs. The error of that test is left out, because it can reveal the location of the backup. */
 function differingBackups({ backups }: ManagedDatabase): DifferingCopy[] {
   const { differsAtTxId, atMs = 0 } = differingBackup(backups)?.lastTest ?? {};
   if (differsAtTxId === undefined) {

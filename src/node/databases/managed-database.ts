@@ -19,7 +19,7 @@ import { DatabaseBackup, type TestedBackupStatus } from '../backup/database-back
 import { Following, type InboundStream } from '../following/following.ts';
 import { findForkPointOf, rejoinRequest } from '../following/rejoining.ts';
 import { DatabaseUse } from '../idle/database-use.ts';
-import { removeIdleFile, type IdleDatabase, writeIdleFile } from '../idle/idle-database.ts';
+import { type IdleDatabase, removeIdleFile, writeIdleFile } from '../idle/idle-database.ts';
 import { databaseContext, type NodeServices } from '../node-services.ts';
 import { lacksSource } from '../publications/source-check.ts';
 import { SerialQueue } from '../serial-queue.ts';
@@ -42,8 +42,12 @@ interface Opened {
 }
 
 /**
- * One database of a node, with its exporter, its backup, and what keeps it in sync with others. It is opened at the start, for requests
- * after it was idle, and again after its writer has crashed. Calls that change it run one at a time.
+ * The lifecycle of one database on a node, with its exporter (which streams the log to replicas), its backup, and its replication from
+ * others.
+ *
+ * This object outlives the `Database` in it, which is opened at startup, closed while it is idle, opened again by the next request, and
+ * reopened after its writer has crashed. Opening, closing and reconfiguring run one at a time in a queue, so that none of them sees another
+ * half done. Requests bypass that queue; `use` and `hold` keep the database from being closed as idle.
  */
 export class ManagedDatabase {
   readonly name: string;
@@ -51,7 +55,7 @@ export class ManagedDatabase {
   readonly following: Following;
   readonly copyRepair: CopyRepair;
   readonly writerRestarts: WriterRestarts;
-  /** Changes of what a publication contains take turns, because each builds on the definition before it. */
+  /** Serializes changes to the definition of a publication, because each builds on the previous definition. */
   readonly definitions = new SerialQueue();
   readonly #services: NodeServices;
   readonly #lifecycleQueue = new SerialQueue();
@@ -61,7 +65,9 @@ export class ManagedDatabase {
   #idle: IdleDatabase | undefined;
   #keepsTerm = false;
   #rejoins = 0;
-  /** What its content said when it last became a primary. */
+  /**
+   * The role in multi-primary replication or publications that is stored in the content, as read when the database last became a primary.
+   */
   #part: MultiPart | undefined;
   /** Why it could not be opened, or does not replicate. */
   #failure: DatabaseFailure | undefined;
@@ -81,7 +87,7 @@ export class ManagedDatabase {
       services,
       upstreamPath: idle?.upstreamPath,
       onPathChanged: () => this.#opened?.exporter.pathChanged(),
-      // If this fails, the next report is answered in the same way.
+      // An empty reconfiguration reconnects the replica. If that fails, the answer to its next report offers the repair again.
       onRepairOffered: () => void this.reconfigure(async () => {}).catch(() => {}),
       onRepaired: () => this.#opened?.exporter.close(new QuorateError('UNAVAILABLE', 'this upstream was repaired')),
     });
@@ -98,7 +104,7 @@ export class ManagedDatabase {
     });
   }
 
-  /** What it is, and what follows from that; also while it is not open. */
+  /** The kind of the database and the rules that follow from it; also available while it is not open. */
   get specification(): DatabaseSpecification {
     const { isPartial } = this.opened?.gauges ?? this.#idle ?? {};
     return new DatabaseSpecification({ name: this.name, settings: this.settings, part: this.#part, isPartial });
@@ -244,12 +250,12 @@ export class ManagedDatabase {
     return this.require();
   }
 
-  /** The same within a turn. */
+  /** Opens the database if it is idle. Call this only from within the lifecycle queue. */
   async #wake(): Promise<Opened> {
     if (this.#state === 'idle') {
       await this.#services.open.withOpenSlot(() => this.#open());
       if (this.#opened === undefined) {
-        // It could be opened before, so the cause may be temporary, for example too many open files.
+        // Retry: the database has opened before, so the cause may be temporary, such as too many open files.
         this.writerRestarts.schedule(() => this.#reopen());
       }
     }
@@ -271,13 +277,13 @@ export class ManagedDatabase {
     return this.#usage.begin();
   }
 
-  /** Runs a change after others. */
+  /** Runs an action in the lifecycle queue. The database counts as in use until the action has ended. */
   #enqueue<T>(action: () => Promise<T>): Promise<T> {
     const release = this.hold();
     return this.#lifecycleQueue.run(action).finally(release);
   }
 
-  /** The same with the database open. @throws QuorateError as `require` does */
+  /** Like `#enqueue`, but opens an idle database first. @throws QuorateError as `require` does */
   #enqueueOpen<T>(action: (opened: Opened) => Promise<T>): Promise<T> {
     return this.#enqueue(async () => await action(await this.#wake()));
   }
@@ -306,7 +312,10 @@ export class ManagedDatabase {
     });
   }
 
-  /** Runs an action that may change what this database follows: stops that before and starts it afterwards. */
+  /**
+   * Runs an action that may change the role or the upstream. Replication stops before it and restarts afterwards, and the acknowledgements
+   * of replicas are reset, so that those of earlier members do not count for new ones.
+   */
   reconfigure<T>(action: (database: Database) => Promise<T>): Promise<T> {
     return this.#enqueueOpen(async ({ database, exporter }) => {
       await this.following.stop('the settings of this database were changed');
@@ -341,7 +350,8 @@ export class ManagedDatabase {
   rejoin(snapshot: boolean): Promise<RejoinReport> {
     return this.#enqueue(async () => {
       const { replicatorStatus: replicator, specification } = this;
-      // It cannot be opened, or a user wants to replace a different database with that of the upstream.
+      // Start from an empty replica if the database cannot be opened, or a user wants to replace a different database with that of the
+      // upstream.
       const isUnusable = this.#state === 'failed' || (snapshot && replicator?.lastError?.code === 'WRONG_DATABASE');
       if (isUnusable && specification.upstream !== undefined) {
         return await this.#resetContent();
@@ -356,7 +366,7 @@ export class ManagedDatabase {
       try {
         return await database.rejoin(request);
       } finally {
-        // The replicas of this replica have transactions that it now discards.
+        // Disconnect the replicas of this replica: they may have transactions that it has just discarded.
         exporter.close(new QuorateError('UNAVAILABLE', reason));
         this.#follow(database);
       }
@@ -385,7 +395,7 @@ export class ManagedDatabase {
     await this.#enqueue(() => this.#resetContent());
   }
 
-  /** Copies everything from the upstream, like a new replica. The old content is kept. */
+  /** Moves the content to a separate folder and reopens the database empty, so that it copies everything like a new replica. */
   async #resetContent(): Promise<RejoinReport> {
     let file = '';
     await this.#openAfter('opening', () => {
@@ -430,7 +440,7 @@ export class ManagedDatabase {
     this.following.endInboundStream(reason);
   }
 
-  /** Call this when other replicas wait for changes. */
+  /** Call this when the set of replicas that wait without a stream has changed, so that the writer knows how many are connected. */
   countReplicas(): void {
     this.#opened?.exporter.reportConnected();
   }
@@ -440,10 +450,7 @@ export class ManagedDatabase {
     this.opened && this.backup.update(this.opened);
   }
 
-  /**
-   * Whether the database has work of its own, or others rely on it, so that it is not closed however long nobody has used it. What is
-   * true for a moment only counts as a use.
-   */
+  /** Whether the database has work of its own, or others depend on it, so that it must not be closed however long it is unused. */
   get #mustStayOpen(): boolean {
     if (this.opened === undefined || builtInDatabases.has(this.name) || this.specification.isAlwaysActive) {
       return true;
@@ -459,7 +466,7 @@ export class ManagedDatabase {
   /** When it was last used, by the monotonic clock; undefined if that was after `latestMs`, and while it must stay open. */
   #lastUseMs(latestMs = Number.POSITIVE_INFINITY): number | undefined {
     const usedAtMs = this.opened && this.#usage.lastMs(this.opened.positions());
-    // Most are in use, and looking at everything else takes longer.
+    // `#mustStayOpen` is checked last, because it is expensive and most databases were used recently.
     return usedAtMs !== undefined && usedAtMs <= latestMs && !this.#mustStayOpen ? usedAtMs : undefined;
   }
 
@@ -495,12 +502,13 @@ export class ManagedDatabase {
       return await this.#lifecycleQueue.run(async () => (mayClose() ? await this.#closeAlone() : undefined));
     }
     const unusedMs = this.#services.runtime.clock.monotonicMs() - sinceMs;
-    // The others may have opened it a moment later.
+    // Require only half the time from the other members, which may have opened the database a moment later.
     if ((await this.#services.groups()?.becomeIdle(this.name, unusedMs / 2)) !== true) {
       this.#usage.touch();
     }
   }
 
+  /** Closes the database without involving its group. A primary keeps its term only if it closes cleanly, with no new transaction (I5). */
   async #closeAlone(): Promise<void> {
     const database = this.opened;
     const { tip } = database?.positions() ?? {};
@@ -527,7 +535,9 @@ export class ManagedDatabase {
   /** Closes the database when the node stops. @param mayStayIdle whether the next start may leave it closed */
   shutDown({ mayStayIdle }: { readonly mayStayIdle: boolean }): Promise<void> {
     const { isInGroup } = this.specification;
-    return this.#lifecycleQueue.run(() => this.#close(mayStayIdle && !isInGroup && !this.#mustStayOpen ? 'idle' : 'unloaded'));
+    return this.#lifecycleQueue.run(() =>
+      this.#close(mayStayIdle && !isInGroup && !this.#mustStayOpen ? 'idle' : 'unloaded'),
+    );
   }
 
   /** Creates the database on disk and opens it. @param make fills a folder outside that of the databases until it is complete */
@@ -555,7 +565,7 @@ export class ManagedDatabase {
     });
   }
 
-  /** Within a turn: closes the database, and opens it again after an action that replaces its content. */
+  /** Closes the database, runs an action that replaces its content, and opens it again. Call this only from within the lifecycle queue. */
   async #openAfter(state: DatabaseState, action: () => Promise<void> | void): Promise<void> {
     this.opened?.markReplaced();
     await this.#close(state);
@@ -574,7 +584,7 @@ export class ManagedDatabase {
     });
   }
 
-  /** Opens the database if it waits for that, as all do in a node that is not started. */
+  /** Opens the database if it is still in the state `opening`, as all are in a node that was not started. */
   async openIfPending(): Promise<void> {
     await this.#lifecycleQueue.run(async () => (this.#state === 'opening' ? await this.#open() : undefined));
   }
@@ -596,7 +606,9 @@ export class ManagedDatabase {
     }
   }
 
-  /** On a read-only disk, the database can be read, and the file is removed later. */
+  /**
+   * Removes the idle file. On a full or read-only disk, the removal is retried later, so that the database can still be opened for reads.
+   */
   #removeIdleFile(context: DatabaseContext): void {
     try {
       removeIdleFile(context);
@@ -693,12 +705,12 @@ export class ManagedDatabase {
     try {
       await this.following.stop(reason.message, { isIdle });
       exporter.close(isIdle ? new QuorateError('DATABASE_IDLE', `database ${this.name} is not used now`) : reason);
-      // A database that opens again continues its backup: it must not wait for a slow upload. Replaced content does not continue.
+      // A database that is about to reopen resumes its backup then, so it must not wait for a slow upload. Replaced content cannot resume.
       await this.backup.close(state !== 'opening');
       await this.#services.endReads(database, reason);
       await database[Symbol.asyncDispose]();
       if (idle !== undefined) {
-        // Closing has moved the WAL into the file.
+        // Measure the size again, because closing has checkpointed the WAL into the file.
         this.#idle = { ...idle, databaseBytes: database.source.databaseBytes() };
         this.#saveIdleFile(this.#idle);
       }
@@ -708,7 +720,7 @@ export class ManagedDatabase {
     }
   }
 
-  /** Without this, the next start opens the database. */
+  /** Saves the state of an idle database. A failure is harmless: without the file, the next start opens the database. */
   #saveIdleFile(idle: IdleDatabase): void {
     const { directory, runtime } = this.#services;
     try {
@@ -730,7 +742,7 @@ export class ManagedDatabase {
     this.following.endWaiting();
     const upstream = this.#idle && this.specification.upstream;
     if (this.#idle !== undefined && upstream !== undefined) {
-      // Its status has the reason if this fails.
+      // A failure to open appears in the status of the database.
       this.following.wait(upstream, this.#idle, () => void this.wake().catch(() => {}));
     }
   }

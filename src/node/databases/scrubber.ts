@@ -12,8 +12,8 @@ import type { Runtime } from '../../runtime/interface.ts';
 import type { UpstreamClients } from '../following/upstream-clients.ts';
 
 /**
- * Size of one step: the data due within this many milliseconds, compared without a pause and at low priority. Pinning a
- * snapshot costs writers something; reading it costs them little.
+ * A step compares as many bytes as the rate limit allows in this many milliseconds, without a pause and at low priority. Steps are large
+ * because pinning a snapshot slows writers more than reading it does.
  */
 const stepBudgetMs = 10_000;
 
@@ -39,9 +39,9 @@ interface ScrubberOptions {
   readonly withUpstream: <T>(action: (upstream: ComparedNode) => Promise<T>) => Promise<T>;
   /** Whether the replica is streaming, so that comparing makes sense. */
   readonly isFollowing: () => boolean;
-  /** The transaction that both nodes show, as far as known here; undefined while the replica lags. */
+  /** The last applied transaction if the replica has caught up with its upstream; undefined while it lags. */
   readonly caughtUpTxId: () => number | undefined;
-  /** The transaction that the replica showed when it was opened; 0 for a new one. */
+  /** The last applied transaction when the replica was opened; 0 for a new one. */
   readonly openedAtTxId: number;
   /** Size of the database in bytes. */
   readonly databaseBytes: () => number;
@@ -52,7 +52,7 @@ interface ScrubberOptions {
   readonly onDifference: (message: string) => void;
   /** Called when a whole scrub has found no difference. */
   readonly onEqual: () => void;
-  /** Whether the last difference is still open. It ends without a scrub when a snapshot replaces the content. */
+  /** Whether the last difference is unresolved. A snapshot that replaces the content resolves it without a scrub. */
   readonly isDifferenceOpen: () => boolean;
 }
 
@@ -79,12 +79,12 @@ export interface ScrubStatus {
 }
 
 /**
- * Scrubbing: compares a replica with its upstream in the background at a limited rate. It finds differences that replication
- * does not notice, such as manually changed rows or damaged pages, before they are used. The work is split into steps, each at
- * its own transaction, because a pinned snapshot keeps SQLite from shortening its WAL.
+ * Scrubbing: compares a replica with its upstream in the background at a limited rate. It finds differences that replication does not
+ * notice, such as manually changed rows or damaged pages (I7). The work is split into steps, each at its own transaction, because a pinned
+ * snapshot keeps SQLite from shortening its WAL.
  *
- * Without writes, both nodes show the same transaction and are compared directly. Otherwise, a marker in the log selects a
- * common transaction. An idle database would only grow by markers.
+ * Both nodes must pin the same transaction. Under writes, a marker in the log selects one. Without writes, they are at the same transaction
+ * already and are compared directly, so that markers do not make the log of an unused database grow.
  */
 export class Scrubber implements AsyncDisposable {
   readonly #options: ScrubberOptions;
@@ -92,7 +92,7 @@ export class Scrubber implements AsyncDisposable {
   #restart = new AbortController();
   #running: Promise<void> | undefined;
   #cursor: ComparisonCursor | undefined;
-  /** The common transaction when the last wait began. */
+  /** The value of `caughtUpTxId` when the last wait began. If it is unchanged afterwards, nothing was written. */
   #txIdBeforeWait: number | undefined;
   /** When the rate limit allows the next step, by the monotonic clock. */
   #throttledUntilMs = 0;
@@ -150,7 +150,7 @@ export class Scrubber implements AsyncDisposable {
   /** Whether the replica has changed since it was opened, and no scrub was completed. */
   get needsFirstScrub(): boolean {
     const { caughtUpTxId, openedAtTxId } = this.#options;
-    // A new replica was copied with a checksum.
+    // A new replica needs no scrub, because its snapshot was verified by a checksum.
     return this.#rounds === 0 && openedAtTxId !== 0 && ![undefined, openedAtTxId].includes(caughtUpTxId());
   }
 
@@ -335,7 +335,7 @@ export class LocalNode implements ComparedNode {
         },
       );
     }
-    // The next refresh, which receives the marker, will be short then, and keeps the file.
+    // Refresh a scheduled replica now, so that the next refresh, which receives the marker, is short and does not replace the file.
     await this.#refreshScheduled();
     await this.#database.verifications.prepare(marker);
     return databaseId;

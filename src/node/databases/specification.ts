@@ -12,15 +12,15 @@ interface SpecificationInput {
   readonly name: string;
   /** Undefined if they cannot be read. */
   readonly settings: DatabaseSettings | undefined;
-  /** For a primary: what its content says. */
+  /** For a primary: its role in multi-primary replication or publications, as stored in its content. */
   readonly part?: MultiPart | undefined;
   /** For a replica: whether it has only a part of another database. */
   readonly isPartial?: boolean | undefined;
 }
 
 /**
- * What a database of this node should be, by its settings and its content, whether it is open or not. The rules that follow from this are
- * all here: ask for a rule rather than for the kind.
+ * The kind of a database on this node, derived from its settings and its content, whether it is open or not. All rules that depend on the
+ * kind are getters here; callers should use them instead of testing `kind`.
  */
 export class DatabaseSpecification {
   readonly name: string;

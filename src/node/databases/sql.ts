@@ -13,12 +13,12 @@ const readKeyword = /^(SELECT|VALUES|WITH|EXPLAIN|PRAGMA)\b/i;
 interface SqlRequest extends SqlWriteOptions {
   /** Run as one transaction. A text without parameters may contain several statements. */
   readonly statements: readonly Statement[];
-  /** Wait until this node shows at least this transaction. `txId` 0: no wait. `term` 0: unknown. */
+  /** Wait until at least this transaction is visible on this node. `txId` 0: no wait. `term` 0: unknown. */
   readonly waitFor: Position;
   /** Milliseconds, up to the node's limit; 0 for that limit. */
   readonly timeoutMs: number;
   readonly signal: AbortSignal;
-  /** Gives other requests a turn while this one reads long texts. */
+  /** Yields to other requests while this one parses long SQL texts. */
   readonly longWork: LongWork;
 }
 
@@ -69,12 +69,12 @@ async function splitAll(statements: readonly Statement[], longWork: LongWork): P
   return split;
 }
 
-/** Characters of SQL that a request may read in one turn; they take a few milliseconds. */
+/** Characters of SQL that a request may parse before it yields to the event loop; they take a few milliseconds. */
 const charactersPerTick = 64 * 1024;
 
 /**
- * Turns of the event loop for long computations, such as reading an SQL text of many megabytes. Each turn goes to one request, so
- * that other requests are served in between, no matter how many long ones there are.
+ * Cooperative scheduling for long computations, such as parsing an SQL text of many megabytes. Only one of them continues in each tick of
+ * the event loop, so other requests are served in between, however many long ones there are (I11).
  */
 export class LongWork {
   readonly #timers: Timers;

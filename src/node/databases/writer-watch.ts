@@ -1,3 +1,4 @@
+/** Watchdogs of a node: for stalled writers while it runs, for hung writers while it shuts down, and for delays of its own event loop. */
 import { type Database, type DatabaseFailure, type DataThreads, failureOf } from '../../database/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import { durationBounds, Histogram, type Runtime, Schedule } from '../../runtime/interface.ts';
@@ -110,7 +111,10 @@ export class HungWriters implements Disposable {
     return [...this.#hung].map(({ name }) => name);
   }
 
-  /** Unlike a timer, a pause keeps the process alive. Otherwise it would begin to exit, and wait for the stuck threads forever. */
+  /**
+   * Polls with `pause`, which unlike a timer keeps the process alive. Otherwise the process would begin to exit, and wait for the stuck
+   * threads forever.
+   */
   async #watch(): Promise<void> {
     for (let delayMs = this.#options.patienceMs; await this.#schedule.pause(delayMs); delayMs = hungIntervalMs) {
       this.#check();

@@ -1,3 +1,7 @@
+/**
+ * Routes a write: to the local writer on a primary, to the upstream from a replica that forwards writes, or to the current primary of a
+ * failover group, with retries during a failover.
+ */
 import type { Membership } from '../../cluster/interface.ts';
 import {
   type BeginOptions,
@@ -48,7 +52,7 @@ export function writerOf(node: Node, database: Database, isForwarded: boolean): 
     node.databases.creations.requireDone(database.name);
   }
   const isMember = isInGroup || groups?.find(database.name) !== undefined;
-  // A replica with a full disk would never show what it has forwarded.
+  // A replica with a full disk could never apply the write that it forwards, so its client would not see it.
   const checkDisk = () => node.databases.checkDisk();
   if (groups !== undefined && isMember && !isForwarded) {
     const { upstreams, runtime, options } = node;
@@ -70,7 +74,7 @@ export function writerOf(node: Node, database: Database, isForwarded: boolean): 
   return new ForwardingWriter(database, node.upstreams, node.options.databaseLimits.queryTimeoutMs);
 }
 
-/** For writes that other members have forwarded. */
+/** Throttles writes that other members have forwarded. `GroupWriter` does that for the writes of this node's own clients. */
 function paced(writer: Writer, pacer: WritePacer): Writer {
   return {
     transact: (statements, options) => pacer.run(() => writer.transact(statements, options)),
@@ -112,8 +116,8 @@ function readOnlyReplica(node: Node, database: Database): QuorateError {
 }
 
 /**
- * Forwards the writes of a replica to its primary, and answers once this replica shows them, so that clients read their own
- * writes here.
+ * Forwards the writes of a replica to its primary, and answers once they are visible on this replica, so that clients read their own writes
+ * here.
  */
 class ForwardingWriter implements Writer {
   readonly #database: Database;
@@ -121,7 +125,7 @@ class ForwardingWriter implements Writer {
   readonly #waitMs: number;
 
   /**
-   * @param waitMs milliseconds to wait until this replica shows a committed write
+   * @param waitMs milliseconds to wait until a committed write is visible on this replica
    * @param gone aborted when the primary changes or is gone
    */
   constructor(database: Database, upstreams: Pick<UpstreamClients, 'writer'>, waitMs: number, gone?: AbortSignal) {
@@ -184,12 +188,12 @@ interface GroupWriterOptions {
   readonly membership: () => Membership | undefined;
   readonly upstreams: Pick<UpstreamClients, 'writer'>;
   readonly runtime: Runtime;
-  /** Called before a write is forwarded. @throws QuorateError DISK_FULL if this node could not show it */
+  /** Called before a write is forwarded. @throws QuorateError DISK_FULL if this node could not apply it */
   readonly checkDisk?: (() => void) | undefined;
   readonly pacer?: WritePacer | undefined;
   /** Milliseconds that a write waits for a new primary. */
   readonly waitMs: number;
-  /** Milliseconds to wait until this node shows a forwarded write. */
+  /** Milliseconds to wait until a forwarded write is visible on this node. */
   readonly visibilityWaitMs: number;
 }
 
@@ -226,7 +230,7 @@ export class GroupWriter implements Writer {
     let doubt: QuorateError | undefined;
     for (;;) {
       try {
-        // The primary may change while the write waits for its turn.
+        // Choose the writer only when the write starts: the primary may change while the pacer delays it.
         const start = () => action(this.#writer(), deadline.limit(options));
         return await (this.#options.pacer?.run(start) ?? start());
       } catch (thrown) {
@@ -252,7 +256,7 @@ export class GroupWriter implements Writer {
     return async () => {
       const membership = this.#options.membership();
       if (membership?.leader?.term !== term) {
-        // A new primary is known a moment before it takes writes.
+        // Retry quickly in a new term: its primary is known a moment before it accepts writes.
         term = membership?.leader?.term;
         backoff.reset();
       }
@@ -285,8 +289,9 @@ export class GroupWriter implements Writer {
   }
 
   /**
-   * The coordinator can name a node as primary a moment before it leads, and after it has stepped down. Its refusal says that the group has no
-   * primary now. The caller has not chosen that node, and cannot send the write elsewhere.
+   * Turns a "not the primary" error into a retryable "no primary" error. The coordinator can name a node as primary a moment before it
+   * leads, and after it has stepped down. The client has not chosen that node and cannot send the write elsewhere, so the original error
+   * would not help it.
    */
   #asFailover(error: QuorateError): QuorateError {
     const isNoPrimary = errorCodes[error.code].retry === 'on the primary' && error.details?.['hub'] === undefined;

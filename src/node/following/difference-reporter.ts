@@ -43,7 +43,7 @@ export class DifferenceReporter implements Disposable {
     this.#sendAfter(0);
   }
 
-  /** A report that is on its way schedules the next one, so that they cannot overtake each other. */
+  /** Schedules a report unless one is in flight. That one schedules the next itself, so reports cannot arrive out of order. */
   #sendAfter(delayMs: number): void {
     const { differences } = this.#options.database;
     if (!this.#isSending && (!differences.isEmpty || differences.isKnownUpstream)) {
@@ -73,7 +73,7 @@ export class DifferenceReporter implements Disposable {
     const { differences } = database;
     const reports = this.#reports();
     const repairGeneration = database.lastRepair?.generation ?? 0;
-    // The request may take effect even if its answer is lost.
+    // Set this before sending: the upstream may store the report even if its answer is lost.
     differences.isKnownUpstream = true;
     const answer = await upstreams.use(database, (client, name) =>
       client.verification.report({ database: name, replicaId: identity.replicaId, reports, repairGeneration }),

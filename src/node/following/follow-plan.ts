@@ -1,3 +1,4 @@
+/** A pure function that plans how a node replicates all databases of another server. `server-follower.ts` executes the plan. */
 import type { ListDatabasesResponse, ListedDatabase } from '../../proto/interface.ts';
 
 /** A database of this node, as input for the plan. */

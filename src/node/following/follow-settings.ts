@@ -1,3 +1,7 @@
+/**
+ * Validates requests to create or update a database, and turns them into its settings: role, upstream, delay, schedule and
+ * acknowledgements.
+ */
 import {
   type AckLevel,
   type AckSettings,
@@ -110,7 +114,10 @@ function storedPort(upstream: Upstream | undefined): number {
   return upstream === undefined || upstream.host === thisNode ? 0 : upstream.port;
 }
 
-/** The stored password belongs to one user and database on one server. A user who may change these settings need not know it. */
+/**
+ * Refuses to send the stored password to another server, or to use it for another user or database. A user who may change these settings
+ * need not know the password, and could otherwise obtain it by naming a server of their own.
+ */
 function refusePasswordReuse(stored: Upstream | undefined, next: Upstream | undefined): void {
   const isSame =
     stored?.host === next?.host &&

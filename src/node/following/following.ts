@@ -46,7 +46,7 @@ const scrubsPerInterval = 4;
 const upstreamCheckMs = 250;
 const upstreamGraceMs = 500;
 
-/** How often it asks for the members of the upstream's group, in milliseconds. */
+/** How often an embedded replica asks for the members of its upstream's group, in milliseconds. */
 const groupMembersMs = 60_000;
 
 /** File in the folder of a replica with a schedule. */
@@ -58,7 +58,7 @@ interface FollowingOptions {
   readonly services: NodeServices;
   /** Replica ids of the upstream and its upstreams, as far as known. */
   readonly upstreamPath: readonly string[] | undefined;
-  /** Called when these have changed. */
+  /** Called when the path of upstreams has changed. */
   readonly onPathChanged: () => void;
   /** Called when a replica that has stopped must connect again, because its upstream was repaired. */
   readonly onRepairOffered: () => void;
@@ -76,17 +76,17 @@ export class Following {
   readonly #listeners: Pick<FollowingOptions, 'onPathChanged' | 'onRepairOffered' | 'onRepaired'>;
   #upstreamPath: readonly string[];
   #upstreamVersions: NodeVersions | undefined;
-  /** From an external replicator; at most one at a time. */
+  /** The stream from an external replicator; at most one at a time. */
   #inbound: InboundStream | undefined;
   #replicator: Replicator | ScheduledReplicator | undefined;
   #scrubber: Scrubber | undefined;
   #reporter: DifferenceReporter | undefined;
   #upstreamWatch: Schedule | undefined;
   #hubLink: HubLink | undefined;
-  /** One, or one for each source. */
+  /** One link for a publication, or one for each source of a collection. */
   #publications: readonly PublicationLink[] = [];
   #isCollection = false;
-  /** Of the upstream. */
+  /** The AwaitChanges stream to the node of the upstream. */
   #upstreamChanges: UpstreamChanges | undefined;
   #closedReplica: ClosedReplica | undefined;
 
@@ -165,7 +165,7 @@ export class Following {
     return state === 'connecting' || state === 'negotiating' || (state === 'streaming' && receivedLagTransactions > 0);
   }
 
-  /** Returns whether an idle replica has waited until now. */
+  /** Ends the wait of an idle replica. Returns whether it was waiting and still has all transactions of its upstream. */
   endWaiting(): boolean {
     const waiting = this.#closedReplica;
     this.#closedReplica = undefined;
@@ -194,7 +194,10 @@ export class Following {
     return this.#isCollection && states.length > 0 ? collectionState(states) : states[0];
   }
 
-  /** Starts what the database should do. @throws QuorateError if the upstream cannot be used */
+  /**
+   * Starts the replicator, or the links to a hub or to sources, as the specification requires.
+   * @throws QuorateError if the upstream cannot be used
+   */
   start(database: Database, { part, upstream, sources, isInGroup }: DatabaseSpecification): void {
     const wasSync = this.#closedReplica?.status().isSync;
     const isCurrent = this.endWaiting();
@@ -217,7 +220,8 @@ export class Following {
 
   #reportDifferences(database: Database): void {
     const { runtime, upstreams } = this.#services;
-    // Other replicas learn of the repair when they connect. Those that are connected wait for their turn.
+    // Only a diverged replica needs this prompt. Others learn of the repair when they connect, and connected ones when the repair
+    // disconnects them.
     const onRepair = () => this.status?.state === 'diverged' && this.#listeners.onRepairOffered();
     this.#reporter = new DifferenceReporter({ runtime, database, identity: this.identity, upstreams, onRepair });
     this.#reporter.start();
@@ -237,7 +241,7 @@ export class Following {
     };
   }
 
-  /** The upstream may belong to a group whose other members have the same database. */
+  /** Switches to another member of the upstream's failover group when the upstream is gone. */
   #watchUpstream(database: Database): void {
     const { runtime, upstreams, find } = this.#services;
     const file = hubNodesFile(runtime, database);
@@ -316,7 +320,8 @@ export class Following {
       snapshots: {
         inbox: database.inbox,
         copies: this.#services.copies,
-        // A replica that must replace its content may have written the backup itself, with the same mistake.
+        // A replica that must replace its content does not seed from the backup: it may have written that backup itself, with the same
+        // wrong rows.
         transport:
           seedFrom === undefined || database.inbox.isRequired
             ? transport
@@ -362,8 +367,10 @@ export class Following {
   get mayPause(): boolean {
     if (this.#replicator instanceof Replicator) {
       const { state, isSync } = this.#replicator.status();
-      // One that waits already can also wait while it is closed, even if its upstream is gone.
-      return state === 'idle' || (this.#replicator.isCaughtUp && !isSync && this.#upstreamChanges?.isConnected === true);
+      // A replica that is waiting already can go on waiting while it is closed, even if its upstream is gone.
+      return (
+        state === 'idle' || (this.#replicator.isCaughtUp && !isSync && this.#upstreamChanges?.isConnected === true)
+      );
     }
     return this.#replicator === undefined && this.#inbound === undefined;
   }
@@ -382,7 +389,7 @@ export class Following {
   #newScrubber(database: Database, replicator: Replicator): Scrubber | undefined {
     const { runtime, options, upstreams, scrubbers } = this.#services;
     const { scrubIntervalMs, scrubRateBytes: bytesPerSecond } = options.limits;
-    // Nodes are compared when both show the same transaction; a delayed replica would hold the upstream's snapshot for hours.
+    // Scrubbing needs both nodes at the same transaction, so a delayed replica would keep the upstream's snapshot pinned for hours.
     if (scrubIntervalMs === 0 || database.settings.replication.delayMs !== undefined) {
       return undefined;
     }
@@ -433,8 +440,9 @@ export class Following {
   }
 
   /**
-   * Call this when the settings of a replica have changed. The id of a replica belongs to its user on the upstream, so if that has
-   * changed, the former one hands it over. Without that, an administrator of the upstream must let the replica continue.
+   * Call this when the settings of a replica have changed. On the upstream, a replica id belongs to the user that connects with it. If that
+   * user has changed, this logs in as the former one and transfers the id. If that fails, an administrator of the upstream must let the
+   * replica continue.
    */
   async handOver(former: Replica, { replication }: DatabaseSettings): Promise<void> {
     const before = former.settings.replication.upstream;

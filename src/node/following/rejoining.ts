@@ -1,3 +1,7 @@
+/**
+ * Diagnoses a replica that has diverged from its upstream: finds the fork point of their logs, explains it to the user, and decides between
+ * rewinding to it and copying a snapshot.
+ */
 import type { Database, RejoinRequest, Upstream } from '../../database/interface.ts';
 import { isQuorateError, QuorateError } from '../../errors/interface.ts';
 import {
@@ -49,7 +53,10 @@ export async function rejoinRequest(context: RejoinContext): Promise<RejoinReque
   return { commonTxId: certain ? commonTxId : undefined, mayGoBack: mayGoBack && !snapshot };
 }
 
-/** Replication needs fewer permissions than comparing histories. If nothing is known, the whole log of the replica is saved. */
+/**
+ * Treats the fork point as unknown if the replica's user may replicate but not compare histories. The whole log of the replica is then
+ * saved (I6).
+ */
 function unknownIfDenied(error: unknown): Pick<ForkPoint, 'commonTxId' | 'certain'> {
   if (isQuorateError(error) && error.code === 'PERMISSION_DENIED') {
     return { commonTxId: 0, certain: false };

@@ -1,3 +1,7 @@
+/**
+ * Applies the server's `--replication-*` options to its built-in databases at startup, and refuses or warns of options that contradict the
+ * data folder.
+ */
 import { lookup } from 'node:dns/promises';
 import { type DatabaseSettings, readSettings } from '../../database/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';

@@ -52,7 +52,7 @@ export class ServerFollower implements AsyncDisposable {
   #leftAlone: ReadonlyMap<string, string> = new Map();
   /** Databases of which both servers are primaries: they were promoted here, and the followed server accepts writes again. */
   #splitBrain: ReadonlySet<string> = new Set();
-  /** The last one. */
+  /** The last list from the server; it is reused while its digest is unchanged. */
   #lastAnswer: ListDatabasesResponse | undefined;
   #state = 'asking';
   /** Whether this node once had all databases of the upstream. */
@@ -222,7 +222,7 @@ export class ServerFollower implements AsyncDisposable {
       followed: id,
     });
     runtime.logger.info({ database: name }, 'started to follow a new database of the followed server');
-    // Otherwise thousands of replicas would exist before most of them have any content, and none could be closed.
+    // Wait for the first content. Otherwise thousands of empty replicas would be open at once, and none of them could be closed.
     if (replica.settled !== undefined) {
       await Promise.race([replica.settled, this.#schedule.pause(contentWaitMs)]);
     }
@@ -243,7 +243,7 @@ export class ServerFollower implements AsyncDisposable {
     runtime.logger.warn({ database: name }, 'deleted a database because it was deleted on the followed server');
   }
 
-  /** Logs each name once for each reason. */
+  /** Logs why a database is not followed, once for each name and reason. */
   #reportSkipped(leftAlone: ReadonlyMap<string, string>): void {
     for (const [database, reason] of leftAlone) {
       if (this.#leftAlone.get(database) !== reason) {
@@ -275,7 +275,7 @@ function localDatabase(
     name,
     databaseId: databaseId ?? new Uint8Array(),
     followed: specification.settings?.replication.followed,
-    // One that cannot be opened cannot be redirected; it is checked again once it is open.
+    // A database that cannot be opened cannot be redirected either; it is checked again once it is open.
     isCurrent: (opened ?? idle) === undefined || isCurrent,
   };
 }

@@ -6,7 +6,7 @@ import { type Runtime, Slots } from '../../runtime/interface.ts';
 /** Maximum number of replicas with shared connections that reconnect to one upstream at the same time. */
 export const maxReconnects = 16;
 
-/** How long one of them keeps others waiting, in milliseconds: its database may be stalled on either node. */
+/** How long a replica may hold a reconnect slot, in milliseconds. It is limited because the database may be stalled on either node. */
 const reconnectMs = 1_000;
 
 /** How long replicas wait for an unreachable upstream before they try themselves, as a multiple of `replication-backoff-max`. */
@@ -17,13 +17,14 @@ interface SharedStreamsOptions {
   readonly limits: ReplicationLimits;
   /** Opens the AwaitChanges stream, unless it is open or waits for its next attempt. */
   readonly connect: () => void;
-  /** The same without waiting. */
+  /** Like `connect`, but skips the backoff. */
   readonly connectNow: () => void;
 }
 
 /**
- * What the replication streams from one upstream node share when there are many. Their heartbeats arrive on the AwaitChanges stream. While
- * the node is unreachable, only that stream tries to connect, and afterwards they reconnect a few at a time.
+ * Reduces the cost of many replication streams from one upstream node. Beyond the first `dedicatedStreams`, their heartbeats are coalesced
+ * on the AwaitChanges stream. While the node is unreachable, only that stream tries to connect; afterwards the others reconnect a few at a
+ * time, to avoid a thundering herd.
  */
 export class SharedStreams implements StreamSharing {
   /** Names the AwaitChanges stream to the upstream. */

@@ -1,3 +1,7 @@
+/**
+ * Startup with `--join`: the first node creates a failover group for each of its databases, and later nodes join all of these groups. A
+ * node that has data of its own is refused, because the cluster's databases would replace it.
+ */
 import type { DatabaseSettings } from '../../database/interface.ts';
 import { asQuorateError, errorCodes, QuorateError } from '../../errors/interface.ts';
 import type { Group, GroupMember } from '../../proto/interface.ts';
@@ -12,7 +16,7 @@ import { forEachGroup } from './each-group.ts';
 import { countedAbsence } from './group-health.ts';
 import type { Groups } from './groups.ts';
 
-/** The parts of a node that this needs. */
+/** The parts of a node that joining uses. */
 interface JoiningNode {
   readonly databases: DatabaseCatalog;
   readonly identity: NodeIdentity;
@@ -39,7 +43,7 @@ export function mustJoin({ cluster, replication }: NodeOptions, settings: Databa
   return true;
 }
 
-/** Whether `quorate cluster` has taken the node out for good. Its next start must not undo that. */
+/** Whether `quorate cluster` has removed this node permanently. Such a node must not join again at its next start. */
 export function wasRemoved({ cluster }: Pick<NodeOptions, 'cluster'>, settings: DatabaseSettings | undefined): boolean {
   const hasLeft = settings?.role === 'replica' && settings.group === undefined && !settings.replication.upstream;
   return cluster?.coordinator === 'managed' && hasLeft;
@@ -49,10 +53,10 @@ export function wasRemoved({ cluster }: Pick<NodeOptions, 'cluster'>, settings: 
 const firstRetryMs = 200;
 const maxRetryMs = 5_000;
 
-/** While so many databases are being copied, the node joins no further group: each copy keeps a database open on all members. */
+/** Maximum number of databases that are copied before the node joins the next group: each copy keeps a database open on all members. */
 const maxCopies = 8;
 
-/** After this time, copies that have not ended no longer hold up others. */
+/** After this time, unfinished copies no longer count against `maxCopies`, so that a slow one cannot block joining. */
 const copyWait = { limitMs: 60_000, tickMs: 20 };
 
 /**
@@ -78,7 +82,7 @@ export async function joinCluster(node: JoiningNode, signal: AbortSignal | undef
         throw new QuorateError('CANCELLED', 'the node was stopped while it joined its cluster', { cause: thrown });
       }
       const error = asQuorateError(thrown);
-      // The group exists if another node was faster.
+      // GROUP_EXISTS is retried, too: another node has created the group first, and the next attempt joins it.
       if (errorCodes[error.code].retry === undefined && error.code !== 'GROUP_EXISTS') {
         throw error;
       }
@@ -129,7 +133,7 @@ async function joinGroups(node: JoiningNode, signal: AbortSignal | undefined, on
     onJoined();
   };
   const missing = async () => (await groups.listAll()).filter((group) => !group.deleted && !memberOf(group, identity));
-  // Databases can be created meanwhile. This node gets them by itself once it is in the group of `systemdb`.
+  // Repeat, because databases can be created meanwhile. Once this node is in the group of `systemdb`, new groups include it from the start.
   for (let found = await missing(); found.length > 0; found = await missing()) {
     await checkOwnData(node);
     checkDatabaseLimit(node, found);
@@ -172,7 +176,7 @@ class RunningCopies {
   }
 }
 
-/** Tells of a limit that is too low before anything is copied. @throws QuorateError OVERLOADED */
+/** Fails before anything is copied if the cluster has more databases than `max-databases` allows here. @throws QuorateError OVERLOADED */
 function checkDatabaseLimit({ databases, identity, options }: JoiningNode, missing: readonly Group[]): void {
   const replacesWitness = ({ members }: Group) =>
     members.some(({ name, witness }) => witness && name === identity.nodeName);
@@ -204,7 +208,7 @@ async function checkReplicas(node: JoiningNode): Promise<void> {
   }
 }
 
-/** With each member that joins, lost ones that are still members make writes need more of the others. */
+/** Warns if unreachable members raise the write quorum: they count until they are removed, so writes need more of the reachable ones. */
 async function warnOfAbsentMembers(node: JoiningNode): Promise<void> {
   const groups = node.requireGroups();
   const [group] = await groups.commands.health.examine(await groups.list(systemDatabaseName));

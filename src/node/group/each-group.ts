@@ -1,7 +1,7 @@
 import { mapConcurrently, type Runtime, Schedule } from '../../runtime/interface.ts';
 import { systemDatabaseName } from '../auth/permissions.ts';
 
-/** Groups that are changed at the same time. Each change opens a database on all members, and may need an election. */
+/** Maximum number of concurrent group changes. Each opens a database on all members, and may need an election. */
 const maxChanges = 4;
 
 /** Milliseconds between two log lines about the progress. */
@@ -16,7 +16,8 @@ export interface EachGroupOptions {
 }
 
 /**
- * Changes the groups of many databases, a few at a time. That of `systemdb` is the last: it shows that all others are done.
+ * Changes the groups of many databases, a few at a time. The group of `systemdb` is changed last, and only if all others have succeeded, so
+ * that its state proves that they are done.
  * @throws the first error of `change`, when the changes that were running have ended; the reason of `signal`
  */
 export async function forEachGroup(

@@ -1,3 +1,4 @@
+/** Decides which replicas may stream the log from a member of a failover group, and who may connect under the id of a member. */
 import type { GroupConfig, GroupMember, Membership } from '../../cluster/interface.ts';
 import { type Database, nodeIdOf, type ReplicaUser, replicaIdOf } from '../../database/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';

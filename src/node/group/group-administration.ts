@@ -15,7 +15,7 @@ import { maxViews } from './view-batches.ts';
 interface GroupAdministrationOptions {
   /** @throws QuorateError NOT_IN_GROUP, NODE_ID_IN_USE */
   readonly get: (database: string) => Membership;
-  /** The same after opening the database if it is idle, and waiting for its primary then. */
+  /** Like `get`, but opens an idle database and waits for its primary. */
   readonly lead: (database: string) => Promise<Membership>;
   /** Undefined if this node is in no group of the database. */
   readonly config: (database: string) => GroupConfig | undefined;
@@ -39,7 +39,10 @@ export class GroupAdministration {
     this.health = new GroupHealthCheck({ runtime, view });
   }
 
-  /** This member's views of many groups; an empty one where it does not take part. @throws QuorateError INVALID_ARGUMENT */
+  /**
+   * Returns this member's view of each group, or an empty view for a group in which it does not take part.
+   * @throws QuorateError INVALID_ARGUMENT
+   */
   async views(databases: readonly string[]): Promise<wire.MemberView[]> {
     if (databases.length > maxViews) {
       throw new QuorateError('INVALID_ARGUMENT', `at most ${maxViews} views can be requested at once`);
@@ -140,7 +143,7 @@ export async function changeGroup(context: ChangeContext, request: wire.ChangeGr
     term.reconfigure(state, (before) => changedConfig(before, request, nowMs)),
   );
   if (gone !== undefined) {
-    // The log no longer needs to be kept for it.
+    // Stop retaining the log for the removed member.
     databases.require(name).knownReplicas.forget(replicaIdOf(gone.nodeId, name));
   }
   return wireGroup(changed, membership.leader);

@@ -1,3 +1,4 @@
+/** Builds and validates the configuration of a failover group from the requests to create or change it. Nothing here does I/O. */
 import type { GroupConfig, GroupMember } from '../../cluster/interface.ts';
 import type { Database } from '../../database/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
@@ -19,7 +20,7 @@ export function freeName({ members }: GroupConfig, own: GroupMember, wanted: str
   return members.some(({ nodeId, name }) => nodeId !== own.nodeId && name === wanted) ? own.name : wanted;
 }
 
-/** Configuration that stands for a deleted group. */
+/** Placeholder configuration without members, for answers about a group that no longer exists. */
 export function noGroup(database: string): GroupConfig {
   const failover = { automatic: false, leaseMs: leaseLimits.default };
   return { database, databaseId: '', termBase: 0, members: [], acks: groupAcks(undefined), failover };
@@ -59,8 +60,8 @@ export function newConfig(request: CreateGroupRequest, own: OwnMember, database:
 }
 
 /**
- * Configuration for a new database on a member of the group for all databases: same members and rules. The other members are
- * learners until they have the database.
+ * Configuration for a new database that inherits the members and rules of `all`, the group of `systemdb`. The other members are learners
+ * until they have copied the database.
  */
 export function inheritedConfig(all: GroupConfig, own: GroupMember, database: Database, name: string): GroupConfig {
   const others = all.members.filter(({ nodeId }) => nodeId !== own.nodeId);

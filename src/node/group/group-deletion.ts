@@ -1,3 +1,7 @@
+/**
+ * Deletes a database on all members of its failover group. The group is first marked as deleted in the coordinator (a tombstone). Each
+ * member then deletes its copy and removes itself from the group, so a member that is offline does so when it returns.
+ */
 import { type GroupConfig, GroupStore } from '../../cluster/interface.ts';
 import { asQuorateError, isQuorateError, QuorateError } from '../../errors/interface.ts';
 import type * as wire from '../../proto/interface.ts';
@@ -11,7 +15,10 @@ interface Context extends Pick<OwnGroupsOptions, 'coordinator' | 'databases' | '
   readonly onDeleted: (database: string) => Promise<void>;
 }
 
-/** How long a deletion waits for members, in milliseconds: for this one, for the others after that, and between two checks. */
+/**
+ * Timeouts of a deletion in milliseconds, from its start: while this node still has its copy, and once only others do. `tickMs` is the
+ * polling interval.
+ */
 const waits = { ownMs: 10_000, othersMs: 2_000, tickMs: 20 } as const;
 
 type DeletionContext = Pick<OwnGroupsOptions, 'coordinator' | 'databases' | 'identity' | 'runtime'>;
@@ -65,7 +72,11 @@ function notUpgraded(database: string, names: readonly string[]): QuorateError {
   return new QuorateError('NOT_IMPLEMENTED', message, { hint: 'Upgrade them, then try again.' });
 }
 
-/** @throws QuorateError NOT_IMPLEMENTED if the primary, which did not answer in time before, ignores the request */
+/**
+ * Asks the primary to mark the group as deleted.
+ * @throws QuorateError NOT_IMPLEMENTED if the primary has an earlier version that ignores the request; `requireUpgraded` misses one that
+ * does not answer in time
+ */
 async function deleteViaPrimary({ database, change }: Deletion): Promise<void> {
   const { deleted, members, leader } = await change({ database, deleteDatabase: true });
   if (!deleted) {
@@ -78,8 +89,8 @@ async function deleteViaPrimary({ database, change }: Deletion): Promise<void> {
 }
 
 /**
- * Tells all members. The primary does it if there is one, also a new one after a failover; but the members with the data may be lost for
- * ever.
+ * Marks the group as deleted, through its primary if it has one; this is retried during a failover. Without a primary, this node writes the
+ * mark to the coordinator itself, because the members with the data may be lost forever.
  */
 async function markDeleted(
   { databases, identity, runtime }: DeletionContext,
@@ -153,7 +164,7 @@ export async function cleanUpAfterRemoval(
   }
 }
 
-/** A member learns of a deletion in two ways when it starts. */
+/** A starting member can detect a deletion in two ways, so the database may be deleted already. */
 function ignoreMissing(error: unknown): void {
   if (!isQuorateError(error) || error.code !== 'DATABASE_NOT_FOUND') {
     throw error;

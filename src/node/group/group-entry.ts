@@ -1,3 +1,4 @@
+/** Adds this node to an existing failover group, as a learner or a witness, optionally in place of a lost member with the same name. */
 import { isDeepStrictEqual } from 'node:util';
 import { type GroupConfig, type GroupMember, GroupStore } from '../../cluster/interface.ts';
 import { asQuorateError, QuorateError } from '../../errors/interface.ts';
@@ -43,7 +44,7 @@ export async function enterGroup(context: GroupEntryContext, request: wire.JoinG
   context.checkLeader(contact);
   const { member, replaced, undo } = await planJoin(context, config, request);
   if (replaced !== undefined) {
-    // A primary of an earlier version does not check it.
+    // The primary also checks that the replaced member is gone, but earlier versions do not.
     await requireGone(peers, { heldBy: () => 0 }, name, replaced);
   }
   if (!member.witness) {
@@ -51,7 +52,9 @@ export async function enterGroup(context: GroupEntryContext, request: wire.JoinG
   }
   const remove = replaced?.nodeId ?? '';
   const change = { ...noChange, database: name, member, remove, onlyIfGone: replaced !== undefined };
-  const group = await peers.change(contact, change).catch((error: unknown) => rethrowUnlessApplied(store, member, error));
+  const group = await peers
+    .change(contact, change)
+    .catch((error: unknown) => rethrowUnlessApplied(store, member, error));
   const leaderId = group.leader || lastLeader?.nodeId;
   const leader = config.members.find(({ nodeId }) => nodeId === leaderId && nodeId !== remove) ?? contact;
   if (!member.witness) {
@@ -66,7 +69,7 @@ export async function enterGroup(context: GroupEntryContext, request: wire.JoinG
   return group;
 }
 
-/** Undoes the change. If that fails too, this node keeps trying to create its replica. */
+/** Removes this node from the group again. If that fails too, it stays a member and keeps trying to create its replica. */
 async function undoJoin(
   { peers, runtime }: GroupEntryContext,
   leader: GroupMember,
@@ -82,8 +85,8 @@ async function undoJoin(
 }
 
 /**
- * A member that answers, if possible the last primary. An idle group replaces a lost primary only when it is used, so another member must
- * get the change then: it causes the election, and forwards the change to the winner.
+ * Finds a reachable member to send the change to, preferably the last primary. An idle group replaces a lost primary only when it is used,
+ * so in that case another member gets the change: it starts the election, and forwards the change to the winner.
  * @throws QuorateError UNAVAILABLE, or why the first member has not answered
  */
 async function findContact(

@@ -35,7 +35,7 @@ export class GroupEvents {
     const { hooks, runtime } = this.#options;
     const event = roleEvent(database, leader);
     const { role, term, primary } = event;
-    // After an idle time, the same member continues.
+    // Report only real changes: when an idle database reopens, the same member is usually primary again.
     if (this.#lastReported.get(database) !== `${role} ${primary}`) {
       this.#lastReported.set(database, `${role} ${primary}`);
       runtime.logger.info({ database, role, term, primary }, 'the primary of a group changed');
@@ -46,7 +46,7 @@ export class GroupEvents {
     }
   }
 
-  /** Call this for an election of this node. */
+  /** Call this when an election with this node as the candidate has ended, won or not. */
   electionDecided(store: GroupStore, decision: Decision): void {
     const { logger } = this.#options.runtime;
     const { database, kind, term, refusal, timings } = decision;

@@ -20,21 +20,21 @@ export type Verdict = 'yes' | 'no' | 'unknown';
 export interface CoordinatorState {
   /** Members of the managed etcd; none without one. */
   readonly etcd: readonly EtcdMember[];
-  /** Whether it has failed to answer. */
+  /** Whether the coordinator has failed to answer. */
   readonly isLost: boolean;
 }
 
-/** For those who need only the states of the members. */
+/** A healthy coordinator, for callers that only ask about the members. */
 export const workingCoordinator: CoordinatorState = { etcd: [], isLost: false };
 
 /** What is known of a member. */
 export type MemberState = Pick<MemberHealth, 'reachable'> & Partial<MemberHealth>;
 
-/** What a group depends on. */
+/** The inputs of a forecast besides the group itself. */
 export interface Surroundings {
   readonly nowMs: number;
   readonly coordinator: CoordinatorState;
-  /** By node id. These stand in for the members of a group that has no health of its own. */
+  /** The states of nodes by id. They are used for a group without a health report of its own, such as an idle one. */
   readonly nodes?: ReadonlyMap<string, MemberState>;
 }
 
@@ -57,7 +57,10 @@ export interface GroupForecast {
   readonly away: readonly string[];
   /** Those among them that can be removed only by force, which may lose acknowledged writes. */
   readonly forcedRemovals: readonly string[];
-  /** Whether the primary may continue without the coordinator because all members confirm it. Its lease then comes and goes. */
+  /**
+   * Whether the primary may be in failsafe mode: the coordinator is unavailable, but all members can confirm the primary. Its lease is then
+   * valid only intermittently.
+   */
   readonly mayBeFailsafe: boolean;
   /** Whether the members that can be reached are too few for an election. */
   readonly lacksVoters: boolean;
@@ -136,7 +139,10 @@ function numbersOf({ members, acks }: Pick<Group, 'members' | 'acks'>): Promotio
   return promotionNumbers({ members, acks: groupAcks(acks) });
 }
 
-/** Only a primary removes a member, and only when enough of the others have all of its writes. */
+/**
+ * Names the unreachable members that only a forced removal can remove. A normal removal needs a primary, and enough remaining members that
+ * have all of its writes.
+ */
 function forcedRemovals(one: Scenario): string[] {
   const { group, members, up } = one;
   const hasPrimary = up.some(({ nodeId }) => nodeId === group.leader) && !group.vacant;
@@ -159,7 +165,10 @@ function verdict(situation: Situation, failed: readonly string[]): Verdict {
   return obstacle(scenario(situation, failed, bestCase)) === '' ? 'unknown' : 'no';
 }
 
-/** Candidates count as members with data, and those as voters, so no order of failures is worse than this one. */
+/**
+ * How many members can fail while writes certainly continue. Only the worst order of failures is tried: the primary, then candidates, then
+ * other members with data, then mere voters. Each of these also counts as all later kinds, so no other order is worse.
+ */
 function spareMembers(situation: Situation): number {
   const weight = (member: Member) =>
     member.nodeId === situation.group.leader ? 3 : acknowledges(member) ? 1 + Number(mayBeElected(member)) : 0;
@@ -226,13 +235,14 @@ function electionObstacle(one: Scenario): string {
   return answersObstacle(one) || shortage(one, numbers.votes, up.length);
 }
 
+/** Why too few members with data can answer a candidate to guarantee that one has every acknowledged write; empty if enough can. */
 function answersObstacle(one: Scenario): string {
   const { group, numbers, up, isBestCase } = one;
   const { maxLag, idle } = group;
   const answering = up.filter(hasData);
   const isWithinLag =
     maxLag !== undefined && (isBestCase || answering.some(({ state }) => (state?.lagTransactions ?? 0) <= maxLag));
-  // The primary of an idle group has named its last transaction; see `numbersAfter`.
+  // The primary of an idle group has recorded its last transaction in the coordinator; see `numbersAfter`.
   const needsNone = numbers.holders === 1 && (isWithinLag || (idle && isBestCase));
   return needsNone ? '' : shortage(one, numbers.answers, answering.length);
 }

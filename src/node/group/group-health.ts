@@ -32,7 +32,7 @@ export class GroupHealthCheck {
       const views = group.members.map(({ nodeId }) => answers.get(nodeId));
       return { ...group, health: groupHealth(group, views, this.#options.runtime.clock.nowMs(), state) };
     };
-    // A question would wake an idle group.
+    // Skip idle groups, because asking their members could open the database.
     return await Promise.all(groups.map(async (group) => (group.idle ? group : await examined(group))));
   }
 
@@ -54,7 +54,7 @@ export class GroupHealthCheck {
   }
 }
 
-/** Names of reachable members of the first versions, which do not report theirs: they neither delete databases with others nor close idle ones. */
+/** Names of reachable members that are too old to report their version. They support neither deletion on all members nor idle databases. */
 export function outdatedMembers({ members, health }: wire.Group): readonly string[] {
   const outdated = health?.members.filter(({ reachable, version }) => reachable && version === '') ?? [];
   return members.filter(({ nodeId }) => outdated.some((one) => one.nodeId === nodeId)).map(({ name }) => name);
@@ -68,7 +68,10 @@ export interface CountedAbsence {
   readonly dataMembers: number;
 }
 
-/** Undefined if writes would need as many members without those that cannot be reached. Members that still copy count as if they were ready. */
+/**
+ * Finds unreachable members that raise the write quorum; undefined if removing them would not lower it. Learners count as full members,
+ * which they will soon be.
+ */
 export function countedAbsence({ members, acks, health }: wire.Group): CountedAbsence | undefined {
   const settled = members.map((member) => ({ ...member, learner: false }));
   const isAway = ({ nodeId }: wire.GroupMember) =>
@@ -118,7 +121,7 @@ function memberHealth(
   };
 }
 
-/** Why the primary refuses writes, as it says itself. */
+/** Why writes fail according to the primary's own view, or because no primary has answered; empty if they work. */
 function refusalOf({ acks, members, leader }: wire.Group, view: wire.MemberView | undefined): string {
   if (view === undefined) {
     const known = members.find(({ nodeId }) => nodeId === leader);

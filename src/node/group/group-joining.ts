@@ -1,3 +1,7 @@
+/**
+ * Steps that are shared by creating, joining and leaving a failover group: preparing the local replica, checking permissions, and waiting
+ * for enough members.
+ */
 import { countsForAcks, type GroupConfig, type GroupMember } from '../../cluster/interface.ts';
 import type { Database, DatabaseSettings } from '../../database/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
@@ -13,7 +17,8 @@ import type { GrpcGroupPeers } from './group-peers.ts';
 const majorityWaits = { limitMs: 10_000, tickMs: 4 };
 
 /**
- * The group that all new databases get, as soon as this node knows it; undefined if there is none.
+ * Returns the configuration of the group of `systemdb`, which new databases can inherit. Waits until it is loaded; undefined if this node
+ * is in no such group.
  * @throws QuorateError UNAVAILABLE if the coordinator does not answer in time
  */
 export async function clusterGroupConfig(
@@ -30,7 +35,11 @@ export async function clusterGroupConfig(
   return config();
 }
 
-/** Resolves when the members that count for acknowledgements are a majority of another group, or after the time limit. */
+/**
+ * Waits until a new group has as many members that count for acknowledgements as make a majority of the given configuration, or until the
+ * time limit.
+ * @param present returns the current configuration of the new group
+ */
 export async function awaitMajority(
   runtime: Runtime,
   { members }: GroupConfig,
@@ -55,7 +64,7 @@ export async function checkReplica(databases: DatabaseCatalog, name: string, con
 function isReplaced(own: Database, name: string, { databaseId }: GroupConfig): boolean {
   const isOther = own.databaseId !== undefined && hexId(own) !== databaseId;
   if (isOther && builtInDatabases.has(name)) {
-    // Every server creates its own.
+    // Every server creates its own built-in databases, so they always differ from those of the group.
     return true;
   }
   if (own.settings.role === 'primary' || isOther) {
@@ -78,7 +87,7 @@ export async function prepareReplica(
 ): Promise<void> {
   const group = { id: name };
   if (!databases.has(name)) {
-    // It starts to follow the primary when the node takes part in the group.
+    // The replica gets its upstream when the membership starts.
     await databases.create(name, { ...standalonePrimary, role: 'replica', group: name });
     return;
   }
@@ -87,7 +96,7 @@ export async function prepareReplica(
     const replication = { enabled: true, upstream: peers.upstream(leader, name) };
     await managed.becomeReplica((current) => ({ ...current, role: 'replica', replication, group }));
   } else {
-    // Members follow continuously.
+    // Drop the snapshot schedule: members of a group replicate continuously.
     await managed.update(({ replication: { snapshotSchedule, ...replication }, ...current }) => ({
       ...current,
       replication,

@@ -20,7 +20,7 @@ export interface GroupMaintenanceOptions
   readonly reconfigure: (database: string, change: (config: GroupConfig) => GroupConfig) => Promise<unknown>;
   /** See `LeaseMonitor.isAlive`. */
   readonly isAlive: (nodeId: string) => boolean | undefined;
-  /** Moves the primary role to another member, for a reason that its history shows. */
+  /** Moves the primary role to another member. The reason appears in the history. */
   readonly switchOver: (database: string, to: string, reason: string) => Promise<unknown>;
 }
 
@@ -30,10 +30,13 @@ const maxLearnerLag = 100;
 const promotionDelayMs = 50;
 /** Milliseconds between two checks for members that are not connected, and for a full disk. */
 const checkIntervalMs = 2_000;
-/** Milliseconds for which the disk of a primary is full before another member takes over, and between two attempts. */
+/** Milliseconds for which the primary's disk must be full before a switchover, and between two attempts at it. */
 const fullDiskMs = 10_000;
 
-/** What a primary does for the other members of its groups. */
+/**
+ * Periodic work of a primary for its groups: it promotes learners that have caught up, wakes disconnected members, and hands its role to
+ * another member when its disk stays full.
+ */
 export class GroupMaintenance {
   readonly #options: GroupMaintenanceOptions;
   readonly #promoting = new Set<string>();
@@ -42,7 +45,7 @@ export class GroupMaintenance {
   /** The time of the last check, by database, in milliseconds of the monotonic clock. */
   readonly #checkedAtMs = new Map<string, number>();
 
-  /** Since when the disk is full, or the last attempt to hand over, by database; and why that one failed. */
+  /** By database: when the disk became full or the last switchover was attempted, and why that attempt failed. */
   readonly #diskFull = new Map<string, { readonly sinceMs: number; readonly refusal?: string }>();
 
   constructor(options: GroupMaintenanceOptions) {
@@ -106,8 +109,8 @@ export class GroupMaintenance {
   }
 
   /**
-   * A member may have the database closed although it is needed: it could not be reached when the group became active, or it has
-   * thousands of other databases to catch up with. A question opens the database at once.
+   * Wakes members that are not connected. Their database may still be closed, because they were unreachable when the group became active or
+   * have thousands of other databases to catch up with. A request makes them open it at once.
    */
   #wakeDisconnected(name: string, { members }: GroupConfig): void {
     const { identity, peers, local, isAlive } = this.#options;

@@ -128,7 +128,10 @@ export class GrpcGroupPeers implements GroupPeers, Disposable {
     return (await this.#askNode(node, { databases }, limitMs)).views;
   }
 
-  /** What a node tells the status of another one; nothing if it runs an earlier version. */
+  /**
+   * Asks a node for its transaction count and the databases that it does not share with `unsharedWith`, for the cluster status. An earlier
+   * version reports neither.
+   */
   async report(node: NodeContact, unsharedWith: string): Promise<Pick<NodeReport, 'unshared' | 'transactions'>> {
     try {
       const { unshared, transactions } = await this.#askNode(node, { databases: [], unsharedWith }, queryTimeoutMs);
@@ -270,7 +273,7 @@ export class GrpcGroupPeers implements GroupPeers, Disposable {
     return connection;
   }
 
-  /** The next call looks up the address again, for example because a container has moved. */
+  /** Drops a broken connection, so that the next call resolves the address again, for example after a container has moved. */
   #disconnect(nodeId: string, client: MembershipClient): void {
     if (this.#connections.get(nodeId)?.client === client) {
       this.#connections.delete(nodeId);

@@ -8,7 +8,7 @@ import { answerTimeoutMs, type GroupHealthCheck } from './group-health.ts';
 import type { GrpcGroupPeers } from './group-peers.ts';
 
 export interface GroupSurveyorOptions {
-  /** These are the methods of `Groups`. */
+  /** The part of `Groups` that a survey uses. */
   readonly groups: {
     list(name: string): Promise<wire.Group[]>;
     listIdle(): wire.Group[];
@@ -34,18 +34,21 @@ export class GroupSurveyor {
     this.#options = options;
   }
 
-  /** Adds their health to groups, with what the coordinator means for them. @param etcd members of the managed etcd */
+  /** Adds a health report to each group, taking the state of the coordinator into account. @param etcd members of the managed etcd */
   examine(groups: readonly wire.Group[], etcd: Promise<readonly wire.EtcdMember[]>): Promise<wire.Group[]> {
     return this.#options.health.examine(groups, this.#coordinator(etcd));
   }
 
-  /** The groups that are not idle with their health, and all the rest. @param etcd members of the managed etcd */
+  /**
+   * Returns the active groups with their health, plus the idle groups, a report from each other node, and the state of the coordinator.
+   * @param etcd members of the managed etcd
+   */
   async survey(etcd: Promise<readonly wire.EtcdMember[]>): Promise<wire.ListGroupsResponse> {
     const { groups, health, nodeId } = this.#options;
     const idleGroups = groups.listIdle();
     const active = await groups.list('');
     const listed = [...idleGroups, ...active].flatMap((group) => group.members);
-    // A node knows no group until it has reached the coordinator.
+    // A node knows no group until it has reached the coordinator, so fall back to the members that it has saved on disk.
     const members = new Map(
       (listed.length > 0 ? listed : (groups.rememberedCluster()?.members ?? [])).map((one) => [one.nodeId, one]),
     );
@@ -62,12 +65,12 @@ export class GroupSurveyor {
     };
   }
 
-  /** What this node tells the status of another one. */
+  /** This node's part of the survey that another node collects. */
   reportFor(nodeId: string): Pick<wire.NodeReport, 'unshared' | 'transactions'> {
     return { unshared: this.#unsharedWith(nodeId), transactions: this.#transactions };
   }
 
-  /** The node with the most transactions loses the least if it continues alone. */
+  /** Total of durable transactions in all databases of groups. The node with the highest total loses the least if it continues alone. */
   get #transactions(): number {
     const grouped = this.#options.databases.list().filter(({ specification }) => specification.isInGroup);
     return grouped.reduce((sum, { opened, idle }) => sum + ((opened?.positions() ?? idle?.positions)?.durable ?? 0), 0);

@@ -1,3 +1,4 @@
+/** Converts groups, members, positions and views between the types of the `cluster` layer and their gRPC messages. */
 import type { GroupAcks, GroupConfig, GroupMember, MemberPosition, MemberView } from '../../cluster/interface.ts';
 import { promotionNumbers } from '../../cluster/interface.ts';
 import { defaultAckSettings } from '../../database/interface.ts';

@@ -1,3 +1,7 @@
+/**
+ * The failover groups of one node. Elections and leases are in the `cluster` layer; this file connects them to the node's databases. It
+ * keeps one `Membership` for each group, and implements creating, joining, leaving, changing and listing groups.
+ */
 import {
   type CloseRule,
   type CoordinatorClient,
@@ -22,11 +26,11 @@ import type { NodeHistory } from '../history/node-history.ts';
 import type { NodeIdentity } from '../node-directory.ts';
 import { checkExport } from './export-rule.ts';
 import { changeGroup, GroupAdministration } from './group-administration.ts';
-import { newConfig, noChange, noGroup, inheritedConfig } from './group-changes.ts';
+import { inheritedConfig, newConfig, noChange, noGroup } from './group-changes.ts';
 import { cleanUpAfterRemoval, deleteOnAllMembers, deleteOwnCopy } from './group-deletion.ts';
 import { enterGroup } from './group-entry.ts';
 import { GroupEvents, roleEvent } from './group-events.ts';
-import { checkSharedUsers, clusterGroupConfig, awaitMajority, withoutGroup } from './group-joining.ts';
+import { awaitMajority, checkSharedUsers, clusterGroupConfig, withoutGroup } from './group-joining.ts';
 import { GroupMaintenance } from './group-maintenance.ts';
 import { type GrpcGroupPeers, nodeIdInUse } from './group-peers.ts';
 import { GroupSurveyor } from './group-survey.ts';
@@ -52,7 +56,10 @@ export interface GroupsOptions {
   readonly history: Pick<NodeHistory, 'record'>;
   /** See `NodeCoordinationOptions`. */
   readonly nodeLease: boolean;
-  /** The data folder, if the nodes run the coordinator themselves. It then has what they need to recover from the loss of either. */
+  /**
+   * The data folder, if the nodes run the coordinator themselves. It then also stores what recovery needs after a folder or etcd was lost
+   * or restored from an old copy.
+   */
   readonly managedDirectory?: string | undefined;
   /** Called when this node has become primary. */
   readonly onPrimary: (database: string) => void;
@@ -65,7 +72,10 @@ interface LeaveOptions {
   readonly becomesPrimary: boolean;
 }
 
-/** Milliseconds that a request waits until a group that was idle has a primary, and that a new copy keeps others waiting for their turn. */
+/**
+ * Milliseconds to wait for the primary of a group that was idle, and for the promotion of a learner that delays the copies of other
+ * databases.
+ */
 const wakeLimitMs = 5_000;
 /** Milliseconds between two checks of such a wait, unless the group changes. */
 const wakeTickMs = 250;
@@ -88,11 +98,11 @@ export class Groups implements AsyncDisposable {
   readonly #remembered: RememberedGroups | undefined;
   readonly #leftBehind: LeftBehindWrites | undefined;
 
-  /** For the writes to all databases of groups. */
+  /** Throttles the writes to all databases of groups, so that overload does not delay the renewal of leases. */
   readonly pacer: WritePacer;
   /** Group commands from users. */
   readonly commands: GroupAdministration;
-  /** For status and the dashboard. */
+  /** Collects the health of groups and nodes for the status and the dashboard. */
   readonly surveyor: GroupSurveyor;
 
   constructor(options: GroupsOptions) {
@@ -111,7 +121,13 @@ export class Groups implements AsyncDisposable {
     const { managedDirectory: directory, coordinator } = options;
     if (directory !== undefined) {
       const isDuplicateNode = () => this.#isDuplicateNode();
-      this.#rollbackGuard = new RollbackGuard({ directory, nodeId: identity.nodeId, coordinator, runtime, isDuplicateNode });
+      this.#rollbackGuard = new RollbackGuard({
+        directory,
+        nodeId: identity.nodeId,
+        coordinator,
+        runtime,
+        isDuplicateNode,
+      });
       this.#remembered = new RememberedGroups(directory, runtime);
       this.#leftBehind = new LeftBehindWrites({ ...options, map: this.#coordination.map });
     }
@@ -219,7 +235,10 @@ export class Groups implements AsyncDisposable {
     return membership;
   }
 
-  /** When a node fails, thousands of idle databases lose their primary. Hooks learn of each when it is used again. */
+  /**
+   * Reports a new primary unless the group is idle. A failed node can leave thousands of idle databases without a primary; hooks run for
+   * each only when it is used again.
+   */
   #onLeader(name: string, membership: Membership, leader: KnownLeader | undefined): void {
     if (!membership.isIdle) {
       this.#events.leaderChanged(name, leader);
@@ -237,7 +256,7 @@ export class Groups implements AsyncDisposable {
 
   /** See `GroupsOfDatabases`. */
   opened(name: string): void {
-    // Leaving a group opens an idle database to change its settings.
+    // Leaving a group opens an idle database to change its settings. That must not make this node join again.
     if (!this.#refusals.has(name) && !this.#leaving.has(name)) {
       const membership = this.#join(name);
       membership.opened();
@@ -292,14 +311,17 @@ export class Groups implements AsyncDisposable {
     return membership;
   }
 
-  /** The same for a client that needs a primary. It does not wait for one. */
+  /** Like `wake`, and requests an election if the group has no primary. Does not wait for the result. */
   async requestPrimary(name: string): Promise<Membership> {
     const membership = await this.wake(name);
     membership.request();
     return membership;
   }
 
-  /** The same for a command: if the group was idle, also waits for a limited time until it has a primary. */
+  /**
+   * Like `requestPrimary`, and waits a limited time for a primary if the group was idle or this node is becoming primary. Commands use
+   * this.
+   */
   async lead(name: string): Promise<Membership> {
     const { isIdle, isDormant, term } = this.get(name);
     const membership = await this.requestPrimary(name);
@@ -450,7 +472,7 @@ export class Groups implements AsyncDisposable {
   }
 
   /**
-   * Creates the group of a new database if there is a group for all databases. Resolves when a majority of its members counts
+   * Creates the group of a new database if the group of `systemdb` includes new databases. Resolves when a majority of its members counts
    * for acknowledgements, or after a time limit.
    * @throws QuorateError WRONG_ROLE, GROUP_EXISTS, COORDINATOR_UNAVAILABLE …
    */
@@ -529,8 +551,8 @@ export class Groups implements AsyncDisposable {
   }
 
   /**
-   * Deletes the group of its last member. Its database is an ordinary primary before that: after a crash in between, this node finds that it
-   * is still a member.
+   * Deletes a group whose last member is this node. The database becomes a standalone primary before the group is removed from the
+   * coordinator, so that after a crash in between this node finds that it is still a member.
    */
   async #dissolve(name: string, membership: Membership): Promise<void> {
     const acquiredRevision = await membership.asPrimary(async (term) => term.acquiredRevision);
@@ -589,7 +611,10 @@ export class Groups implements AsyncDisposable {
     );
   }
 
-  /** The group of `systemdb` in a cluster that runs its own etcd, as this node has last seen it, also before its start. */
+  /**
+   * The last known group of `systemdb` in a cluster with a managed etcd. It is saved on disk, so it is available before the coordinator
+   * answers.
+   */
   rememberedCluster(): GroupConfig | undefined {
     return this.#remembered?.get(systemDatabaseName);
   }
@@ -687,8 +712,8 @@ export interface GroupsReport {
 type Context = Pick<OwnGroupsOptions, 'coordinator' | 'identity'>;
 
 /**
- * Checks that a new database can have this name. Returns the group of a deleted one that still waits for members that are away: when
- * they return, they copy the new database.
+ * Checks that no live group has this name, and returns the coordinator's state for it. That may be the group of a deleted database that
+ * still lists offline members: when they return, they copy the new database.
  * @throws QuorateError GROUP_EXISTS
  */
 async function requireNoGroup({ coordinator }: Pick<Context, 'coordinator'>, database: string): Promise<GroupState> {
@@ -701,13 +726,16 @@ async function requireNoGroup({ coordinator }: Pick<Context, 'coordinator'>, dat
   return state;
 }
 
-/** Creates a group that this node leads. Returns the revision at which it began to. @throws QuorateError as `requireNoGroup` does */
+/**
+ * Creates a group with this node as primary. Returns the coordinator's revision at which it acquired that role.
+ * @throws QuorateError as `requireNoGroup` does
+ */
 async function createGroup(context: Context, config: GroupConfig): Promise<number> {
   const { coordinator, identity } = context;
   const store = new GroupStore(coordinator, config.database);
   for (;;) {
     const former = await requireNoGroup(context, config.database);
-    // Members that are away have promised terms of the former group.
+    // Offline members may have promised terms of the deleted group, and refuse lower ones (I5), so the new terms must not start below them.
     const termBase = Math.max(config.termBase, former.config?.termBase ?? 0);
     const acquiredRevision = await store.create({ ...config, termBase }, identity.nodeId, former);
     if (acquiredRevision !== undefined) {

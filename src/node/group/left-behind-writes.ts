@@ -13,10 +13,10 @@ import type { NodeHistory } from '../history/node-history.ts';
 import type { NodeIdentity } from '../node-directory.ts';
 import type { GrpcGroupPeers } from './group-peers.ts';
 
-/** Databases that are compared at the same time. Each comparison opens one on a member. */
+/** Maximum number of concurrent comparisons. Each opens a database on a member. */
 const maxComparisons = 4;
 
-/** Milliseconds between attempts while no member answers. That can last: the survivor of a recovery is started by hand. */
+/** Backoff in milliseconds while no member answers. That can take long, because the survivor of a recovery is started by hand. */
 const retryMs = { first: 200, longest: 5_000 } as const;
 
 interface LeftBehindWritesOptions {
@@ -27,7 +27,7 @@ interface LeftBehindWritesOptions {
   readonly runtime: Runtime;
 }
 
-/** See the top of this file. */
+/** Saves the transactions that the cluster lacks to a file before a removed node leaves a group (I6). */
 export class LeftBehindWrites implements Disposable {
   readonly #options: LeftBehindWritesOptions;
   readonly #schedule: Schedule;
@@ -39,7 +39,8 @@ export class LeftBehindWrites implements Disposable {
   }
 
   /**
-   * Does nothing while the group lists this node, or if its database is deleted.
+   * Compares the database with the members in rotation until one answers, and saves what that one lacks. Does nothing while the group lists
+   * this node, or if its database is deleted.
    * @throws QuorateError CANCELLED if the node stops first. It is still in the group then, so its next start repeats this
    */
   async save(database: ManagedDatabase, config: GroupConfig): Promise<void> {

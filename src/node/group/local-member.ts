@@ -42,7 +42,10 @@ export interface LocalMemberOptions {
   readonly upstream: (member: GroupMember) => Upstream;
 }
 
-/** The database of this node as a member of its group, which controls it. */
+/**
+ * Adapts a database of this node to `MemberDatabase`, through which its group makes it promise, lead, step down or follow. An idle database
+ * stays closed when it reports its position, steps down, or gets another upstream.
+ */
 export class LocalMember implements MemberDatabase {
   readonly #options: LocalMemberOptions;
   #leaseUntilMs = -Infinity;
@@ -93,7 +96,8 @@ export class LocalMember implements MemberDatabase {
   position(): MemberPosition | undefined {
     const { opened, idle } = this.#managed;
     if (idle !== undefined) {
-      // Its promise is on disk. A member opens the database before it answers a candidate.
+      // The term of the last transaction stands in for the promised term, which is on disk. Elections do not rely on it: a member opens the
+      // database before it answers a candidate.
       const { shown, positions } = idle;
       return {
         promisedTerm: shown.term,

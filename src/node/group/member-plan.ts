@@ -3,18 +3,18 @@ import type { GroupConfig, GroupMember } from '../../cluster/interface.ts';
 import type { Position } from '../../database/interface.ts';
 import type { Creation } from '../node-directory.ts';
 
-/** What a node must have of a database, as the coordinator says, and what it has. */
+/** The desired state of a database on this node, from the coordinator, and its actual state. */
 export interface MemberPlanInput {
   readonly nodeId: string;
   /** Undefined if the database has no group. */
   readonly config: GroupConfig | undefined;
   /** Last transaction of the group if its primary has resigned because nobody uses the database. */
   readonly idleAt: Position | undefined;
-  /** Whether the last primary has a node lease. It then calls idle members when they lack something. */
+  /** Whether the last primary has a node lease. Such a primary wakes idle members that lack transactions. */
   readonly hasNodeLease: boolean;
   /** Undefined if this node has no database of that name. */
   readonly local: LocalCopy | undefined;
-  /** Of the database on this node. */
+  /** Whether the creation of the local database is running or was interrupted; undefined if it is complete. */
   readonly creation: Creation | undefined;
   /** Whether this node takes part in the group, or is leaving it. */
   readonly takesPart: boolean;
@@ -29,12 +29,12 @@ export interface LocalCopy {
 }
 
 export type MemberStep =
-  /** Until the group changes. */
+  /** There is nothing to do until the group changes. */
   | 'nothing'
-  /** For the request that creates the database: it has made this group, or is refused. */
+  /** A request is still creating the local database. It has either created this group or will be refused, so check again later. */
   | 'wait'
   | 'take part'
-  /** Nobody uses the database here, and this node has all of it or learns when it does not. */
+  /** The database is unused here, and either has all transactions or will be woken when it lacks one. */
   | 'stay idle'
   /** Others have used or deleted the database while this node was away. */
   | 'open'
@@ -49,7 +49,10 @@ export type MemberStep =
   | 'undo the creation'
   | 'forget the creation';
 
-/** The next step of a node towards what the coordinator says, also after a crash at any moment. */
+/**
+ * Returns the next step that reconciles this node with the coordinator. It depends only on the present state, so it is also right after a
+ * crash at any moment.
+ */
 export function nextMemberStep(input: MemberPlanInput): MemberStep {
   const { nodeId, config, local, creation, takesPart } = input;
   const own = config?.members.find((member) => member.nodeId === nodeId);
@@ -88,6 +91,6 @@ function entryStep({ config, local, creation }: MemberPlanInput, { witness, lear
   if (learner) {
     return 'copy from the primary';
   }
-  // A full member without data has lost it, including transactions that it has acknowledged.
+  // A full member without the data has lost transactions that it acknowledged, so it must not take part as if it had them (I1).
   return local !== undefined && local.databaseId === config?.databaseId ? 'belong to the group' : 'nothing';
 }

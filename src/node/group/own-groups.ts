@@ -32,7 +32,7 @@ export interface OwnGroupsOptions {
   readonly awaitPromotion: (database: string) => Promise<void>;
   /** Makes this node take part in a group. */
   readonly join: (database: string) => void;
-  /** Ends the part of this node in the group of a deleted database whose copy is in no group here. */
+  /** Deletes the local copy of a deleted database if it is in no group here, and removes this node from the group. */
   readonly deleted: (config: GroupConfig) => Promise<void>;
   /** Stops this node from taking part in a group. */
   readonly exclude: (database: string, refusal: QuorateError) => Promise<void>;
@@ -41,15 +41,16 @@ export interface OwnGroupsOptions {
 /** Milliseconds until the next attempt after an error. */
 const retryMs = 1_000;
 
-/** A check starts only while fewer than so many run. After a start or a long absence, thousands of groups may need one. */
+/** A check starts only while fewer checks than this are running. After a start or a long absence, thousands of groups may need one. */
 const maxChecks = { urgent: 8, background: 4 } as const;
 
 /** Steps that change nothing. */
 const passiveSteps: ReadonlySet<MemberStep> = new Set(['nothing', 'stay idle', 'wait']);
 
 /**
- * Makes this node have what the coordinator says: publishes its address in all groups that list it as a member, and takes the steps of
- * `nextMemberStep` for each database. A group is checked when the map shows a change that matters here. Most checks need no request.
+ * Reconciles this node with the coordinator: publishes its address in all groups that list it as a member, and executes the steps of
+ * `nextMemberStep` for each database. A group is checked when the cluster map, the local cache of the coordinator, shows a relevant change.
+ * Most checks need no request to the coordinator.
  */
 export class OwnGroups implements Disposable {
   readonly #options: OwnGroupsOptions;
@@ -82,7 +83,7 @@ export class OwnGroups implements Disposable {
     this.#startChecks();
   }
 
-  /** Checks a database that is needed now before the others. */
+  /** Moves the pending check of a database ahead of the background checks, because the database is needed now. */
   prioritize(name: string): void {
     if (this.#due.background.has(name)) {
       this.#due.urgent.add(name);
@@ -96,7 +97,7 @@ export class OwnGroups implements Disposable {
     this.#startChecks();
   }
 
-  /** Runs an action exclusively: the database is not prepared for its group meanwhile. */
+  /** Runs an action after any running check or action for this database, and keeps new checks from starting meanwhile. */
   async runExclusive<T>(name: string, action: () => Promise<T>): Promise<T> {
     const done = (this.#running.get(name) ?? Promise.resolve()).then(action);
     const settled = done.catch(() => {});
@@ -109,13 +110,13 @@ export class OwnGroups implements Disposable {
     }
   }
 
-  /** Changes when a check may have another result, but not with each heartbeat. */
+  /** A fingerprint of the group that changes whenever a check could have another result, but not with each heartbeat. */
   #versionOf(name: string): string {
     try {
       const { revisions, leader } = this.#options.coordination.map.group(name);
       return `${revisions.config} ${leader?.lease !== undefined} ${leader?.idleAt?.txId}`;
     } catch {
-      // The check reports it.
+      // `#check` fails on the same entry, and logs the error.
       return 'unreadable';
     }
   }
@@ -139,7 +140,7 @@ export class OwnGroups implements Disposable {
     }
   }
 
-  /** An error, such as a damaged database, must not keep this node out of other groups. */
+  /** Checks one group, and retries later after an error: one damaged database must not keep this node out of other groups. */
   async #run(name: string): Promise<void> {
     this.#runningChecks += 1;
     try {
@@ -159,12 +160,14 @@ export class OwnGroups implements Disposable {
   async #check(name: string): Promise<void> {
     const { coordination, databases } = this.#options;
     const mapped = coordination.map.group(name);
-    mapped.config === undefined ? this.#checkedVersions.delete(name) : this.#checkedVersions.set(name, this.#versionOf(name));
+    mapped.config === undefined
+      ? this.#checkedVersions.delete(name)
+      : this.#checkedVersions.set(name, this.#versionOf(name));
     const expected = this.#nextStep(name, mapped);
     if (passiveSteps.has(expected) && this.#outdatedSelf(mapped) === undefined) {
       return await this.#execute(expected, name, mapped);
     }
-    // The map may lag, and some steps delete a database.
+    // Read the coordinator directly: the map may be stale, and some steps delete a database.
     const store = coordination.storeOf(name);
     const state = await store.read();
     while (databases.creations.of(name) === 'interrupted' && !this.#schedule.hasEnded) {
@@ -235,7 +238,9 @@ export class OwnGroups implements Disposable {
     runtime.logger.warn({ database: name }, 'deleted a database whose creation was interrupted');
   }
 
-  /** This node as the group lists it, and as it should; undefined if that is the same, or the group does not list it. */
+  /**
+   * Returns this node's entry in the group and the entry that it should have; undefined if they match or the group does not list this node.
+   */
   #outdatedSelf({ config }: GroupState): { readonly listed: GroupMember; readonly present: GroupMember } | undefined {
     const { self, identity } = this.#options;
     const listed = config?.members.find(({ nodeId }) => nodeId === identity.nodeId);

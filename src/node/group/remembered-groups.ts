@@ -19,7 +19,7 @@ export function readRememberedGroups(directory: string, runtime: Runtime): Map<s
   return new Map(configs?.map((config) => [config.database, config]));
 }
 
-/** Keeps that file up to date. */
+/** Keeps `groups.json` in the data folder up to date. */
 export class RememberedGroups implements Disposable {
   readonly #directory: string;
   readonly #runtime: Runtime;
@@ -41,7 +41,7 @@ export class RememberedGroups implements Disposable {
   /** @param config undefined: the group has ended */
   set(database: string, config: GroupConfig | undefined): void {
     const present = config?.deleted ? undefined : config;
-    // The map parses each configuration once, so the heartbeats of a group bring the same object.
+    // Comparing by identity is enough: the map parses each configuration once, so a heartbeat yields the same object.
     if (present !== this.#configs.get(database)) {
       present === undefined ? this.#configs.delete(database) : this.#configs.set(database, present);
       this.#hasChanged = true;

@@ -119,7 +119,12 @@ export class RoleHooks {
     }
     const body = JSON.stringify({ event: 'role-change', ...event, node: nodeName, at });
     const headers = { 'content-type': 'application/json' };
-    const response = await fetch(webhook, { method: 'POST', headers, body, signal: AbortSignal.timeout(hookTimeoutMs) });
+    const response = await fetch(webhook, {
+      method: 'POST',
+      headers,
+      body,
+      signal: AbortSignal.timeout(hookTimeoutMs),
+    });
     await response.body?.cancel();
     if (!response.ok) {
       throw new Error(`${webhook} answered ${response.status}`);

@@ -41,7 +41,13 @@ async function setUp(t: TestContext, counters: { readonly stored: number; readon
 }
 
 async function checked(directory: string, coordinator: Coordinator, isDuplicateNode = false): Promise<RollbackGuard> {
-  const guard = new RollbackGuard({ directory, nodeId: 'one', coordinator, runtime, isDuplicateNode: async () => isDuplicateNode });
+  const guard = new RollbackGuard({
+    directory,
+    nodeId: 'one',
+    coordinator,
+    runtime,
+    isDuplicateNode: async () => isDuplicateNode,
+  });
   const started = new Promise<void>((resolve) => guard.start(resolve));
   assert.equal(guard.mayVote, false);
   await started;

@@ -1,10 +1,11 @@
 /**
- * Notices that a node was started from an old copy of its folder, such as a disk image, before it votes in any group.
+ * Detects that a node was started from an old copy of its folder, such as a disk image, before it votes in any group.
  *
- * Such a node has forgotten promises and acknowledgements. Together with a member that lags, it could elect a primary without writes that it
- * has acknowledged itself (I1, I5). Its own files cannot show that. So it advances a counter now and then, first in its folder and then in the
- * coordinator. A folder that is behind the coordinator was put back, and its node becomes a learner in all groups until it has caught up. A
- * coordinator that was put back is behind the folders, which means nothing.
+ * Such a node has forgotten promises and acknowledgements. Together with a member that lags, it could elect a primary that lacks writes
+ * which it has acknowledged itself (I1, I5). Its own files cannot reveal this, because they were all rolled back together. So the node
+ * increments a counter periodically, first in its folder and then in the coordinator. A folder whose counter is behind the coordinator's
+ * was rolled back, and its node becomes a learner in all groups until it has caught up. A coordinator that was rolled back is behind the
+ * folders, which needs no action here.
  */
 import path from 'node:path';
 import * as v from 'valibot';
@@ -12,7 +13,7 @@ import { type Coordinator, withdrawVotes } from '../../cluster/interface.ts';
 import { asQuorateError } from '../../errors/interface.ts';
 import { OptionalFile, type Runtime, Schedule } from '../../runtime/interface.ts';
 
-/** Milliseconds between two steps of the counter. A copy of a running node that is put back sooner than this is not noticed. */
+/** Milliseconds between two increments. A rollback to a copy that was taken since the last increment is not detected. */
 const advanceMs = 10_000;
 
 /** Milliseconds between attempts while the coordinator is unavailable. */
@@ -26,11 +27,11 @@ export interface RollbackGuardOptions {
   readonly nodeId: string;
   readonly coordinator: Coordinator;
   readonly runtime: Runtime;
-  /** Whether another running node has this id. This folder is then a second copy, and must not take the votes of the original. */
+  /** Whether another running node has this id. This folder is then a duplicate, and must not withdraw the votes of the original. */
   readonly isDuplicateNode: () => Promise<boolean>;
 }
 
-/** See the top of this file. */
+/** Withholds this node's votes until its folder is checked for a rollback, and then keeps incrementing the counter. */
 export class RollbackGuard implements Disposable {
   readonly #options: RollbackGuardOptions;
   readonly #schedule: Schedule;
@@ -50,7 +51,7 @@ export class RollbackGuard implements Disposable {
       new OptionalFile({ runtime, path: this.#path, subject: 'the progress of the node', parse }).read() ?? 0;
   }
 
-  /** Whether the groups in the coordinator say truly where this node has a vote. */
+  /** Whether the check is complete. Until then, the coordinator may list this node as a voter although it has forgotten its promises. */
   get mayVote(): boolean {
     return this.#mayVote;
   }
@@ -72,7 +73,10 @@ export class RollbackGuard implements Disposable {
     );
   }
 
-  /** Returns false for a twin. The counter catches up only after all votes are withdrawn, so a crash in between repeats this. */
+  /**
+   * Withdraws this node's votes if its folder was rolled back; returns false for a duplicate node. The local counter catches up only after
+   * all votes are withdrawn, so a crash in between repeats the withdrawal.
+   */
   async #check(): Promise<boolean> {
     const { coordinator, nodeId, runtime, isDuplicateNode } = this.#options;
     const published = Number((await coordinator.get(this.#key))?.value ?? 0);

@@ -10,7 +10,7 @@ interface Batch {
   readonly views: Promise<MemberView[]>;
 }
 
-/** Asks a node for its views of many groups with one call: a status asks about all open databases at the same moment. */
+/** Coalesces concurrent requests for a node's view of a group into one call, because a status asks about all open databases at once. */
 export class ViewBatches {
   readonly #send: (node: NodeContact, databases: string[]) => Promise<MemberView[]>;
   /** The batches that are not sent yet, by node and address. */

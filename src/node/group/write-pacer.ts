@@ -14,7 +14,7 @@ import { type Runtime, Schedule } from '../../runtime/interface.ts';
 
 const tickMs = 10;
 
-/** Milliseconds by which a tick may be late: up to `good`, more writes may start; beyond `bad`, fewer. */
+/** Thresholds for the delay of the timer in milliseconds: up to `good`, the limit on writes grows; beyond `bad`, it shrinks. */
 const lateMs = { good: 30, bad: 80 } as const;
 
 /** Limits of the number of writes that start between two ticks. */
@@ -32,7 +32,7 @@ interface WaitingWrite {
   readonly refuse: (error: QuorateError) => void;
 }
 
-/** See the top of this file. The limits on the requests of a node bound its queue. */
+/** Throttles writes by the delay of the event loop. Its queue is bounded by the node's limits on requests. */
 export class WritePacer {
   readonly #runtime: Pick<Runtime, 'clock' | 'timers'>;
   readonly #schedule: Schedule;
@@ -48,7 +48,7 @@ export class WritePacer {
     this.#schedule = new Schedule(runtime.timers);
   }
 
-  /** Starts a write at once, or when it is its turn. @throws QuorateError OVERLOADED */
+  /** Starts a write at once, or queues it if the limit of this tick is reached. @throws QuorateError OVERLOADED */
   run<T>(start: () => Promise<T>): Promise<T> {
     if (this.#started >= this.#limit) {
       return this.#enqueue().then(start);

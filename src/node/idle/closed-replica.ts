@@ -4,7 +4,7 @@ import { holdsInTime, type Runtime } from '../../runtime/interface.ts';
 import type { IdleDatabase } from './idle-database.ts';
 import type { ChangesOfUpstreams, UpstreamChanges } from './upstream-changes.ts';
 
-/** How long a replica that catches up keeps others waiting, and how often it is checked, in milliseconds. */
+/** How long a replica may hold a catch-up slot, and how often its progress is checked, in milliseconds. */
 const catchUpWaits = { limitMs: 5_000, tickMs: 10 };
 
 interface ClosedReplicaOptions {
@@ -21,7 +21,7 @@ interface ClosedReplicaOptions {
 
 /**
  * An idle replica that waits for changes of its upstream. It is opened at once when a write needs it. If it is merely outdated, as
- * thousands are when a node returns, it waits for its turn.
+ * thousands are when a node returns, it queues for one of a few catch-up slots.
  */
 export class ClosedReplica {
   readonly #options: ClosedReplicaOptions;
@@ -45,7 +45,7 @@ export class ClosedReplica {
     );
   }
 
-  /** Whether it still has everything, as far as known. */
+  /** Whether the replica still has all transactions of its upstream, as far as known. */
   get isCurrent(): boolean {
     return !this.#isOutdated && !this.#isWoken;
   }
@@ -83,7 +83,7 @@ export class ClosedReplica {
     const { signal } = this.#queued;
     using _slot = await upstreamChanges.catchUps.take(signal).catch(() => undefined);
     this.#queued = undefined;
-    // An upstream that is gone names the replica again when it returns.
+    // If the upstream is gone, stay closed: it reports the replica as outdated again when it returns.
     if (!signal.aborted && this.#changes.isConnected) {
       this.#open();
       await holdsInTime(runtime, catchUpWaits, isDone);

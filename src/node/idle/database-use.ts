@@ -1,7 +1,7 @@
 import type { DatabasePositions } from '../../database/interface.ts';
 import type { Clock } from '../../runtime/interface.ts';
 
-/** Knows when an open database was last used. */
+/** Tracks when an open database was last used, for LRU eviction. */
 export class DatabaseUse {
   readonly #clock: Clock;
   #activeUses = 0;
@@ -13,7 +13,7 @@ export class DatabaseUse {
     this.#usedAtMs = clock.monotonicMs();
   }
 
-  /** Notes a short use. */
+  /** Marks the database as used now. */
   touch(): void {
     this.#usedAtMs = this.#clock.monotonicMs();
   }
@@ -29,7 +29,10 @@ export class DatabaseUse {
     };
   }
 
-  /** By the monotonic clock; undefined while it is used. Transactions also come from an upstream, or from another thread. */
+  /**
+   * Time of the last use by the monotonic clock; undefined while a use is running. A new transaction in the log also counts as a use,
+   * because those from an upstream or another thread do not call `touch`.
+   */
   lastMs({ tip }: DatabasePositions): number | undefined {
     if (tip !== this.#tipTxId) {
       this.#tipTxId = tip;

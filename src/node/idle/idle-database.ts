@@ -1,3 +1,7 @@
+/**
+ * An idle database is closed until it is used again. This file has the summary that answers for it meanwhile, and stores that summary in
+ * the file `idle`, so that a node with thousands of databases can start without opening them.
+ */
 import path from 'node:path';
 import {
   type Database,
@@ -26,7 +30,7 @@ export interface IdleDatabase {
   readonly knownReplicas: readonly ReplicaHold[];
   /** Replica ids of its upstream, the upstream of that, and so on. */
   readonly upstreamPath: readonly string[];
-  /** When it was closed. */
+  /** Status of its backups when it was closed. */
   readonly backups: readonly TestedBackupStatus[];
   /** Whether its acknowledgements counted when it was closed. Absent in files of the previous release. */
   readonly isSync?: boolean;
@@ -51,7 +55,7 @@ export function idleDatabase(database: Database, remembered: Remembered): IdleDa
   };
 }
 
-/** Thousands of these files are read at a start, so only their version is checked. A damaged one is no JSON. */
+/** Thousands of these files are read at startup, so only their version is validated. A damaged file fails to parse as JSON. */
 const fileFormat = 2;
 
 interface StoredIdle extends Omit<IdleDatabase, 'settings' | 'databaseId'> {
@@ -78,8 +82,8 @@ export function writeIdleFile(folder: DatabaseFolder, { settings, databaseId, ..
 }
 
 /**
- * Call this before the database is opened. Opening it syncs the folder before anything is written, so no power failure brings the
- * file back when it is outdated.
+ * Call this before the database is opened. Opening syncs the folder before anything is written, so a power failure cannot bring back an
+ * outdated file.
  */
 export function removeIdleFile(folder: DatabaseFolder): void {
   if (folder.runtime.files.existsSync(fileOf(folder))) {
@@ -99,7 +103,7 @@ export function readIdleFile(folder: DatabaseFolder): IdleDatabase | undefined {
     const id = databaseId === undefined ? undefined : Buffer.from(databaseId, 'hex');
     return format === fileFormat ? { ...rest, settings: lastSettings(folder), databaseId: id } : undefined;
   } catch {
-    // Opening the database shows what is wrong.
+    // The caller then opens the database, which reports any real problem.
     return undefined;
   }
 }

@@ -15,27 +15,27 @@ const minUnusedMs = 3_000;
 /** After this time, in milliseconds, an unused database is closed even if there is room for more open ones. */
 const idleTimeoutMs = 60_000;
 
-/** After this time, in milliseconds, a replica that has changed is compared with its upstream, while both are still open. */
+/** A changed replica that is unused for this many milliseconds is scrubbed, while it and its upstream are still open. */
 const scrubAfterUnusedMs = 30_000;
 
-/** How long it may stay open until that is done, in milliseconds: its upstream may be gone. */
+/** How long an unused replica may stay open for that scrub, in milliseconds. The wait is limited because its upstream may be gone. */
 const maxScrubWaitMs = 600_000;
 
-/** Maximum number of such comparisons in each quarter of a minute. */
+/** Maximum number of these scrubs that start in one periodic check, every 15 s. */
 const maxScrubStarts = 8;
 
-/** Interval of attempts to close databases while too many are open, and its minimum for each open one, in milliseconds. */
+/** Interval of evictions while too many databases are open, in milliseconds. It grows with the number of open databases. */
 const intervalMs = 250;
 const intervalPerDatabaseMs = 1;
 
 export interface OpenLimits {
-  /** While more are open, those that were not used for the longest time are closed. */
+  /** Maximum number of open databases; beyond it, the least recently used ones are closed. */
   readonly most: number;
-  /** So many stay open, however long nobody has used them. */
+  /** Number of databases that stay open, however long they are unused. */
   readonly least: number;
   /** The same as `most`, for databases whose groups have heartbeats of their own, which take processor time. */
   readonly mostInGroups: number;
-  /** Whether groups with a node lease count for it, too. */
+  /** Whether groups with a node lease count against `mostInGroups`, too. */
   readonly countsAllGroups?: boolean;
 }
 
@@ -44,11 +44,11 @@ type LimitOptions = Pick<NodeOptions['limits'], 'maxOpenDatabases' | 'minOpenDat
 export function openLimits({ maxOpenDatabases: most, minOpenDatabases: least, maxGroups }: LimitOptions): OpenLimits {
   // Members of earlier versions refuse more groups than the option says. Half stay free for databases that are opened suddenly.
   const mostInGroups = Math.floor(maxGroups / 2);
-  // Whoever has lowered the option wants fewer open databases.
+  // An operator who has lowered `maxGroups` wants fewer open databases, so all groups count then.
   return { most, least, mostInGroups, countsAllGroups: maxGroups < defaultMaxGroups };
 }
 
-/** An open database, as the node closes it when nobody uses it. */
+/** What eviction needs from an open database. */
 export interface Closable {
   readonly opened: Database | undefined;
   readonly name: string;
@@ -71,8 +71,8 @@ interface EvictionCandidate {
 }
 
 /**
- * The open databases of a node. It closes those that nobody uses: after a minute, or soon while there are too many, beginning with
- * the one that was not used for the longest time. The limit is exceeded while all are in use.
+ * The open databases of a node, as an LRU cache. Unused databases are closed after a minute, or within seconds while too many are open, the
+ * least recently used first. The limit is soft: a database in use is never closed.
  */
 export class OpenDatabases implements Disposable {
   readonly #runtime: Runtime;
@@ -109,7 +109,10 @@ export class OpenDatabases implements Disposable {
     noteClosedDatabase();
   }
 
-  /** Runs an opening after others, if many are running. @throws QuorateError UNAVAILABLE while the node stops */
+  /**
+   * Runs `open` in one of a few slots, which limit how many databases are opened at the same time.
+   * @throws QuorateError UNAVAILABLE while the node stops
+   */
   async withOpenSlot<T>(open: () => Promise<T>): Promise<T> {
     using _slot = await this.#opening.take();
     if (this.#schedule.hasEnded) {
@@ -133,9 +136,10 @@ export class OpenDatabases implements Disposable {
     }
   }
 
-  /** While a database is closed, the background comparison does not notice differences. */
+  /** Scrubs changed replicas before they are evicted, because a closed replica is never compared with its upstream. */
   #scrubUnused(): void {
-    const isDue = (database: Closable) => database.scrubber?.needsFirstScrub && (database.unusedMs ?? 0) >= scrubAfterUnusedMs;
+    const isDue = (database: Closable) =>
+      database.scrubber?.needsFirstScrub && (database.unusedMs ?? 0) >= scrubAfterUnusedMs;
     for (const { scrubber } of [...this.#open].filter(isDue).slice(0, maxScrubStarts)) {
       scrubber?.startFirstScrub();
     }
@@ -176,7 +180,7 @@ export class OpenDatabases implements Disposable {
     });
   }
 
-  /** The databases that may be closed, beginning with the one that was not used for the longest time. */
+  /** The databases that may be closed, the least recently used first. */
   #evictionCandidates(): EvictionCandidate[] {
     const needed = new Set([...this.#open].flatMap(({ specification }) => specification.sources));
     const latestMs = this.#runtime.clock.monotonicMs() - minUnusedMs;

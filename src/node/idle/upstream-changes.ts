@@ -1,3 +1,9 @@
+/**
+ * The replica's side of the AwaitChanges stream; `waiting-replicas.ts` has the upstream's side.
+ *
+ * One replication stream for each replica would keep thousands of unused databases open on both nodes. Instead, replicas that have caught
+ * up register their positions on one stream for each upstream node, which tells them when to connect again.
+ */
 import type { ReplicationLimits } from '../../config/interface.ts';
 import { checkedVersions, type Position, type Upstream } from '../../database/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
@@ -13,19 +19,19 @@ import type {
 import { type Backoff, createBackoff, type Runtime, Schedule, Slots } from '../../runtime/interface.ts';
 import { SharedStreams } from '../following/shared-streams.ts';
 
-/** Time in which new replicas are named together, in milliseconds. */
+/** Registrations within this many milliseconds are sent in one message. */
 const batchMs = 5;
 
 /** Maximum number of replicas in one message. */
 const maxReplicasPerMessage = 500;
 
-/** After this time, in milliseconds, the same reason is news again. */
+/** Milliseconds for which a repeated reason for a lost connection does not count as new; see `isNews`. */
 const repeatedReasonMs = 60_000;
 
 /** Maximum number of outdated idle replicas that are opened to catch up at the same time. Requests need the other slots for opening. */
 export const maxCatchUps = 3;
 
-/** A replica that has everything, as far as known. */
+/** A replica that has all transactions of its upstream, as far as known. */
 export interface CurrentReplica {
   /** Name of the database on the upstream. */
   readonly database: string;
@@ -46,19 +52,16 @@ export interface UpstreamChangesOptions {
   readonly limits: ReplicationLimits;
 }
 
-/**
- * Learns over one stream when databases of another node change whose replicas here have no stream of their own. After a
- * connection was lost, all replicas are named again.
- */
+/** The AwaitChanges stream to one upstream node. After a lost connection, all waiting replicas are registered again. */
 export class UpstreamChanges implements ChannelListener<AwaitChangesResponse>, Disposable {
-  /** The replicas of the same node that have a stream. */
+  /** Heartbeats and reconnects of those replicas of the same upstream node that have a replication stream. */
   readonly streams: SharedStreams;
   readonly #upstream: Upstream;
   readonly #options: UpstreamChangesOptions;
   readonly #schedule: Schedule;
   readonly #backoff: Backoff;
   readonly #waiting = new Map<number, Waiting>();
-  /** Numbers that the upstream does not know yet. */
+  /** Keys of `#waiting` that were not sent to the upstream yet. */
   #unregistered: number[] = [];
   #lastNumber = 0;
   #channel: MessageChannel<AwaitChangesRequest> | undefined;
@@ -121,7 +124,7 @@ export class UpstreamChanges implements ChannelListener<AwaitChangesResponse>, D
     end();
   }
 
-  /** Status of a waiting replica: it has everything while this stream works. */
+  /** Status of a waiting replica, which has no lag as long as this stream works. */
   status({ txId }: Position): LagReport & Pick<ReplicatorStatus, 'reason' | 'upstreamVersions'> {
     const silenceMs = this.#options.runtime.clock.monotonicMs() - this.#lastMessageAtMs;
     const isBroken = !this.#isConnected;
@@ -161,13 +164,13 @@ export class UpstreamChanges implements ChannelListener<AwaitChangesResponse>, D
       this.#unregistered = [...this.#waiting.keys()];
       this.#channel = this.#options.transport.openChanges(this.#upstream, this);
       this.#register();
-      // Last, because the upstream answers this at once, and each answer confirms that the waiting replicas are current.
+      // Send this after the registrations: the upstream answers it at once, and each answer confirms that the waiting replicas are current.
       this.#channel.send({ replicas: [], ended: [], streamId: this.streams.streamId });
       this.#startWatchdog();
     }
   }
 
-  /** Their number is limited by that of the databases, so the channel may buffer all of them. */
+  /** Sends the pending registrations. It ignores backpressure, because their number is bounded by the number of databases. */
   #register(): void {
     while (this.#channel !== undefined && this.#unregistered.length > 0) {
       const replicas = this.#unregistered.splice(0, maxReplicasPerMessage).flatMap((number) => {
@@ -232,7 +235,7 @@ export class UpstreamChanges implements ChannelListener<AwaitChangesResponse>, D
     const delayMs = isUnsupported ? refusedRetryMs : this.#backoff.nextDelayMs();
     this.#schedule.after(delayMs, () => this.#retry(), 'connect');
     if (isUnsupported) {
-      // Each replica needs a stream of its own.
+      // The upstream has an earlier version, so each replica needs a stream of its own.
       for (const number of [...this.#waiting.keys()]) {
         this.#wake(number);
       }

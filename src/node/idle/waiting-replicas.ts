@@ -1,3 +1,8 @@
+/**
+ * The upstream's side of the AwaitChanges stream; `upstream-changes.ts` has the replica's side. A replica that has caught up ends its
+ * replication stream and waits here, so that both databases can be closed. It is woken when its position is outdated or a write needs its
+ * acknowledgement.
+ */
 import type { Membership } from '../../cluster/interface.ts';
 import { checkedVersions, type Database, type Position, replicaIdOf } from '../../database/interface.ts';
 import type { QuorateError } from '../../errors/interface.ts';
@@ -10,7 +15,7 @@ import type { IdleDatabase } from './idle-database.ts';
 /** Maximum number of replicas that wait. Further ones need a stream of their own, whose number is limited, too. */
 export const maxWaitingReplicas = 200_000;
 
-/** How often the leases are checked on which replicas outside of groups rely, in milliseconds. */
+/** Interval in milliseconds for checking the leases of primaries that have waiting replicas outside their group. */
 const leaseCheckMs = 500;
 
 interface FollowedDatabase {
@@ -40,7 +45,7 @@ interface WaitingReplicasOptions {
   readonly membership: (database: string) => Pick<Membership, 'config' | 'isLeading'> | undefined;
 }
 
-/** Replicas on other nodes that have everything and wait for changes without a stream of their own. */
+/** Replicas on other nodes that have caught up, and wait for changes without a stream of their own. */
 export class WaitingReplicas {
   readonly #find: (database: string) => FollowedDatabase | undefined;
   /** By database. */
@@ -48,11 +53,11 @@ export class WaitingReplicas {
   #count = 0;
   readonly #membership: WaitingReplicasOptions['membership'];
   readonly #schedule: Schedule;
-  /** Waiters that know that they are outdated, with the last transaction that they are known to have of this history. */
+  /** Waiters that were told that they are outdated, with the last transaction of this log that they are known to have. */
   readonly #deferred = new WeakMap<Waiter, number>();
   /** Waiters outside of a group whose primary is here. Unlike members, they cannot see that its lease has expired. */
   readonly #nonMembers = new Set<Waiter>();
-  /** Databases whose writers report changes here. */
+  /** Open databases whose changes this object has subscribed to. */
   readonly #subscribed = new WeakSet<Database>();
   /** Functions that end the streams of other nodes. */
   readonly #streams = new Set<(reason: QuorateError) => void>();
@@ -121,7 +126,10 @@ export class WaitingReplicas {
     return this.#nonMembers.size > 0;
   }
 
-  /** Lets a replica connect when its node has time, unless a write waits or the replica is not a copy of this database. */
+  /**
+   * Tells an outdated replica to catch up when its node has time. It is woken at once instead if it cannot defer, a write waits for it, or
+   * it is not a copy of this database.
+   */
   #wakeOrDefer(waiter: Waiter): void {
     const { replica } = waiter;
     const database = this.#find(replica.database);
@@ -182,7 +190,7 @@ export class WaitingReplicas {
     }
   }
 
-  /** The subscription ends with the database. */
+  /** Subscribes to the changes of a database once. The subscription ends when the database is closed. */
   #subscribe(opened: Database | undefined): void {
     if (opened !== undefined && !this.#subscribed.has(opened)) {
       this.#subscribed.add(opened);
@@ -210,7 +218,7 @@ function recordVersions({ replicaId, versions }: WaitingReplica, database: Follo
 /** The end of the log; undefined if the database is neither open nor idle. */
 function lastPosition(database: FollowedDatabase | undefined): Position | undefined {
   const { opened, idle } = database ?? {};
-  // A delayed replica has more than it shows.
+  // Use the end of the log, not the applied position: a delayed replica has logged more than it has applied.
   return opened?.shownPosition(opened.positions().tip) ?? idle?.shown;
 }
 
@@ -218,10 +226,13 @@ function isCopy({ databaseId }: WaitingReplica, database: FollowedDatabase | und
   return Buffer.compare(databaseId, (database?.opened ?? database?.idle)?.databaseId ?? new Uint8Array()) === 0;
 }
 
-/** Whether a replica needs a stream of its own, also to learn why it cannot have one. */
+/**
+ * Whether a replica must open a stream of its own: to get transactions, to acknowledge writes, or to receive the error that explains why it
+ * cannot follow.
+ */
 function isOutdated(replica: WaitingReplica, database: FollowedDatabase | undefined): boolean {
   if (database?.state === 'opening' || database?.state === 'importing') {
-    // It is compared when it is open.
+    // `check` compares the positions once the database is open.
     return false;
   }
   const last = lastPosition(database);
