@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { databaseList, type DatabaseSummary } from './database-list.ts';
+import { type DatabaseSummary, databaseList } from './database-list.ts';
 
 const shop: DatabaseSummary = { name: 'shop', state: 'open', databaseId: Buffer.alloc(16, 1), path: ['two/shop'] };
 
