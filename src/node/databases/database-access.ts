@@ -52,9 +52,9 @@ export interface SqlEndpoint {
 /** An open transaction. */
 export type OpenTransaction = ClientTransaction & Partial<Pick<DeferredTransaction, 'survives'>>;
 
-/** Details of executed statements. */
+/** The position and the durability of executed statements. */
 export interface Receipt {
-  /** Position that the results show. */
+  /** Position of the database that the results reflect. */
   readonly position: Position;
   /** Replicas that held the write durably when it was answered. */
   readonly acks: number;
@@ -100,7 +100,7 @@ interface DeferOptions extends BeginOptions {
   readonly readonly?: boolean | undefined;
 }
 
-type Watched<Outcome> = Pick<ClientTransaction, 'run' | 'describe' | 'rollback'> & {
+type TransactionHandle<Outcome> = Pick<ClientTransaction, 'run' | 'describe' | 'rollback'> & {
   commit(key?: string): Promise<Outcome>;
 };
 
@@ -164,7 +164,7 @@ export class DatabaseAccess {
     try {
       const { results, appliedTxId, appliedTerm } = await found.use(() =>
         readAt(node, this.name, consistency, () => {
-          // It may have been closed meanwhile, and must not be opened again for this.
+          // `require` throws if the database was closed meanwhile: a reader must not open its file again.
           const writer = node.databases.require(this.name);
           const options = { ...limits, timeoutMs, bigint, signal, writer, onQueued };
           return node.readers.query(writer.filePath, statements, options);
@@ -210,7 +210,7 @@ export class DatabaseAccess {
     { bigint = true, key: given, keepsResults, acks: level, pragmas, lockTimeoutMs }: SqlWriteOptions = {},
   ): Promise<SqlResults> {
     const { node } = this.#endpoint;
-    node.waiting.callAll(this.name);
+    node.waiting.wakeAll(this.name);
     const { user, keyOwner, isNode } = this.identity;
     const writer = writerOf(node, database, isNode);
     const key = ownedKey(given, keyOwner);
@@ -219,7 +219,7 @@ export class DatabaseAccess {
     try {
       const { results, position, acks } = await writer.transact(statements, options);
       node.activity.answered(running, results);
-      // Another node counts what it has run.
+      // Count only writes that ran here: the primary counts the forwarded ones.
       node.activity.counts.writes += results[0]?.elapsedMs === undefined ? 0 : 1;
       return { results, position, acks, repeated: results.length < statements.length };
     } catch (error) {
@@ -232,7 +232,7 @@ export class DatabaseAccess {
   async begin(options: BeginOptions | undefined, signal?: AbortSignal): Promise<InteractiveTransaction> {
     const tracked = this.#endpoint.node.activity.open(this);
     try {
-      const { transaction, release } = await this.#take(options, tracked, signal);
+      const { transaction, release } = await this.#acquireWriteLock(options, tracked, signal);
       return { ...this.#tracked('write', transaction, tracked, release), position: transaction.position };
     } catch (error) {
       tracked.close();
@@ -241,23 +241,27 @@ export class DatabaseAccess {
   }
 
   /** Takes the write lock for a transaction. Call `release` at its end. */
-  async #take(options: BeginOptions | undefined, tracked: TrackedTransaction, signal: AbortSignal | undefined) {
+  async #acquireWriteLock(
+    options: BeginOptions | undefined,
+    tracked: TrackedTransaction,
+    signal: AbortSignal | undefined,
+  ) {
     const { user, keyOwner, isNode } = this.identity;
     const { node } = this.#endpoint;
     const found = this.#find('write');
-    node.waiting.callAll(this.name);
-    const taken = await tracked.takeLock(() =>
+    node.waiting.wakeAll(this.name);
+    const locked = await tracked.takeLock(() =>
       found.use(async (database) => {
         const begun = writerOf(node, database, isNode).begin({ ...options, user });
-        return await this.#within(begun, signal, tracked);
+        return await this.#limitLockWait(begun, signal, tracked);
       }),
     );
     const transaction: InteractiveTransaction = {
-      position: taken.position,
-      run: (...request) => taken.run(...request),
-      describe: (sql) => taken.describe(sql),
-      commit: (key) => taken.commit(ownedKey(key, keyOwner)),
-      rollback: () => taken.rollback(),
+      position: locked.position,
+      run: (...request) => locked.run(...request),
+      describe: (sql) => locked.describe(sql),
+      commit: (key) => locked.commit(ownedKey(key, keyOwner)),
+      rollback: () => locked.rollback(),
     };
     return { transaction, release: found.hold() };
   }
@@ -272,8 +276,8 @@ export class DatabaseAccess {
     const { node } = this.#endpoint;
     const tracked = node.activity.open(this);
     const begin = async () => {
-      const { transaction, release } = await this.#take(options, tracked, signal);
-      return { ...this.#watched('write', transaction, release), position: transaction.position };
+      const { transaction, release } = await this.#acquireWriteLock(options, tracked, signal);
+      return { ...this.#guardPermission('write', transaction, release), position: transaction.position };
     };
     const transaction = new DeferredTransaction({
       pin: () => this.#pin(tracked),
@@ -304,14 +308,14 @@ export class DatabaseAccess {
     return snapshot;
   }
 
-  /** Shows a transaction to others, who may end it. */
+  /** Registers a transaction in the node's activity, where other users can see it and roll it back. */
   #tracked<Outcome extends Position | undefined>(
     action: Action,
-    transaction: Watched<Outcome>,
+    transaction: TransactionHandle<Outcome>,
     tracked: TrackedTransaction,
     release: () => void,
-  ): Watched<Outcome> {
-    const watched = this.#watched(action, transaction, () => {
+  ): TransactionHandle<Outcome> {
+    const guarded = this.#guardPermission(action, transaction, () => {
       tracked.close();
       release();
     });
@@ -320,28 +324,28 @@ export class DatabaseAccess {
     return {
       async run(statement, options) {
         tracked.requireOpen();
-        return await tracked.run(statement, () => watched.run(statement, options));
+        return await tracked.run(statement, () => guarded.run(statement, options));
       },
       async describe(sql) {
         tracked.requireOpen();
-        return await watched.describe(sql);
+        return await guarded.describe(sql);
       },
       async commit(key) {
         tracked.requireOpen();
-        const outcome = await tracked.commit(() => watched.commit(key));
+        const outcome = await tracked.commit(() => guarded.commit(key));
         counts.writes += tracked.hasWrittenHere ? 1 : 0;
         return outcome;
       },
-      rollback: () => watched.rollback(),
+      rollback: () => guarded.rollback(),
     };
   }
 
   /** Makes a transaction end as soon as its user loses the permission. @param release called at its end */
-  #watched<Outcome extends Position | undefined>(
+  #guardPermission<Outcome extends Position | undefined>(
     action: Action,
-    transaction: Watched<Outcome>,
+    transaction: TransactionHandle<Outcome>,
     release: () => void,
-  ): Watched<Outcome> {
+  ): TransactionHandle<Outcome> {
     const check = () => this.identity.require(this.name, action);
     const end = () => void transaction.rollback().catch(() => {});
     const watch = () => this.#endpoint.node.security.streams.add({ check, end });
@@ -378,8 +382,11 @@ export class DatabaseAccess {
     };
   }
 
-  /** Rolls back a transaction that starts after the client has stopped waiting for it. */
-  #within(
+  /**
+   * Waits for the write lock until the timeout or a cancellation. A transaction that begins after that is rolled back, so that it does not
+   * keep the lock.
+   */
+  #limitLockWait(
     begun: Promise<InteractiveTransaction>,
     signal: AbortSignal | undefined,
     tracked: TrackedTransaction,
@@ -412,7 +419,7 @@ export class DatabaseAccess {
   }
 
   /**
-   * Waits until this node shows a transaction; returns undefined if it does.
+   * Waits until a transaction is visible on this node; returns undefined if it is already.
    * @throws QuorateError WAIT_TIMEOUT; DIVERGED if it was lost in a failover
    */
   waitFor(position: Position, signal: AbortSignal, waitMs = Infinity): Promise<void> | undefined {
@@ -496,7 +503,8 @@ function checkLag(
     throw tooStale(`replica ${name} follows another replica, so its lag is unknown`);
   }
   const { state, staleMs: streamStaleMs = Infinity, lagTransactions = Infinity } = replicatorStatus ?? {};
-  // An idle primary keeps telling its waiting replicas that nothing has changed, even after it has lost its lease.
+  // An idle primary keeps confirming to its waiting replicas that nothing has changed, even after it has lost its lease. So the time since
+  // the last renewal of that lease also counts as staleness.
   const staleMs = Math.max(streamStaleMs, state === 'idle' ? leaseSilentMs : 0);
   if (staleMs > maxLagMs || lagTransactions > maxLagTransactions) {
     const age = Number.isFinite(staleMs) ? `${Math.ceil(staleMs)} ms` : 'an unknown time';

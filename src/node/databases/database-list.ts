@@ -3,22 +3,22 @@ import type { DatabaseSettings } from '../../database/interface.ts';
 import type { ListDatabasesResponse } from '../../proto/interface.ts';
 import type { ManagedDatabase } from './managed-database.ts';
 
-export interface Listed extends Pick<ManagedDatabase, 'name' | 'state' | 'databaseId' | 'path'> {
+export interface DatabaseSummary extends Pick<ManagedDatabase, 'name' | 'state' | 'databaseId' | 'path'> {
   readonly settings?: Pick<DatabaseSettings, 'role'> | undefined;
 }
 
 /**
- * The databases of a node for servers that follow it. With thousands of them, the list itself takes both sides a tenth of a second, so a
- * caller that names its digest gets no list again.
+ * Lists the databases of a node for servers that follow it. A list of thousands costs both sides a tenth of a second, so it is left out if
+ * the caller already has its digest, as with an ETag.
  */
 export function databaseList(
   nodeId: string,
-  databases: readonly Listed[],
+  databases: readonly DatabaseSummary[],
   knownDigest: Uint8Array,
 ): ListDatabasesResponse {
   const hash = createHash('sha256').update(nodeId);
   for (const { name, state, databaseId, path, settings } of databases) {
-    hash.update(JSON.stringify([name, shownState(state), path, settings?.role])).update(databaseId ?? '');
+    hash.update(JSON.stringify([name, reportedState(state), path, settings?.role])).update(databaseId ?? '');
   }
   const digest = hash.digest();
   const isKnown = Buffer.compare(digest, knownDigest) === 0;
@@ -31,18 +31,18 @@ function listedDatabase({
   databaseId,
   path,
   settings,
-}: Listed): ListDatabasesResponse['databases'][number] {
+}: DatabaseSummary): ListDatabasesResponse['databases'][number] {
   const role = settings && { role: settings.role };
   return {
     database: name,
-    state: shownState(state),
+    state: reportedState(state),
     databaseId: Buffer.from(databaseId ?? []),
     path: [...path],
     ...role,
   };
 }
 
-/** Earlier versions follow only open databases. */
-function shownState(state: Listed['state']): string {
+/** Reports an idle database as open, because followers of earlier versions replicate only open databases. */
+function reportedState(state: DatabaseSummary['state']): string {
   return state === 'idle' ? 'open' : state;
 }

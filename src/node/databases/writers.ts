@@ -1,3 +1,7 @@
+/**
+ * Routes a write: to the local writer on a primary, to the upstream from a replica that forwards writes, or to the current primary of a
+ * failover group, with retries during a failover.
+ */
 import type { Membership } from '../../cluster/interface.ts';
 import {
   type BeginOptions,
@@ -48,15 +52,15 @@ export function writerOf(node: Node, database: Database, isForwarded: boolean): 
     node.databases.creations.requireDone(database.name);
   }
   const isMember = isInGroup || groups?.find(database.name) !== undefined;
-  // A replica with a full disk would never show what it has forwarded.
+  // A replica with a full disk could never apply the write that it forwards, so its client would not see it.
   const checkDisk = () => node.databases.checkDisk();
   if (groups !== undefined && isMember && !isForwarded) {
     const { upstreams, runtime, options } = node;
     const membership = () => groups.find(database.name);
     const { groupWriteWaitMs } = options.limits;
-    const shownMs = options.databaseLimits.queryTimeoutMs;
+    const visibilityWaitMs = options.databaseLimits.queryTimeoutMs;
     const own = () => localWriter(node, database);
-    const waits = { waitMs: groupWriteWaitMs, shownMs };
+    const waits = { waitMs: groupWriteWaitMs, visibilityWaitMs };
     return new GroupWriter({ database, own, membership, upstreams, runtime, ...waits, checkDisk, pacer: groups.pacer });
   }
   if (database.settings.role === 'primary') {
@@ -70,7 +74,7 @@ export function writerOf(node: Node, database: Database, isForwarded: boolean): 
   return new ForwardingWriter(database, node.upstreams, node.options.databaseLimits.queryTimeoutMs);
 }
 
-/** For writes that other members have forwarded. */
+/** Throttles writes that other members have forwarded. `GroupWriter` does that for the writes of this node's own clients. */
 function paced(writer: Writer, pacer: WritePacer): Writer {
   return {
     transact: (statements, options) => pacer.run(() => writer.transact(statements, options)),
@@ -112,8 +116,8 @@ function readOnlyReplica(node: Node, database: Database): QuorateError {
 }
 
 /**
- * Forwards the writes of a replica to its primary, and answers once this replica shows them, so that clients read their own
- * writes here.
+ * Forwards the writes of a replica to its primary, and answers once they are visible on this replica, so that clients read their own writes
+ * here.
  */
 class ForwardingWriter implements Writer {
   readonly #database: Database;
@@ -121,7 +125,7 @@ class ForwardingWriter implements Writer {
   readonly #waitMs: number;
 
   /**
-   * @param waitMs milliseconds to wait until this replica shows a committed write
+   * @param waitMs milliseconds to wait until a committed write is visible on this replica
    * @param gone aborted when the primary changes or is gone
    */
   constructor(database: Database, upstreams: Pick<UpstreamClients, 'writer'>, waitMs: number, gone?: AbortSignal) {
@@ -132,7 +136,7 @@ class ForwardingWriter implements Writer {
 
   async transact(statements: readonly Statement[], options?: TransactOptions): Promise<TransactResult> {
     const result = await this.#remote.transact(statements, options);
-    await this.#shown(result.position);
+    await this.#awaitVisible(result.position);
     return result;
   }
 
@@ -144,25 +148,25 @@ class ForwardingWriter implements Writer {
       describe: (sql) => transaction.describe(sql),
       commit: async (key) => {
         const position = await transaction.commit(key);
-        await this.#shown(position);
+        await this.#awaitVisible(position);
         return position;
       },
       rollback: () => transaction.rollback(),
     };
   }
 
-  async #shown(position: Position): Promise<void> {
+  async #awaitVisible(position: Position): Promise<void> {
     try {
       await this.#database.waitFor(position, this.#waitMs);
     } catch (cause) {
       throw isQuorateError(cause) && cause.code === 'DIVERGED'
-        ? lostAgain(position, cause)
-        : notShown(position, cause, this.#waitMs);
+        ? lostInFailoverError(position, cause)
+        : notVisibleError(position, cause, this.#waitMs);
     }
   }
 }
 
-function notShown({ txId, term }: Position, cause: unknown, waitMs: number): QuorateError {
+function notVisibleError({ txId, term }: Position, cause: unknown, waitMs: number): QuorateError {
   const message = `transaction ${txId} is committed on the primary, but did not reach this replica within ${waitMs} ms`;
   return new QuorateError('COMMIT_IN_DOUBT', message, {
     cause,
@@ -171,7 +175,7 @@ function notShown({ txId, term }: Position, cause: unknown, waitMs: number): Quo
   });
 }
 
-function lostAgain({ txId, term }: Position, cause: QuorateError): QuorateError {
+function lostInFailoverError({ txId, term }: Position, cause: QuorateError): QuorateError {
   const message = `transaction ${txId} was committed on a primary that has since been replaced: ${cause.message}`;
   return new QuorateError('COMMIT_IN_DOUBT', message, { cause, hint: cause.hint, details: { txId, term } });
 }
@@ -184,13 +188,13 @@ interface GroupWriterOptions {
   readonly membership: () => Membership | undefined;
   readonly upstreams: Pick<UpstreamClients, 'writer'>;
   readonly runtime: Runtime;
-  /** Called before a write is forwarded. @throws QuorateError DISK_FULL if this node could not show it */
+  /** Called before a write is forwarded. @throws QuorateError DISK_FULL if this node could not apply it */
   readonly checkDisk?: (() => void) | undefined;
   readonly pacer?: WritePacer | undefined;
   /** Milliseconds that a write waits for a new primary. */
   readonly waitMs: number;
-  /** Milliseconds to wait until this node shows a forwarded write. */
-  readonly shownMs: number;
+  /** Milliseconds to wait until a forwarded write is visible on this node. */
+  readonly visibilityWaitMs: number;
 }
 
 /** Backoff between attempts in milliseconds. Hundreds of writes may wait during a failover; a change of the group ends their pauses. */
@@ -206,15 +210,15 @@ export class GroupWriter implements Writer {
 
   transact(statements: readonly Statement[], options: TransactOptions = {}): Promise<TransactResult> {
     const idempotency = options.key === undefined ? 'none' : 'caller-key';
-    return this.#retried(idempotency, options, (writer, limited) => writer.transact(statements, limited));
+    return this.#withRetries(idempotency, options, (writer, limited) => writer.transact(statements, limited));
   }
 
   begin(options: BeginOptions = {}): Promise<InteractiveTransaction> {
-    return this.#retried('no-effect', options, (writer, limited) => writer.begin(limited));
+    return this.#withRetries('no-effect', options, (writer, limited) => writer.begin(limited));
   }
 
   /** @throws QuorateError COMMIT_IN_DOUBT if any attempt may have taken effect, whatever became of later ones */
-  async #retried<Options extends BeginOptions | TransactOptions, Result>(
+  async #withRetries<Options extends BeginOptions | TransactOptions, Result>(
     idempotency: Idempotency,
     options: Options,
     action: (writer: Writer, options: Options) => Promise<Result>,
@@ -226,7 +230,7 @@ export class GroupWriter implements Writer {
     let doubt: QuorateError | undefined;
     for (;;) {
       try {
-        // The primary may change while the write waits for its turn.
+        // Choose the writer only when the write starts: the primary may change while the pacer delays it.
         const start = () => action(this.#writer(), deadline.limit(options));
         return await (this.#options.pacer?.run(start) ?? start());
       } catch (thrown) {
@@ -239,20 +243,20 @@ export class GroupWriter implements Writer {
           throw doubt ?? deadline.explain(failed);
         }
       }
-      pause ??= this.#pauses(untilMs);
+      pause ??= this.#newBackoffWait(untilMs);
       await pause();
     }
   }
 
   /** Returns a function that waits until the next attempt, and puts the election of this group ahead of those that nobody waits for. */
-  #pauses(untilMs: number): () => Promise<void> {
+  #newBackoffWait(untilMs: number): () => Promise<void> {
     const { clock, random, timers } = this.#options.runtime;
     const backoff = createBackoff(random, backoffMs.initial, backoffMs.max);
     let term: number | undefined;
     return async () => {
       const membership = this.#options.membership();
       if (membership?.leader?.term !== term) {
-        // A new primary is known a moment before it takes writes.
+        // Retry quickly in a new term: its primary is known a moment before it accepts writes.
         term = membership?.leader?.term;
         backoff.reset();
       }
@@ -264,13 +268,13 @@ export class GroupWriter implements Writer {
 
   /** @throws QuorateError UNAVAILABLE while no primary is known; DATABASE_NOT_FOUND after the deletion of the database */
   #writer(): Writer {
-    const { database, own, upstreams, shownMs } = this.#options;
+    const { database, own, upstreams, visibilityWaitMs } = this.#options;
     const { config, leader } = this.#options.membership() ?? {};
     if (config?.deleted) {
       throw new QuorateError('DATABASE_NOT_FOUND', `database ${database.name} was deleted`);
     }
     if (leader === undefined) {
-      throw this.#leaderless();
+      throw this.#noPrimaryError();
     }
     if (leader.isSelf) {
       return own?.() ?? database.writer;
@@ -279,21 +283,22 @@ export class GroupWriter implements Writer {
     // Writes are forwarded to the upstream of this database, which may still be the previous primary.
     const { upstream } = database.settings.replication;
     if (upstream?.host !== leader.member.host || upstream.port !== leader.member.port) {
-      throw this.#leaderless();
+      throw this.#noPrimaryError();
     }
-    return new ForwardingWriter(database, upstreams, shownMs, leader.gone);
+    return new ForwardingWriter(database, upstreams, visibilityWaitMs, leader.gone);
   }
 
   /**
-   * The coordinator can name a node as primary a moment before it leads, and after it has stepped down. Its refusal says that the group has no
-   * primary now. The caller has not chosen that node, and cannot send the write elsewhere.
+   * Turns a "not the primary" error into a retryable "no primary" error. The coordinator can name a node as primary a moment before it
+   * leads, and after it has stepped down. The client has not chosen that node and cannot send the write elsewhere, so the original error
+   * would not help it.
    */
   #asFailover(error: QuorateError): QuorateError {
     const isNoPrimary = errorCodes[error.code].retry === 'on the primary' && error.details?.['hub'] === undefined;
-    return isNoPrimary ? this.#leaderless(error) : error;
+    return isNoPrimary ? this.#noPrimaryError(error) : error;
   }
 
-  #leaderless(cause?: QuorateError): QuorateError {
+  #noPrimaryError(cause?: QuorateError): QuorateError {
     const { database, waitMs } = this.#options;
     return new QuorateError('UNAVAILABLE', `the group ${database.name} has had no primary for ${waitMs} ms`, {
       cause,

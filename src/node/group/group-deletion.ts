@@ -1,3 +1,7 @@
+/**
+ * Deletes a database on all members of its failover group. The group is first marked as deleted in the coordinator (a tombstone). Each
+ * member then deletes its copy and removes itself from the group, so a member that is offline does so when it returns.
+ */
 import { type GroupConfig, GroupStore } from '../../cluster/interface.ts';
 import { asQuorateError, isQuorateError, QuorateError } from '../../errors/interface.ts';
 import type * as wire from '../../proto/interface.ts';
@@ -11,7 +15,10 @@ interface Context extends Pick<OwnGroupsOptions, 'coordinator' | 'databases' | '
   readonly onDeleted: (database: string) => Promise<void>;
 }
 
-/** How long a deletion waits for members, in milliseconds: for this one, for the others after that, and between two checks. */
+/**
+ * Timeouts of a deletion in milliseconds, from its start: while this node still has its copy, and once only others do. `tickMs` is the
+ * polling interval.
+ */
 const waits = { ownMs: 10_000, othersMs: 2_000, tickMs: 20 } as const;
 
 type DeletionContext = Pick<OwnGroupsOptions, 'coordinator' | 'databases' | 'identity' | 'runtime'>;
@@ -65,8 +72,12 @@ function notUpgraded(database: string, names: readonly string[]): QuorateError {
   return new QuorateError('NOT_IMPLEMENTED', message, { hint: 'Upgrade them, then try again.' });
 }
 
-/** @throws QuorateError NOT_IMPLEMENTED if the primary, which did not answer in time before, ignores the request */
-async function askPrimary({ database, change }: Deletion): Promise<void> {
+/**
+ * Asks the primary to mark the group as deleted.
+ * @throws QuorateError NOT_IMPLEMENTED if the primary has an earlier version that ignores the request; `requireUpgraded` misses one that
+ * does not answer in time
+ */
+async function deleteViaPrimary({ database, change }: Deletion): Promise<void> {
   const { deleted, members, leader } = await change({ database, deleteDatabase: true });
   if (!deleted) {
     const primary = members.filter(({ nodeId }) => nodeId === leader);
@@ -78,8 +89,8 @@ async function askPrimary({ database, change }: Deletion): Promise<void> {
 }
 
 /**
- * Tells all members. The primary does it if there is one, also a new one after a failover; but the members with the data may be lost for
- * ever.
+ * Marks the group as deleted, through its primary if it has one; this is retried during a failover. Without a primary, this node writes the
+ * mark to the coordinator itself, because the members with the data may be lost forever.
  */
 async function markDeleted(
   { databases, identity, runtime }: DeletionContext,
@@ -90,7 +101,7 @@ async function markDeleted(
   const { database, hasPrimary } = deletion;
   for (;;) {
     try {
-      await askPrimary(deletion);
+      await deleteViaPrimary(deletion);
       return;
     } catch (error) {
       const state = await store.read();
@@ -118,7 +129,7 @@ async function markDeleted(
 export async function deleteOwnCopy(
   { coordinator, databases, identity, onDeleted }: Context,
   { database, databaseId }: Pick<GroupConfig, 'database' | 'databaseId'>,
-  wasMember = false,
+  { wasMember = false } = {},
 ): Promise<void> {
   const own = databases.find(database);
   if (own !== undefined && (wasMember || hexId(own) === databaseId)) {
@@ -139,21 +150,21 @@ interface Departure {
 }
 
 /** Cleans up after others have removed this node from a group or deleted the database. Errors are logged. */
-export async function cleanUp(
+export async function cleanUpAfterRemoval(
   context: Context & Pick<OwnGroupsOptions, 'runtime'>,
   departure: Departure,
 ): Promise<void> {
   const { database, forgotten, deleted, wasMember } = departure;
   try {
     await forgotten;
-    await (deleted && deleteOwnCopy(context, deleted, wasMember));
+    await (deleted && deleteOwnCopy(context, deleted, { wasMember }));
   } catch (thrown) {
     const { code, message: error } = asQuorateError(thrown);
     context.runtime.logger.error({ database, code, error }, 'could not clean up after leaving the group');
   }
 }
 
-/** A member learns of a deletion in two ways when it starts. */
+/** A starting member can detect a deletion in two ways, so the database may be deleted already. */
 function ignoreMissing(error: unknown): void {
   if (!isQuorateError(error) || error.code !== 'DATABASE_NOT_FOUND') {
     throw error;

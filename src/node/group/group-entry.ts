@@ -1,3 +1,4 @@
+/** Adds this node to an existing failover group, as a learner or a witness, optionally in place of a lost member with the same name. */
 import { isDeepStrictEqual } from 'node:util';
 import { type GroupConfig, type GroupMember, GroupStore } from '../../cluster/interface.ts';
 import { asQuorateError, QuorateError } from '../../errors/interface.ts';
@@ -17,7 +18,7 @@ export interface GroupEntryContext
 }
 
 /** The change that adds this node as a member, and the one that undoes it. */
-interface Entry {
+interface JoinPlan {
   readonly member: GroupMember;
   readonly replaced: GroupMember | undefined;
   readonly undo: Partial<wire.ChangeGroupRequest>;
@@ -41,9 +42,9 @@ export async function enterGroup(context: GroupEntryContext, request: wire.JoinG
   }
   const contact = await findContact(context, config, lastLeader?.nodeId);
   context.checkLeader(contact);
-  const { member, replaced, undo } = await entryOf(context, config, request);
+  const { member, replaced, undo } = await planJoin(context, config, request);
   if (replaced !== undefined) {
-    // A primary of an earlier version does not check it.
+    // The primary also checks that the replaced member is gone, but earlier versions do not.
     await requireGone(peers, { heldBy: () => 0 }, name, replaced);
   }
   if (!member.witness) {
@@ -51,7 +52,9 @@ export async function enterGroup(context: GroupEntryContext, request: wire.JoinG
   }
   const remove = replaced?.nodeId ?? '';
   const change = { ...noChange, database: name, member, remove, onlyIfGone: replaced !== undefined };
-  const group = await peers.change(contact, change).catch((error: unknown) => unlessDone(store, member, error));
+  const group = await peers
+    .change(contact, change)
+    .catch((error: unknown) => rethrowUnlessApplied(store, member, error));
   const leaderId = group.leader || lastLeader?.nodeId;
   const leader = config.members.find(({ nodeId }) => nodeId === leaderId && nodeId !== remove) ?? contact;
   if (!member.witness) {
@@ -59,15 +62,15 @@ export async function enterGroup(context: GroupEntryContext, request: wire.JoinG
       context.checkLeader(leader);
       await prepareReplica(context, name, config, leader);
     } catch (error) {
-      await takeBack(context, leader, { ...noChange, database: name, ...undo });
+      await undoJoin(context, leader, { ...noChange, database: name, ...undo });
       throw error;
     }
   }
   return group;
 }
 
-/** Undoes the change. If that fails too, this node keeps trying to create its replica. */
-async function takeBack(
+/** Removes this node from the group again. If that fails too, it stays a member and keeps trying to create its replica. */
+async function undoJoin(
   { peers, runtime }: GroupEntryContext,
   leader: GroupMember,
   undo: wire.ChangeGroupRequest,
@@ -82,8 +85,8 @@ async function takeBack(
 }
 
 /**
- * A member that answers, if possible the last primary. An idle group replaces a lost primary only when it is used, so another member must
- * get the change then: it causes the election, and forwards the change to the winner.
+ * Finds a reachable member to send the change to, preferably the last primary. An idle group replaces a lost primary only when it is used,
+ * so in that case another member gets the change: it starts the election, and forwards the change to the winner.
  * @throws QuorateError UNAVAILABLE, or why the first member has not answered
  */
 async function findContact(
@@ -108,11 +111,11 @@ async function findContact(
 }
 
 /** @throws QuorateError INVALID_ARGUMENT, NODE_ID_IN_USE */
-async function entryOf(
+async function planJoin(
   { identity, peers, self }: GroupEntryContext,
   config: GroupConfig,
   { self: asked, replace = false }: wire.JoinGroupRequest,
-): Promise<Entry> {
+): Promise<JoinPlan> {
   const own = { nodeId: identity.nodeId, name: identity.nodeName, ...self() };
   const known = config.members.find(({ nodeId }) => nodeId === own.nodeId);
   const refusal = known && (await nodeIdInUse(peers, config.database, known, own));
@@ -135,7 +138,7 @@ async function entryOf(
 }
 
 /** After a broken connection, only the coordinator knows whether the primary applied the change. */
-async function unlessDone(store: GroupStore, member: GroupMember, error: unknown): Promise<wire.Group> {
+async function rethrowUnlessApplied(store: GroupStore, member: GroupMember, error: unknown): Promise<wire.Group> {
   const { config } = await store.read().catch(() => ({ config: undefined }));
   if (config?.members.some((one) => isDeepStrictEqual(one, { ...one, ...member })) !== true) {
     throw error;

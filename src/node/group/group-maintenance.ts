@@ -20,20 +20,23 @@ export interface GroupMaintenanceOptions
   readonly reconfigure: (database: string, change: (config: GroupConfig) => GroupConfig) => Promise<unknown>;
   /** See `LeaseMonitor.isAlive`. */
   readonly isAlive: (nodeId: string) => boolean | undefined;
-  /** Moves the primary role to another member, for a reason that its history shows. */
+  /** Moves the primary role to another member. The reason appears in the history. */
   readonly switchOver: (database: string, to: string, reason: string) => Promise<unknown>;
 }
 
 /** How many transactions a learner may lag when it becomes a full member. */
-const learnerLag = 100;
+const maxLearnerLag = 100;
 /** Milliseconds for which a learner that has caught up waits for the others, so that one change promotes all. */
 const promotionDelayMs = 50;
 /** Milliseconds between two checks for members that are not connected, and for a full disk. */
 const checkIntervalMs = 2_000;
-/** Milliseconds for which the disk of a primary is full before another member takes over, and between two attempts. */
+/** Milliseconds for which the primary's disk must be full before a switchover, and between two attempts at it. */
 const fullDiskMs = 10_000;
 
-/** What a primary does for the other members of its groups. */
+/**
+ * Periodic work of a primary for its groups: it promotes learners that have caught up, wakes disconnected members, and hands its role to
+ * another member when its disk stays full.
+ */
 export class GroupMaintenance {
   readonly #options: GroupMaintenanceOptions;
   readonly #promoting = new Set<string>();
@@ -42,8 +45,8 @@ export class GroupMaintenance {
   /** The time of the last check, by database, in milliseconds of the monotonic clock. */
   readonly #checkedAtMs = new Map<string, number>();
 
-  /** Since when the disk is full, or the last attempt to hand over, by database; and why that one failed. */
-  readonly #full = new Map<string, { readonly sinceMs: number; readonly refusal?: string }>();
+  /** By database: when the disk became full or the last switchover was attempted, and why that attempt failed. */
+  readonly #diskFull = new Map<string, { readonly sinceMs: number; readonly refusal?: string }>();
 
   constructor(options: GroupMaintenanceOptions) {
     this.#options = options;
@@ -58,8 +61,8 @@ export class GroupMaintenance {
     const isDue = nowMs - checkedAtMs >= checkIntervalMs;
     this.#checkedAtMs.set(name, isDue ? nowMs : checkedAtMs);
     if (isDue) {
-      this.#callMissing(name, config);
-      this.#leaveFullDisk(name, config);
+      this.#wakeDisconnected(name, config);
+      this.#handOverIfDiskFull(name, config);
     }
   }
 
@@ -67,7 +70,7 @@ export class GroupMaintenance {
   forget(name: string): void {
     this.#checkedAtMs.delete(name);
     this.#readySinceMs.delete(name);
-    this.#full.delete(name);
+    this.#diskFull.delete(name);
   }
 
   /** Turns learners that have caught up into full members. */
@@ -80,7 +83,7 @@ export class GroupMaintenance {
     }
     const hasCaughtUp = ({ nodeId, learner, witness }: GroupMember) => {
       const heldTxId = learner && !witness ? local(name).heldBy(nodeId) : 0;
-      return heldTxId > 0 && heldTxId + learnerLag >= opened.positions().durable;
+      return heldTxId > 0 && heldTxId + maxLearnerLag >= opened.positions().durable;
     };
     const ready = learners.filter(hasCaughtUp);
     if (ready.length === 0 || (ready.length < learners.length && this.#waitsForOthers(name))) {
@@ -106,10 +109,10 @@ export class GroupMaintenance {
   }
 
   /**
-   * A member may have the database closed although it is needed: it could not be reached when the group became active, or it has
-   * thousands of other databases to catch up with. A question opens the database at once.
+   * Wakes members that are not connected. Their database may still be closed, because they were unreachable when the group became active or
+   * have thousands of other databases to catch up with. A request makes them open it at once.
    */
-  #callMissing(name: string, { members }: GroupConfig): void {
+  #wakeDisconnected(name: string, { members }: GroupConfig): void {
     const { identity, peers, local, isAlive } = this.#options;
     const others = members.filter(({ nodeId, witness }) => nodeId !== identity.nodeId && !witness);
     for (const member of others.filter(({ nodeId }) => local(name).heldBy(nodeId) === 0 && isAlive(nodeId) !== false)) {
@@ -117,26 +120,26 @@ export class GroupMaintenance {
     }
   }
 
-  #leaveFullDisk(name: string, config: GroupConfig): void {
+  #handOverIfDiskFull(name: string, config: GroupConfig): void {
     const { runtime, local } = this.#options;
     const { failover, pausedUntilMs = 0 } = config;
     const nowMs = runtime.clock.monotonicMs();
-    const full = this.#full.get(name) ?? { sinceMs: nowMs };
+    const full = this.#diskFull.get(name) ?? { sinceMs: nowMs };
     if (!local(name).isDiskFull || !failover.automatic || pausedUntilMs > runtime.clock.nowMs()) {
-      this.#full.delete(name);
+      this.#diskFull.delete(name);
     } else if (nowMs - full.sinceMs < fullDiskMs) {
-      this.#full.set(name, full);
+      this.#diskFull.set(name, full);
     } else {
       // The next attempt follows after the same time.
-      this.#full.set(name, { ...full, sinceMs: nowMs });
+      this.#diskFull.set(name, { ...full, sinceMs: nowMs });
       const refused = (error: unknown) => {
         const { code, message } = asQuorateError(error);
         if (message !== full.refusal) {
           runtime.logger.warn({ database: name, code }, `the disk is full, and no other member takes over: ${message}`);
         }
-        this.#full.set(name, { sinceMs: nowMs, refusal: message });
+        this.#diskFull.set(name, { sinceMs: nowMs, refusal: message });
       };
-      this.#handOver(name, config).then(() => this.#full.delete(name), refused);
+      this.#handOver(name, config).then(() => this.#diskFull.delete(name), refused);
     }
   }
 

@@ -32,36 +32,37 @@ export interface OwnGroupsOptions {
   readonly awaitPromotion: (database: string) => Promise<void>;
   /** Makes this node take part in a group. */
   readonly join: (database: string) => void;
-  /** Ends the part of this node in the group of a deleted database whose copy is in no group here. */
+  /** Deletes the local copy of a deleted database if it is in no group here, and removes this node from the group. */
   readonly deleted: (config: GroupConfig) => Promise<void>;
   /** Stops this node from taking part in a group. */
-  readonly keepOut: (database: string, refusal: QuorateError) => Promise<void>;
+  readonly exclude: (database: string, refusal: QuorateError) => Promise<void>;
 }
 
 /** Milliseconds until the next attempt after an error. */
 const retryMs = 1_000;
 
-/** A check starts only while fewer than so many run. After a start or a long absence, thousands of groups may need one. */
+/** A check starts only while fewer checks than this are running. After a start or a long absence, thousands of groups may need one. */
 const maxChecks = { urgent: 8, background: 4 } as const;
 
 /** Steps that change nothing. */
 const passiveSteps: ReadonlySet<MemberStep> = new Set(['nothing', 'stay idle', 'wait']);
 
 /**
- * Makes this node have what the coordinator says: publishes its address in all groups that list it as a member, and takes the steps of
- * `nextMemberStep` for each database. A group is checked when the map shows a change that matters here. Most checks need no request.
+ * Reconciles this node with the coordinator: publishes its address in all groups that list it as a member, and executes the steps of
+ * `nextMemberStep` for each database. A group is checked when the cluster map, the local cache of the coordinator, shows a relevant change.
+ * Most checks need no request to the coordinator.
  */
 export class OwnGroups implements Disposable {
   readonly #options: OwnGroupsOptions;
   readonly #schedule: Schedule;
   /** Databases that wait for a check. Urgent ones are open, or have just changed. */
   readonly #due = { urgent: new Set<string>(), background: new Set<string>() };
-  readonly #failed = new Set<string>();
+  readonly #awaitingRetry = new Set<string>();
   /** The last check or exclusive action of each database that has one running. */
   readonly #running = new Map<string, Promise<unknown>>();
-  #checks = 0;
+  #runningChecks = 0;
   /** For each database, the `versionOf` its group at the last check. */
-  readonly #checked = new Map<string, string>();
+  readonly #checkedVersions = new Map<string, string>();
   /** Groups in which this node has reported that it cannot have its name. */
   readonly #reportedNames = new Set<string>();
 
@@ -75,14 +76,14 @@ export class OwnGroups implements Disposable {
     const { databases } = this.#options;
     for (const name of isComplete ? [...databases.creations.interrupted, ...names] : names) {
       const isUrgent = !isComplete || databases.find(name)?.opened !== undefined;
-      if (this.#checked.get(name) !== this.#versionOf(name)) {
+      if (this.#checkedVersions.get(name) !== this.#versionOf(name)) {
         this.#due[isUrgent ? 'urgent' : 'background'].add(name);
       }
     }
     this.#startChecks();
   }
 
-  /** Checks a database that is needed now before the others. */
+  /** Moves the pending check of a database ahead of the background checks, because the database is needed now. */
   prioritize(name: string): void {
     if (this.#due.background.has(name)) {
       this.#due.urgent.add(name);
@@ -91,13 +92,13 @@ export class OwnGroups implements Disposable {
   }
 
   /** Checks the group of a database that this node has left. */
-  checkAgain(name: string): void {
+  recheck(name: string): void {
     this.#due.urgent.add(name);
     this.#startChecks();
   }
 
-  /** Runs an action exclusively: the database is not prepared for its group meanwhile. */
-  async alone<T>(name: string, action: () => Promise<T>): Promise<T> {
+  /** Runs an action after any running check or action for this database, and keeps new checks from starting meanwhile. */
+  async runExclusive<T>(name: string, action: () => Promise<T>): Promise<T> {
     const done = (this.#running.get(name) ?? Promise.resolve()).then(action);
     const settled = done.catch(() => {});
     this.#running.set(name, settled);
@@ -109,13 +110,13 @@ export class OwnGroups implements Disposable {
     }
   }
 
-  /** Changes when a check may have another result, but not with each heartbeat. */
+  /** A fingerprint of the group that changes whenever a check could have another result, but not with each heartbeat. */
   #versionOf(name: string): string {
     try {
       const { revisions, leader } = this.#options.coordination.map.group(name);
       return `${revisions.config} ${leader?.lease !== undefined} ${leader?.idleAt?.txId}`;
     } catch {
-      // The check reports it.
+      // `#check` fails on the same entry, and logs the error.
       return 'unreadable';
     }
   }
@@ -124,7 +125,7 @@ export class OwnGroups implements Disposable {
     for (const priority of ['urgent', 'background'] as const) {
       for (const name of this.#due[priority]) {
         if (
-          this.#checks >= maxChecks[priority] ||
+          this.#runningChecks >= maxChecks[priority] ||
           this.#schedule.hasEnded ||
           !this.#options.coordination.map.isLoaded
         ) {
@@ -139,11 +140,11 @@ export class OwnGroups implements Disposable {
     }
   }
 
-  /** An error, such as a damaged database, must not keep this node out of other groups. */
+  /** Checks one group, and retries later after an error: one damaged database must not keep this node out of other groups. */
   async #run(name: string): Promise<void> {
-    this.#checks += 1;
+    this.#runningChecks += 1;
     try {
-      await this.alone(name, () => this.#check(name));
+      await this.runExclusive(name, () => this.#check(name));
     } catch (thrown) {
       const { code, message } = asQuorateError(thrown);
       if (!this.#schedule.hasEnded) {
@@ -152,29 +153,31 @@ export class OwnGroups implements Disposable {
       }
       this.#retryLater(name);
     }
-    this.#checks -= 1;
+    this.#runningChecks -= 1;
     this.#startChecks();
   }
 
   async #check(name: string): Promise<void> {
     const { coordination, databases } = this.#options;
     const mapped = coordination.map.group(name);
-    mapped.config === undefined ? this.#checked.delete(name) : this.#checked.set(name, this.#versionOf(name));
+    mapped.config === undefined
+      ? this.#checkedVersions.delete(name)
+      : this.#checkedVersions.set(name, this.#versionOf(name));
     const expected = this.#nextStep(name, mapped);
     if (passiveSteps.has(expected) && this.#outdatedSelf(mapped) === undefined) {
-      return await this.#carryOut(expected, name, mapped);
+      return await this.#execute(expected, name, mapped);
     }
-    // The map may lag, and some steps delete a database.
+    // Read the coordinator directly: the map may be stale, and some steps delete a database.
     const store = coordination.storeOf(name);
     const state = await store.read();
     while (databases.creations.of(name) === 'interrupted' && !this.#schedule.hasEnded) {
-      await this.#carryOut(this.#nextStep(name, state), name, state);
+      await this.#execute(this.#nextStep(name, state), name, state);
     }
-    await this.#announce(store, state);
+    await this.#publishAddress(store, state);
     const step = this.#schedule.hasEnded ? 'nothing' : this.#nextStep(name, state);
-    await this.#carryOut(step, name, state);
+    await this.#execute(step, name, state);
     if (step === 'open') {
-      await this.#carryOut(this.#nextStep(name, state), name, state);
+      await this.#execute(this.#nextStep(name, state), name, state);
     }
     if (step === 'open' || step === 'copy from the primary') {
       await this.#options.awaitPromotion(name);
@@ -199,7 +202,7 @@ export class OwnGroups implements Disposable {
     });
   }
 
-  async #carryOut(step: MemberStep, name: string, { config, leader }: GroupState): Promise<void> {
+  async #execute(step: MemberStep, name: string, { config, leader }: GroupState): Promise<void> {
     const { databases, join, deleted } = this.#options;
     switch (step) {
       case 'wait':
@@ -235,7 +238,9 @@ export class OwnGroups implements Disposable {
     runtime.logger.warn({ database: name }, 'deleted a database whose creation was interrupted');
   }
 
-  /** This node as the group lists it, and as it should; undefined if that is the same, or the group does not list it. */
+  /**
+   * Returns this node's entry in the group and the entry that it should have; undefined if they match or the group does not list this node.
+   */
   #outdatedSelf({ config }: GroupState): { readonly listed: GroupMember; readonly present: GroupMember } | undefined {
     const { self, identity } = this.#options;
     const listed = config?.members.find(({ nodeId }) => nodeId === identity.nodeId);
@@ -248,8 +253,8 @@ export class OwnGroups implements Disposable {
   }
 
   /** Publishes this node's address in the group, unless another node uses the same id. */
-  async #announce(store: GroupStore, state: GroupState): Promise<void> {
-    const { identity, peers, runtime, keepOut } = this.#options;
+  async #publishAddress(store: GroupStore, state: GroupState): Promise<void> {
+    const { identity, peers, runtime, exclude } = this.#options;
     const { config } = state;
     const { listed, present } = this.#outdatedSelf(state) ?? {};
     if (config === undefined || listed === undefined || present === undefined) {
@@ -263,7 +268,7 @@ export class OwnGroups implements Disposable {
     }
     const refusal = await nodeIdInUse(peers, database, listed, present);
     if (refusal !== undefined) {
-      return await keepOut(database, refusal);
+      return await exclude(database, refusal);
     }
     const members = config.members.map((member) => (member === listed ? present : member));
     if (JSON.stringify(present) !== JSON.stringify(listed) && !(await store.amend(state, { ...config, members }))) {
@@ -278,14 +283,14 @@ export class OwnGroups implements Disposable {
   /** Copies the database as a learner. Returns whether this node can take part in the group. */
   async #copy(config: GroupConfig, leaderId: string | undefined): Promise<boolean> {
     const { database: name, members } = config;
-    const { keepOut } = this.#options;
+    const { exclude } = this.#options;
     const primary = members.find(({ nodeId }) => nodeId === leaderId) ?? members[0];
     try {
       await prepareReplica(this.#options, name, config, primary as GroupMember);
       return true;
     } catch (error) {
       if (isQuorateError(error) && (error.code === 'WRONG_DATABASE' || error.code === 'OVERLOADED')) {
-        await keepOut(name, error);
+        await exclude(name, error);
         return false;
       }
       throw error;
@@ -293,12 +298,12 @@ export class OwnGroups implements Disposable {
   }
 
   #retryLater(name: string): void {
-    this.#failed.add(name);
+    this.#awaitingRetry.add(name);
     this.#schedule.within(retryMs, () => {
-      for (const failed of this.#failed) {
+      for (const failed of this.#awaitingRetry) {
         this.#due.background.add(failed);
       }
-      this.#failed.clear();
+      this.#awaitingRetry.clear();
       this.#startChecks();
     });
   }

@@ -10,11 +10,11 @@ interface Batch {
   readonly views: Promise<MemberView[]>;
 }
 
-/** Asks a node for its views of many groups with one call: a status asks about all open databases at the same moment. */
+/** Coalesces concurrent requests for a node's view of a group into one call, because a status asks about all open databases at once. */
 export class ViewBatches {
   readonly #send: (node: NodeContact, databases: string[]) => Promise<MemberView[]>;
   /** The batches that are not sent yet, by node and address. */
-  readonly #open = new Map<string, Batch>();
+  readonly #pending = new Map<string, Batch>();
 
   constructor(send: (node: NodeContact, databases: string[]) => Promise<MemberView[]>) {
     this.#send = send;
@@ -33,17 +33,17 @@ export class ViewBatches {
 
   #batchFor(node: NodeContact): Batch {
     const key = `${node.nodeId} ${node.host} ${node.port}`;
-    const known = this.#open.get(key);
+    const known = this.#pending.get(key);
     if (known !== undefined && known.databases.length < maxViews) {
       return known;
     }
     const databases: string[] = [];
     const send = () => {
-      this.#open.delete(key);
+      this.#pending.delete(key);
       return this.#send(node, databases);
     };
     const batch = { databases, views: Promise.resolve().then(send) };
-    this.#open.set(key, batch);
+    this.#pending.set(key, batch);
     return batch;
   }
 }

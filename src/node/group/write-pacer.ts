@@ -14,7 +14,7 @@ import { type Runtime, Schedule } from '../../runtime/interface.ts';
 
 const tickMs = 10;
 
-/** Milliseconds by which a tick may be late: up to `good`, more writes may start; beyond `bad`, fewer. */
+/** Thresholds for the delay of the timer in milliseconds: up to `good`, the limit on writes grows; beyond `bad`, it shrinks. */
 const lateMs = { good: 30, bad: 80 } as const;
 
 /** Limits of the number of writes that start between two ticks. */
@@ -32,7 +32,7 @@ interface WaitingWrite {
   readonly refuse: (error: QuorateError) => void;
 }
 
-/** See the top of this file. The limits on the requests of a node bound its queue. */
+/** Throttles writes by the delay of the event loop. Its queue is bounded by the node's limits on requests. */
 export class WritePacer {
   readonly #runtime: Pick<Runtime, 'clock' | 'timers'>;
   readonly #schedule: Schedule;
@@ -48,16 +48,16 @@ export class WritePacer {
     this.#schedule = new Schedule(runtime.timers);
   }
 
-  /** Starts a write at once, or when it is its turn. @throws QuorateError OVERLOADED */
+  /** Starts a write at once, or queues it if the limit of this tick is reached. @throws QuorateError OVERLOADED */
   run<T>(start: () => Promise<T>): Promise<T> {
     if (this.#started >= this.#limit) {
-      return this.#awaitTurn().then(start);
+      return this.#enqueue().then(start);
     }
-    this.#count();
+    this.#countStart();
     return start();
   }
 
-  #awaitTurn(): Promise<void> {
+  #enqueue(): Promise<void> {
     const sinceMs = this.#runtime.clock.monotonicMs();
     if (this.#waiting.length === 0) {
       this.#emptyAtMs = sinceMs;
@@ -65,7 +65,7 @@ export class WritePacer {
     return new Promise((start, refuse) => this.#waiting.push({ sinceMs, start, refuse }));
   }
 
-  #count(): void {
+  #countStart(): void {
     this.#started += 1;
     if (this.#started === 1) {
       const dueMs = this.#runtime.clock.monotonicMs() + tickMs;
@@ -82,7 +82,7 @@ export class WritePacer {
     this.#started = 0;
     this.#shed();
     for (const { start } of this.#waiting.splice(0, this.#limit)) {
-      this.#count();
+      this.#countStart();
       start();
     }
   }

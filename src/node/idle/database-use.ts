@@ -1,10 +1,10 @@
 import type { DatabasePositions } from '../../database/interface.ts';
 import type { Clock } from '../../runtime/interface.ts';
 
-/** Knows when an open database was last used. */
+/** Tracks when an open database was last used, for LRU eviction. */
 export class DatabaseUse {
   readonly #clock: Clock;
-  #users = 0;
+  #activeUses = 0;
   #usedAtMs: number;
   #tipTxId = 0;
 
@@ -13,28 +13,31 @@ export class DatabaseUse {
     this.#usedAtMs = clock.monotonicMs();
   }
 
-  /** Notes a short use. */
-  note(): void {
+  /** Marks the database as used now. */
+  touch(): void {
     this.#usedAtMs = this.#clock.monotonicMs();
   }
 
   /** Begins a longer use, and returns a function that ends it. */
   begin(): () => void {
-    this.#users += 1;
-    let isOver = false;
+    this.#activeUses += 1;
+    let isReleased = false;
     return () => {
-      this.#users -= Number(!isOver);
-      isOver = true;
-      this.note();
+      this.#activeUses -= Number(!isReleased);
+      isReleased = true;
+      this.touch();
     };
   }
 
-  /** By the monotonic clock; undefined while it is used. Transactions also come from an upstream, or from another thread. */
+  /**
+   * Time of the last use by the monotonic clock; undefined while a use is running. A new transaction in the log also counts as a use,
+   * because those from an upstream or another thread do not call `touch`.
+   */
   lastMs({ tip }: DatabasePositions): number | undefined {
     if (tip !== this.#tipTxId) {
       this.#tipTxId = tip;
-      this.note();
+      this.touch();
     }
-    return this.#users === 0 ? this.#usedAtMs : undefined;
+    return this.#activeUses === 0 ? this.#usedAtMs : undefined;
   }
 }

@@ -1,3 +1,7 @@
+/**
+ * An idle database is closed until it is used again. This file has the summary that answers for it meanwhile, and stores that summary in
+ * the file `idle`, so that a node with thousands of databases can start without opening them.
+ */
 import path from 'node:path';
 import {
   type Database,
@@ -26,7 +30,7 @@ export interface IdleDatabase {
   readonly knownReplicas: readonly ReplicaHold[];
   /** Replica ids of its upstream, the upstream of that, and so on. */
   readonly upstreamPath: readonly string[];
-  /** When it was closed. */
+  /** Status of its backups when it was closed. */
   readonly backups: readonly TestedBackupStatus[];
   /** Whether its acknowledgements counted when it was closed. Absent in files of the previous release. */
   readonly isSync?: boolean;
@@ -51,7 +55,7 @@ export function idleDatabase(database: Database, remembered: Remembered): IdleDa
   };
 }
 
-/** Thousands of these files are read at a start, so only their version is checked. A damaged one is no JSON. */
+/** Thousands of these files are read at startup, so only their version is validated. A damaged file fails to parse as JSON. */
 const fileFormat = 2;
 
 interface StoredIdle extends Omit<IdleDatabase, 'settings' | 'databaseId'> {
@@ -60,9 +64,9 @@ interface StoredIdle extends Omit<IdleDatabase, 'settings' | 'databaseId'> {
   readonly databaseId?: string | undefined;
 }
 
-type Place = Pick<DatabaseContext, 'runtime' | 'directory'>;
+type DatabaseFolder = Pick<DatabaseContext, 'runtime' | 'directory'>;
 
-function fileOf({ directory }: Place): string {
+function fileOf({ directory }: DatabaseFolder): string {
   return path.join(directory, 'idle');
 }
 
@@ -71,35 +75,35 @@ function fileOf({ directory }: Place): string {
  * missing or damaged, and the database is opened.
  * @throws QuorateError DISK_FULL, IO_ERROR
  */
-export function rememberIdle(place: Place, { settings, databaseId, ...rest }: IdleDatabase): void {
+export function writeIdleFile(folder: DatabaseFolder, { settings, databaseId, ...rest }: IdleDatabase): void {
   const id = databaseId && Buffer.from(databaseId).toString('hex');
   const stored: StoredIdle = { format: fileFormat, databaseId: id, ...rest };
-  place.runtime.files.replaceFileSync(fileOf(place), Buffer.from(JSON.stringify(stored)));
+  folder.runtime.files.replaceFileSync(fileOf(folder), Buffer.from(JSON.stringify(stored)));
 }
 
 /**
- * Call this before the database is opened. Opening it syncs the folder before anything is written, so no power failure brings the
- * file back when it is outdated.
+ * Call this before the database is opened. Opening syncs the folder before anything is written, so a power failure cannot bring back an
+ * outdated file.
  */
-export function forgetIdle(place: Place): void {
-  if (place.runtime.files.existsSync(fileOf(place))) {
-    place.runtime.files.removeSync(fileOf(place));
+export function removeIdleFile(folder: DatabaseFolder): void {
+  if (folder.runtime.files.existsSync(fileOf(folder))) {
+    folder.runtime.files.removeSync(fileOf(folder));
   }
 }
 
 /** Returns undefined if the database was not closed cleanly, or its settings cannot be read. */
-export function recallIdle(place: Place): IdleDatabase | undefined {
-  const { files } = place.runtime;
+export function readIdleFile(folder: DatabaseFolder): IdleDatabase | undefined {
+  const { files } = folder.runtime;
   try {
-    if (!files.existsSync(fileOf(place))) {
+    if (!files.existsSync(fileOf(folder))) {
       return undefined;
     }
-    const text = Buffer.from(files.readFileSync(fileOf(place))).toString();
+    const text = Buffer.from(files.readFileSync(fileOf(folder))).toString();
     const { format, databaseId, ...rest } = JSON.parse(text) as StoredIdle;
     const id = databaseId === undefined ? undefined : Buffer.from(databaseId, 'hex');
-    return format === fileFormat ? { ...rest, settings: lastSettings(place), databaseId: id } : undefined;
+    return format === fileFormat ? { ...rest, settings: lastSettings(folder), databaseId: id } : undefined;
   } catch {
-    // Opening the database shows what is wrong.
+    // The caller then opens the database, which reports any real problem.
     return undefined;
   }
 }

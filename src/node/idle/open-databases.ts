@@ -7,35 +7,35 @@ import type { DatabaseSpecification } from '../databases/specification.ts';
 import type { NodeOptions } from '../node-options.ts';
 
 /** How many databases are opened or closed in parallel; each uses a core for a moment. */
-const atOnce = 4;
+const maxConcurrency = 4;
 
 /** How long a database must be unused before it is closed, in milliseconds: opening it again costs more than keeping it a moment. */
-const restMs = 3_000;
+const minUnusedMs = 3_000;
 
 /** After this time, in milliseconds, an unused database is closed even if there is room for more open ones. */
-const longRestMs = 60_000;
+const idleTimeoutMs = 60_000;
 
-/** After this time, in milliseconds, a replica that has changed is compared with its upstream, while both are still open. */
-const compareMs = 30_000;
+/** A changed replica that is unused for this many milliseconds is scrubbed, while it and its upstream are still open. */
+const scrubAfterUnusedMs = 30_000;
 
-/** How long it may stay open until that is done, in milliseconds: its upstream may be gone. */
-const maxCompareMs = 600_000;
+/** How long an unused replica may stay open for that scrub, in milliseconds. The wait is limited because its upstream may be gone. */
+const maxScrubWaitMs = 600_000;
 
-/** Maximum number of such comparisons in each quarter of a minute. */
-const maxComparisons = 8;
+/** Maximum number of these scrubs that start in one periodic check, every 15 s. */
+const maxScrubStarts = 8;
 
-/** Interval of attempts to close databases while too many are open, and its minimum for each open one, in milliseconds. */
+/** Interval of evictions while too many databases are open, in milliseconds. It grows with the number of open databases. */
 const intervalMs = 250;
 const intervalPerDatabaseMs = 1;
 
 export interface OpenLimits {
-  /** While more are open, those that were not used for the longest time are closed. */
+  /** Maximum number of open databases; beyond it, the least recently used ones are closed. */
   readonly most: number;
-  /** So many stay open, however long nobody has used them. */
+  /** Number of databases that stay open, however long they are unused. */
   readonly least: number;
   /** The same as `most`, for databases whose groups have heartbeats of their own, which take processor time. */
   readonly mostInGroups: number;
-  /** Whether groups with a node lease count for it, too. */
+  /** Whether groups with a node lease count against `mostInGroups`, too. */
   readonly countsAllGroups?: boolean;
 }
 
@@ -44,11 +44,11 @@ type LimitOptions = Pick<NodeOptions['limits'], 'maxOpenDatabases' | 'minOpenDat
 export function openLimits({ maxOpenDatabases: most, minOpenDatabases: least, maxGroups }: LimitOptions): OpenLimits {
   // Members of earlier versions refuse more groups than the option says. Half stay free for databases that are opened suddenly.
   const mostInGroups = Math.floor(maxGroups / 2);
-  // Whoever has lowered the option wants fewer open databases.
+  // An operator who has lowered `maxGroups` wants fewer open databases, so all groups count then.
   return { most, least, mostInGroups, countsAllGroups: maxGroups < defaultMaxGroups };
 }
 
-/** An open database, as the node closes it when nobody uses it. */
+/** What eviction needs from an open database. */
 export interface Closable {
   readonly opened: Database | undefined;
   readonly name: string;
@@ -60,26 +60,26 @@ export interface Closable {
   /** Milliseconds since it was last used, even if other members of its group decide when it closes; undefined while it is in use. */
   readonly unusedMs: number | undefined;
   /** Compares a replica with its upstream. */
-  readonly scrubber: Pick<Scrubber, 'awaitsFirst' | 'beginFirst'> | undefined;
+  readonly scrubber: Pick<Scrubber, 'needsFirstScrub' | 'startFirstScrub'> | undefined;
   /** Closes it, unless something has used it after `sinceMs`. */
   closeUnused(sinceMs: number): Promise<void>;
 }
 
-interface Unused {
+interface EvictionCandidate {
   readonly database: Closable;
   readonly sinceMs: number;
 }
 
 /**
- * The open databases of a node. It closes those that nobody uses: after a minute, or soon while there are too many, beginning with
- * the one that was not used for the longest time. The limit is exceeded while all are in use.
+ * The open databases of a node, as an LRU cache. Unused databases are closed after a minute, or within seconds while too many are open, the
+ * least recently used first. The limit is soft: a database in use is never closed.
  */
 export class OpenDatabases implements Disposable {
   readonly #runtime: Runtime;
   readonly limits: OpenLimits;
   readonly #schedule: Schedule;
   readonly #open = new Set<Closable>();
-  readonly #opening = new Slots(atOnce);
+  readonly #opening = new Slots(maxConcurrency);
 
   constructor(runtime: Runtime, limits: OpenLimits) {
     this.#runtime = runtime;
@@ -101,7 +101,7 @@ export class OpenDatabases implements Disposable {
 
   add(database: Closable): void {
     this.#open.add(database);
-    this.#closeSoon();
+    this.#scheduleEviction();
   }
 
   delete(database: Closable): void {
@@ -109,8 +109,11 @@ export class OpenDatabases implements Disposable {
     noteClosedDatabase();
   }
 
-  /** Runs an opening after others, if many are running. @throws QuorateError UNAVAILABLE while the node stops */
-  async opening<T>(open: () => Promise<T>): Promise<T> {
+  /**
+   * Runs `open` in one of a few slots, which limit how many databases are opened at the same time.
+   * @throws QuorateError UNAVAILABLE while the node stops
+   */
+  async withOpenSlot<T>(open: () => Promise<T>): Promise<T> {
     using _slot = await this.#opening.take();
     if (this.#schedule.hasEnded) {
       throw new QuorateError('UNAVAILABLE', 'this server is stopping');
@@ -118,34 +121,35 @@ export class OpenDatabases implements Disposable {
     return await open();
   }
 
-  #closeSoon(): void {
+  #scheduleEviction(): void {
     const { size } = this.#open;
     const { least } = this.limits;
-    const close = () => void this.#closeUnused().then(() => this.#closeSoon());
-    if (this.#tooMany > 0 || this.#tooManyInGroups > 0) {
+    const close = () => void this.#evict().then(() => this.#scheduleEviction());
+    if (this.#excess > 0 || this.#excessInGroups > 0) {
       this.#schedule.within(Math.max(intervalMs, size * intervalPerDatabaseMs), close, 'soon');
     } else if (size > least) {
       const work = () => {
-        this.#compareUnused();
+        this.#scrubUnused();
         close();
       };
-      this.#schedule.within(longRestMs / 4, work, 'later');
+      this.#schedule.within(idleTimeoutMs / 4, work, 'later');
     }
   }
 
-  /** While a database is closed, the background comparison does not notice differences. */
-  #compareUnused(): void {
-    const isDue = (database: Closable) => database.scrubber?.awaitsFirst && (database.unusedMs ?? 0) >= compareMs;
-    for (const { scrubber } of [...this.#open].filter(isDue).slice(0, maxComparisons)) {
-      scrubber?.beginFirst();
+  /** Scrubs changed replicas before they are evicted, because a closed replica is never compared with its upstream. */
+  #scrubUnused(): void {
+    const isDue = (database: Closable) =>
+      database.scrubber?.needsFirstScrub && (database.unusedMs ?? 0) >= scrubAfterUnusedMs;
+    for (const { scrubber } of [...this.#open].filter(isDue).slice(0, maxScrubStarts)) {
+      scrubber?.startFirstScrub();
     }
   }
 
-  get #tooMany(): number {
+  get #excess(): number {
     return this.#open.size - this.limits.most;
   }
 
-  get #tooManyInGroups(): number {
+  get #excessInGroups(): number {
     return [...this.#open].filter((database) => this.#countsAsGroup(database)).length - this.limits.mostInGroups;
   }
 
@@ -153,20 +157,20 @@ export class OpenDatabases implements Disposable {
     return this.limits.countsAllGroups ? database.specification.isInGroup : database.hasHeartbeat;
   }
 
-  async #closeUnused(): Promise<void> {
+  async #evict(): Promise<void> {
     const { size } = this.#open;
     const { least } = this.limits;
     const nowMs = this.#runtime.clock.monotonicMs();
-    const isLong = ({ database, sinceMs }: Unused) =>
-      nowMs - sinceMs >= (database.scrubber?.awaitsFirst ? maxCompareMs : longRestMs);
-    const all = this.#unused();
-    const tooMany = all.slice(0, Math.max(0, this.#tooMany));
+    const isExpired = ({ database, sinceMs }: EvictionCandidate) =>
+      nowMs - sinceMs >= (database.scrubber?.needsFirstScrub ? maxScrubWaitMs : idleTimeoutMs);
+    const all = this.#evictionCandidates();
+    const tooMany = all.slice(0, Math.max(0, this.#excess));
     const inGroups = all
       .filter(({ database }) => this.#countsAsGroup(database))
-      .slice(0, Math.max(0, this.#tooManyInGroups));
-    const longUnused = all.filter(isLong).slice(0, Math.max(0, size - least));
+      .slice(0, Math.max(0, this.#excessInGroups));
+    const longUnused = all.filter(isExpired).slice(0, Math.max(0, size - least));
     const unused = [...new Set([...longUnused, ...tooMany, ...inGroups])];
-    await mapConcurrently(unused, atOnce, async ({ database, sinceMs }) => {
+    await mapConcurrently(unused, maxConcurrency, async ({ database, sinceMs }) => {
       if (!this.#schedule.hasEnded) {
         await database.closeUnused(sinceMs).catch((error: unknown) => {
           const fields = { database: database.name, error: String(error) };
@@ -176,10 +180,10 @@ export class OpenDatabases implements Disposable {
     });
   }
 
-  /** The databases that may be closed, beginning with the one that was not used for the longest time. */
-  #unused(): Unused[] {
+  /** The databases that may be closed, the least recently used first. */
+  #evictionCandidates(): EvictionCandidate[] {
     const needed = new Set([...this.#open].flatMap(({ specification }) => specification.sources));
-    const latestMs = this.#runtime.clock.monotonicMs() - restMs;
+    const latestMs = this.#runtime.clock.monotonicMs() - minUnusedMs;
     return [...this.#open]
       .map((database) => ({ database, sinceMs: database.unusedSinceMs(latestMs) ?? Number.POSITIVE_INFINITY }))
       .filter(({ database, sinceMs }) => sinceMs <= latestMs && !needed.has(database.name))
