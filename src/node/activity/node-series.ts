@@ -23,16 +23,16 @@ type Sample = Omit<
 /** The last hour of a node, for people without a monitoring system. The cost does not depend on the number of databases. */
 export class NodeSeries implements Disposable {
   readonly #runtime: Pick<Runtime, 'clock' | 'timers' | 'logger'>;
-  readonly #look: () => NodeState;
+  readonly #sample: () => NodeState;
   readonly #schedule: Schedule;
   readonly #samples: Sample[] = [];
   #last: Pick<NodeState, 'writes' | 'reads'> & { readonly atMs: number; readonly cpuMs: number };
   #untilMs = 0;
 
   /** @param look measures the node now */
-  constructor(runtime: Pick<Runtime, 'clock' | 'timers' | 'logger'>, look: () => NodeState) {
+  constructor(runtime: Pick<Runtime, 'clock' | 'timers' | 'logger'>, sample: () => NodeState) {
     this.#runtime = runtime;
-    this.#look = look;
+    this.#sample = sample;
     this.#schedule = new Schedule(runtime.timers);
     this.#last = { writes: 0, reads: 0, atMs: runtime.clock.monotonicMs(), cpuMs: cpuMs() };
     this.#schedule.every(intervalMs, () =>
@@ -42,7 +42,7 @@ export class NodeSeries implements Disposable {
 
   #measure(): void {
     const { clock } = this.#runtime;
-    const { writes, reads, lagMs, freeDiskBytes } = this.#look();
+    const { writes, reads, lagMs, freeDiskBytes } = this.#sample();
     const now = { writes, reads, atMs: clock.monotonicMs(), cpuMs: cpuMs() };
     const last = this.#last;
     const seconds = (now.atMs - last.atMs) / 1_000;

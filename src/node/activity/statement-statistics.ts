@@ -95,10 +95,10 @@ export class StatementStatistics {
   readonly #clock: Clock;
   readonly #sinceMs: number;
   /** By text, by text without literals, and by normalized text. */
-  readonly #shapes = new Map<string, Shape>();
+  readonly #shapeCache = new Map<string, Shape>();
   #textsLength = 0;
   /** By normalized text. */
-  readonly #known = new Map<string, Shape>();
+  readonly #shapes = new Map<string, Shape>();
   #size = 0;
 
   constructor(clock: Clock) {
@@ -155,7 +155,7 @@ export class StatementStatistics {
       users.set(user, entry);
       this.#size += 1;
       if (this.#size > maxEntries) {
-        this.#makeRoom(entry);
+        this.#evict(entry);
       }
     }
     shape.last = entry;
@@ -164,41 +164,41 @@ export class StatementStatistics {
 
   #shapeOf(sql: string): Shape {
     const text = sql.length > maxKeyLength ? sql.slice(0, maxKeyLength) : sql;
-    return this.#shapes.get(text) ?? this.#find(text, sql);
+    return this.#shapeCache.get(text) ?? this.#normalize(text, sql);
   }
 
-  #find(text: string, sql: string): Shape {
+  #normalize(text: string, sql: string): Shape {
     const key = text.replace(literal, '?');
-    let shape = this.#shapes.get(key);
+    let shape = this.#shapeCache.get(key);
     if (shape === undefined) {
       const plain = sqlWithoutValues(sql);
       const normalized = hasDashboardComment(sql) ? withDashboardComment(plain) : plain;
-      shape = this.#known.get(normalized) ?? { sql: normalized, entries: new Map(), last: undefined };
-      this.#known.set(normalized, shape);
-      this.#remember(key, shape);
+      shape = this.#shapes.get(normalized) ?? { sql: normalized, entries: new Map(), last: undefined };
+      this.#shapes.set(normalized, shape);
+      this.#cache(key, shape);
     }
-    this.#remember(text, shape);
+    this.#cache(text, shape);
     return shape;
   }
 
-  #remember(text: string, shape: Shape): void {
+  #cache(text: string, shape: Shape): void {
     this.#textsLength += text.length;
-    if (this.#shapes.size >= maxTexts || this.#textsLength > maxTextsLength) {
-      this.#shapes.clear();
+    if (this.#shapeCache.size >= maxTexts || this.#textsLength > maxTextsLength) {
+      this.#shapeCache.clear();
       this.#textsLength = text.length;
     }
-    this.#shapes.set(text, shape);
+    this.#shapeCache.set(text, shape);
   }
 
   /** Drops a tenth of the entries: those that took the least time, except for the new one. */
-  #makeRoom(added: Entry): void {
+  #evict(added: Entry): void {
     const kept = new Set(
       this.#all()
         .sort((one, other) => other.totalMs - one.totalMs)
         .slice(0, maxEntries * 0.9),
     );
     kept.add(added);
-    for (const [sql, shape] of this.#known) {
+    for (const [sql, shape] of this.#shapes) {
       shape.last = undefined;
       for (const [database, users] of shape.entries) {
         for (const [user, entry] of users) {
@@ -211,16 +211,16 @@ export class StatementStatistics {
         }
       }
       if (shape.entries.size === 0) {
-        this.#known.delete(sql);
+        this.#shapes.delete(sql);
       }
     }
-    this.#shapes.clear();
+    this.#shapeCache.clear();
     this.#textsLength = 0;
     this.#size = kept.size;
   }
 
   #all(): Entry[] {
-    return [...this.#known.values()].flatMap(({ entries }) =>
+    return [...this.#shapes.values()].flatMap(({ entries }) =>
       [...entries.values()].flatMap((users) => [...users.values()]),
     );
   }

@@ -27,7 +27,7 @@ interface TrackedOptions {
 }
 
 /** Length from which the last statement is kept without its values, to save memory. */
-const longText = 4 * 1024;
+const longSqlLength = 4 * 1024;
 
 /** An open transaction of a client, as others see it. */
 export class TrackedTransaction {
@@ -53,7 +53,7 @@ export class TrackedTransaction {
   #lockedMs = 0;
   #answeredMs: number;
   #isCommitting = false;
-  #ended: QuorateError | undefined;
+  #endReason: QuorateError | undefined;
 
   constructor(options: TrackedOptions) {
     this.#options = options;
@@ -80,7 +80,7 @@ export class TrackedTransaction {
   /** Whether a time limit or a request has ended it, which its client does not know yet. */
   get hasExpired(): boolean {
     const { clock, limits } = this.#options;
-    if (this.#ended !== undefined && this.#running === undefined) {
+    if (this.#endReason !== undefined && this.#running === undefined) {
       return true;
     }
     const sinceMs = this.lock === 'held' ? this.#lockedMs : this.sinceMs;
@@ -97,15 +97,15 @@ export class TrackedTransaction {
 
   /** @throws QuorateError TRANSACTION_CLOSED after `end` */
   requireOpen(): void {
-    if (this.#ended !== undefined) {
-      throw this.#ended;
+    if (this.#endReason !== undefined) {
+      throw this.#endReason;
     }
   }
 
   async run(statement: Statement, action: () => Promise<StatementResult>): Promise<StatementResult> {
     const { activity, source, clock } = this.#options;
     this.count += 1;
-    this.sql = statement.sql.length < longText ? statement.sql : sqlWithoutValues(statement.sql);
+    this.sql = statement.sql.length < longSqlLength ? statement.sql : sqlWithoutValues(statement.sql);
     const running = activity.begin(source, [statement], { transaction: this });
     this.#running = running;
     try {
@@ -136,7 +136,7 @@ export class TrackedTransaction {
       return result;
     } catch (error) {
       this.lock = 'none';
-      throw this.#ended ?? error;
+      throw this.#endReason ?? error;
     } finally {
       this.abandon = undefined;
     }
@@ -156,20 +156,20 @@ export class TrackedTransaction {
 
   /** Rolls it back; its client is told so at its next request. */
   end(): Ending {
-    if (this.#isCommitting || this.#ended !== undefined) {
+    if (this.#isCommitting || this.#endReason !== undefined) {
       return 'gone';
     }
-    this.#ended = new QuorateError('TRANSACTION_CLOSED', 'the transaction was rolled back on request', {
+    this.#endReason = new QuorateError('TRANSACTION_CLOSED', 'the transaction was rolled back on request', {
       hint: 'An administrator can do this, and its user. Retry the whole transaction.',
     });
-    const isFree = this.#running === undefined || this.stopRead !== undefined;
+    const endsAtOnce = this.#running === undefined || this.stopRead !== undefined;
     if (this.lock === 'awaited') {
-      this.abandon?.(this.#ended);
+      this.abandon?.(this.#endReason);
     } else if (this.#running !== undefined) {
       this.stopRead?.(stoppedOnRequest());
     }
     this.rollBack();
-    return isFree ? 'ended' : 'later';
+    return endsAtOnce ? 'ended' : 'later';
   }
 
   close(): void {

@@ -21,7 +21,7 @@ const maxListed = 1_000;
 const defaultStatements = 100;
 
 /** What has the write lock, or wants it. */
-type Writing = RunningSql | TrackedTransaction;
+type Work = RunningSql | TrackedTransaction;
 
 /**
  * Activity of a node as a user may see it: everything on databases with the permission `admin`, and what is the user's own. Of others,
@@ -39,24 +39,24 @@ export class VisibleActivity {
   /** @param database only this one; empty for all */
   list(database: string, connections: Connections): ListActivityResponse {
     const nowMs = this.#node.runtime.clock.monotonicMs();
-    const isListed = ({ source }: Writing) => database === '' || source.name === database;
+    const isListed = ({ source }: Work) => database === '' || source.name === database;
     const statements = this.#node.activity.statements.filter(isListed);
     const transactions = this.#node.activity.transactions.filter(isListed);
-    const holders = this.#holders(statements, transactions);
-    const waits = (writing: Writing) => {
-      const holder = isWaiting(writing) ? holders.get(writing.source.name) : undefined;
-      return holder === writing ? undefined : holder;
+    const holders = this.#lockHolders(statements, transactions);
+    const blockerOf = (work: Work) => {
+      const holder = isWaiting(work) ? holders.get(work.source.name) : undefined;
+      return holder === work ? undefined : holder;
     };
-    const waiting = [...statements, ...transactions].filter((writing) => waits(writing) !== undefined);
-    const blocked = new Map([...Map.groupBy(waiting, waits)].map(([holder, those]) => [holder, those.length]));
-    const blocksOwn = new Set(waiting.filter(({ source }) => this.#sees(source)).map(waits));
-    const isShown = (writing: Writing) => this.#sees(writing.source) || blocksOwn.has(writing);
-    const common = (writing: Writing) => ({
-      id: writing.id,
-      database: writing.source.name,
-      durationMs: Math.round(nowMs - writing.sinceMs),
-      waitsFor: waits(writing)?.id ?? 0,
-      forwarded: writing.source.identity.isNode,
+    const waiting = [...statements, ...transactions].filter((work) => blockerOf(work) !== undefined);
+    const blocked = new Map([...Map.groupBy(waiting, blockerOf)].map(([holder, those]) => [holder, those.length]));
+    const blocksOwn = new Set(waiting.filter(({ source }) => this.#maySeeSource(source)).map(blockerOf));
+    const isShown = (work: Work) => this.#maySeeSource(work.source) || blocksOwn.has(work);
+    const common = (work: Work) => ({
+      id: work.id,
+      database: work.source.name,
+      durationMs: Math.round(nowMs - work.sinceMs),
+      waitsFor: blockerOf(work)?.id ?? 0,
+      forwarded: work.source.identity.isNode,
     });
     return {
       statements: statements
@@ -86,8 +86,8 @@ export class VisibleActivity {
   }
 
   /** Who has the write lock of each database that somebody wants to write. */
-  #holders(statements: readonly RunningSql[], transactions: readonly TrackedTransaction[]): Map<string, Writing> {
-    const holders = new Map<string, Writing>();
+  #lockHolders(statements: readonly RunningSql[], transactions: readonly TrackedTransaction[]): Map<string, Work> {
+    const holders = new Map<string, Work>();
     for (const running of statements) {
       const { name } = running.source;
       if (running.writes && this.#node.databases.find(name)?.opened?.writingStatements === running.statements) {
@@ -102,7 +102,7 @@ export class VisibleActivity {
     return holders;
   }
 
-  #sees({ name, identity }: SqlSource): boolean {
+  #maySeeSource({ name, identity }: SqlSource): boolean {
     return this.#maySee(name, identity.user);
   }
 
@@ -114,7 +114,7 @@ export class VisibleActivity {
     running: RunningSql,
   ): Pick<RunningStatement, 'user' | 'address' | 'sql' | 'kind' | 'transaction' | 'stoppable'> {
     const { source, statements, transaction, writes } = running;
-    const isVisible = this.#sees(source);
+    const isVisible = this.#maySeeSource(source);
     return {
       user: isVisible ? source.identity.user : '',
       address: isVisible ? (transaction?.address ?? addressText(source.client)) : '',
@@ -128,7 +128,7 @@ export class VisibleActivity {
   #transaction(
     one: TrackedTransaction,
   ): Pick<RunningTransaction, 'user' | 'address' | 'sql' | 'idleMs' | 'statements' | 'state'> {
-    const isVisible = this.#sees(one.source);
+    const isVisible = this.#maySeeSource(one.source);
     return {
       user: isVisible ? one.source.identity.user : '',
       address: isVisible ? one.address : '',
@@ -176,7 +176,7 @@ export class VisibleActivity {
   }
 
   #require(source: SqlSource): void {
-    if (!this.#sees(source)) {
+    if (!this.#maySeeSource(source)) {
       this.#identity.require(source.name, 'admin');
     }
   }
@@ -197,8 +197,8 @@ export class VisibleActivity {
   }
 }
 
-function isWaiting(writing: Writing): boolean {
-  return 'lock' in writing ? writing.lock === 'awaited' : writing.writes || writing.transaction?.lock === 'awaited';
+function isWaiting(work: Work): boolean {
+  return 'lock' in work ? work.lock === 'awaited' : work.writes || work.transaction?.lock === 'awaited';
 }
 
 function textOf(statements: RunningSql['statements']): string {
@@ -210,16 +210,16 @@ function textOf(statements: RunningSql['statements']): string {
 function costOf(cost: StatementCost): StatementCost {
   const { database, user, sql, count, rows, totalMs, p99Ms, maxMs, waitedMs } = cost;
   const times = {
-    totalMs: toMicroseconds(totalMs),
-    p99Ms: toMicroseconds(p99Ms),
-    maxMs: toMicroseconds(maxMs),
-    waitedMs: toMicroseconds(waitedMs),
+    totalMs: roundToMicroseconds(totalMs),
+    p99Ms: roundToMicroseconds(p99Ms),
+    maxMs: roundToMicroseconds(maxMs),
+    waitedMs: roundToMicroseconds(waitedMs),
   };
   return { database, user, sql, count, ...times, rows };
 }
 
 /** Milliseconds without digits that mean nothing. */
-function toMicroseconds(durationMs: number): number {
+function roundToMicroseconds(durationMs: number): number {
   return Math.round(durationMs * 1_000) / 1_000;
 }
 

@@ -96,7 +96,7 @@ export class Admission {
     }
     this.#requests += 1;
     try {
-      const restore = await this.#tokens.take(secret);
+      const restore = await this.#tokens.redeem(secret);
       try {
         await this.#requireMember(nodeId);
         return await this.#welcome({ name, peerUrl: peerUrl(host, etcdPeerPort), version: etcdVersion });

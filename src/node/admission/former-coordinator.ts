@@ -21,7 +21,7 @@ const moverKey = 'moved-by';
  * Notes the coordinator whose groups the node moves when it starts. Only one node may do it: the others join that one.
  * @throws QuorateError GROUP_EXISTS if another one does; COORDINATOR_UNAVAILABLE, DISK_FULL, IO_ERROR
  */
-export async function claimFormer(
+export async function claimFormerCoordinator(
   directory: string,
   { settings, secrets }: ConfigEntries,
   { nodeId, runtime }: { readonly nodeId: string; readonly runtime: Runtime },

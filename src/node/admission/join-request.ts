@@ -10,9 +10,9 @@ import { type AdmissionRequest, certificateMissing, type Welcome, welcomeSchema 
 import { parseJoinToken } from './join-tokens.ts';
 
 /** Milliseconds to connect to a node. */
-const connectMs = 10_000;
+const connectTimeoutMs = 10_000;
 /** Milliseconds without an answer of the node, which may have to wait for others that join. */
-const answerMs = 60_000;
+const responseTimeoutMs = 60_000;
 const maxAnswerBytes = 1024 * 1024;
 
 /** A node of the cluster that was asked for its certificates. */
@@ -31,7 +31,7 @@ export interface FoundCluster {
 export async function findCluster(address: NodeAddress, token: string, authority?: string): Promise<FoundCluster> {
   const expected = parseJoinToken(token).authority;
   // The certificate is checked below, and again in the connection that sends the token.
-  const socket = tls.connect({ ...address, rejectUnauthorized: false, timeout: connectMs });
+  const socket = tls.connect({ ...address, rejectUnauthorized: false, timeout: connectTimeoutMs });
   socket.once('timeout', () => socket.destroy(new Error('no answer')));
   try {
     await once(socket, 'secureConnect');
@@ -99,7 +99,7 @@ async function post(
       path: '/v1/join',
       method: 'POST',
       agent: false,
-      timeout: answerMs,
+      timeout: responseTimeoutMs,
       ca,
       headers: { 'content-type': 'application/json' },
       // The authority certifies only nodes of the cluster, which may have other names behind a load balancer.

@@ -19,13 +19,13 @@ function newTokens() {
 test('a token works once, also if two nodes use it at the same time, and again if the first could not join', async () => {
   const { tokens } = newTokens();
   const secret = await tokens.create(1_000);
-  const outcomes = await Promise.allSettled([tokens.take(secret), tokens.take(secret)]);
+  const outcomes = await Promise.allSettled([tokens.redeem(secret), tokens.redeem(secret)]);
   const [taken, ...more] = outcomes.filter((outcome) => outcome.status === 'fulfilled');
   assert.equal(more.length, 0);
-  await assert.rejects(tokens.take(secret), refused);
+  await assert.rejects(tokens.redeem(secret), refused);
   await taken?.value();
-  await tokens.take(secret);
-  await assert.rejects(tokens.take(secret), refused);
+  await tokens.redeem(secret);
+  await assert.rejects(tokens.redeem(secret), refused);
 });
 
 test('an old token is refused, and makes room for a new one', async () => {
@@ -36,7 +36,7 @@ test('an old token is refused, and makes room for a new one', async () => {
   }
   await assert.rejects(tokens.create(1_000), { code: 'OVERLOADED' });
   time.nowMs += 1_000;
-  await assert.rejects(tokens.take(secret), { ...refused, message: /expired/ });
+  await assert.rejects(tokens.redeem(secret), { ...refused, message: /expired/ });
   await tokens.create(1_000);
   assert.equal(await tokens.revokeAll(), 1);
 });
@@ -45,8 +45,8 @@ test('a reusable token lets any number of nodes join until it is revoked', async
   const { tokens, time } = newTokens();
   const secret = await tokens.create(0);
   time.nowMs += 1e12;
-  await tokens.take(secret);
-  await tokens.take(secret);
+  await tokens.redeem(secret);
+  await tokens.redeem(secret);
   assert.equal(await tokens.revokeAll(), 1);
-  await assert.rejects(tokens.take(secret), refused);
+  await assert.rejects(tokens.redeem(secret), refused);
 });

@@ -82,7 +82,7 @@ export class JoinTokens {
    * Uses a token. Returns a function that makes it valid again, in case the node cannot join after all.
    * @throws QuorateError UNAUTHENTICATED, COORDINATOR_UNAVAILABLE
    */
-  async take(secret: Buffer): Promise<() => Promise<void>> {
+  async redeem(secret: Buffer): Promise<() => Promise<void>> {
     const entry = await this.#coordinator.get(keyOf(secret));
     if (entry === undefined) {
       throw new QuorateError('UNAUTHENTICATED', 'the token was used already or revoked, or is of another cluster', {

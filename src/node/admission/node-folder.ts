@@ -9,7 +9,7 @@ import { authorityFingerprint, CertificateFolder, createAuthority, ownAddresses 
 import { systemDatabaseName } from '../auth/permissions.ts';
 import type { NodeAddress } from '../following/follow-settings.ts';
 import { NodeDirectory } from '../node-directory.ts';
-import { claimFormer } from './former-coordinator.ts';
+import { claimFormerCoordinator } from './former-coordinator.ts';
 import { findCluster, requestAdmission } from './join-request.ts';
 import { parseJoinToken } from './join-tokens.ts';
 
@@ -44,7 +44,7 @@ export async function prepareFirstNode(node: NewNode): Promise<void> {
     folder.requireNoCluster();
   } else if (folder.isInGroup) {
     const { nodeId } = opened.identity(folder.name);
-    await claimFormer(node.directory, node.former, { nodeId, runtime: node.runtime });
+    await claimFormerCoordinator(node.directory, node.former, { nodeId, runtime: node.runtime });
   }
   const host = folder.advertised ?? ownAddress();
   if (!folder.hasCertificates) {

@@ -38,7 +38,7 @@ export async function removeNode(removal: Removal): Promise<RemoveNodeResponse> 
   const mayLoseWrites: string[] = [];
   // New databases get this member until it has left the group of `systemdb`.
   for (let next = found; next.length > 0; next = await remaining()) {
-    const forced = forcedAmong(next, nodes, removal);
+    const forced = databasesNeedingForce(next, nodes, removal);
     const databases = next.map(({ database }) => database);
     await forEachGroup({ runtime, activity: `removing ${name} from its groups` }, databases, async (database) => {
       await (forced.has(database) ? removeByForce(removal, database) : groups.leave(database, name));
@@ -65,7 +65,11 @@ async function nodeStates({ name, groups }: Removal, found: readonly Group[]): P
 }
 
 /** The databases whose groups cannot change safely. @throws QuorateError UNAVAILABLE if there are any, unless the removal is forced */
-function forcedAmong(found: readonly Group[], nodes: NodeStates, { name, force, runtime }: Removal): Set<string> {
+function databasesNeedingForce(
+  found: readonly Group[],
+  nodes: NodeStates,
+  { name, force, runtime }: Removal,
+): Set<string> {
   const surroundings = { nowMs: runtime.clock.nowMs(), coordinator: workingCoordinator, nodes };
   const forced = found.filter(
     (group) => !group.deleted && groupForecast(group, surroundings).forcedRemovals.includes(name),

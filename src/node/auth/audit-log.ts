@@ -81,7 +81,7 @@ export class AuditLog implements Disposable {
     const log = new AuditLog(options);
     try {
       log.#openNewest();
-      log.#reserve.keep(options.directory);
+      log.#reserve.allocate(options.directory);
     } catch (error) {
       if (!refusesWrites(error)) {
         throw error;
@@ -100,7 +100,7 @@ export class AuditLog implements Disposable {
     this.#file = file;
     this.#number = newest ?? 1;
     this.#sizeBytes = file.sizeSync();
-    this.#cutTornLine(file);
+    this.#truncateTornLine(file);
     return file;
   }
 
@@ -125,7 +125,7 @@ export class AuditLog implements Disposable {
       if (action.isUnlimited !== true) {
         this.#limiter.count(action.user);
       }
-      this.#recording(action, 'not started', () => this.#requireRoom());
+      this.#guardWrite(action, 'not started', () => this.#requireRoom());
     }
     let result: T;
     try {
@@ -143,20 +143,20 @@ export class AuditLog implements Disposable {
 
   #requireRoom(): void {
     const { directory } = this.#options;
-    this.#reserve.keep(directory);
+    this.#reserve.allocate(directory);
     this.#reserve.require(directory, maxEntryBytes);
-    this.#resume();
+    this.#recordLostEntries();
   }
 
   #append(action: AuditedAction, outcome: string): void {
-    this.#recording(action, outcome, () => {
-      this.#resume();
+    this.#guardWrite(action, outcome, () => {
+      this.#recordLostEntries();
       this.#write(this.#lineOf(action, outcome));
     });
   }
 
   /** Records the number of lost entries before the next one. */
-  #resume(): void {
+  #recordLostEntries(): void {
     if (this.#lost > 0) {
       const request = { lostEntries: this.#lost };
       this.#write(this.#lineOf({ action: 'audit.resume', user: '', address: '', request }, 'ok'));
@@ -165,7 +165,7 @@ export class AuditLog implements Disposable {
   }
 
   /** Counts a failed entry, and fails its action unless it is vital. */
-  #recording({ action, user, isVital }: AuditedAction, outcome: string, record: () => void): void {
+  #guardWrite({ action, user, isVital }: AuditedAction, outcome: string, record: () => void): void {
     try {
       record();
     } catch (error) {
@@ -200,7 +200,7 @@ export class AuditLog implements Disposable {
     this.#reserve.use(() => {
       let file = this.#file ?? this.#openNewest();
       if (this.#sizeBytes > 0 && this.#sizeBytes + line.length > this.#options.maxFileBytes) {
-        file = this.#beginFile(file);
+        file = this.#rotate(file);
       }
       try {
         file.writeSync(line, this.#sizeBytes);
@@ -214,7 +214,7 @@ export class AuditLog implements Disposable {
     });
   }
 
-  #beginFile(full: FileHandle): FileHandle {
+  #rotate(full: FileHandle): FileHandle {
     const next = createFile(this.#options, this.#number + 1);
     full.closeSync();
     this.#file = next;
@@ -228,7 +228,7 @@ export class AuditLog implements Disposable {
   }
 
   /** Removes a partial last line after a crash; its action was never answered. */
-  #cutTornLine(file: FileHandle): void {
+  #truncateTornLine(file: FileHandle): void {
     const start = Math.max(0, this.#sizeBytes - maxEntryBytes);
     const tail = Buffer.alloc(this.#sizeBytes - start);
     file.readSync(tail, start);
@@ -282,10 +282,10 @@ const maxDepth = 4;
  * truncates long strings and lists, so that one request cannot fill the log.
  */
 function auditedRequest(request: unknown): unknown {
-  return recorded(request, 0);
+  return redacted(request, 0);
 }
 
-function recorded(value: unknown, depth: number): unknown {
+function redacted(value: unknown, depth: number): unknown {
   if (typeof value === 'string') {
     return value.length > maxTextLength ? `${value.slice(0, maxTextLength)}…` : value;
   }
@@ -302,7 +302,7 @@ function recorded(value: unknown, depth: number): unknown {
     return '…';
   }
   if (Array.isArray(value)) {
-    return value.slice(0, maxEntries).map((entry: unknown) => recorded(entry, depth + 1));
+    return value.slice(0, maxEntries).map((entry: unknown) => redacted(entry, depth + 1));
   }
   return Object.fromEntries(fieldsOf(value).map(([name, field]) => [name, fieldValue(name, field, depth)]));
 }
@@ -314,35 +314,35 @@ function fieldsOf(message: object): [string, unknown][] {
 }
 
 function fieldValue(name: string, field: unknown, depth: number): unknown {
-  return secretName.test(name) ? '[secret]' : recorded(field, depth + 1);
+  return secretName.test(name) ? '[secret]' : redacted(field, depth + 1);
 }
 
 /** Room for some thousand audit log entries. */
 const reserveBytes = 1024 * 1024;
 
 /** Minimum free space for recreating the reserve; otherwise it would take the space that it has just freed. */
-const ampleBytes = 8 * reserveBytes;
+const minFreeToAllocateBytes = 8 * reserveBytes;
 
 /** A file that reserves disk space for data that must be written even when the disk is full. */
 class DiskReserve {
   readonly #files: FileSystem;
   readonly #path: string;
-  #isKept: boolean;
+  #isAllocated: boolean;
 
   constructor(files: FileSystem, path: string) {
     this.#files = files;
     this.#path = path;
-    this.#isKept = files.fileSizeSync(path) === reserveBytes;
+    this.#isAllocated = files.fileSizeSync(path) === reserveBytes;
   }
 
   /** Creates the file if it is missing and the disk has room. */
-  keep(directory: string): void {
-    if (this.#isKept || this.#files.freeBytesSync(directory) < ampleBytes) {
+  allocate(directory: string): void {
+    if (this.#isAllocated || this.#files.freeBytesSync(directory) < minFreeToAllocateBytes) {
       return;
     }
     try {
       this.#files.writeFileAtomicSync(this.#path, new Uint8Array(reserveBytes));
-      this.#isKept = true;
+      this.#isAllocated = true;
     } catch (error) {
       if (!refusesWrites(error)) {
         throw error;
@@ -352,7 +352,7 @@ class DiskReserve {
 
   /** @throws QuorateError DISK_FULL if neither the reserve nor the disk has enough room */
   require(directory: string, neededBytes: number): void {
-    const freeBytes = this.#isKept ? neededBytes : this.#files.freeBytesSync(directory);
+    const freeBytes = this.#isAllocated ? neededBytes : this.#files.freeBytesSync(directory);
     if (freeBytes < neededBytes) {
       throw new QuorateError('DISK_FULL', `the disk has only ${freeBytes} bytes free, too few for the audit log`, {
         hint: 'Free some disk space. Reads and logins still work.',
@@ -366,10 +366,10 @@ class DiskReserve {
     try {
       write();
     } catch (error) {
-      if (!this.#isKept || !refusesWrites(error)) {
+      if (!this.#isAllocated || !refusesWrites(error)) {
         throw error;
       }
-      this.#isKept = false;
+      this.#isAllocated = false;
       this.#files.removeSync(this.#path);
       write();
     }

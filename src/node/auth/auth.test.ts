@@ -7,7 +7,7 @@ import { fc } from '../../../test/fast-check.ts';
 import { isQuorateError } from '../../errors/interface.ts';
 import { createNodeRuntime, type Runtime } from '../../runtime/interface.ts';
 import { maxConcurrentLoginsPerAddress, PasswordAuthenticator } from './password-authenticator.ts';
-import { hashPassword, KnownPasswords, verifyPassword } from './passwords.ts';
+import { hashPassword, PasswordCache, verifyPassword } from './passwords.ts';
 import type { Grant } from './permissions.ts';
 import { publicKeyOf, TokenKeys } from './token-keys.ts';
 import { TokenRegistry } from './token-registry.ts';
@@ -55,7 +55,7 @@ async function authenticator(
   const users = { current: () => stored };
   const keys = TokenKeys.open(keyPath, runtime);
   const tokens = new TokenRegistry({ keys, users, clock: runtime.clock, nodeId: 'here', maxTtlMs: 10 * dayMs });
-  const passwords = new KnownPasswords(runtime.random);
+  const passwords = new PasswordCache(runtime.random);
   const auth = new PasswordAuthenticator({
     users: new ClusterUsers(users, undefined),
     tokens,

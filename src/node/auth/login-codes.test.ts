@@ -15,10 +15,13 @@ test('a login code works once, and not after its time', () => {
   const time = { nowMs: 1_000 };
   const codes = codesAt(time);
   const { code } = codes.create('ada', login);
-  assert.deepEqual([codes.take(`${code}x`), codes.take(code)?.login, codes.take(code)], [undefined, login, undefined]);
+  assert.deepEqual(
+    [codes.redeem(`${code}x`), codes.redeem(code)?.login, codes.redeem(code)],
+    [undefined, login, undefined],
+  );
   const late = codes.create('ada', login);
   time.nowMs = late.expiresAtMs;
-  assert.equal(codes.take(late.code), undefined);
+  assert.equal(codes.redeem(late.code), undefined);
 });
 
 test('a user with many unused codes loses the oldest, and no other user does', () => {
@@ -26,7 +29,7 @@ test('a user with many unused codes loses the oldest, and no other user does', (
   const other = codes.create('bert', login).code;
   const own = Array.from({ length: 11 }, () => codes.create('ada', login).code);
   assert.deepEqual(
-    [other, ...own].map((code) => codes.take(code) !== undefined),
+    [other, ...own].map((code) => codes.redeem(code) !== undefined),
     [true, false, ...Array.from({ length: 10 }, () => true)],
   );
 });

@@ -11,7 +11,7 @@ const maxCodesPerUser = 10;
 /** Size in bytes of a code: too many to guess one. */
 const codeBytes = 24;
 
-interface Waiting {
+interface UnusedCode {
   readonly user: string;
   readonly login: Login;
   readonly expiresAtMs: number;
@@ -21,7 +21,7 @@ interface Waiting {
 export class LoginCodes {
   readonly #runtime: Pick<Runtime, 'clock' | 'random'>;
   /** By code, oldest first. */
-  readonly #waiting = new Map<string, Waiting>();
+  readonly #unused = new Map<string, UnusedCode>();
 
   constructor(runtime: Pick<Runtime, 'clock' | 'random'>) {
     this.#runtime = runtime;
@@ -30,29 +30,29 @@ export class LoginCodes {
   create(user: string, login: Login): { readonly code: string; readonly expiresAtMs: number } {
     const { clock, random } = this.#runtime;
     this.#dropExpired();
-    const own = [...this.#waiting].filter(([, waiting]) => waiting.user === user);
+    const own = [...this.#unused].filter(([, unused]) => unused.user === user);
     for (const [code] of own.slice(0, Math.max(0, own.length + 1 - maxCodesPerUser))) {
-      this.#waiting.delete(code);
+      this.#unused.delete(code);
     }
     const code = Buffer.from(random.bytes(codeBytes)).toString('base64url');
     const expiresAtMs = Math.floor(clock.nowMs()) + codeTtlMs;
-    this.#waiting.set(code, { user, login, expiresAtMs });
+    this.#unused.set(code, { user, login, expiresAtMs });
     return { code, expiresAtMs };
   }
 
   /** Returns the token of a code and its user once; undefined for unknown, used and expired codes. */
-  take(code: string): Pick<Waiting, 'user' | 'login'> | undefined {
+  redeem(code: string): Pick<UnusedCode, 'user' | 'login'> | undefined {
     this.#dropExpired();
-    const found = this.#waiting.get(code);
-    this.#waiting.delete(code);
+    const found = this.#unused.get(code);
+    this.#unused.delete(code);
     return found;
   }
 
   #dropExpired(): void {
     const nowMs = this.#runtime.clock.nowMs();
-    for (const [code, { expiresAtMs }] of this.#waiting) {
+    for (const [code, { expiresAtMs }] of this.#unused) {
       if (expiresAtMs <= nowMs) {
-        this.#waiting.delete(code);
+        this.#unused.delete(code);
       }
     }
   }

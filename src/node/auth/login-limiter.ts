@@ -9,7 +9,7 @@ const failuresPerAddress = 30;
 const failuresPerUser = 60;
 
 /** How long an address with a successful login is exempt from the limit per user. */
-const familiarMs = 24 * 60 * 60 * 1000;
+const exemptionMs = 24 * 60 * 60 * 1000;
 
 /** Maximum number of keys of each kind; the oldest are dropped, so that an attacker cannot fill the memory. */
 export const maxLimiterKeys = 10_000;
@@ -32,7 +32,7 @@ export class LoginLimiter {
   readonly #clock: Clock;
   readonly #failures = new Map<string, Failures>();
   /** Time of the last successful login, per user and address. */
-  readonly #familiar = new Map<string, number>();
+  readonly #lastSuccessMs = new Map<string, number>();
 
   constructor(clock: Clock) {
     this.#clock = clock;
@@ -40,7 +40,7 @@ export class LoginLimiter {
 
   /** Number of keys of the larger kind. */
   get size(): number {
-    return Math.max(this.#failures.size, this.#familiar.size);
+    return Math.max(this.#failures.size, this.#lastSuccessMs.size);
   }
 
   /** @throws QuorateError OVERLOADED, with `details.retryAfterMs`, after too many failures */
@@ -62,7 +62,7 @@ export class LoginLimiter {
     for (const [key] of this.#limitsOf(user, address)) {
       const failures = this.#current(key) ?? { guesses: new Set(), sinceMs: this.#clock.monotonicMs() };
       failures.guesses.add(guess);
-      putLast(this.#failures, key, failures);
+      putAndEvict(this.#failures, key, failures);
     }
   }
 
@@ -75,7 +75,7 @@ export class LoginLimiter {
     const { both, place } = keysOf(user, address);
     this.#failures.delete(both);
     this.#failures.delete(place);
-    putLast(this.#familiar, both, this.#clock.monotonicMs());
+    putAndEvict(this.#lastSuccessMs, both, this.#clock.monotonicMs());
   }
 
   #current(key: string): Failures | undefined {
@@ -85,12 +85,12 @@ export class LoginLimiter {
 
   #limitsOf(user: string, address: string): [key: string, limit: number][] {
     const { both, place, name } = keysOf(user, address);
-    const familiarAtMs = this.#familiar.get(both);
-    const isFamiliar = familiarAtMs !== undefined && familiarAtMs + familiarMs > this.#clock.monotonicMs();
+    const lastSuccessMs = this.#lastSuccessMs.get(both);
+    const isExempt = lastSuccessMs !== undefined && lastSuccessMs + exemptionMs > this.#clock.monotonicMs();
     return [
       [both, failuresPerUserAndAddress],
       [place, failuresPerAddress],
-      ...(isFamiliar ? [] : [[name, failuresPerUser] satisfies [string, number]]),
+      ...(isExempt ? [] : [[name, failuresPerUser] satisfies [string, number]]),
     ];
   }
 }
@@ -111,7 +111,7 @@ export function networkOf(address: string): string {
   return head.split(':').slice(0, 4).join(':');
 }
 
-function putLast<T>(map: Map<string, T>, key: string, value: T): void {
+function putAndEvict<T>(map: Map<string, T>, key: string, value: T): void {
   map.delete(key);
   map.set(key, value);
   for (const oldest of map.keys()) {

@@ -3,7 +3,7 @@ import { isQuorateError, QuorateError } from '../../errors/interface.ts';
 import type { Runtime } from '../../runtime/interface.ts';
 import type { Authenticator, Identity, Login, RequestOrigin } from './authenticator.ts';
 import { LoginLimiter, networkOf } from './login-limiter.ts';
-import { decoyHash, type KnownPasswords, maxPasswordLength, verifyPassword } from './passwords.ts';
+import { decoyHash, maxPasswordLength, type PasswordCache, verifyPassword } from './passwords.ts';
 import { TokenIdentity, type TokenRegistry } from './token-registry.ts';
 import { type ClusterUsers, clusterUserName, type StoredUser, usersMissing } from './user-directory.ts';
 
@@ -25,7 +25,7 @@ interface PasswordCheck {
 export interface PasswordAuthenticatorOptions {
   readonly users: ClusterUsers;
   readonly tokens: TokenRegistry;
-  readonly passwords: KnownPasswords;
+  readonly passwords: PasswordCache;
   readonly runtime: Runtime;
   /** Lifetime of a login's token in milliseconds. */
   readonly tokenTtlMs: number;
@@ -38,7 +38,7 @@ export class PasswordAuthenticator implements Authenticator {
   readonly #options: PasswordAuthenticatorOptions;
   readonly #limiter: LoginLimiter;
   /** Counts failures while users may be missing here; they no longer count once the node has caught up. */
-  readonly #earlyLimiter: LoginLimiter;
+  readonly #catchUpLimiter: LoginLimiter;
   /** Running checks, by guess: concurrent logins with the same password share one. */
   readonly #checks = new Map<string, PasswordCheck>();
   readonly #guessKey: Uint8Array;
@@ -47,7 +47,7 @@ export class PasswordAuthenticator implements Authenticator {
   constructor(options: PasswordAuthenticatorOptions) {
     this.#options = options;
     this.#limiter = new LoginLimiter(options.runtime.clock);
-    this.#earlyLimiter = new LoginLimiter(options.runtime.clock);
+    this.#catchUpLimiter = new LoginLimiter(options.runtime.clock);
     const { random } = options.runtime;
     this.#guessKey = random.bytes(guessKeyBytes);
     this.#decoyHash = decoyHash((size) => random.bytes(size));
@@ -55,7 +55,7 @@ export class PasswordAuthenticator implements Authenticator {
 
   /** Number of running checks, and of remembered addresses and users with failures. */
   usage(): { readonly logins: number; readonly limiterKeys: number } {
-    return { logins: this.#checks.size, limiterKeys: Math.max(this.#limiter.size, this.#earlyLimiter.size) };
+    return { logins: this.#checks.size, limiterKeys: Math.max(this.#limiter.size, this.#catchUpLimiter.size) };
   }
 
   async login(user: string, password: string, address: string): Promise<Login> {
@@ -97,7 +97,7 @@ export class PasswordAuthenticator implements Authenticator {
   /** Returns the active user with that name and password. @throws QuorateError UNAUTHENTICATED, OVERLOADED, UNAVAILABLE */
   async checkPassword(user: string, password: string, address: string): Promise<StoredUser> {
     const isCatchingUp = this.#isCatchingUp;
-    const limiter = isCatchingUp ? this.#earlyLimiter : this.#limiter;
+    const limiter = isCatchingUp ? this.#catchUpLimiter : this.#limiter;
     const known = this.#find(user);
     const guess = this.#guessOf(user, password, known);
     const isRepeated = limiter.hasFailed(user, address, guess);

@@ -101,7 +101,7 @@ export class AppliedPassword {
 const maxKnown = 10_000;
 
 /** Hashes passwords, and remembers which one belongs to a hash, so that the next login with it takes no time. */
-export class KnownPasswords {
+export class PasswordCache {
   readonly #random: Random;
   readonly #key: Uint8Array;
   /** A keyed digest of the password, by its hash; the oldest first. */

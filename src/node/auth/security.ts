@@ -10,7 +10,7 @@ import { AuditLog } from './audit-log.ts';
 import type { Authenticator, Identity, Login } from './authenticator.ts';
 import { LoginCodes, refuseCode } from './login-codes.ts';
 import { PasswordAuthenticator } from './password-authenticator.ts';
-import { AppliedPassword, KnownPasswords } from './passwords.ts';
+import { AppliedPassword, PasswordCache } from './passwords.ts';
 import type { Grant } from './permissions.ts';
 import { TokenKeys } from './token-keys.ts';
 import { TokenIdentity, TokenRegistry } from './token-registry.ts';
@@ -80,7 +80,7 @@ export class Security implements Disposable {
       nodeId: node.nodeId,
       maxTtlMs: limits.maxTokenTtlMs,
     });
-    const passwords = new KnownPasswords(runtime.random);
+    const passwords = new PasswordCache(runtime.random);
     this.authenticator = new PasswordAuthenticator({
       users,
       tokens: this.#tokens,
@@ -168,14 +168,14 @@ export class Security implements Disposable {
       return await this.audit.run(action, () => this.authenticator.login(user, password, address));
     } catch (error) {
       if (isQuorateError(error) && error.code === 'UNAUTHENTICATED' && error.details?.['repeated'] !== true) {
-        this.#noteRefusal(user, address);
+        this.#recordFailedLogin(user, address);
       }
       throw error;
     }
   }
 
   /** The text is always the same, so that guesses are one event and do not push out others. */
-  #noteRefusal(user: string, address: string): void {
+  #recordFailedLogin(user: string, address: string): void {
     // An unknown name can be a password that somebody typed into the wrong field.
     const who = this.#directory.current().users.has(user) ? user : 'an unknown user';
     const detail = `The last one was for ${who} from ${address}. The audit log has all of them.`;
@@ -184,7 +184,7 @@ export class Security implements Disposable {
 
   /** Returns the token of a code, and records the login. @throws QuorateError UNAUTHENTICATED if the code was used or has expired */
   redeemCode(code: string, address: string): Promise<Login> {
-    const found = this.loginCodes.take(code);
+    const found = this.loginCodes.redeem(code);
     const action = {
       action: 'login',
       user: found?.user ?? '',

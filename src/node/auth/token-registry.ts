@@ -151,7 +151,7 @@ export class TokenRegistry {
       name,
     };
     const token = signToken(claims, keys.signing);
-    this.#remember(token, { claims, keyId: keys.signing.id, usedAtMs: 0 });
+    this.#cache(token, { claims, keyId: keys.signing.id, usedAtMs: 0 });
     return { token, id: claims.id, expiresAtMs: claims.expiresAtMs };
   }
 
@@ -174,7 +174,7 @@ export class TokenRegistry {
    * @throws QuorateError UNAUTHENTICATED, UNAVAILABLE
    */
   verify(token: string, onUnknownKey: () => void = () => {}, origin?: RequestOrigin): TokenClaims {
-    const known = this.#signed(token, onUnknownKey);
+    const known = this.#verifySignature(token, onUnknownKey);
     const { claims } = known;
     if (this.#hasExpired(claims)) {
       throw invalidToken('the token has expired');
@@ -210,7 +210,7 @@ export class TokenRegistry {
     return user;
   }
 
-  #signed(token: string, onUnknownKey: () => void): KnownToken {
+  #verifySignature(token: string, onUnknownKey: () => void): KnownToken {
     const known = this.#verified.get(token);
     if (known !== undefined && this.#publicKey(known.keyId) !== undefined) {
       return known;
@@ -223,11 +223,11 @@ export class TokenRegistry {
       return key;
     });
     const signed = { ...read, usedAtMs: 0 };
-    this.#remember(token, signed);
+    this.#cache(token, signed);
     return signed;
   }
 
-  #remember(token: string, known: KnownToken): void {
+  #cache(token: string, known: KnownToken): void {
     this.#verified.set(token, known);
     for (const oldest of this.#verified.keys()) {
       if (this.#verified.size <= maxVerifiedTokens) {

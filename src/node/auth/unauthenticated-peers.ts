@@ -10,7 +10,7 @@ export const maxUnauthenticatedPeers = 1_000;
 export const unauthenticatedTimeMs = 10_000;
 
 /** Milliseconds for which a new connection is not closed in favour of newer ones from the same address. */
-const undisturbedMs = 2_000;
+const gracePeriodMs = 2_000;
 
 interface Peer {
   readonly key: string;
@@ -58,7 +58,7 @@ export class UnauthenticatedPeers {
     this.#peers.set(peer.key, peer);
     socket.once('close', () => this.#forget(peer));
     if (this.#peers.size > this.#limit) {
-      this.#makeRoom();
+      this.#evictOne();
     }
   }
 
@@ -71,10 +71,10 @@ export class UnauthenticatedPeers {
   }
 
   /** Prefers older connections: a new one may be about to authenticate. */
-  #makeRoom(): void {
+  #evictOne(): void {
     const networks = [...Map.groupBy(this.#peers.values(), ({ network }) => network).values()];
     const most = networks.reduce((one, other) => (other.length > one.length ? other : one));
-    const due = this.#runtime.clock.monotonicMs() - undisturbedMs;
+    const due = this.#runtime.clock.monotonicMs() - gracePeriodMs;
     this.#close(most.find(({ sinceMs }) => sinceMs < due) ?? most.at(-1));
   }
 

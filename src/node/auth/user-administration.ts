@@ -2,7 +2,7 @@ import type { Database } from '../../database/interface.ts';
 import { isQuorateError, QuorateError } from '../../errors/interface.ts';
 import { latestVersion, missingSteps, type Runtime, type StoredFormat } from '../../runtime/interface.ts';
 import type { SqlValue, Statement, StatementResult } from '../../sqlite/interface.ts';
-import { type AppliedPassword, hashPassword, type KnownPasswords, maxPasswordLength } from './passwords.ts';
+import { type AppliedPassword, hashPassword, maxPasswordLength, type PasswordCache } from './passwords.ts';
 import type { Grant, Permission } from './permissions.ts';
 import type { PublishedKey } from './token-keys.ts';
 import { clusterUserName, mayUser, type StoredUser, type UserSource } from './user-directory.ts';
@@ -78,7 +78,7 @@ interface NewUser {
 
 interface UserAdministrationOptions {
   readonly users: UserSource;
-  readonly passwords: KnownPasswords;
+  readonly passwords: PasswordCache;
   readonly runtime: Runtime;
   /** The system database if this node can change users. @throws QuorateError READ_ONLY_REPLICA, UNAVAILABLE */
   readonly database: () => Pick<Database, 'writer'>;

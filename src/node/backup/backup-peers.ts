@@ -11,7 +11,7 @@ import { UploadReports } from './upload-reports.ts';
 const reloadLimitMs = 2_000;
 
 /** How long a forwarded call waits until this copy has its role in the group. */
-const settling = { limitMs: 5_000, tickMs: 20 };
+const roleWait = { limitMs: 5_000, tickMs: 20 };
 
 interface BackupPeersOptions {
   readonly runtime: Runtime;
@@ -58,9 +58,9 @@ export class BackupPeers {
     }
     await groups()?.awaitPrimary(managed.name);
     // The leader is known a moment before this copy follows it or leads.
-    const isSettled = () =>
+    const hasRole = () =>
       managed.specification.upstream !== undefined || managed.specification.settings?.role === 'primary';
-    await holdsInTime(this.#options.runtime, settling, isSettled);
+    await holdsInTime(this.#options.runtime, roleWait, hasRole);
     const database = managed.require();
     return database.settings.role === 'primary'
       ? undefined
@@ -73,11 +73,13 @@ export class BackupPeers {
    */
   async reloadOthers(database: string): Promise<void> {
     const { groups, runtime } = this.#options;
-    const late = new AbortController();
+    const timeout = new AbortController();
     const calls = (groups()?.commands.others(database) ?? []).map(({ upstream }) =>
-      this.#reload(upstream, database, late.signal),
+      this.#reload(upstream, database, timeout.signal),
     );
-    await answerInTime(runtime.timers, reloadLimitMs, 'reloading', Promise.allSettled(calls)).catch(() => late.abort());
+    await answerInTime(runtime.timers, reloadLimitMs, 'reloading', Promise.allSettled(calls)).catch(() =>
+      timeout.abort(),
+    );
   }
 
   async #reload(upstream: Upstream, database: string, signal: AbortSignal): Promise<void> {

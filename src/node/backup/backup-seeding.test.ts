@@ -52,7 +52,12 @@ class Pair implements AsyncDisposable {
     const clock = { ...runtime.clock, nowMs: () => Date.now(), monotonicMs: () => pair.nowMs };
     const logger = { ...nullLogger, warn: ({ reason }: { reason?: string }) => pair.warnings.push(reason ?? '') };
     const targets = { open: async () => pair.backup.store };
-    const backups = { runtime: { ...createNodeRuntime(logger), clock }, targets, seal: {}, seedings: new Budget(1) };
+    const backups = {
+      runtime: { ...createNodeRuntime(logger), clock },
+      targets,
+      seal: {},
+      seedingSlots: new Budget(1),
+    };
     pair.transport = new BackupSeeding(upstreams, backups as unknown as NodeBackups, target);
     return pair;
   }

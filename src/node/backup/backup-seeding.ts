@@ -6,7 +6,7 @@ import { maxBackups, type SnapshotTransport, snapshotFormat } from '../../replic
 import type { NodeBackups } from './node-backups.ts';
 
 /** How long a backup may be unavailable before the snapshot is copied from the upstream instead, in milliseconds. */
-const patienceMs = 60_000;
+const unavailableLimitMs = 60_000;
 
 /** A snapshot in a backup. */
 interface FoundSnapshot {
@@ -56,10 +56,10 @@ export class BackupSeeding implements SnapshotTransport {
     }
     if (chosen !== undefined) {
       try {
-        using _turn = await this.#backups.seedings.take(1, signal);
+        using _slot = await this.#backups.seedingSlots.take(1, signal);
         yield* this.#copy(found, chosen, request);
       } catch (error) {
-        this.#giveUp(database, error, signal);
+        this.#fallBackOrThrow(database, error, signal);
         yield* this.#upstreams.openSnapshot(upstream, { ...request, snapshotId: '', offset: 0 }, signal);
       }
     }
@@ -71,9 +71,9 @@ export class BackupSeeding implements SnapshotTransport {
     { snapshotId }: ExportSnapshotRequest,
     signal: AbortSignal,
   ): Promise<readonly FoundSnapshot[]> {
-    const { targets, seal, seedings } = this.#backups;
+    const { targets, seal, seedingSlots } = this.#backups;
     try {
-      using _turn = await seedings.take(1, signal);
+      using _slot = await seedingSlots.take(1, signal);
       const store = await targets.open(this.#target);
       const backup = await BackupReader.open(store, database, { ...seal, signal });
       return backup.content.snapshots
@@ -82,7 +82,7 @@ export class BackupSeeding implements SnapshotTransport {
         .slice(-maxBackups)
         .reverse();
     } catch (error) {
-      this.#giveUp(database, error, signal);
+      this.#fallBackOrThrow(database, error, signal);
       return [];
     }
   }
@@ -109,11 +109,11 @@ export class BackupSeeding implements SnapshotTransport {
   }
 
   /** Returns when the snapshot must come from the upstream. @throws QuorateError if the replica should repeat this first */
-  #giveUp(database: string, thrown: unknown, signal: AbortSignal): void {
+  #fallBackOrThrow(database: string, thrown: unknown, signal: AbortSignal): void {
     const error = asQuorateError(thrown);
     const nowMs = this.#backups.runtime.clock.monotonicMs();
     this.#unavailableSinceMs ??= nowMs;
-    if (signal.aborted || (error.retryable && nowMs - this.#unavailableSinceMs < patienceMs)) {
+    if (signal.aborted || (error.retryable && nowMs - this.#unavailableSinceMs < unavailableLimitMs)) {
       // Not every user who sees this error may see the place of the backups.
       throw new QuorateError(error.code, 'the backup cannot be read at the moment', { cause: error });
     }

@@ -72,8 +72,8 @@ test('the result of a test does not count for a database that has replaced the t
     nodeId: 'one',
     verdict: { kind: 'matches', snapshot: { txId: 1, atMs: 1 } },
   } as const;
-  await backup.noteTest(tested, target, outcome);
+  await backup.recordTest(tested, target, outcome);
   assert.equal(backup.status()[0]?.lastTest, undefined);
-  await backup.noteTest(current, target, outcome);
+  await backup.recordTest(current, target, outcome);
   assert.equal(backup.status()[0]?.lastTest?.txId, 1);
 });

@@ -37,16 +37,16 @@ export interface BackupTesterOptions {
  */
 export class BackupTester implements AsyncDisposable {
   readonly #options: BackupTesterOptions;
-  readonly #times: ReturnType<typeof parseSchedule> | undefined;
+  readonly #timetable: ReturnType<typeof parseSchedule> | undefined;
   readonly #schedule: Schedule;
-  readonly #turns = new SerialQueue();
+  readonly #queue = new SerialQueue();
   /** Time of the last scheduled run, in milliseconds since 1970. */
   readonly #lastRun: OptionalFile<number>;
 
   /** @throws QuorateError INVALID_ARGUMENT for an invalid schedule */
   constructor(options: BackupTesterOptions) {
     this.#options = options;
-    this.#times = options.schedule === undefined ? undefined : parseSchedule(options.schedule);
+    this.#timetable = options.schedule === undefined ? undefined : parseSchedule(options.schedule);
     this.#schedule = new Schedule(options.runtime.timers);
     this.#lastRun = new OptionalFile({
       runtime: options.runtime,
@@ -59,10 +59,10 @@ export class BackupTester implements AsyncDisposable {
   /** Begins to follow the schedule. A run that was missed is made up once. */
   start(): void {
     const { clock, random } = this.#options.runtime;
-    if (this.#times !== undefined) {
+    if (this.#timetable !== undefined) {
       const nowMs = clock.nowMs();
-      const dueMs = this.#times.next(this.#lastRun.read() ?? this.#saveRun(nowMs), random);
-      this.#waitUntil(dueMs < nowMs ? this.#times.makeUp(nowMs, random) : dueMs);
+      const dueMs = this.#timetable.next(this.#lastRun.read() ?? this.#saveRun(nowMs), random);
+      this.#waitUntil(dueMs < nowMs ? this.#timetable.makeUp(nowMs, random) : dueMs);
     }
   }
 
@@ -79,8 +79,8 @@ export class BackupTester implements AsyncDisposable {
         await this.#testIfUploading(managed).catch(() => {});
       }
     }
-    if (this.#times !== undefined && !this.#schedule.hasEnded) {
-      this.#waitUntil(this.#times.next(this.#saveRun(beganMs), runtime.random));
+    if (this.#timetable !== undefined && !this.#schedule.hasEnded) {
+      this.#waitUntil(this.#timetable.next(this.#saveRun(beganMs), runtime.random));
     }
   }
 
@@ -105,9 +105,13 @@ export class BackupTester implements AsyncDisposable {
    * Tests the backups of a database now, after tests that are running. An idle database is opened for it.
    * @throws QuorateError BACKUP_CORRUPT when one differs, and the errors of a restore; INVALID_ARGUMENT if it has no backup
    */
-  async test(database: string, onTested: (backup: TestBackupResponse) => void, given: AbortSignal): Promise<void> {
+  async test(
+    database: string,
+    onTested: (backup: TestBackupResponse) => void,
+    callerSignal: AbortSignal,
+  ): Promise<void> {
     const managed = this.#options.databases.get(database);
-    const signal = AbortSignal.any([given, this.#schedule.signal]);
+    const signal = AbortSignal.any([callerSignal, this.#schedule.signal]);
     const failures: unknown[] = [];
     await managed.use(async () => {
       const testedOnPrimary = await this.#forward(managed, onTested, signal);
@@ -154,7 +158,7 @@ export class BackupTester implements AsyncDisposable {
 
   #test(managed: ManagedDatabase, target: string, signal: AbortSignal): Promise<TestBackupResponse> {
     const { logger, clock } = this.#options.runtime;
-    return this.#turns.run(async () => {
+    return this.#queue.run(async () => {
       const beganMs = clock.monotonicMs();
       const fields = { database: managed.name, target };
       try {
@@ -191,14 +195,14 @@ export class BackupTester implements AsyncDisposable {
       throw restored;
     }
     const verdict = verdictOf(database.name, { txId, digest }, restored);
-    const noted = await backup.noteTest(database, target, { atMs: runtime.clock.nowMs(), txId, nodeId, verdict });
+    const recorded = await backup.recordTest(database, target, { atMs: runtime.clock.nowMs(), txId, nodeId, verdict });
     if (verdict.kind === 'failed' && damageCodes.has(verdict.error.code)) {
       backup.replaceSnapshot(target);
     }
     if (verdict.kind !== 'matches') {
       throw verdict.error;
     }
-    return { target, txId, differsAtTxId: noted?.differsAtTxId ?? 0 };
+    return { target, txId, differsAtTxId: recorded?.differsAtTxId ?? 0 };
   }
 
   async #restore(
@@ -220,8 +224,8 @@ export class BackupTester implements AsyncDisposable {
 
   async [Symbol.asyncDispose](): Promise<void> {
     this.#schedule[Symbol.dispose]();
-    const ended = this.#turns.run(async () => {});
-    this.#turns.end(new QuorateError('CANCELLED', 'the node is stopping'));
+    const ended = this.#queue.run(async () => {});
+    this.#queue.end(new QuorateError('CANCELLED', 'the node is stopping'));
     await ended.catch(() => {});
   }
 }

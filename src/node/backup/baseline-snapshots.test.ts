@@ -30,12 +30,12 @@ test('the snapshot after an upgrade waits for its turn without writing, and is m
   await using _end = { [Symbol.asyncDispose]: () => backup.close(false) };
 
   {
-    using _otherDatabase = await node.baselineTurns.take(1);
+    using _otherDatabase = await node.baselineSlots.take(1);
     backup.update(database);
-    await until('it waits', () => node.baselineTurns.waiting === 1 && backup.status()[0]?.state === 'current');
+    await until('it waits', () => node.baselineSlots.waiting === 1 && backup.status()[0]?.state === 'current');
     assert.equal(backup.needsDatabase, true);
     await backup.close(true);
-    assert.deepEqual([node.baselineTurns.waiting, database.positions().commit, await snapshots()], [0, 1, [1]]);
+    assert.deepEqual([node.baselineSlots.waiting, database.positions().commit, await snapshots()], [0, 1, [1]]);
   }
   backup.update(database);
   await until('the database may become idle', async () => (await snapshots()).length > 1 && !backup.needsDatabase);

@@ -35,7 +35,7 @@ export class BaselineSnapshots {
   /** The targets that are known to have a baseline. The backup is what counts; this file only saves requests at each opening. */
   readonly #file: OptionalFile<v.InferOutput<typeof fileSchema>>;
   /** Two snapshots of the same database at the same time would make each other useless. */
-  readonly #turns = new Budget(1);
+  readonly #lock = new Budget(1);
   #holds = 0;
 
   constructor(options: BaselineSnapshotsOptions) {
@@ -64,12 +64,12 @@ export class BaselineSnapshots {
   }
 
   /** Adds a snapshot in its turn, if the backup has never had a baseline. */
-  async takeIfMissing(target: string, signal: AbortSignal): Promise<void> {
+  async addIfMissing(target: string, signal: AbortSignal): Promise<void> {
     if (await this.#isMissing(target, signal)) {
-      using _turn = await this.#awaitTurn(signal);
+      using _slot = await this.#acquireSlot(signal);
       // A requested snapshot may have been faster.
       if (!this.#knownTargets().includes(target)) {
-        await this.take(target, signal);
+        await this.add(target, signal);
       }
     }
   }
@@ -87,22 +87,22 @@ export class BaselineSnapshots {
   }
 
   /** Adds a snapshot after the other databases of this node that wait for one. */
-  async takeInTurn(target: string, signal: AbortSignal): Promise<void> {
-    using _turn = await this.#awaitTurn(signal);
-    await this.take(target, signal);
+  async addQueued(target: string, signal: AbortSignal): Promise<void> {
+    using _slot = await this.#acquireSlot(signal);
+    await this.add(target, signal);
   }
 
-  async #awaitTurn(signal: AbortSignal): Promise<Disposable> {
-    const { baselineTurns } = this.#options.node;
-    using _hold = baselineTurns.waiting < maxHeldDatabases ? this.#hold() : undefined;
-    return await baselineTurns.take(1, signal);
+  async #acquireSlot(signal: AbortSignal): Promise<Disposable> {
+    const { baselineSlots } = this.#options.node;
+    using _hold = baselineSlots.waiting < maxHeldDatabases ? this.#hold() : undefined;
+    return await baselineSlots.take(1, signal);
   }
 
   /** Adds a snapshot now, and returns its last transaction. @throws QuorateError as `addBaseline` does */
-  async take(target: string, signal: AbortSignal): Promise<number> {
+  async add(target: string, signal: AbortSignal): Promise<number> {
     const { node, database, access, reloadUploaders } = this.#options;
     using _hold = this.#hold();
-    using _turn = await this.#turns.take(1, signal);
+    using _lock = await this.#lock.take(1, signal);
     const txId = await addBaseline({ ...(await access(target, signal)), prepare: () => this.#prepare(signal) });
     this.#remember(target);
     await reloadUploaders();

@@ -21,14 +21,14 @@ async function* compare({ live, copy, request, past }: ComparedFiles): AsyncGene
   using comparison = RowComparison.open(live, copy, past?.names);
   yield { $case: 'liveTxId', value: comparison.tables.history().live.txId };
   const { files } = createNodeRuntime();
-  const isKnown = await followSinceCopy(comparison, files, { live, copy, past });
+  const isKnown = await traceRowsSinceCopy(comparison, files, { live, copy, past });
   if (!isKnown && request.writes && where === '' && kinds.includes('changed')) {
     throw new QuorateError('INVALID_ARGUMENT', 'the log no longer shows which rows were deleted since the copy', {
       hint: 'A changed row can be a later one with the id of a deleted row, and would be lost. Look at the changed rows, and choose those to copy back with --where.',
     });
   }
   if (past !== undefined) {
-    noteChanges(comparison, files, live, past);
+    markChangedRows(comparison, files, live, past);
   }
   comparison.choose({ tables, columns, kinds, where: where || undefined, checksWhere: past !== undefined });
   for (const value of comparison.differences()) {
@@ -56,7 +56,7 @@ serveWork(async function* (files: ComparedFiles): AsyncGenerator<CompareRowsResp
  * @returns false if this is not known: the log no longer goes back to that moment, or rows of the copy have changed, too
  * @throws QuorateError LOG_CORRUPT, IO_ERROR
  */
-async function followSinceCopy(
+async function traceRowsSinceCopy(
   comparison: RowComparison,
   files: FileSystem,
   { live, copy, past }: Pick<ComparedFiles, 'live' | 'copy' | 'past'>,
@@ -65,8 +65,8 @@ async function followSinceCopy(
   const positions = { live: found.live, copy: past?.end ?? found.copy };
   const logs = { live: logPath(path.dirname(live)), copy: logPath(path.dirname(copy)) };
   const commonTxId = await (past?.end === undefined
-    ? lastCommon(found, files, logs)
-    : sameTransaction(files, logs.live, past.end));
+    ? lastCommonTxId(found, files, logs)
+    : txIdIfInLog(files, logs.live, past.end));
   if (commonTxId === undefined) {
     return false;
   }
@@ -96,7 +96,7 @@ async function followSinceCopy(
  * Tells a comparison which rows have changed since somebody has seen them, and which ones a transaction has changed that is to be undone.
  * @throws QuorateError INVALID_ARGUMENT if the log does not tell
  */
-function noteChanges(
+function markChangedRows(
   comparison: RowComparison,
   files: FileSystem,
   live: string,
@@ -122,7 +122,7 @@ function noteChanges(
 }
 
 /** The number of a transaction; undefined if the log no longer has it, or lost it in a failover. */
-async function sameTransaction(
+async function txIdIfInLog(
   files: FileSystem,
   directory: string,
   { txId, hash }: NonNullable<PastChoice['end']>,
@@ -133,7 +133,7 @@ async function sameTransaction(
 }
 
 /** The last transaction that both logs have. A copy continues the history of the original in a term of its own. */
-async function lastCommon(
+async function lastCommonTxId(
   { live: { txId: liveTxId }, copy: { txId: copyTxId }, earlierTxIds }: ReturnType<RowComparison['tables']['history']>,
   files: FileSystem,
   logs: Readonly<Record<'live' | 'copy', string>>,

@@ -59,13 +59,13 @@ export async function compareFiles(
   receive: Receiver<CompareRowsResponse>,
   signal: AbortSignal,
 ): Promise<void> {
-  const late = new AbortController();
-  const timer = timers.after(timeoutMs, () => late.abort());
+  const timeout = new AbortController();
+  const timer = timers.after(timeoutMs, () => timeout.abort());
   try {
     for await (const message of workResults<CompareRowsResponse>(
       entry,
       files,
-      AbortSignal.any([signal, late.signal]),
+      AbortSignal.any([signal, timeout.signal]),
     )) {
       await receive(message);
     }

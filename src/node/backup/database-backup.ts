@@ -50,7 +50,7 @@ const uploadLimitMs = 60_000;
 const reloadLimitMs = 2_000;
 
 /** How long the uploads of a replica may fail before it leaves them to another member, in milliseconds. */
-const patienceMs = 30_000;
+const failingLimitMs = 30_000;
 
 /**
  * Backs up one database of this node while it is open. A primary is uploaded by its node, a replica only if its own settings name a
@@ -158,7 +158,7 @@ export class DatabaseBackup {
     for (const target of targets) {
       this.#readTestResult(target);
       if (isPrimary) {
-        tasks.start({ kind: 'baseline snapshot', target }, (signal) => baselines.takeIfMissing(target, signal));
+        tasks.start({ kind: 'baseline snapshot', target }, (signal) => baselines.addIfMissing(target, signal));
       }
     }
   }
@@ -181,8 +181,8 @@ export class DatabaseBackup {
     return isNew() ? [] : (settings?.backupTo ?? (isOriginal ? node.defaultTargets : []));
   }
 
-  #end(target: string, flushes = false): void {
-    const ending = this.#running.get(target)?.end(flushes);
+  #end(target: string, { flushes = false } = {}): void {
+    const ending = this.#running.get(target)?.end({ flushes });
     this.#running.delete(target);
     this.#ended = Promise.all([this.#ended, ending]);
   }
@@ -194,7 +194,7 @@ export class DatabaseBackup {
 
   get #isFailing(): boolean {
     const statuses = this.status();
-    const isLate = ({ state, exposureMs }: BackupStatus) => state === 'retrying' && exposureMs > patienceMs;
+    const isLate = ({ state, exposureMs }: BackupStatus) => state === 'retrying' && exposureMs > failingLimitMs;
     return statuses.length > 0 && statuses.every(isLate);
   }
 
@@ -233,8 +233,8 @@ export class DatabaseBackup {
     const added: AddedSnapshot[] = [];
     for (const target of database.positions().commit === 0 ? [] : this.targets) {
       await tasks.run(signal, async (ended) => {
-        const txId = await baselines.take(target, ended);
-        await tests.noteRepair(target, txId, ended);
+        const txId = await baselines.add(target, ended);
+        await tests.recordRepair(target, txId, ended);
         added.push({ target, txId });
       });
     }
@@ -244,7 +244,7 @@ export class DatabaseBackup {
   /** Adds a baseline snapshot in the background, because parts of a backup are damaged or missing. The failed test stays reported. */
   replaceSnapshot(target: string): void {
     const { tasks, baselines } = this.#require();
-    tasks.start({ kind: 'replacement snapshot', target }, (signal) => baselines.takeInTurn(target, signal));
+    tasks.start({ kind: 'replacement snapshot', target }, (signal) => baselines.addQueued(target, signal));
   }
 
   /** Call this when another member of the group has changed the backups, or waits for an upload. */
@@ -265,14 +265,14 @@ export class DatabaseBackup {
   }
 
   /** Stores the outcome of a test restore, unless the database was replaced. Returns what the status says from now on. */
-  async noteTest(database: Database, target: string, outcome: TestOutcome): Promise<BackupTest | undefined> {
+  async recordTest(database: Database, target: string, outcome: TestOutcome): Promise<BackupTest | undefined> {
     if (this.#open?.database !== database) {
       return undefined;
     }
     const { tasks, tests } = this.#open;
     // If the result cannot be stored in the backup now, the task does so later.
     await tasks
-      .run(undefined, (signal) => tests.noteTest(target, outcome, signal))
+      .run(undefined, (signal) => tests.recordTest(target, outcome, signal))
       .catch(() => this.#readTestResult(target));
     return tests.last(target);
   }
@@ -308,7 +308,7 @@ export class DatabaseBackup {
     this.duty.close();
     this.#reportTo(undefined);
     for (const target of this.#running.keys()) {
-      this.#end(target, flushes);
+      this.#end(target, { flushes });
     }
     const tasks = this.#open?.tasks;
     this.#open = undefined;
@@ -386,7 +386,7 @@ class TargetBackup {
   }
 
   /** Ends the backup. With `flushes`, an uploader first uploads what is missing, for a limited time. */
-  async end(flushes: boolean): Promise<void> {
+  async end({ flushes }: { readonly flushes: boolean }): Promise<void> {
     await this.opening;
     if (flushes && this.#backup instanceof BackupUploader && this.#backup.status().state !== 'conflict') {
       await this.#backup.flush(flushLimitMs).catch((error: unknown) => this.#warn(error));

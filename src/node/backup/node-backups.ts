@@ -14,7 +14,7 @@ import type { Runtime } from '../../runtime/interface.ts';
 import type { BackupOptions } from '../node-options.ts';
 
 /** Number of new replicas that read from backups at the same time. Each can take more than 64 MiB of memory. */
-const maxReplicasAtOnce = 2;
+const maxConcurrentSeedings = 2;
 
 /** What the backups of a node's databases have in common. */
 export class NodeBackups implements AsyncDisposable {
@@ -25,9 +25,9 @@ export class NodeBackups implements AsyncDisposable {
   readonly seal: SealOptions;
   /** URL of the backups from which new replicas are copied. */
   readonly seedFrom: string | undefined;
-  readonly seedings = new Budget(maxReplicasAtOnce);
+  readonly seedingSlots = new Budget(maxConcurrentSeedings);
   /** Baseline snapshots that nobody waits for are uploaded one at a time, because an upgrade makes one due for every database. */
-  readonly baselineTurns = new Budget(1);
+  readonly baselineSlots = new Budget(1);
   readonly #users: () => Pick<Database, 'databaseId'> | undefined;
   readonly #settings: BackupSettings;
   readonly #retentionClock: RetentionClock;
@@ -60,8 +60,8 @@ export class NodeBackups implements AsyncDisposable {
 
   /** Checks the places in the options of the node, or in a setting of a database. @throws QuorateError INVALID_ARGUMENT */
   async check(setting = 'default'): Promise<void> {
-    const places = backupSetting(setting) ?? [this.defaultTargets, this.seedFrom ?? []].flat();
-    await Promise.all(places.map((place) => this.targets.open(place)));
+    const targets = backupSetting(setting) ?? [this.defaultTargets, this.seedFrom ?? []].flat();
+    await Promise.all(targets.map((target) => this.targets.open(target)));
   }
 
   uploaderOptions(database: Database, store: ObjectStore): BackupUploaderOptions {

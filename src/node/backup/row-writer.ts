@@ -15,7 +15,7 @@ export interface RowWriterOptions {
 const defaultMaxLength = 64 * 1024 * 1024;
 
 /** Time after which another transaction begins, in milliseconds: a third of the default limit. */
-const maxMs = 20_000;
+const maxTransactionMs = 20_000;
 
 /**
  * Copies rows back to a live database, in one transaction, or in several if there are many rows.
@@ -34,7 +34,7 @@ export async function copyRowsBack(
     return writer.position;
   } catch (error) {
     await writer.rollback();
-    throw withDone(asQuorateError(error), writer.committed);
+    throw withResumeHint(asQuorateError(error), writer.committed);
   }
 }
 
@@ -42,8 +42,8 @@ class RowWriter {
   readonly #options: RowWriterOptions;
   #triggers: TriggerPause = { before: [], after: [] };
   #transaction: InteractiveTransaction | undefined;
-  #length = 0;
-  #endMs = 0;
+  #sqlLength = 0;
+  #deadlineMs = 0;
   /** Number of committed transactions. */
   committed = 0;
   position: Position | undefined;
@@ -69,8 +69,8 @@ class RowWriter {
         hint: 'Run the command again, to compare the current rows.',
       });
     }
-    this.#length += sql.length;
-    if (!unfinished && (this.#length >= maxLength || clock.monotonicMs() >= this.#endMs)) {
+    this.#sqlLength += sql.length;
+    if (!unfinished && (this.#sqlLength >= maxLength || clock.monotonicMs() >= this.#deadlineMs)) {
       await this.commit();
     }
   }
@@ -78,8 +78,8 @@ class RowWriter {
   async #begin(): Promise<InteractiveTransaction> {
     const transaction = await this.#options.begin();
     this.#transaction = transaction;
-    this.#length = 0;
-    this.#endMs = this.#options.clock.monotonicMs() + maxMs;
+    this.#sqlLength = 0;
+    this.#deadlineMs = this.#options.clock.monotonicMs() + maxTransactionMs;
     for (const sql of this.#triggers.before) {
       await transaction.run({ sql });
     }
@@ -104,7 +104,7 @@ class RowWriter {
   }
 }
 
-function withDone(error: QuorateError, committed: number): QuorateError {
+function withResumeHint(error: QuorateError, committed: number): QuorateError {
   const { code, message, cause = error, details } = error;
   const done = `${committed} transactions with a part of the rows are committed. To continue, run the command again.`;
   const isOrphan = message.includes('FOREIGN KEY');

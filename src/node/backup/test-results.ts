@@ -77,7 +77,7 @@ interface TestResultsOptions {
 export class TestResults {
   readonly #options: TestResultsOptions;
   readonly #file: OptionalFile<StoredResults>;
-  readonly #turns = new SerialQueue();
+  readonly #queue = new SerialQueue();
   /** By target. Tests of earlier transactions that were running during a repair are obsolete. */
   readonly #repairedTxIds = new Map<string, number>();
   #loaded: Map<string, TestRecord> | undefined;
@@ -98,7 +98,7 @@ export class TestResults {
 
   /** Adopts the record in the backup, or stores the one of this node there if it is newer. @throws the errors of the store */
   synchronize(target: string, signal: AbortSignal): Promise<void> {
-    return this.#turns.run(async () => {
+    return this.#queue.run(async () => {
       const access = await this.#options.access(target, signal);
       const storedSeq = await this.#adopt(target, access);
       const own = this.#records.get(target);
@@ -109,13 +109,13 @@ export class TestResults {
   }
 
   /** @throws the errors of the store; the result is kept on this node, and `synchronize` stores it later */
-  noteTest(target: string, outcome: TestOutcome, signal: AbortSignal): Promise<void> {
+  recordTest(target: string, outcome: TestOutcome, signal: AbortSignal): Promise<void> {
     const isObsolete = () => outcome.txId < (this.#repairedTxIds.get(target) ?? 0);
     return this.#change(target, (previous) => (isObsolete() ? previous : afterTest(previous, outcome)), signal);
   }
 
-  /** Ends the report of a failed test, because the backup has a requested snapshot at `txId`. @throws as `noteTest` does */
-  noteRepair(target: string, txId: number, signal: AbortSignal): Promise<void> {
+  /** Ends the report of a failed test, because the backup has a requested snapshot at `txId`. @throws as `recordTest` does */
+  recordRepair(target: string, txId: number, signal: AbortSignal): Promise<void> {
     this.#repairedTxIds.set(target, txId);
     return this.#change(target, (previous) => (previous?.failure === undefined ? previous : undefined), signal);
   }
@@ -125,7 +125,7 @@ export class TestResults {
     change: (previous: BackupTest | undefined) => BackupTest | undefined,
     signal: AbortSignal,
   ): Promise<void> {
-    return this.#turns.run(async () => {
+    return this.#queue.run(async () => {
       const access = await this.#options.access(target, signal);
       // The change must not be lost if the backup cannot be read. Storing it then fails, too, and reports the error.
       const storedSeq = await this.#adopt(target, access).catch(() => 0);
@@ -183,20 +183,20 @@ export class TestResults {
 
 function recordsOf({ tests, seqs }: StoredResults): Map<string, TestRecord> {
   if (seqs === undefined) {
-    return new Map(tests.map(([target, test]) => [target, earlierRecord(test)]));
+    return new Map(tests.map(([target, test]) => [target, legacyRecord(test)]));
   }
   const byTarget = new Map(tests);
   return new Map(seqs.map(([target, seq]) => [target, { seq, test: byTarget.get(target) }]));
 }
 
-const recordFailures: ReadonlySet<ErrorCode> = new Set(['DIVERGED', 'SCHEMA_MISMATCH', 'PROTOCOL_ERROR']);
+const replayFailureCodes: ReadonlySet<ErrorCode> = new Set(['DIVERGED', 'SCHEMA_MISMATCH', 'PROTOCOL_ERROR']);
 
 /** The result of an earlier version, which only this node knows. A failure gets a number, so that it is stored in the backup. */
-function earlierRecord(test: BackupTest): TestRecord {
+function legacyRecord(test: BackupTest): TestRecord {
   const { failure, txId } = test;
   if (failure === undefined) {
     return { seq: 0, test };
   }
-  const differs = recordFailures.has(failure.code) || failure.message.includes('differs from the database');
+  const differs = replayFailureCodes.has(failure.code) || failure.message.includes('differs from the database');
   return { seq: 1, test: differs ? { ...test, differsAtTxId: txId } : test };
 }

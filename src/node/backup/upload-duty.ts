@@ -5,9 +5,9 @@ import type { Clock } from '../../runtime/interface.ts';
 /** Milliseconds without a report or an answer after which a member uploads itself. */
 const silenceLimitMs = 3_500;
 /** Milliseconds for which a primary without an uploading replica waits for one. */
-const vacancyMs = 1_500;
+const delegateWaitMs = 1_500;
 /** Milliseconds for which a replica whose uploads keep failing leaves them to other members. */
-const restMs = 5 * 60_000;
+const cooldownMs = 5 * 60_000;
 
 /** The local copy of a database, as far as its `UploadDuty` needs it. */
 export interface UploadingCopy {
@@ -46,10 +46,10 @@ export class UploadDuty {
   /** On the primary: the node id of the replica that uploads. */
   #delegate: string | undefined;
   /** When the primary last heard from its delegate, or a replica from its primary, by the monotonic clock. */
-  #heardAtMs = 0;
+  #lastContactMs = 0;
   /** How far the backup is according to other members; after closing, what this member knew last. */
   #savedTxId: number | undefined;
-  #restsUntilMs = Number.NEGATIVE_INFINITY;
+  #cooldownUntilMs = Number.NEGATIVE_INFINITY;
 
   constructor(copy: UploadingCopy, clock: Clock) {
     this.#copy = copy;
@@ -76,7 +76,7 @@ export class UploadDuty {
       this.#role = role;
       this.#isOpen = true;
       this.#savedTxId = undefined;
-      this.#heardAtMs = this.#clock.monotonicMs();
+      this.#lastContactMs = this.#clock.monotonicMs();
     }
   }
 
@@ -91,14 +91,14 @@ export class UploadDuty {
   /** Starts uploading if nobody else is known to. Call this regularly while the database is open. */
   check(): void {
     const nowMs = this.#clock.monotonicMs();
-    const silentMs = nowMs - this.#heardAtMs;
+    const silentMs = nowMs - this.#lastContactMs;
     if (this.#role === 'primary') {
-      if (silentMs > (this.#delegate === undefined ? vacancyMs : silenceLimitMs)) {
+      if (silentMs > (this.#delegate === undefined ? delegateWaitMs : silenceLimitMs)) {
         this.#delegate = undefined;
         this.#setUploading(true);
       }
     } else if (this.#isUploading && this.#copy.isFailing()) {
-      this.#restsUntilMs = nowMs + restMs;
+      this.#cooldownUntilMs = nowMs + cooldownMs;
     } else if (silentMs > silenceLimitMs && !this.isBackedUp && !this.#copy.differs()) {
       this.#setUploading(true);
     }
@@ -111,7 +111,7 @@ export class UploadDuty {
     if (upstream === undefined) {
       return undefined;
     }
-    const canUpload = copy.isStreaming() && this.#clock.monotonicMs() >= this.#restsUntilMs;
+    const canUpload = copy.isStreaming() && this.#clock.monotonicMs() >= this.#cooldownUntilMs;
     const savedTxId = this.#isUploading ? copy.savedTxId() : undefined;
     return { upstream, report: { database: copy.name(), canUpload, savedTxId } };
   }
@@ -126,11 +126,11 @@ export class UploadDuty {
       return this.#savedTxId === undefined ? undefined : { database, uploads, savedTxId: this.#savedTxId };
     }
     const nowMs = this.#clock.monotonicMs();
-    const isVacant = this.#delegate === undefined || nowMs - this.#heardAtMs > silenceLimitMs;
+    const isVacant = this.#delegate === undefined || nowMs - this.#lastContactMs > silenceLimitMs;
     if (nodeId === this.#delegate || (isVacant && canUpload)) {
       this.#delegate = canUpload ? nodeId : undefined;
       this.#savedTxId = canUpload ? savedTxId : undefined;
-      this.#heardAtMs = nowMs;
+      this.#lastContactMs = nowMs;
       this.#setUploading(false);
     }
     return { database, uploads: nodeId === this.#delegate, savedTxId: this.#knownTxId };
@@ -139,7 +139,7 @@ export class UploadDuty {
   /** On a replica: follows the answer of the primary. */
   accept({ uploads, savedTxId }: UploadAssignment): void {
     if (this.#isOpen && this.#role === 'replica') {
-      this.#heardAtMs = this.#clock.monotonicMs();
+      this.#lastContactMs = this.#clock.monotonicMs();
       this.#savedTxId = savedTxId;
       this.#setUploading(uploads);
     }

@@ -21,7 +21,7 @@ interface UploadReportsOptions {
 }
 
 /** The reports of one round for the same node. */
-interface Batch {
+interface NodeReports {
   readonly upstream: Upstream;
   readonly reports: UploadReport[];
   /** By the name of the database. */
@@ -74,46 +74,46 @@ export class UploadReports {
   }
 
   #report(): void {
-    const batches = this.#batches();
-    this.#disconnectUnless((address) => batches.has(address));
-    for (const [address, batch] of batches) {
+    const byAddress = this.#reportsByAddress();
+    this.#disconnectUnless((address) => byAddress.has(address));
+    for (const [address, nodeReports] of byAddress) {
       if (!this.#calling.has(address)) {
         this.#calling.add(address);
-        void this.#send(address, batch).finally(() => this.#calling.delete(address));
+        void this.#send(address, nodeReports).finally(() => this.#calling.delete(address));
       }
     }
   }
 
-  #batches(): ReadonlyMap<string, Batch> {
-    const batches = new Map<string, Batch>();
+  #reportsByAddress(): ReadonlyMap<string, NodeReports> {
+    const byAddress = new Map<string, NodeReports>();
     for (const duty of this.#duties) {
       const next = duty.report();
       if (next !== undefined) {
         const { upstream, report } = next;
         const address = `${upstream.host}:${upstream.port}`;
-        const batch: Batch = batches.get(address) ?? { upstream, reports: [], duties: new Map() };
-        batches.set(address, batch);
-        batch.reports.push(report);
-        batch.duties.set(report.database, duty);
+        const nodeReports: NodeReports = byAddress.get(address) ?? { upstream, reports: [], duties: new Map() };
+        byAddress.set(address, nodeReports);
+        nodeReports.reports.push(report);
+        nodeReports.duties.set(report.database, duty);
       }
     }
-    return batches;
+    return byAddress;
   }
 
   /** Never fails: a replica that gets no answers uploads itself. */
-  async #send(address: string, { upstream, reports, duties }: Batch): Promise<void> {
+  async #send(address: string, { upstream, reports, duties }: NodeReports): Promise<void> {
     const { runtime, nodeId, connect } = this.#options;
-    const late = new AbortController();
+    const timeout = new AbortController();
     try {
       const connection = this.#connections.get(address) ?? (await connect(upstream));
       this.#connections.set(address, connection);
-      const call = connection.client.backups.reportUploads({ nodeId, reports }, late.signal);
+      const call = connection.client.backups.reportUploads({ nodeId, reports }, timeout.signal);
       const { assignments } = await answerInTime(runtime.timers, callLimitMs, 'reporting uploads', call);
       for (const assignment of assignments) {
         duties.get(assignment.database)?.accept(assignment);
       }
     } catch (error) {
-      late.abort();
+      timeout.abort();
       const { code, message } = asQuorateError(error);
       runtime.logger.debug({ address, code, error: message }, 'could not report the uploads of backups to a primary');
       if (code === 'UNAUTHENTICATED') {

@@ -137,8 +137,8 @@ export class ChangeSubscriptions implements AsyncDisposable {
   }
 
   async #subscribe({ database, request, position }: Subscriber, onClose: () => void): Promise<ChangeSubscription> {
-    const shown = database.shownPosition();
-    const now = encodePosition(shown);
+    const visible = database.shownPosition();
+    const now = encodePosition(visible);
     if (request.after === '' && request.rows !== true && position === undefined) {
       throw new QuorateError('INVALID_ARGUMENT', 'the token is empty', {
         hint: 'Leave out `after` to get the changes from now on, or add `rows` to get all existing rows first.',
@@ -151,7 +151,7 @@ export class ChangeSubscriptions implements AsyncDisposable {
     }
     const start = given ?? (request.rows === true ? '' : now);
     let subscription: ChangeSubscription | undefined;
-    const stored = await position?.claim(start, shown.txId, (error) => subscription?.end(error));
+    const stored = await position?.claim(start, visible.txId, (error) => subscription?.end(error));
     const after = given ?? stored ?? start;
     // A named consumer may have wanted all rows at its first start, and not have processed any.
     const rows = after === '' || (position?.keepsCopy ?? keepsCopy({ ...request, after }));

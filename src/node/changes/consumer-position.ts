@@ -12,13 +12,13 @@ const storeIntervalMs = 1_000;
  * Transactions after which the position is also stored if none of them had changes for the consumer. Storing it is a transaction,
  * too, so idle consumers would otherwise keep each other busy.
  */
-const idleTransactions = 1_000;
+const maxUnstoredTransactions = 1_000;
 
 /** Milliseconds that the end of a stream may wait for its position to be stored. */
 const closeWaitMs = 2_000;
 
 /** Errors that come again with the same token. */
-const lostCodes: ReadonlySet<ErrorCode> = new Set(['CHANGES_EXPIRED', 'DIVERGED']);
+const lostPositionCodes: ReadonlySet<ErrorCode> = new Set(['CHANGES_EXPIRED', 'DIVERGED']);
 
 /** Stored for a consumer that must start again: no log has the changes after it. */
 const lostToken = 'q1-0-0';
@@ -72,7 +72,7 @@ export class ConsumerPosition implements AsyncDisposable {
   #lacksRows = false;
   /** Last transaction whose changes the consumer has received. */
   #receivedTxId = 0;
-  #next: string | undefined;
+  #pendingToken: string | undefined;
   #storing: Promise<void> = Promise.resolve();
 
   constructor(options: ConsumerPositionOptions) {
@@ -104,14 +104,14 @@ export class ConsumerPosition implements AsyncDisposable {
     });
     const [last, session] = results.at(-1)?.rows[0] ?? [];
     this.#isLost = last === lostToken;
-    const stored = await this.#select(String(last), consumerStateOf(String(session)));
+    const stored = await this.#updateSelection(String(last), consumerStateOf(String(session)));
     this.#storedTxId = stored === '' ? txId : positionOf(stored).txId;
     this.#lacksRows = stored === '' || lacksRows(stored);
     return stored;
   }
 
   /** Stores what the consumer selects now. Returns its token, after which it also gets the existing rows of tables that are new to it. */
-  async #select(token: string, before: ConsumerState | undefined): Promise<string> {
+  async #updateSelection(token: string, before: ConsumerState | undefined): Promise<string> {
     const { request } = this.#options;
     if (request === undefined) {
       return token;
@@ -135,7 +135,7 @@ export class ConsumerPosition implements AsyncDisposable {
 
   /** The error for a consumer whose stored position cannot be continued, which must not go unnoticed. */
   explain(error: unknown): unknown {
-    if (!isQuorateError(error) || !lostCodes.has(error.code)) {
+    if (!isQuorateError(error) || !lostPositionCodes.has(error.code)) {
       return error;
     }
     const { name } = this.#options;
@@ -154,7 +154,7 @@ export class ConsumerPosition implements AsyncDisposable {
 
   /** Notes the error of the stream. If the next stream would get it, too, it is stored at the end of this one, so that status shows it. */
   failed(error: unknown): void {
-    if (!isQuorateError(error) || !(lostCodes.has(error.code) || error.code === 'INVALID_ARGUMENT')) {
+    if (!isQuorateError(error) || !(lostPositionCodes.has(error.code) || error.code === 'INVALID_ARGUMENT')) {
       return;
     }
     // Another node may have a longer log. The position itself shows if that of the primary is too short.
@@ -162,7 +162,7 @@ export class ConsumerPosition implements AsyncDisposable {
       return;
     }
     const message = this.#reasonOf(error);
-    const hint = lostCodes.has(error.code) ? restartHint(error) : (error.hint ?? '');
+    const hint = lostPositionCodes.has(error.code) ? restartHint(error) : (error.hint ?? '');
     const before = this.#state.failure;
     const atMs = before?.message === message ? before.atMs : Math.floor(this.#options.runtime.clock.nowMs());
     this.#state = { ...this.#state, failure: { code: error.code, message, hint, atMs } };
@@ -185,8 +185,8 @@ export class ConsumerPosition implements AsyncDisposable {
   /** Notes that the consumer has processed everything up to a token; stores it soon. */
   processed(token: string): void {
     const hasChanges = this.#receivedTxId > this.#storedTxId || this.#lacksRows;
-    if (hasChanges || positionOf(token).txId >= this.#storedTxId + idleTransactions) {
-      this.#next = token;
+    if (hasChanges || positionOf(token).txId >= this.#storedTxId + maxUnstoredTransactions) {
+      this.#pendingToken = token;
       this.#schedule.within(storeIntervalMs, () => void this.#store());
     }
   }
@@ -199,8 +199,8 @@ export class ConsumerPosition implements AsyncDisposable {
 
   async #storeNext(): Promise<void> {
     const { name, runtime } = this.#options;
-    const next = this.#next;
-    this.#next = undefined;
+    const next = this.#pendingToken;
+    this.#pendingToken = undefined;
     try {
       if (next !== undefined) {
         await this.#storeOwn(next);
@@ -213,7 +213,7 @@ export class ConsumerPosition implements AsyncDisposable {
       // Without a primary, for example. The consumer can continue: at worst, it gets some changes again.
       const fields = { consumer: name, error: asQuorateError(error).message };
       runtime.logger.info(fields, 'could not store the position of a consumer; will try again');
-      this.#next ??= next;
+      this.#pendingToken ??= next;
       this.#schedule.within(storeIntervalMs, () => void this.#store());
     }
   }
@@ -260,9 +260,10 @@ export class ConsumerPosition implements AsyncDisposable {
   /** Stores the last position. Without a primary, the consumer gets some changes again later. */
   async [Symbol.asyncDispose](): Promise<void> {
     this.#schedule[Symbol.dispose]();
-    const late = () => new QuorateError('WAIT_TIMEOUT', 'the position of a consumer could not be stored in time');
+    const timeoutError = () =>
+      new QuorateError('WAIT_TIMEOUT', 'the position of a consumer could not be stored in time');
     const ended = this.#store().then(() => this.#storeSession(endedSession));
-    await inTime(this.#options.runtime.timers, closeWaitMs, ended, late).catch(() => {});
+    await inTime(this.#options.runtime.timers, closeWaitMs, ended, timeoutError).catch(() => {});
   }
 }
 

@@ -65,7 +65,7 @@ export async function storeProcessed(
 }
 
 /** Publications and their copies accept no tables of their own. @throws QuorateError INVALID_ARGUMENT */
-function refuseTaken({ name, isPartial }: DatabaseSpecification): void {
+function refusePartial({ name, isPartial }: DatabaseSpecification): void {
   if (isPartial) {
     throw new QuorateError(
       'INVALID_ARGUMENT',
@@ -87,7 +87,7 @@ function consumerPosition(
   if (name === '' || name.length > maxNameLength) {
     throw new QuorateError('INVALID_ARGUMENT', `the name of a consumer has 1 to ${maxNameLength} characters`);
   }
-  refuseTaken(node.databases.get(database.name).specification);
+  refusePartial(node.databases.get(database.name).specification);
   const databaseId = database.requireContent();
   return new ConsumerPosition({
     ...consumer,

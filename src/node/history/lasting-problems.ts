@@ -3,7 +3,7 @@ import type { NodeHistory } from './node-history.ts';
 import { spanText } from './span-text.ts';
 
 /** Milliseconds between two looks. What is over before the next one is only in the log of the server. */
-const lookMs = 10_000;
+const pollIntervalMs = 10_000;
 
 /** Something that is wrong now. */
 export interface Problem {
@@ -18,7 +18,7 @@ export interface Problem {
   readonly database?: string;
 }
 
-interface Lasting {
+interface OpenProblem {
   readonly over: string;
   readonly sinceMs: number;
   readonly databases: readonly string[];
@@ -28,30 +28,32 @@ interface Lasting {
 export class LastingProblems implements Disposable {
   readonly #runtime: Pick<Runtime, 'clock' | 'timers' | 'logger'>;
   readonly #history: Pick<NodeHistory, 'record'>;
-  readonly #look: () => Iterable<Problem>;
+  readonly #findProblems: () => Iterable<Problem>;
   readonly #schedule: Schedule;
-  #known: ReadonlyMap<string, Lasting> = new Map();
+  #open: ReadonlyMap<string, OpenProblem> = new Map();
 
   /** @param look what is wrong now */
   constructor(
     runtime: Pick<Runtime, 'clock' | 'timers' | 'logger'>,
     history: Pick<NodeHistory, 'record'>,
-    look: () => Iterable<Problem>,
+    findProblems: () => Iterable<Problem>,
   ) {
     this.#runtime = runtime;
     this.#history = history;
-    this.#look = look;
+    this.#findProblems = findProblems;
     this.#schedule = new Schedule(runtime.timers);
-    this.#schedule.every(lookMs, () => tryMeasuring(runtime.logger, 'the health of this node', () => this.#compare()));
+    this.#schedule.every(pollIntervalMs, () =>
+      tryMeasuring(runtime.logger, 'the health of this node', () => this.#compare()),
+    );
   }
 
   #compare(): void {
     const nowMs = this.#runtime.clock.monotonicMs();
-    const found = Map.groupBy(this.#look(), ({ id }) => id);
-    const known = new Map<string, Lasting>();
+    const found = Map.groupBy(this.#findProblems(), ({ id }) => id);
+    const open = new Map<string, OpenProblem>();
     for (const [id, problems] of found) {
       const [{ text, hint, over }] = problems as [Problem];
-      const before = this.#known.get(id);
+      const before = this.#open.get(id);
       const databases = problems.flatMap(({ database }) => database ?? []);
       const reported = new Set(before?.databases);
       const added = databases.filter((name) => !reported.has(name));
@@ -59,11 +61,11 @@ export class LastingProblems implements Disposable {
         this.#history.record({ kind: 'problem', level: 'broken', text, detail: hint, databases: added });
       }
       // A database that has become idle shows the problem no longer, but its end must name it, too.
-      known.set(id, { over, sinceMs: before?.sinceMs ?? nowMs, databases: [...reported, ...added] });
+      open.set(id, { over, sinceMs: before?.sinceMs ?? nowMs, databases: [...reported, ...added] });
     }
-    for (const [id, { over, sinceMs, databases }] of this.#known) {
-      if (!known.has(id)) {
-        const detail = `The problem lasted about ${spanText(Math.round((nowMs - sinceMs) / lookMs) * lookMs)}.`;
+    for (const [id, { over, sinceMs, databases }] of this.#open) {
+      if (!open.has(id)) {
+        const detail = `The problem lasted about ${spanText(Math.round((nowMs - sinceMs) / pollIntervalMs) * pollIntervalMs)}.`;
         this.#history.record({
           kind: 'solved',
           level: 'fine',
@@ -73,7 +75,7 @@ export class LastingProblems implements Disposable {
         });
       }
     }
-    this.#known = known;
+    this.#open = open;
   }
 
   [Symbol.dispose](): void {

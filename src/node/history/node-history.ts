@@ -11,7 +11,7 @@ const burstMs = 60_000;
 const repetitionMs = 60 * 60_000;
 
 /** Milliseconds after which events are on disk. A node that is killed earlier forgets the last ones. */
-const saveMs = 1_000;
+const saveDelayMs = 1_000;
 
 const eventSchema = v.object({
   /** `started`, `stopped`, `elected`, `refused`, `problem`, `solved` or `login`. */
@@ -74,7 +74,7 @@ export class NodeHistory implements Disposable {
       -maxEvents,
     );
     this.#isSaved = false;
-    this.#schedule.within(saveMs, () => this.#save(), 'save');
+    this.#schedule.within(saveDelayMs, () => this.#save(), 'save');
   }
 
   #save(): void {

@@ -7,7 +7,7 @@ import { stuck } from '../overview/condition.ts';
 import { differingCopyName } from '../overview/status-words.ts';
 import type { Problem } from './lasting-problems.ts';
 
-interface Place {
+interface DataFolder {
   /** The data folder, which messages must not reveal. */
   readonly directory: string;
   readonly freeBytes: number;
@@ -15,8 +15,8 @@ interface Place {
 }
 
 /** What is wrong on a node now that people will ask about later. It is cheap, also with thousands of databases. */
-export function* problemsOf(databases: Iterable<ManagedDatabase>, place: Place): Generator<Problem> {
-  const full = diskSpaceFailure(place, 0);
+export function* problemsOf(databases: Iterable<ManagedDatabase>, folder: DataFolder): Generator<Problem> {
+  const full = diskSpaceFailure(folder, 0);
   if (full !== undefined) {
     yield { id: full.code, text: full.message, hint: full.hint, over: 'there is enough free disk space again' };
   }
@@ -25,7 +25,7 @@ export function* problemsOf(databases: Iterable<ManagedDatabase>, place: Place):
     if (failure !== undefined && failure.code !== full?.code) {
       yield {
         id: failure.code,
-        text: `${failure.code}: ${withoutFolder(failure.message, place)}`,
+        text: `${failure.code}: ${withoutFolder(failure.message, folder)}`,
         hint: failure.hint,
         over: `works again after ${failure.code}`,
         database,
@@ -35,7 +35,7 @@ export function* problemsOf(databases: Iterable<ManagedDatabase>, place: Place):
       const { code = '', message = replicator.reason, hint = '' } = replicator.lastError ?? {};
       yield {
         id: `replication ${replicator.state} ${code}`,
-        text: `replication is ${replicator.state}: ${withoutFolder(message, place)}`,
+        text: `replication is ${replicator.state}: ${withoutFolder(message, folder)}`,
         over: 'replicates again',
         hint,
         database,

@@ -9,10 +9,10 @@ import { mergeInto, type Pushed } from './merge-into.ts';
 type Connection = Awaited<ReturnType<UpstreamClients['connect']>>;
 
 /** Age after which the time of the hub is asked again before records are sent, in milliseconds: clocks drift, and can be set. */
-const maxAnswerAgeMs = 60_000;
+const maxClockSampleAgeMs = 60_000;
 
 /** When the last answer of the hub was sent and received, in milliseconds. */
-interface AnswerTimes {
+interface ClockSample {
   /** On the clock of the hub; 0 if a node of an earlier version has answered. */
   readonly sentAtMs: number;
   /** On the monotonic clock of this node. */
@@ -20,7 +20,7 @@ interface AnswerTimes {
 }
 
 /** An error of the hub as a member shows it, where `the disk` would be its own. */
-export function ofHub(error: unknown): unknown {
+export function attributeToHub(error: unknown): unknown {
   return isQuorateError(error) && error.code === 'DISK_FULL'
     ? new QuorateError(error.code, `the disk of the hub is full: ${error.message}`, {
         cause: error,
@@ -34,7 +34,7 @@ export class HubConnection implements Disposable {
   readonly #upstreams: Pick<UpstreamClients, 'connect'>;
   readonly #clock: Clock;
   #open: { readonly connection: Connection; readonly upstream: Upstream | undefined } | undefined;
-  #answer: AnswerTimes | undefined;
+  #clockSample: ClockSample | undefined;
 
   constructor(upstreams: Pick<UpstreamClients, 'connect'>, clock: Clock) {
     this.#upstreams = upstreams;
@@ -61,8 +61,8 @@ export class HubConnection implements Disposable {
   async #push(hub: Database, pushed: Pushed, signal: AbortSignal): Promise<MergedTransaction> {
     const connection = await this.#connect(hub);
     try {
-      const ageMs = this.#clock.monotonicMs() - (this.#answer?.receivedAtMs ?? Number.NEGATIVE_INFINITY);
-      if (pushed.records.length > 0 && ageMs > maxAnswerAgeMs) {
+      const ageMs = this.#clock.monotonicMs() - (this.#clockSample?.receivedAtMs ?? Number.NEGATIVE_INFINITY);
+      if (pushed.records.length > 0 && ageMs > maxClockSampleAgeMs) {
         await this.#call(connection, { ...pushed, records: new Uint8Array(), seen: [] }, signal);
       }
       return await this.#call(connection, pushed, signal);
@@ -71,7 +71,7 @@ export class HubConnection implements Disposable {
       if (isQuorateError(error) && error.code === 'UNAUTHENTICATED') {
         connection.tokenRefused();
       }
-      throw ofHub(error);
+      throw attributeToHub(error);
     }
   }
 
@@ -91,13 +91,13 @@ export class HubConnection implements Disposable {
       isDiverged,
     };
     const response = await client.multi.push(start, records, signal);
-    this.#answer = { sentAtMs: response.sentAtMs, receivedAtMs: this.#clock.monotonicMs() };
+    this.#clockSample = { sentAtMs: response.sentAtMs, receivedAtMs: this.#clock.monotonicMs() };
     return { txId: response.mergedTxId, term: response.mergedTerm, fingerprint: response.mergedFingerprint };
   }
 
   /** On the hub, at least as much time has passed since its last answer as here since that has arrived. */
   #minOffsetMs(nowMs: number): number | undefined {
-    const { sentAtMs = 0, receivedAtMs = 0 } = this.#answer ?? {};
+    const { sentAtMs = 0, receivedAtMs = 0 } = this.#clockSample ?? {};
     return sentAtMs === 0 ? undefined : Math.floor(sentAtMs + this.#clock.monotonicMs() - receivedAtMs - nowMs);
   }
 
@@ -114,6 +114,6 @@ export class HubConnection implements Disposable {
   [Symbol.dispose](): void {
     this.#open?.connection.client[Symbol.dispose]();
     this.#open = undefined;
-    this.#answer = undefined;
+    this.#clockSample = undefined;
   }
 }

@@ -19,7 +19,7 @@ import { WokenTask } from './woken-task.ts';
 const pauseMs = 10;
 
 /** Size of the records that are pushed at once, in bytes; a larger record is pushed alone. */
-const pushBytes = 1024 * 1024;
+const maxPushBytes = 1024 * 1024;
 
 /** How often to look whether the replica of the hub was opened again, and whether its node is gone, in milliseconds. */
 const checkIntervalMs = 2_000;
@@ -27,7 +27,7 @@ const checkIntervalMs = 2_000;
 /** Name of this reader of the log of the hub's replica. */
 const readerName = 'multi-primary';
 
-const nothing: Position = { txId: 0, term: 0 };
+const zeroPosition: Position = { txId: 0, term: 0 };
 
 export interface MemberLinkOptions {
   readonly database: Pick<Database, 'databaseId' | 'merging' | 'positions' | 'source'>;
@@ -59,25 +59,25 @@ export interface MemberStatus {
 /** Keeps a member in sync with its hub: pushes the writes of its clients, and takes the rows that changed on the hub. */
 export class HubLink implements AsyncDisposable {
   readonly #options: MemberLinkOptions;
-  readonly #pushing: WokenTask;
-  readonly #taking: WokenTask;
-  readonly #checking: WokenTask;
+  readonly #pushTask: WokenTask;
+  readonly #pullTask: WokenTask;
+  readonly #checkTask: WokenTask;
   readonly #unsubscribe: () => void;
   /** The replica whose changes wake this link. */
-  #followed: { readonly hub: Database; readonly leave: () => void } | undefined;
-  #taken: TakeReport | undefined;
+  #subscription: { readonly hub: Database; readonly unsubscribe: () => void } | undefined;
+  #lastPull: TakeReport | undefined;
   /** Last transaction that the hub has merged, as it has answered. */
   #merged = noTransaction;
   /** The same as the copy of a publication shows it. */
-  #shown = noTransaction;
+  #mergedInPublication = noTransaction;
   /** Up to here, transactions are merged or need not be pushed. */
-  #read = nothing;
+  #pushCursor = zeroPosition;
   /** Whether the hub may have lost merged transactions in a failover. */
-  #mustAsk = true;
+  #mustQueryHub = true;
   /** Set once the hub has shown a transaction of another copy of this member. From then on, nothing is exchanged. */
-  #otherCopy: QuorateError | undefined;
-  /** After that: whether `#read` is the last transaction that both copies have, and whether the pending ones were counted from there. */
-  #fork: 'unknown' | 'found' | 'counted' = 'unknown';
+  #forkError: QuorateError | undefined;
+  /** After that: whether `#pushCursor` is the last transaction that both copies have, and whether the pending ones were counted from there. */
+  #forkPoint: 'unknown' | 'found' | 'counted' = 'unknown';
   /** The number of rejoins of the hub's replica when its rows were last taken. */
   #rejoins: number;
   readonly #pending: PendingCount;
@@ -89,36 +89,36 @@ export class HubLink implements AsyncDisposable {
     this.#rejoins = options.hub()?.rejoins ?? 0;
     this.#pending = new PendingCount(database);
     this.#seen = new SeenPositions(database);
-    this.#pushing = new WokenTask({ runtime, pauseMs, ...limits, run: (signal) => this.#push(signal) });
-    this.#taking = new WokenTask({ runtime, pauseMs, ...limits, run: () => this.#takeUnlessCopy() });
-    this.#unsubscribe = database.source.subscribe(() => this.#pushing.wake(), false);
-    this.#checking = new WokenTask({
+    this.#pushTask = new WokenTask({ runtime, pauseMs, ...limits, run: (signal) => this.#push(signal) });
+    this.#pullTask = new WokenTask({ runtime, pauseMs, ...limits, run: () => this.#pullUnlessForked() });
+    this.#unsubscribe = database.source.subscribe(() => this.#pushTask.wake(), false);
+    this.#checkTask = new WokenTask({
       runtime,
       pauseMs: checkIntervalMs,
       ...limits,
       run: (signal) => this.#check(signal),
     });
-    this.#checking.wake();
-    this.#taking.wake();
-    this.#pushing.wake();
+    this.#checkTask.wake();
+    this.#pullTask.wake();
+    this.#pushTask.wake();
   }
 
   status(): MemberStatus {
-    const error = this.#otherCopy ?? this.#pushing.error;
+    const error = this.#forkError ?? this.#pushTask.error;
     const isRefused = error !== undefined && errorCodes[error.code].retry === undefined;
-    const isConnected = error === undefined && this.#isReached;
+    const isConnected = error === undefined && this.#isHubReachable;
     return {
       state: isRefused ? 'refused' : isConnected ? 'connected' : 'unreachable',
-      error: error ?? this.#taking.error,
+      error: error ?? this.#pullTask.error,
       pendingTransactions: this.#pending.transactions,
       pendingSinceMs: this.#pending.sinceMs,
-      takenTxId: this.#taken?.hub.txId ?? 0,
-      mergedTxId: this.#read.txId,
+      takenTxId: this.#lastPull?.hub.txId ?? 0,
+      mergedTxId: this.#pushCursor.txId,
     };
   }
 
   /** Whether the replica follows the hub now, or has replaced it. */
-  get #isReached(): boolean {
+  get #isHubReachable(): boolean {
     const { opened, replicatorStatus } = this.#options.hub() ?? {};
     return (replicatorStatus !== undefined && hasContact(replicatorStatus)) || opened?.settings.role === 'primary';
   }
@@ -140,27 +140,27 @@ export class HubLink implements AsyncDisposable {
   }
 
   async #check(signal: AbortSignal): Promise<void> {
-    for (const task of [this.#checking, this.#taking, this.#pushing]) {
+    for (const task of [this.#checkTask, this.#pullTask, this.#pushTask]) {
       task.wake();
     }
     await this.#options.nodes.check();
     await this.#options.sharing.check();
-    if (this.#otherCopy !== undefined) {
+    if (this.#forkError !== undefined) {
       // The hub cannot notice a copy that sends nothing, and forgets it without these reports.
       await this.#send(this.#requireHub(), { records: new Uint8Array(), isDiverged: true }, signal);
     }
   }
 
   async #push(signal: AbortSignal): Promise<void> {
-    if (this.#otherCopy !== undefined) {
-      if (this.#fork === 'found') {
-        this.#fork = 'counted';
+    if (this.#forkError !== undefined) {
+      if (this.#forkPoint === 'found') {
+        this.#forkPoint = 'counted';
         this.#pending.clear();
       }
-      return await this.#pending.update(this.#read);
+      return await this.#pending.update(this.#pushCursor);
     }
-    const { error } = this.#taking;
-    if (this.#taken === undefined && error === undefined) {
+    const { error } = this.#pullTask;
+    if (this.#lastPull === undefined && error === undefined) {
       // The first round of taking finds out what the hub has merged, and then wakes this task.
       return;
     }
@@ -171,29 +171,29 @@ export class HubLink implements AsyncDisposable {
     try {
       await this.#pushAll(signal);
     } catch (error) {
-      this.#otherCopy ??= isOtherCopy(error) ? error : undefined;
-      await this.#pending.update(this.#read);
+      this.#forkError ??= isOtherCopy(error) ? error : undefined;
+      await this.#pending.update(this.#pushCursor);
       throw error;
     }
   }
 
   async #pushAll(signal: AbortSignal): Promise<void> {
-    while (!signal.aborted && this.#otherCopy === undefined) {
+    while (!signal.aborted && this.#forkError === undefined) {
       // Without the hub, reading the log again and again would slow clients down.
       const hub = this.#requireHub();
       const batch = await this.#nextBatch();
-      if (batch === undefined && !this.#mustAsk) {
+      if (batch === undefined && !this.#mustQueryHub) {
         return;
       }
       const { records = new Uint8Array() } = batch ?? {};
-      const seen = await (batch && this.#seen.of(batch, this.#read, hub.databaseId ?? new Uint8Array()));
+      const seen = await (batch && this.#seen.of(batch, this.#pushCursor, hub.databaseId ?? new Uint8Array()));
       await this.#continueAfter(await this.#send(hub, { records, seen }, signal), batch);
     }
   }
 
   /** @throws QuorateError DIVERGED if the hub has answered with a transaction of another copy of this member */
   async #continueAfter(merged: MergedTransaction, batch: LocalRecords | undefined): Promise<void> {
-    const { last = noTransaction, count = 0, end = this.#read } = batch ?? {};
+    const { last = noTransaction, count = 0, end = this.#pushCursor } = batch ?? {};
     if (!isSameTransaction(merged, last)) {
       await this.#options.database.merging.requireOwn(merged);
     }
@@ -202,9 +202,9 @@ export class HubLink implements AsyncDisposable {
     // The hub merges nothing if this member has expected another transaction.
     const isMerged = laterPosition(merged, last) === merged;
     this.#pending.merged(isMerged ? count : 0);
-    this.#read = isBehind ? merged : laterPosition(isMerged ? end : this.#read, merged);
+    this.#pushCursor = isBehind ? merged : laterPosition(isMerged ? end : this.#pushCursor, merged);
     this.#merged = merged;
-    this.#mustAsk = false;
+    this.#mustQueryHub = false;
   }
 
   #send(
@@ -221,7 +221,7 @@ export class HubLink implements AsyncDisposable {
   async #nextBatch(): ReturnType<Database['merging']['localRecords']> {
     const { merging } = this.#options.database;
     for (;;) {
-      const batch = await merging.localRecords(this.#read, pushBytes);
+      const batch = await merging.localRecords(this.#pushCursor, maxPushBytes);
       if (batch === undefined) {
         this.#pending.clear();
         return undefined;
@@ -230,20 +230,20 @@ export class HubLink implements AsyncDisposable {
         this.#pending.sinceMs = decodeRecord(batch.records).timeMs;
         return batch;
       }
-      this.#seen.pass(batch, this.#read);
-      this.#read = batch.end;
+      this.#seen.skip(batch, this.#pushCursor);
+      this.#pushCursor = batch.end;
     }
   }
 
-  async #takeUnlessCopy(): Promise<void> {
-    if (this.#fork !== 'unknown') {
+  async #pullUnlessForked(): Promise<void> {
+    if (this.#forkPoint !== 'unknown') {
       return;
     }
     const hub = this.#requireHub();
     try {
       // If the hub has answered with a transaction of another copy, its replica shows later where both have parted.
-      if (this.#otherCopy === undefined || (await this.#showsOtherCopy(hub))) {
-        await this.#take(hub);
+      if (this.#forkError === undefined || (await this.#replicaShowsFork(hub))) {
+        await this.#pull(hub);
       }
     } catch (error) {
       if (!isOtherCopy(error)) {
@@ -251,42 +251,42 @@ export class HubLink implements AsyncDisposable {
       }
       const { own } = await this.#options.database.merging.taken(hub.databaseId ?? new Uint8Array());
       const { sharedTxId = own.txId, sharedTerm = own.term } = error.details ?? {};
-      this.#read = laterPosition(this.#read, { txId: Number(sharedTxId), term: Number(sharedTerm) });
-      this.#otherCopy = error;
-      this.#fork = 'found';
-      this.#pushing.retry();
+      this.#pushCursor = laterPosition(this.#pushCursor, { txId: Number(sharedTxId), term: Number(sharedTerm) });
+      this.#forkError = error;
+      this.#forkPoint = 'found';
+      this.#pushTask.retry();
     }
   }
 
-  async #showsOtherCopy(hub: Database): Promise<boolean> {
+  async #replicaShowsFork(hub: Database): Promise<boolean> {
     const { merging, databaseId = new Uint8Array() } = this.#options.database;
     return await merging.requireOwn(await hub.merging.merged(databaseId)).then(() => false, isOtherCopy);
   }
 
-  async #take(hub: Database): Promise<void> {
+  async #pull(hub: Database): Promise<void> {
     const { database } = this.#options;
-    this.#follow(hub);
+    this.#subscribeTo(hub);
     const { rejoins = 0 } = this.#options.hub() ?? {};
     const isRewound = rejoins !== this.#rejoins;
     const { txId, term } = hub.shownPosition();
     // Until a replica that rejoins follows the hub again, it may still show the transactions that it discards.
-    if (isRewound ? !this.#isReached : txId === this.#taken?.hub.txId && term === this.#taken.hub.term) {
+    if (isRewound ? !this.#isHubReachable : txId === this.#lastPull?.hub.txId && term === this.#lastPull.hub.term) {
       return;
     }
     const report = await database.merging.take(hub, { isRewound });
     this.#rejoins = rejoins;
-    if (this.#taken === undefined) {
-      const shown = await hub.merging.merged(database.databaseId ?? new Uint8Array());
-      await database.merging.requireOwn(shown);
-      this.#read = laterPosition(this.#read, report.merged);
-      this.#merged = laterPosition(this.#merged, shown);
+    if (this.#lastPull === undefined) {
+      const mergedInReplica = await hub.merging.merged(database.databaseId ?? new Uint8Array());
+      await database.merging.requireOwn(mergedInReplica);
+      this.#pushCursor = laterPosition(this.#pushCursor, report.merged);
+      this.#merged = laterPosition(this.#merged, mergedInReplica);
     }
-    const hasNewTerm = report.hub.term !== this.#taken?.hub.term;
-    if (hasNewTerm || isRewound || (await this.#hasLost(hub))) {
-      this.#mustAsk = true;
-      this.#pushing.wake();
+    const hasNewTerm = report.hub.term !== this.#lastPull?.hub.term;
+    if (hasNewTerm || isRewound || (await this.#hasLostMerges(hub))) {
+      this.#mustQueryHub = true;
+      this.#pushTask.wake();
     }
-    this.#taken = report;
+    this.#lastPull = report;
     // The next round reads its log from there.
     hub.source.keep(readerName, Math.max(hub.source.firstTxId(), report.hub.txId + 1));
     if (hasNewTerm) {
@@ -297,26 +297,26 @@ export class HubLink implements AsyncDisposable {
   }
 
   /** A hub can lose merged transactions in a failover. Then its publication has no new term, but an older position. */
-  async #hasLost(hub: Database): Promise<boolean> {
+  async #hasLostMerges(hub: Database): Promise<boolean> {
     if (!hub.gauges.isPartial) {
       return false;
     }
-    const before = this.#shown;
-    this.#shown = await hub.merging.merged(this.#options.database.databaseId ?? new Uint8Array());
-    return laterPosition(this.#shown, before) !== this.#shown;
+    const before = this.#mergedInPublication;
+    this.#mergedInPublication = await hub.merging.merged(this.#options.database.databaseId ?? new Uint8Array());
+    return laterPosition(this.#mergedInPublication, before) !== this.#mergedInPublication;
   }
 
-  #follow(hub: Database): void {
-    if (this.#followed?.hub !== hub) {
-      this.#followed?.leave();
-      this.#followed = { hub, leave: hub.sink.subscribe(() => this.#taking.wake()) };
+  #subscribeTo(hub: Database): void {
+    if (this.#subscription?.hub !== hub) {
+      this.#subscription?.unsubscribe();
+      this.#subscription = { hub, unsubscribe: hub.sink.subscribe(() => this.#pullTask.wake()) };
     }
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
     this.#unsubscribe();
-    this.#followed?.leave();
-    await Promise.all([this.#pushing, this.#taking, this.#checking].map((task) => task[Symbol.asyncDispose]()));
+    this.#subscription?.unsubscribe();
+    await Promise.all([this.#pushTask, this.#pullTask, this.#checkTask].map((task) => task[Symbol.asyncDispose]()));
     // Another node may be the primary now. Here, nothing reads the log of the hub's replica any more.
     this.#options.hub()?.opened?.source.keep(readerName, undefined);
     this.#options.connection[Symbol.dispose]();

@@ -8,8 +8,8 @@ import type { UpstreamClients } from '../following/upstream-clients.ts';
 import type { OtherDatabase } from '../node-services.ts';
 
 /** How long the node of the hub must be unreachable before another one is tried, and the longest time between two attempts. */
-const defaultPatienceMs = 3_000;
-const maxPatienceMs = 60_000;
+const defaultSwitchDelayMs = 3_000;
+const maxSwitchDelayMs = 60_000;
 
 const addressesSchema = v.array(v.object({ host: v.string(), port: v.number() }));
 
@@ -44,13 +44,13 @@ export class HubNodes {
   #known: readonly NodeAddress[];
   #isCurrent = false;
   /** When another node is tried, by the monotonic clock; undefined while the node is reachable. */
-  #nextAtMs: number | undefined;
+  #switchAtMs: number | undefined;
 
   constructor(options: HubNodesOptions) {
-    const { runtime, file, patienceMs = defaultPatienceMs } = options;
+    const { runtime, file, patienceMs = defaultSwitchDelayMs } = options;
     this.#options = options;
     this.#known = file.read() ?? [];
-    this.#backoff = createBackoff(runtime.random, patienceMs, maxPatienceMs);
+    this.#backoff = createBackoff(runtime.random, patienceMs, maxSwitchDelayMs);
   }
 
   /** Empty unless the hub has a failover group. */
@@ -71,38 +71,41 @@ export class HubNodes {
       return;
     }
     if (hasContact(status)) {
-      this.#nextAtMs = undefined;
+      this.#switchAtMs = undefined;
       this.#backoff.reset();
-      await (this.#isCurrent ? undefined : this.#learn(hub.opened));
+      await (this.#isCurrent ? undefined : this.#discoverNodes(hub.opened));
     } else if (status.state === 'backing-off' && status.lastError?.code === 'UNAVAILABLE') {
-      await this.#moveOn(hub);
+      await this.#switchUpstream(hub);
     }
   }
 
-  async #learn(hub: Database): Promise<void> {
+  async #discoverNodes(hub: Database): Promise<void> {
     const groups = await this.#options.upstreams.use(hub, (client, name) => client.groups.list(name).catch(() => []));
     const members = groups.flatMap((group) => group.members).filter(({ witness }) => !witness);
     const { upstream } = hub.settings.replication;
     // The configured address may be another name for a member, and the only one that works from here.
     const own = upstream === undefined || members.length === 0 ? [] : [upstream];
     const found = [...own, ...members].map(({ host, port }) => ({ host, port }));
-    const known = found.filter((one, i) => found.findIndex((other) => isSame(one, other)) === i);
+    const known = found.filter((one, i) => found.findIndex((other) => isSameAddress(one, other)) === i);
     this.#isCurrent = true;
-    if (known.length !== this.#known.length || !known.every((one) => this.#known.some((other) => isSame(one, other)))) {
+    if (
+      known.length !== this.#known.length ||
+      !known.every((one) => this.#known.some((other) => isSameAddress(one, other)))
+    ) {
       this.#known = known;
       this.#options.file.write(known);
     }
   }
 
-  async #moveOn(hub: OtherDatabase): Promise<void> {
+  async #switchUpstream(hub: OtherDatabase): Promise<void> {
     const nowMs = this.#options.runtime.clock.monotonicMs();
-    this.#nextAtMs ??= nowMs + this.#backoff.nextDelayMs();
+    this.#switchAtMs ??= nowMs + this.#backoff.nextDelayMs();
     const { upstream } = hub.opened?.settings.replication ?? {};
-    if (nowMs < this.#nextAtMs || upstream === undefined || this.#known.length < 2) {
+    if (nowMs < this.#switchAtMs || upstream === undefined || this.#known.length < 2) {
       return;
     }
-    this.#nextAtMs = nowMs + this.#backoff.nextDelayMs();
-    const next = this.#known[(this.#known.findIndex((one) => isSame(one, upstream)) + 1) % this.#known.length];
+    this.#switchAtMs = nowMs + this.#backoff.nextDelayMs();
+    const next = this.#known[(this.#known.findIndex((one) => isSameAddress(one, upstream)) + 1) % this.#known.length];
     await hub.update(({ replication, ...settings }) => ({
       ...settings,
       replication: { ...replication, upstream: { ...upstream, ...next } },
@@ -110,6 +113,6 @@ export class HubNodes {
   }
 }
 
-function isSame(one: NodeAddress, other: NodeAddress): boolean {
+function isSameAddress(one: NodeAddress, other: NodeAddress): boolean {
   return one.host === other.host && one.port === other.port;
 }

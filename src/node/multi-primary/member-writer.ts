@@ -16,7 +16,7 @@ import {
   type StatementResult,
 } from '../../sqlite/interface.ts';
 import type { UpstreamClients } from '../following/upstream-clients.ts';
-import { ofHub } from './hub-connection.ts';
+import { attributeToHub } from './hub-connection.ts';
 
 interface MemberWriterOptions {
   readonly database: Database;
@@ -45,21 +45,21 @@ export class MemberWriter implements Writer {
     let done: Awaited<ReturnType<typeof runOnHub>>;
     try {
       const result = await database.writer.transact(statements, options);
-      if (!isForHubKey(result, key)) {
+      if (!isKeyPendingOnHub(result, key)) {
         return result;
       }
-      done = await runOnHub(earlierOnHub());
+      done = await runOnHub(earlierAttemptInDoubt());
     } catch (error) {
-      if (!isForHub(error)) {
+      if (!mustRunOnHub(error)) {
         throw error;
       }
-      done = await this.#noting(key, () => runOnHub(error));
+      done = await this.#withHubKey(key, () => runOnHub(error));
     }
-    return { ...done.result, position: await this.#arrived(done.hub, done.result.position) };
+    return { ...done.result, position: await this.#awaitLocally(done.hub, done.result.position) };
   }
 
   /** Runs an action by which the hub may commit a transaction with this key; see `Merging.noteHubKey`. */
-  async #noting<Result>(key: string | undefined, action: () => Promise<Result>): Promise<Result> {
+  async #withHubKey<Result>(key: string | undefined, action: () => Promise<Result>): Promise<Result> {
     const { merging } = this.#options.database;
     await (key === undefined ? undefined : merging.noteHubKey(key, true));
     try {
@@ -78,7 +78,8 @@ export class MemberWriter implements Writer {
         position: transaction.position,
         run: (...statement) => transaction.run(...statement),
         describe: (sql) => transaction.describe(sql),
-        commit: async (key) => await this.#arrived(hub, await this.#noting(key, () => transaction.commit(key))),
+        commit: async (key) =>
+          await this.#awaitLocally(hub, await this.#withHubKey(key, () => transaction.commit(key))),
         rollback: () => transaction.rollback(),
       };
     };
@@ -96,13 +97,15 @@ export class MemberWriter implements Writer {
     }
     const writer = upstreams.writerOfPrimary(hub);
     const result = await action(writer).catch((error: unknown) => {
-      throw isQuorateError(error) && error.code === 'UNAVAILABLE' ? hubUnreachable(reason, error) : ofHub(error);
+      throw isQuorateError(error) && error.code === 'UNAVAILABLE'
+        ? hubUnreachable(reason, error)
+        : attributeToHub(error);
     });
     return { hub, result };
   }
 
   /** Waits until this member shows a transaction of the hub, and returns its own position then. */
-  async #arrived(hub: Database, position: Position): Promise<Position> {
+  async #awaitLocally(hub: Database, position: Position): Promise<Position> {
     const { database, waitMs } = this.#options;
     try {
       await hub.waitFor(position, waitMs);
@@ -124,11 +127,11 @@ export class MemberWriter implements Writer {
 }
 
 /** Whether only the hub knows what became of an earlier transaction with this key; see `Merging.noteHubKey`. */
-function isForHubKey({ results, position }: TransactResult, key: string | undefined): boolean {
+function isKeyPendingOnHub({ results, position }: TransactResult, key: string | undefined): boolean {
   return key !== undefined && results.length === 0 && position.txId === 0;
 }
 
-function earlierOnHub(): QuorateError {
+function earlierAttemptInDoubt(): QuorateError {
   return new QuorateError('COMMIT_IN_DOUBT', 'the hub may have committed an earlier attempt', {
     details: { hub: true },
   });
@@ -145,7 +148,7 @@ function hubUnreachable({ code, message, details }: QuorateError, cause?: Quorat
 }
 
 /** Statements that have the same effect on the hub, as long as nothing was written. */
-const repeatable: ReadonlySet<StatementKind> = new Set(['pragma', 'transaction-control']);
+const replayableKinds: ReadonlySet<StatementKind> = new Set(['pragma', 'transaction-control']);
 
 /** An interactive transaction on a member. If its first write belongs to the hub, such as a migration, it continues there. */
 class MemberTransaction implements InteractiveTransaction {
@@ -153,7 +156,7 @@ class MemberTransaction implements InteractiveTransaction {
   #transaction: InteractiveTransaction;
   #canMove = true;
   /** Settings and savepoints. */
-  readonly #repeated: Statement[] = [];
+  readonly #toReplay: Statement[] = [];
 
   /**
    * @param local the transaction on the member
@@ -172,27 +175,27 @@ class MemberTransaction implements InteractiveTransaction {
     const kind = classify(statement.sql);
     try {
       const result = await this.#transaction.run(statement, options);
-      this.#canMove &&= kind === 'read' || repeatable.has(kind);
-      if (this.#canMove && repeatable.has(kind)) {
-        this.#repeated.push(statement);
+      this.#canMove &&= kind === 'read' || replayableKinds.has(kind);
+      if (this.#canMove && replayableKinds.has(kind)) {
+        this.#toReplay.push(statement);
       }
       return result;
     } catch (error) {
-      if (!this.#canMove || !isForHub(error)) {
+      if (!this.#canMove || !mustRunOnHub(error)) {
         throw error;
       }
-      await this.#move(error);
+      await this.#moveToHub(error);
       return await this.#transaction.run(statement, options);
     }
   }
 
-  async #move(reason: QuorateError): Promise<void> {
+  async #moveToHub(reason: QuorateError): Promise<void> {
     const onHub = await this.#beginOnHub(reason);
     this.#canMove = false;
     const local = this.#transaction;
     this.#transaction = onHub;
     await local.rollback();
-    for (const statement of this.#repeated) {
+    for (const statement of this.#toReplay) {
       await onHub.run(statement);
     }
   }
@@ -211,6 +214,6 @@ class MemberTransaction implements InteractiveTransaction {
 }
 
 /** Whether a member has refused a statement that must run on the hub. */
-function isForHub(error: unknown): error is QuorateError {
+function mustRunOnHub(error: unknown): error is QuorateError {
   return isQuorateError(error) && error.code === 'UNSUPPORTED_STATEMENT' && error.details?.['hub'] !== undefined;
 }

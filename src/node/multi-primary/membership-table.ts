@@ -21,7 +21,7 @@ export interface NewMember {
 export async function checkNewMember(hub: NodeClient, database: string, name: string): Promise<void> {
   const statement = { sql: 'SELECT 1 FROM quorate_members WHERE name = ?', parameters: [name] };
   const { results } = await hub.execute(database, [statement]).catch((error: unknown) => {
-    throw explained(error, name);
+    throw registrationError(error, name);
   });
   if (results[0]?.rows.length === 1) {
     throw nameTaken(name);
@@ -45,7 +45,7 @@ export async function registerMember(
   }
   const statement = { sql: registerSql, parameters: [name, databaseId, isoTime(nowMs), publication ?? null] };
   const { results, position } = await hub.transact([statement]).catch((error: unknown) => {
-    throw explained(error, name);
+    throw registrationError(error, name);
   });
   if (results[0]?.rows.length !== 1) {
     throw new QuorateError('OVERLOADED', 'the hub has 63 members, which is the limit', {
@@ -55,7 +55,7 @@ export async function registerMember(
   return position;
 }
 
-function explained(error: unknown, name: string): unknown {
+function registrationError(error: unknown, name: string): unknown {
   if (!isQuorateError(error)) {
     return error;
   }

@@ -27,7 +27,7 @@ import { memberName } from './merge-into.ts';
 import { PendingCount } from './pending-count.ts';
 
 /** How long a new member may wait for its own registration to arrive in the replica of the hub, in milliseconds. */
-const registrationMs = 30_000;
+const registrationTimeoutMs = 30_000;
 
 interface CopiedMember {
   readonly databaseId: Uint8Array;
@@ -53,7 +53,7 @@ export class MultiAdministration {
     const database = await databases.wake(name);
     const { kind } = databases.get(name).specification;
     if (kind === 'hub') {
-      return await this.#noteWriters(database);
+      return await this.#addWritersColumn(database);
     }
     if (kind !== 'primary') {
       const isCopy = kind === 'publication' || kind === 'collection';
@@ -70,7 +70,7 @@ export class MultiAdministration {
     await this.#reopen(name);
   }
 
-  async #noteWriters({ writer }: Database): Promise<void> {
+  async #addWritersColumn({ writer }: Database): Promise<void> {
     const sql = "SELECT 1 FROM pragma_table_info('quorate_conflicts') WHERE name = 'writers'";
     const { results } = await writer.transact([{ sql }]);
     if (results[0]?.rows.length === 0) {
@@ -117,7 +117,7 @@ export class MultiAdministration {
     const newMember = { name: member || identity.nodeName, databaseId, nowMs: runtime.clock.nowMs() };
     const file = newMemberFile(runtime, hub);
     const unfinished = file.read();
-    await (unfinished ? this.#takeBack(hub, Buffer.from(unfinished, 'hex')) : undefined);
+    await (unfinished ? this.#rollBackJoin(hub, Buffer.from(unfinished, 'hex')) : undefined);
     await this.#checkHub(hub, newMember, isSubscriber);
     hub.requireContent();
     const writer = upstreams.writer(hub);
@@ -126,17 +126,17 @@ export class MultiAdministration {
       const { lastKeys, ...position } = isSubscriber
         ? await this.#subscribe(hub, newMember)
         : { ...(await registerMember(writer, newMember)), lastKeys: [] };
-      await hub.waitFor(position, registrationMs);
+      await hub.waitFor(position, registrationTimeoutMs);
       await this.#copy(name, hub, { databaseId, lastKeys });
       file.write('');
     } catch (error) {
-      await this.#takeBack(hub, databaseId);
+      await this.#rollBackJoin(hub, databaseId);
       throw error;
     }
   }
 
   /** Removes the member of a failed or interrupted `join` from the hub. If the hub cannot be reached, the next attempt does it. */
-  async #takeBack(hub: Database, databaseId: Uint8Array): Promise<void> {
+  async #rollBackJoin(hub: Database, databaseId: Uint8Array): Promise<void> {
     await this.#unregister(hub, databaseId).then(
       () => newMemberFile(this.#node.runtime, hub).write(''),
       () => {},
@@ -293,8 +293,8 @@ export class MultiAdministration {
 }
 
 /** How long the last transactions of a member may take to reach the hub, and how often it is asked, in milliseconds. */
-const mergeMs = 10_000;
-const askIntervalMs = 50;
+const mergeTimeoutMs = 10_000;
+const pollIntervalMs = 50;
 
 /**
  * Checks that the hub has all transactions of a member, and can learn that it leaves. If the hub has removed the member, there is
@@ -304,7 +304,7 @@ const askIntervalMs = 50;
 async function requireMerged(node: Node, database: Database, hubName: string): Promise<void> {
   const { databases, upstreams, runtime } = node;
   using connection = new HubConnection(upstreams, runtime.clock);
-  const deadlineMs = runtime.clock.nowMs() + mergeMs;
+  const deadlineMs = runtime.clock.nowMs() + mergeTimeoutMs;
   for (;;) {
     const member = await memberName(database);
     if (member === undefined) {
@@ -315,37 +315,37 @@ async function requireMerged(node: Node, database: Database, hubName: string): P
         throw error;
       }
       const pending = databases.get(database.name).following.member?.pendingTransactions ?? 0;
-      throw refusal(node, database.name, hubName, { member, pending, cause: asQuorateError(error) });
+      throw leaveRefused(node, database.name, hubName, { member, pending, cause: asQuorateError(error) });
     });
     if (count === 0) {
       return;
     }
     if (runtime.clock.nowMs() > deadlineMs) {
-      throw refusal(node, database.name, hubName, { member, pending: count });
+      throw leaveRefused(node, database.name, hubName, { member, pending: count });
     }
-    await runtime.timers.sleep(askIntervalMs);
+    await runtime.timers.sleep(pollIntervalMs);
   }
 }
 
 /** Asks the hub what it has merged, and counts the transactions after that. */
 async function countPending(database: Database, hub: () => Database, connection: HubConnection): Promise<number> {
   const { databaseId = new Uint8Array() } = database;
-  const question = { databaseId, merged: noTransaction, records: new Uint8Array() };
-  const merged = await connection.push(hub(), question, new AbortController().signal);
+  const positionQuery = { databaseId, merged: noTransaction, records: new Uint8Array() };
+  const merged = await connection.push(hub(), positionQuery, new AbortController().signal);
   await database.merging.requireOwn(merged);
   const pending = new PendingCount(database);
   await pending.update(merged);
   return pending.transactions;
 }
 
-interface Problem {
+interface LeaveObstacle {
   readonly member: string;
   readonly pending: number;
   /** Why the hub cannot be reached. */
   readonly cause?: QuorateError;
 }
 
-function refusal({ databases }: Node, name: string, hubName: string, { member, pending, cause }: Problem) {
+function leaveRefused({ databases }: Node, name: string, hubName: string, { member, pending, cause }: LeaveObstacle) {
   const hubDatabase = databases.find(hubName)?.settings?.replication.upstream?.database ?? name;
   const unit = pending === 1 ? 'transaction' : 'transactions';
   const problems = [

@@ -11,7 +11,7 @@ export class PendingCount {
   /** Time of the oldest one in milliseconds since 1970; 0 if there are none. */
   sinceMs = 0;
   /** The last counted transaction. */
-  #through: Position = { txId: 0, term: 0 };
+  #lastCounted: Position = { txId: 0, term: 0 };
 
   constructor(database: Pick<Database, 'merging' | 'positions'>) {
     this.#database = database;
@@ -19,25 +19,25 @@ export class PendingCount {
 
   /** Later transactions are those of clients: while the hub merges nothing, few of its rows arrive. */
   get transactions(): number {
-    return this.#count === 0 ? 0 : this.#count + Math.max(0, this.#database.positions().tip - this.#through.txId);
+    return this.#count === 0 ? 0 : this.#count + Math.max(0, this.#database.positions().tip - this.#lastCounted.txId);
   }
 
   /** Counts the transactions after the last merged one. */
   async update(merged: Position): Promise<void> {
     const { merging } = this.#database;
     if (this.#count === 0) {
-      this.#through = merged;
+      this.#lastCounted = merged;
     }
     for (
-      let batch = await merging.localRecords(this.#through, stepBytes);
+      let batch = await merging.localRecords(this.#lastCounted, stepBytes);
       batch !== undefined;
-      batch = await merging.localRecords(this.#through, stepBytes)
+      batch = await merging.localRecords(this.#lastCounted, stepBytes)
     ) {
       if (this.sinceMs === 0 && batch.count > 0) {
         this.sinceMs = decodeRecord(batch.records).timeMs;
       }
       this.#count += batch.count;
-      this.#through = batch.end;
+      this.#lastCounted = batch.end;
     }
   }
 

@@ -24,12 +24,12 @@ export class SeenPositions {
     const known = batch.taken[0]?.before ?? this.#after(after);
     const first = known ?? (await seenAfter(this.#member, batch.end, hubId)).seen;
     this.#last = { end: after, seen: first };
-    this.pass(batch, after);
+    this.skip(batch, after);
     return [{ fromTxId: 0, ...first }, ...batch.taken.map(({ txId, after: next }) => ({ fromTxId: txId, ...next }))];
   }
 
   /** Call this for a batch that is not sent. */
-  pass({ taken, end }: LocalRecords, after: Position): void {
+  skip({ taken, end }: LocalRecords, after: Position): void {
     const seen = taken.at(-1)?.after ?? this.#after(after);
     this.#last = seen && { end, seen };
   }

@@ -7,10 +7,10 @@ import type { Node } from '../node.ts';
 import { registerMember, unregisterMember } from './membership-table.ts';
 
 /** How long the change of the list of members may take to arrive on this node, in milliseconds. */
-const registrationMs = 30_000;
+const registrationTimeoutMs = 30_000;
 
 /** Tables whose rows have a rowid, and so can get an automatic key. */
-const keyedSql = `SELECT t.name FROM pragma_table_list t JOIN quorate_publication p ON p."table" = t.name COLLATE NOCASE
+const rowidTablesSql = `SELECT t.name FROM pragma_table_list t JOIN quorate_publication p ON p."table" = t.name COLLATE NOCASE
   WHERE t.schema = 'main' AND t.type = 'table' AND t.wr = 0`;
 
 /**
@@ -65,7 +65,7 @@ export async function subscribe(
     member === ''
       ? await unregisterMember(writer, databaseId, name)
       : await registerMember(writer, { name: member, databaseId, nowMs, publication: name });
-  await hub.waitFor(position, registrationMs);
+  await hub.waitFor(position, registrationTimeoutMs);
   await databases.get(name).definitions.run(async () => {
     const { publication: current } = publication.merging.scope(new Uint8Array());
     await publication.merging.take(hub, {
@@ -89,7 +89,7 @@ function requireOwnId(databaseId: Buffer, others: readonly Database[]): void {
 
 /** The largest key of each published table, also of rows that are not published. */
 async function findLastKeys({ writer }: Database, hub: Database['writer']): Promise<LastKey[]> {
-  const { results } = await writer.transact([{ sql: keyedSql }]);
+  const { results } = await writer.transact([{ sql: rowidTablesSql }]);
   const tables = results[0]?.rows.map(([table]) => String(table)) ?? [];
   const keys = tables.map((table) => ({ sql: `SELECT max(_rowid_) FROM ${quoteIdentifier(table)}` }));
   const found = keys.length === 0 ? [] : (await hub.transact(keys)).results;

@@ -28,7 +28,7 @@ export function agreementProblems(
     databaseBytes > 0 || nodes.some((node) => node.name === name && node.reachable);
   const unhealthy = etcd.filter(({ healthy, name }) => !healthy && name !== '');
   const stopped = unhealthy.filter((member) => !runs(member));
-  const ailing = unhealthy.filter(runs).map(({ name, problem }) => {
+  const unhealthyFindings = unhealthy.filter(runs).map(({ name, problem }) => {
     const hint = `If this lasts, see the log of the server on ${name}.`;
     return finding('at-risk', `etcd on ${name} is not healthy: ${problem}`, hint);
   });
@@ -36,25 +36,30 @@ export function agreementProblems(
     const voters = stopped.filter(({ role }) => role !== 'learner').map(({ name }) => name);
     const without = voters.length === 0 ? '' : ` without ${voters.join(', ')}`;
     const text = `etcd has NO MAJORITY${without}: no node can become primary`;
-    return [finding('broken', text, majorityAdvice(voters, nodes)), ...(voters.length === 0 ? ailing : [])];
+    return [finding('broken', text, majorityAdvice(voters, nodes)), ...(voters.length === 0 ? unhealthyFindings : [])];
   }
   if (isLost) {
     const hint =
       etcd.length > 0
         ? 'If this lasts, see the log of this server.'
         : 'Check that it runs, and that this node can reach it.';
-    return [finding('broken', 'the coordinator does not answer: no node can become primary', hint), ...ailing];
+    return [
+      finding('broken', 'the coordinator does not answer: no node can become primary', hint),
+      ...unhealthyFindings,
+    ];
   }
   if (spare > 0 || nodes.length < nodesForFailover) {
-    return ailing;
+    return unhealthyFindings;
   }
   const voters = etcd.filter(({ healthy, role }) => healthy && role !== 'learner').length;
   const text = `etcd has a vote on ${voters} of ${nodes.length} nodes: when one more fails, writes can stop`;
   const names = stopped.map(({ name }) => name);
   // A node that is away has a finding of its own, and may take the free place when it returns.
-  const patience = nodes.some(({ reachable }) => reachable === false) ? '' : (ailing[0]?.hint ?? votersAdvice(etcd));
-  const hint = names.length > 0 ? absenceAdvice(names, removal) : patience;
-  return [finding('at-risk', text, hint), ...ailing];
+  const waitingAdvice = nodes.some(({ reachable }) => reachable === false)
+    ? ''
+    : (unhealthyFindings[0]?.hint ?? votersAdvice(etcd));
+  const hint = names.length > 0 ? absenceAdvice(names, removal) : waitingAdvice;
+  return [finding('at-risk', text, hint), ...unhealthyFindings];
 }
 
 /** A recovery loses what the other nodes have, so all of them are started first, also those without a vote. */

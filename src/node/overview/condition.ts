@@ -1,6 +1,6 @@
 import type { ConsumerHold, DatabaseStatus, ErrorInfo, ReplicatorStatus } from '../../proto/interface.ts';
 import { countedAbsence } from '../group/group-health.ts';
-import { absenceAdvice, groupAdvice, type JudgedGroup, writesAdvice } from './group-advice.ts';
+import { absenceAdvice, type GroupWithForecast, groupAdvice, writesAdvice } from './group-advice.ts';
 import { backupProblem, bytesText, copiedText, copyingText, differingCopyName } from './status-words.ts';
 
 /** Databases with a higher severity are listed first. */
@@ -15,7 +15,7 @@ export interface Condition {
 }
 
 /** What is wrong with a database. */
-interface Trouble {
+interface Problem {
   readonly text: string;
   readonly hint: string;
 }
@@ -27,8 +27,8 @@ export const stuck: ReadonlySet<string> = new Set(['diverged', 'refused', 'stopp
 const working: ReadonlySet<string> = new Set(['streaming', 'idle', 'scheduled', 'refreshing']);
 
 /** @param group the group of the database, if it is known */
-export function conditionOf(status: DatabaseStatus, group?: JudgedGroup): Condition {
-  const broken = breakageOf(status, group);
+export function conditionOf(status: DatabaseStatus, group?: GroupWithForecast): Condition {
+  const broken = failureOf(status, group);
   if (broken !== undefined) {
     return { severity: severities.broken, ...broken };
   }
@@ -51,7 +51,7 @@ export function conditionOf(status: DatabaseStatus, group?: JudgedGroup): Condit
 }
 
 /** Why clients cannot write to a database through this node; empty if they can, as far as it knows. */
-export function writesProblemOf(status: DatabaseStatus, group?: JudgedGroup): string {
+export function writesProblemOf(status: DatabaseStatus, group?: GroupWithForecast): string {
   const { role, state, lastError, quorum, acks, inGroup, replicator } = status;
   if (lastError !== undefined && (role === 'primary' || state === 'failed')) {
     return errorText(lastError);
@@ -65,20 +65,20 @@ export function writesProblemOf(status: DatabaseStatus, group?: JudgedGroup): st
   return group?.forecast.writesProblem ?? '';
 }
 
-function breakageOf(status: DatabaseStatus, group: JudgedGroup | undefined): Trouble | undefined {
+function failureOf(status: DatabaseStatus, group: GroupWithForecast | undefined): Problem | undefined {
   const { database, otherPrimary, lastError, replicator, multi, differences } = status;
   if (lastError !== undefined) {
-    return troubleOf(lastError);
+    return problemOf(lastError);
   }
   if (otherPrimary !== undefined) {
     const hint = `See how to end that: quorate status ${database}`;
     return { text: `TWO PRIMARIES: ${otherPrimary} writes, too; see: quorate status ${database}`, hint };
   }
   if (multi?.state === 'refused' && multi.lastError !== undefined) {
-    return troubleOf(multi.lastError);
+    return problemOf(multi.lastError);
   }
   if (replicator !== undefined && stuck.has(replicator.state)) {
-    return replicator.lastError === undefined ? { text: replicator.state, hint: '' } : troubleOf(replicator.lastError);
+    return replicator.lastError === undefined ? { text: replicator.state, hint: '' } : problemOf(replicator.lastError);
   }
   if (differences !== undefined) {
     const names = [...new Set(differences.copies.map(differingCopyName))].join(', ');
@@ -89,10 +89,10 @@ function breakageOf(status: DatabaseStatus, group: JudgedGroup | undefined): Tro
     const hint = group === undefined ? 'Start the missing nodes.' : writesAdvice(group);
     return { text: `NO WRITES: ${problem}`, hint };
   }
-  return consumerBreakageOf(status);
+  return consumerFailureOf(status);
 }
 
-function consumerBreakageOf(status: DatabaseStatus): Trouble | undefined {
+function consumerFailureOf(status: DatabaseStatus): Problem | undefined {
   const command = `quorate consumer list ${status.database}`;
   const lost = consumersOf(status).filter((consumer) => consumer.lost);
   if (lost.length > 0) {
@@ -129,7 +129,7 @@ function sourceErrorOf({ multi, publication }: DatabaseStatus): ErrorInfo | unde
   return multi?.lastError ?? publication?.lastError;
 }
 
-function replicationRiskOf({ state, reason, snapshot, lastError }: ReplicatorStatus): Trouble | undefined {
+function replicationRiskOf({ state, reason, snapshot, lastError }: ReplicatorStatus): Problem | undefined {
   if (state === 'idle' && reason !== '') {
     return { text: `idle, and its upstream cannot be reached: ${reason}`, hint: '' };
   }
@@ -141,7 +141,7 @@ function replicationRiskOf({ state, reason, snapshot, lastError }: ReplicatorSta
     : { text: `${state}: ${errorText(lastError)}`, hint: lastError.hint };
 }
 
-function groupRiskOf(group: JudgedGroup): Trouble | undefined {
+function groupRiskOf(group: GroupWithForecast): Problem | undefined {
   const problem = group.forecast.failoverProblem;
   if (problem !== '') {
     return { text: `NO FAILOVER: ${problem}`, hint: groupAdvice(group) };
@@ -161,21 +161,21 @@ function followsNobody({ role, state, replicator, inGroup }: DatabaseStatus): bo
 }
 
 /** For a replica that follows nobody, and of whose group this node knows nothing. */
-function upstreamRiskOf({ database, state, inGroup }: DatabaseStatus): Trouble {
+function upstreamRiskOf({ database, state, inGroup }: DatabaseStatus): Problem {
   const command = `quorate group join ${database}`;
   return inGroup
     ? { text: `${state}, and this node knows no primary of the group`, hint: '' }
     : { text: `NO UPSTREAM: it gets no new data; to rejoin its group: ${command}`, hint: command };
 }
 
-function hubRiskOf({ lastError, pendingTransactions }: NonNullable<DatabaseStatus['multi']>): Trouble {
+function hubRiskOf({ lastError, pendingTransactions }: NonNullable<DatabaseStatus['multi']>): Problem {
   // The hub has answered that it cannot merge.
   return lastError?.code === 'DISK_FULL'
-    ? troubleOf(lastError)
+    ? problemOf(lastError)
     : { text: `HUB UNREACHABLE: ${pendingTransactions} transactions are only here`, hint: '' };
 }
 
-function riskOf(status: DatabaseStatus, group: JudgedGroup | undefined): Trouble | undefined {
+function riskOf(status: DatabaseStatus, group: GroupWithForecast | undefined): Problem | undefined {
   const { database, role, replicator, ackStatus, replicas, storage, multi, publication } = status;
   const replicationRisk = replicator === undefined ? undefined : replicationRiskOf(replicator);
   if (replicationRisk !== undefined) {
@@ -189,7 +189,7 @@ function riskOf(status: DatabaseStatus, group: JudgedGroup | undefined): Trouble
   }
   const sourceError = sourceErrorOf(status);
   if (sourceError !== undefined) {
-    return troubleOf(sourceError);
+    return problemOf(sourceError);
   }
   if (ackStatus === 'degraded') {
     return { text: 'too few replicas acknowledge: writes do not wait for them', hint: `quorate status ${database}` };
@@ -219,7 +219,7 @@ function riskOf(status: DatabaseStatus, group: JudgedGroup | undefined): Trouble
     : undefined;
 }
 
-function troubleOf(error: ErrorInfo): Trouble {
+function problemOf(error: ErrorInfo): Problem {
   return { text: errorText(error), hint: error.hint };
 }
 

@@ -2,7 +2,7 @@
 import type { BackupStatus, DatabaseStatus, Finding } from '../../proto/interface.ts';
 import { differingBackup, failedTest } from '../backup/late-backup.ts';
 import { finding } from './findings.ts';
-import type { JudgedGroup } from './group-advice.ts';
+import type { GroupWithForecast } from './group-advice.ts';
 import { askHint, hasUnknownGroup, isDerived, isFollowing, type Scope, type Subject } from './outlook.ts';
 import { namesText } from './status-words.ts';
 
@@ -26,7 +26,7 @@ function lossOf(subject: Subject, scope: Scope): Loss {
   return status.role === 'primary' ? primaryLoss(status) : replicaLoss(status);
 }
 
-function groupLoss({ forecast, holders, health, leader }: JudgedGroup, status: DatabaseStatus | undefined): Loss {
+function groupLoss({ forecast, holders, health, leader }: GroupWithForecast, status: DatabaseStatus | undefined): Loss {
   const { copies } = forecast;
   if (copies === undefined) {
     return 'unknown';
@@ -80,10 +80,11 @@ export function lossOutlook(scope: Scope): Finding {
     return finding('at-risk', 'rows that only one copy has would be lost');
   }
   const losses = databases.map((subject) => lossOf(subject, scope));
-  const bare = databases.filter((_, index) => losses[index] === 'all');
-  if (bare.length > 0) {
-    const what = bare.length === databases.length ? 'everything' : `${bare.length} of ${databases.length} databases`;
-    const hadCopies = bare.every(({ status, group }) => group !== undefined || status?.loss?.replicaName);
+  const unprotected = databases.filter((_, index) => losses[index] === 'all');
+  if (unprotected.length > 0) {
+    const what =
+      unprotected.length === databases.length ? 'everything' : `${unprotected.length} of ${databases.length} databases`;
+    const hadCopies = unprotected.every(({ status, group }) => group !== undefined || status?.loss?.replicaName);
     return hadCopies
       ? finding('at-risk', `${what} could be lost with this disk: no other copy can be reached`)
       : finding(
@@ -125,20 +126,22 @@ export function backupOutlook(scope: Scope): Finding {
           'Unless another node does, start the servers with --backup-to: see docs/backups.md',
         );
   }
-  const trouble = backupTrouble(all, backups);
-  if (trouble !== undefined) {
-    return trouble;
+  const risk = backupRisk(all, backups);
+  if (risk !== undefined) {
+    return risk;
   }
   // An empty database needs no backup. The content of one that is not loaded is unknown.
-  const filled = all.filter((one) => !isDerived(one) && (one.commitTxId > 0 || !['open', 'idle'].includes(one.state)));
-  const omitted = filled.filter((status) => status.backups.length === 0).map(({ database }) => database);
+  const nonEmpty = all.filter(
+    (one) => !isDerived(one) && (one.commitTxId > 0 || !['open', 'idle'].includes(one.state)),
+  );
+  const omitted = nonEmpty.filter((status) => status.backups.length === 0).map(({ database }) => database);
   if (omitted.length > 0) {
     return finding('note', `this node makes no backup of ${namesText(omitted)}`, 'quorate backup status');
   }
-  return backupProgress(filled, scope);
+  return backupProgress(nonEmpty, scope);
 }
 
-function backupTrouble(all: readonly DatabaseStatus[], backups: readonly BackupStatus[]): Finding | undefined {
+function backupRisk(all: readonly DatabaseStatus[], backups: readonly BackupStatus[]): Finding | undefined {
   const atRisk = (text: string) => finding('at-risk', text, 'quorate backup status');
   if (differingBackup(backups) !== undefined) {
     return atRisk('the backup differs from the database');
@@ -164,14 +167,15 @@ function oldestMs(backups: readonly BackupStatus[]): number {
 }
 
 /** @param filled databases with data, all of which have a backup that works */
-function backupProgress(filled: readonly DatabaseStatus[], { others }: Scope): Finding {
-  const uploaded = filled.filter(({ backups }) => backups.some(({ state }) => state !== 'standby'));
+function backupProgress(nonEmpty: readonly DatabaseStatus[], { others }: Scope): Finding {
+  const uploaded = nonEmpty.filter(({ backups }) => backups.some(({ state }) => state !== 'standby'));
   const own = uploaded.flatMap(({ backups }) => backups).filter(({ state }) => state !== 'standby');
   if (own.some(({ restorable }) => restorable === undefined)) {
     return finding('note', 'the first backup is not complete yet');
   }
-  if (uploaded.length < filled.length) {
-    const share = uploaded.length === 0 ? '' : ` of ${filled.length - uploaded.length} of ${filled.length} databases`;
+  if (uploaded.length < nonEmpty.length) {
+    const share =
+      uploaded.length === 0 ? '' : ` of ${nonEmpty.length - uploaded.length} of ${nonEmpty.length} databases`;
     return finding('fine', `another node makes the backup${share}`);
   }
   if (own.some(({ exposureTransactions }) => exposureTransactions > 0)) {

@@ -12,7 +12,7 @@ export interface RemovalRules {
 }
 
 /** A group with what follows from its state. */
-export interface JudgedGroup extends Group {
+export interface GroupWithForecast extends Group {
   readonly forecast: GroupForecast;
   readonly removal: RemovalRules;
 }
@@ -34,7 +34,7 @@ export function absenceAdvice(names: readonly string[], rules: RemovalRules): st
 }
 
 /** The next step towards a group that accepts writes. */
-export function writesAdvice(group: JudgedGroup): string {
+export function writesAdvice(group: GroupWithForecast): string {
   const { database, automatic, forecast, members } = group;
   const explain = `To see what the members wait for: quorate explain failover ${database}`;
   if (forecast.away.length > 0) {
@@ -59,7 +59,7 @@ export function writesAdvice(group: JudgedGroup): string {
 }
 
 /** Only a primary removes a member, so a group that elects none by itself needs a command first. */
-function awayAdvice({ database, automatic, forecast, removal }: JudgedGroup, explain: string): string {
+function awayAdvice({ database, automatic, forecast, removal }: GroupWithForecast, explain: string): string {
   const { away, hasPrimary, isPaused, lacksVoters, candidate } = forecast;
   const start = `Start ${namesText(away)} again.`;
   if (!hasPrimary && !lacksVoters && (!automatic || isPaused)) {
@@ -69,7 +69,7 @@ function awayAdvice({ database, automatic, forecast, removal }: JudgedGroup, exp
 }
 
 /** The next step towards a group that survives the loss of a member; empty if the remedy is not in the group. */
-export function groupAdvice(group: JudgedGroup): string {
+export function groupAdvice(group: GroupWithForecast): string {
   const { database, automatic, members, acks, forecast, removal, holders, dataMembers, maxLag } = group;
   if (forecast.away.length > 0) {
     return removal.isManaged ? absenceAdvice(forecast.away, removal) : `Start ${namesText(forecast.away)} again.`;
@@ -96,7 +96,7 @@ export function groupAdvice(group: JudgedGroup): string {
   return needsAll ? `Let writes wait for a majority: quorate group update ${database} --acks quorum${policy}` : '';
 }
 
-function growthAdvice({ database, dataMembers, removal }: JudgedGroup): string {
+function growthAdvice({ database, dataMembers, removal }: GroupWithForecast): string {
   const machines = dataMembers === 1 ? 'two more machines' : 'a third machine';
   return removal.isManaged
     ? `Let ${machines} join, with a token from: quorate cluster token`

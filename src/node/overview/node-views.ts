@@ -25,22 +25,23 @@ export interface NodeView {
 }
 
 /** A node that has a database. */
-type Seen = Pick<NodeView, 'nodeId'> & Partial<NodeView>;
+type Observation = Pick<NodeView, 'nodeId'> & Partial<NodeView>;
 
 /** The queried node, followed by all nodes that share databases with it. @param groups its groups with their health */
 export function nodeViews(status: StatusResponse, groups: readonly Group[]): NodeView[] {
   const { nodeId, nodeName, version, versions, databases } = status;
   const nodes = new Map<string, NodeView>();
-  const see = (seen: Seen) => nodes.set(seen.nodeId, merged(nodes.get(seen.nodeId), seen));
-  see({ nodeId, name: nodeName, isSelf: true, reachable: true, version, versions });
+  const observe = (observation: Observation) =>
+    nodes.set(observation.nodeId, merged(nodes.get(observation.nodeId), observation));
+  observe({ nodeId, name: nodeName, isSelf: true, reachable: true, version, versions });
   const copies = copiesOf(status, groups);
   // Those of groups first, because others may know a member by its address only.
-  groups.flatMap(({ database }) => copies.get(database) ?? []).forEach(see);
+  groups.flatMap(({ database }) => copies.get(database) ?? []).forEach(observe);
   const grouped = new Set(groups.map(({ database }) => database));
   databases
     .filter(({ database }) => !grouped.has(database))
     .flatMap(({ database }) => copies.get(database) ?? [])
-    .forEach(see);
+    .forEach(observe);
   return [...nodes.values()];
 }
 
@@ -48,7 +49,7 @@ export function nodeViews(status: StatusResponse, groups: readonly Group[]): Nod
 export function copiesOf(
   { nodeId, databases }: Pick<StatusResponse, 'nodeId' | 'databases'>,
   groups: readonly Group[],
-): ReadonlyMap<string, readonly Seen[]> {
+): ReadonlyMap<string, readonly Observation[]> {
   // The upstream of an idle member is known by its address only.
   const members = new Map(
     groups.flatMap((group) => group.members.map((one) => [`${one.host}:${one.port}`, one.nodeId])),
@@ -60,29 +61,29 @@ export function copiesOf(
 }
 
 /** What a node ran when it was last connected counts only while it cannot be reached. */
-function latestVersions(before: NodeView | undefined, seen: Seen): NodeVersions | undefined {
-  const reached = [seen, before].filter((one) => one?.reachable);
-  return (reached.length > 0 ? reached : [before, seen]).find((one) => one?.versions !== undefined)?.versions;
+function latestVersions(before: NodeView | undefined, observation: Observation): NodeVersions | undefined {
+  const reached = [observation, before].filter((one) => one?.reachable);
+  return (reached.length > 0 ? reached : [before, observation]).find((one) => one?.versions !== undefined)?.versions;
 }
 
-function merged(before: NodeView | undefined, seen: Seen): NodeView {
-  const versions = latestVersions(before, seen);
+function merged(before: NodeView | undefined, observation: Observation): NodeView {
+  const versions = latestVersions(before, observation);
   return {
-    nodeId: seen.nodeId,
-    name: seen.name ?? before?.name ?? seen.nodeId,
-    isSelf: before?.isSelf === true || seen.isSelf === true,
-    reachable: before?.reachable || (seen.reachable ?? before?.reachable),
-    version: seen.version || before?.version || versions?.quorate || '',
+    nodeId: observation.nodeId,
+    name: observation.name ?? before?.name ?? observation.nodeId,
+    isSelf: before?.isSelf === true || observation.isSelf === true,
+    reachable: before?.reachable || (observation.reachable ?? before?.reachable),
+    version: observation.version || before?.version || versions?.quorate || '',
     versions,
-    primaryOf: (before?.primaryOf ?? 0) + (seen.primaryOf ?? 0),
-    replicaOf: (before?.replicaOf ?? 0) + (seen.replicaOf ?? 0),
-    lagTransactions: Math.max(before?.lagTransactions ?? 0, seen.lagTransactions ?? 0),
-    lagMs: before?.lagMs === undefined ? seen.lagMs : Math.max(before.lagMs, seen.lagMs ?? 0),
-    httpUrl: seen.httpUrl || before?.httpUrl || '',
+    primaryOf: (before?.primaryOf ?? 0) + (observation.primaryOf ?? 0),
+    replicaOf: (before?.replicaOf ?? 0) + (observation.replicaOf ?? 0),
+    lagTransactions: Math.max(before?.lagTransactions ?? 0, observation.lagTransactions ?? 0),
+    lagMs: before?.lagMs === undefined ? observation.lagMs : Math.max(before.lagMs, observation.lagMs ?? 0),
+    httpUrl: observation.httpUrl || before?.httpUrl || '',
   };
 }
 
-function membersOf({ members, leader, health }: Group): Seen[] {
+function membersOf({ members, leader, health }: Group): Observation[] {
   return members.map(({ nodeId, name, witness, httpUrl }) => {
     const {
       reachable = health && false,
@@ -102,7 +103,7 @@ function peersOf(
   { role, replicator, replicas, storage, commitTxId, inGroup }: DatabaseStatus,
   self: string,
   members: ReadonlyMap<string, string>,
-): Seen[] {
+): Observation[] {
   const isPrimary = role === 'primary';
   const {
     upstream = '',
@@ -113,11 +114,11 @@ function peersOf(
     upstreamVersions,
   } = replicator ?? {};
   // Some are late on purpose.
-  const isPrompt = replicator?.refresh === undefined && replicator?.delayMs === 0;
+  const isUndelayed = replicator?.refresh === undefined && replicator?.delayMs === 0;
   const address = upstream.split('/')[0] as string;
   // An idle group gets no writes, and keeps a lost primary until it is used: the silence of that primary is no lag.
   const isInIdleGroup = state === 'idle' && lagTransactions === 0 && members.has(address);
-  const lagMs = isPrompt && !isInIdleGroup ? replicator?.lagMs : undefined;
+  const lagMs = isUndelayed && !isInIdleGroup ? replicator?.lagMs : undefined;
   const isReachable = state === 'streaming' || (state === 'idle' && reason === '');
   const isFormerMember = inGroup === true && !isReachable && !members.has(address);
   const own = { nodeId: self, primaryOf: Number(isPrimary), replicaOf: Number(!isPrimary), lagTransactions, lagMs };

@@ -3,14 +3,14 @@ import type { DatabaseStatus, Finding, NodeReport } from '../../proto/interface.
 import type { Verdict } from '../group/group-forecast.ts';
 import { writesProblemOf } from './condition.ts';
 import { finding } from './findings.ts';
-import { groupAdvice, type JudgedGroup, writesAdvice } from './group-advice.ts';
+import { type GroupWithForecast, groupAdvice, writesAdvice } from './group-advice.ts';
 import { namesText } from './status-words.ts';
 
 /** A database as this node knows it. A witness has only its group; a node without its coordinator may have only its status. */
 export interface Subject {
   readonly name: string;
   readonly status: DatabaseStatus | undefined;
-  readonly group: JudgedGroup | undefined;
+  readonly group: GroupWithForecast | undefined;
 }
 
 /** What an outlook is about. */
@@ -112,7 +112,7 @@ function unknownGroupsHint(scope: Scope): string | undefined {
   return scope.databases.some((subject) => hasUnknownGroup(subject, scope)) ? '' : undefined;
 }
 
-function groupsOf({ databases }: Scope): JudgedGroup[] {
+function groupsOf({ databases }: Scope): GroupWithForecast[] {
   return databases.flatMap(({ group }) => group ?? []);
 }
 

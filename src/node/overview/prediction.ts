@@ -6,7 +6,7 @@ import { agreementProblems, type KnownNode } from './agreement.ts';
 import { type Condition, conditionOf, severities } from './condition.ts';
 import { backupOutlook, lossOutlook } from './data-outlook.ts';
 import { finding, findingOf } from './findings.ts';
-import { absenceAdvice, type JudgedGroup, type RemovalRules } from './group-advice.ts';
+import { absenceAdvice, type GroupWithForecast, type RemovalRules } from './group-advice.ts';
 import { type NodeView, nodeViews } from './node-views.ts';
 import { failureOutlook, failuresOf, type Scope, writesOutlook } from './outlook.ts';
 import { namesText } from './status-words.ts';
@@ -28,7 +28,7 @@ export interface ClusterDescription {
 export interface Rated {
   readonly status: DatabaseStatus;
   readonly condition: Condition;
-  readonly group: JudgedGroup | undefined;
+  readonly group: GroupWithForecast | undefined;
 }
 
 export interface Prediction {
@@ -62,9 +62,9 @@ const removedAdvice =
 /** What works now, and what would happen after a failure. What the description does not show is called unknown. */
 export function predict(description: ClusterDescription): Prediction {
   const { status, groups, survey, etcd } = description;
-  const { judged, removal } = judgedGroups(description);
+  const { byDatabase, removal } = forecastGroups(description);
   const rated = status.databases.map((one): Rated => {
-    const group = judged.get(one.database);
+    const group = byDatabase.get(one.database);
     const condition = conditionOf(one, group);
     // A removed node must join the cluster again, not single groups.
     const isLeftOut = isRemoved(description) && one.role === 'replica' && one.replicator === undefined;
@@ -72,7 +72,7 @@ export function predict(description: ClusterDescription): Prediction {
   });
   rated.sort((a, b) => b.condition.severity - a.condition.severity || (a.status.database < b.status.database ? -1 : 1));
   const nodes = withReports(nodeViews(status, groups), survey);
-  const scope = scopeOf(description, judged, nodes);
+  const scope = scopeOf(description, byDatabase, nodes);
   const failures = failuresOf(scope);
   const loss = lossOutlook(scope);
   const backup = backupOutlook(scope);
@@ -110,18 +110,18 @@ function adviceOf(findings: readonly Finding[]): string {
   return hintsOf('broken')[0] ?? risks.find((hint) => !hint.startsWith('Wait')) ?? risks[0] ?? '';
 }
 
-interface JudgedGroups {
+interface GroupsWithForecasts {
   /** By database. */
-  readonly judged: ReadonlyMap<string, JudgedGroup>;
+  readonly byDatabase: ReadonlyMap<string, GroupWithForecast>;
   readonly removal: RemovalRules;
 }
 
 /** Thousands of idle groups have few different forecasts. */
-function judgedGroups(description: ClusterDescription): JudgedGroups {
+function forecastGroups(description: ClusterDescription): GroupsWithForecasts {
   const { groups, survey, etcd, nowMs } = description;
   const coordinator = { etcd, isLost: survey?.coordinatorLost === true };
   const surroundings: Surroundings = { nowMs, coordinator, nodes: nodeStates(description) };
-  const known = new Map<string, JudgedGroup['forecast']>();
+  const known = new Map<string, GroupWithForecast['forecast']>();
   const forecastOf = (group: Group) => {
     const { members, acks, automatic, maxLag, pausedUntilMs, leader, idle, vacant, health } = group;
     const key = JSON.stringify([members, acks, automatic, maxLag, pausedUntilMs, leader, idle, vacant, health]);
@@ -135,7 +135,7 @@ function judgedGroups(description: ClusterDescription): JudgedGroups {
     isManaged: etcd.length > 0,
     forced: [...new Set([...known.values()].flatMap((forecast) => forecast.forcedRemovals))],
   };
-  return { judged: new Map(forecasts.map((group) => [group.database, { ...group, removal }])), removal };
+  return { byDatabase: new Map(forecasts.map((group) => [group.database, { ...group, removal }])), removal };
 }
 
 /** A disk that is full for one database counts as full for the idle ones. */
@@ -169,19 +169,19 @@ function withTransactions(nodes: readonly NodeView[], survey: GroupSurvey | unde
 /** The users' database has a group and replicas like the others, but people think of their own. */
 function scopeOf(
   { status, survey }: ClusterDescription,
-  judged: ReadonlyMap<string, JudgedGroup>,
+  byDatabase: ReadonlyMap<string, GroupWithForecast>,
   nodes: readonly NodeView[],
 ): Scope {
   const local = new Map(status.databases.map((one) => [one.database, one]));
   // A witness has groups without databases.
-  const names = [...new Set([...local.keys(), ...judged.keys()])];
+  const names = [...new Set([...local.keys(), ...byDatabase.keys()])];
   const own = names.filter((name) => name !== systemDatabaseName);
   const databases = (own.length > 0 ? own : names).map((name) => ({
     name,
     status: local.get(name),
-    group: judged.get(name),
+    group: byDatabase.get(name),
   }));
-  const members = new Set([...judged.values()].flatMap((group) => group.members.map(idOf)));
+  const members = new Set([...byDatabase.values()].flatMap((group) => group.members.map(idOf)));
   const unasked = nodes.filter(
     ({ nodeId, isSelf, reachable }) => !isSelf && reachable !== false && members.has(nodeId),
   );

@@ -24,11 +24,11 @@ import { roleText } from './status-words.ts';
 import { versionProblems } from './version-problems.ts';
 
 /** Milliseconds for which a survey is shown again, and the multiple of its processor time if that is longer: it takes 1 % of a core. */
-const minFreshMs = 1_000;
-const restFactor = 100;
+const minTtlMs = 1_000;
+const ttlPerCpuTime = 100;
 
 /** Milliseconds to wait for a new survey while there is an old one: unreachable nodes answer late. */
-const patienceMs = 300;
+const refreshWaitMs = 300;
 
 /** Databases in an answer, by default and at most. */
 const defaultLimit = 50;
@@ -41,7 +41,7 @@ interface Survey extends ClusterDescription {
   readonly vitals: NodeVitals;
 }
 
-interface KnownSurvey extends Survey {
+interface CachedSurvey extends Survey {
   /** For super-admins, who all see the same. */
   readonly report: Report;
   readonly freshUntilMs: number;
@@ -61,9 +61,9 @@ interface Report {
 /** Summaries of a node for people. Any number of readers cost as much as one. */
 export class Summaries {
   readonly #node: Node;
-  #latest: KnownSurvey | undefined;
-  #making: Promise<KnownSurvey> | undefined;
-  #processor = { atMs: 0, usedMs: 0 };
+  #latest: CachedSurvey | undefined;
+  #refreshing: Promise<CachedSurvey> | undefined;
+  #lastCpuSample = { atMs: 0, usedMs: 0 };
 
   constructor(node: Node) {
     this.#node = node;
@@ -93,21 +93,21 @@ export class Summaries {
     };
   }
 
-  async #survey(): Promise<KnownSurvey> {
+  async #survey(): Promise<CachedSurvey> {
     const { clock, timers } = this.#node.runtime;
     const latest = this.#latest;
     if (latest !== undefined && clock.monotonicMs() < latest.freshUntilMs) {
       return latest;
     }
-    this.#making ??= this.#make().finally(() => {
-      this.#making = undefined;
+    this.#refreshing ??= this.#refresh().finally(() => {
+      this.#refreshing = undefined;
     });
     return latest === undefined
-      ? await this.#making
-      : await inTime(timers, patienceMs, this.#making, () => new Error('late')).catch(() => latest);
+      ? await this.#refreshing
+      : await inTime(timers, refreshWaitMs, this.#refreshing, () => new Error('late')).catch(() => latest);
   }
 
-  async #make(): Promise<KnownSurvey> {
+  async #refresh(): Promise<CachedSurvey> {
     const { runtime, groups } = this.#node;
     const members = this.#node.etcdMembers().catch(() => []);
     const [surveyed, etcd] = await Promise.all([groups?.surveyor.survey(members), members]);
@@ -123,16 +123,16 @@ export class Summaries {
     };
     const report = reportOf(survey);
     const { user, system } = process.threadCpuUsage(start);
-    const restMs = Math.max(minFreshMs, (restFactor * (user + system)) / microsecondsPerMs);
-    this.#latest = { ...survey, report, freshUntilMs: runtime.clock.monotonicMs() + restMs };
+    const ttlMs = Math.max(minTtlMs, (ttlPerCpuTime * (user + system)) / microsecondsPerMs);
+    this.#latest = { ...survey, report, freshUntilMs: runtime.clock.monotonicMs() + ttlMs };
     return this.#latest;
   }
 
   #vitals({ uptimeMs, databases, certificate }: StatusResponse): NodeVitals {
     const { user, system } = process.cpuUsage();
     const usedMs = (user + system) / microsecondsPerMs;
-    const before = this.#processor;
-    this.#processor = { atMs: uptimeMs, usedMs };
+    const before = this.#lastCpuSample;
+    this.#lastCpuSample = { atMs: uptimeMs, usedMs };
     const disks = databases.flatMap(({ storage }) => storage ?? []);
     return {
       uptimeMs,

@@ -49,7 +49,7 @@ export class PublicationAdministration {
     const managed = this.#node.databases.get(database);
     await managed.definitions.run(async () => {
       const { publication: current } = (await this.#requirePublication(database, source)).scope(new Uint8Array());
-      await this.#take(request, {
+      await this.#pull(request, {
         publication: hasSubscribers(current) ? withSubscribers(database, definition) : definition,
       });
     });
@@ -66,20 +66,20 @@ export class PublicationAdministration {
     await databases.wake(database);
     const { part } = databases.get(database).specification;
     if (part?.kind !== 'collection') {
-      return (await this.#take(request, { isVerified: true })).compared;
+      return (await this.#pull(request, { isVerified: true })).compared;
     }
     let rows = 0;
     let different = 0;
     for (const name of part.sources) {
       const source = sourceDatabaseOf({ database, source: name });
-      const { compared } = await this.#take(request, { isVerified: true, source: { name } }, source);
+      const { compared } = await this.#pull(request, { isVerified: true, source: { name } }, source);
       rows += compared.rows;
       different += compared.different;
     }
     return { rows, different };
   }
 
-  async #take(
+  async #pull(
     { database: name, source }: VerifyPublicationRequest,
     options: TakeOptions,
     from: string = source,

@@ -44,28 +44,28 @@ export interface PublicationState {
 /** Keeps a publication up to date with its source, a database on the same node. */
 export class PublicationLink implements AsyncDisposable {
   readonly #options: PublicationLinkOptions;
-  readonly #taking: WokenTask;
-  readonly #checking: WokenTask;
-  #followed: { readonly source: Database; readonly leave: () => void } | undefined;
+  readonly #pullTask: WokenTask;
+  readonly #checkTask: WokenTask;
+  #subscription: { readonly source: Database; readonly unsubscribe: () => void } | undefined;
   #takenTxId = 0;
   #progress: CopyProgress | undefined;
 
   constructor(options: PublicationLinkOptions) {
     const { runtime, limits } = options;
     this.#options = options;
-    this.#taking = new WokenTask({ runtime, pauseMs, ...limits, run: () => this.#take() });
-    this.#checking = new WokenTask({ runtime, pauseMs: checkIntervalMs, ...limits, run: async () => this.#check() });
-    this.#taking.wake();
-    this.#checking.wake();
+    this.#pullTask = new WokenTask({ runtime, pauseMs, ...limits, run: () => this.#pull() });
+    this.#checkTask = new WokenTask({ runtime, pauseMs: checkIntervalMs, ...limits, run: async () => this.#check() });
+    this.#pullTask.wake();
+    this.#checkTask.wake();
   }
 
   get state(): PublicationState {
     const takenTxId = this.#takenTxId;
     const progress = this.#progress;
-    const error = this.#taking.error ?? this.#upstreamError;
+    const error = this.#pullTask.error ?? this.#upstreamError;
     const { sourceName: source } = this.#options;
     const lagTransactions = Math.max(0, (this.#options.source()?.opened?.shownPosition().txId ?? 0) - takenTxId);
-    return { source, takenTxId, lagTransactions, progress, error, retry: () => this.#taking.retry() };
+    return { source, takenTxId, lagTransactions, progress, error, retry: () => this.#pullTask.retry() };
   }
 
   /** Why one of several sources is outdated. */
@@ -86,17 +86,17 @@ export class PublicationLink implements AsyncDisposable {
   }
 
   #check(): void {
-    this.#checking.wake();
+    this.#checkTask.wake();
     const source = this.#options.source()?.opened;
-    if (source !== this.#followed?.source || source?.shownPosition().txId !== this.#takenTxId) {
-      this.#taking.wake();
+    if (source !== this.#subscription?.source || source?.shownPosition().txId !== this.#takenTxId) {
+      this.#pullTask.wake();
     }
   }
 
-  async #take(): Promise<void> {
+  async #pull(): Promise<void> {
     const { database, sourceName, collected } = this.#options;
     const source = this.#options.source()?.opened;
-    this.#follow(source);
+    this.#subscribeTo(source);
     if (source === undefined) {
       throw new QuorateError(
         'UNAVAILABLE',
@@ -118,45 +118,45 @@ export class PublicationLink implements AsyncDisposable {
       })
       .catch((error: unknown) => {
         throw isQuorateError(error) && error.code === 'INVALID_ARGUMENT' && collected === undefined
-          ? this.#outdated(error)
+          ? this.#outdatedDefinition(error)
           : error;
       });
     this.#progress = progress;
     this.#takenTxId = hub.txId;
     if (progress !== undefined) {
-      this.#taking.wake();
+      this.#pullTask.wake();
     }
     // After a restart, the next round reads the log of the source from there.
     source.source.keep(this.#readerName, Math.max(source.source.firstTxId(), hub.txId - maxUnstored));
   }
 
   /** The schema of the source no longer fits the definition. */
-  #outdated(cause: QuorateError): QuorateError {
+  #outdatedDefinition(cause: QuorateError): QuorateError {
     const { database, sourceName } = this.#options;
     const name = database.name.replace(`${sourceName}-`, '');
     const hint = `The schema of ${sourceName} has changed. Define the publication again: quorate publication change ${sourceName} ${name} --table …`;
     return new QuorateError('INVALID_ARGUMENT', cause.message, { hint, cause });
   }
 
-  #follow(source: Database | undefined): void {
-    if (this.#followed?.source !== source) {
-      this.#followed?.leave();
-      const wake = () => this.#taking.wake();
+  #subscribeTo(source: Database | undefined): void {
+    if (this.#subscription?.source !== source) {
+      this.#subscription?.unsubscribe();
+      const wake = () => this.#pullTask.wake();
       // A primary reports its commits, and a replica what it has applied.
-      const ends = source && [source.source.subscribe(wake, false), source.sink.subscribe(wake)];
-      const leave = () => {
-        for (const end of ends ?? []) {
+      const unsubscribers = source && [source.source.subscribe(wake, false), source.sink.subscribe(wake)];
+      const unsubscribe = () => {
+        for (const end of unsubscribers ?? []) {
           end();
         }
         source?.source.keep(this.#readerName, undefined);
       };
-      this.#followed = source && { source, leave };
+      this.#subscription = source && { source, unsubscribe };
     }
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    await Promise.all([this.#taking, this.#checking].map((task) => task[Symbol.asyncDispose]()));
-    this.#follow(undefined);
+    await Promise.all([this.#pullTask, this.#checkTask].map((task) => task[Symbol.asyncDispose]()));
+    this.#subscribeTo(undefined);
   }
 }
 

@@ -21,10 +21,15 @@ const blockBytes = 8 * 1024 * 1024;
 const maxUndoneBytes = 256 * 1024 * 1024;
 
 /** How often the progress of a restore is reported, in milliseconds. */
-const reportMs = 300;
+const progressIntervalMs = 300;
 
 /** The log is not enough: it no longer goes back so far, lacks old values, or has a record that cannot be read. */
-const logEnds: ReadonlySet<ErrorCode> = new Set(['SNAPSHOT_REQUIRED', 'DIVERGED', 'SCHEMA_MISMATCH', 'PROTOCOL_ERROR']);
+const logInsufficientCodes: ReadonlySet<ErrorCode> = new Set([
+  'SNAPSHOT_REQUIRED',
+  'DIVERGED',
+  'SCHEMA_MISMATCH',
+  'PROTOCOL_ERROR',
+]);
 
 /**
  * Makes a copy of a database as it was. The log needs no backup for this: what came later is undone in a copy of the current content.
@@ -83,7 +88,7 @@ async function* copyFromLog(
     }
     return { file, txId: position.txId, hash: Uint8Array.from(position.hash), names: [] };
   } catch (error) {
-    if (isQuorateError(error) && logEnds.has(error.code)) {
+    if (isQuorateError(error) && logInsufficientCodes.has(error.code)) {
       removeDatabaseFile(file);
       return undefined;
     }
@@ -146,7 +151,8 @@ async function* copyFromBackup(
   }).catch((error: unknown) => {
     throw withRestoreCommand(error, () => `quorate restore-rows ${source.database}`);
   });
-  const isDone = () => Promise.race([restored.then(() => true), runtime.timers.sleep(reportMs).then(() => false)]);
+  const isDone = () =>
+    Promise.race([restored.then(() => true), runtime.timers.sleep(progressIntervalMs).then(() => false)]);
   while (!(await isDone())) {
     if (progress !== undefined) {
       yield { kind: 'progress', progress };

@@ -24,10 +24,10 @@ import type { PastSource } from './types.ts';
 /** Transactions that are read together from the log, backwards. */
 const blockLength = 200;
 
-const pieceBytes = 4 * 1024 * 1024;
+const readBytes = 4 * 1024 * 1024;
 
 /** How long a search for transactions may take before the answer says where to continue, in milliseconds. */
-const searchMs = 3_000;
+const searchLimitMs = 3_000;
 
 const defaultLimit = 50;
 
@@ -81,7 +81,7 @@ export class PastLog implements Disposable {
     for (let last = txId - 1; last >= this.firstTxId; last -= blockLength) {
       const entries: BackupLogEntry[] = [];
       for (let next = Math.max(this.firstTxId, last - blockLength + 1); next <= last; ) {
-        const { bytes, lastTxId } = await this.reader.read(next, last, pieceBytes);
+        const { bytes, lastTxId } = await this.reader.read(next, last, readBytes);
         entries.push(...Array.from(decodeRecords(bytes), entryOf));
         next = lastTxId + 1;
       }
@@ -129,7 +129,7 @@ export async function listTransactions(
 ): Promise<TransactionsResponse> {
   using log = new PastLog(source, runtime);
   const { clock } = runtime;
-  const endMs = clock.monotonicMs() + searchMs;
+  const endMs = clock.monotonicMs() + searchLimitMs;
   const transactions: BackupLogEntry[] = [];
   const wanted = table.toLowerCase();
   /** Returns whether to stop. */

@@ -25,7 +25,7 @@ const maxLimit = 1_000;
 /** How long a restore waits until the newest transactions are in the backup, in milliseconds. */
 const flushLimitMs = 10_000;
 
-const nothing: PastRowsResponse = {
+const emptyResponse: PastRowsResponse = {
   pastTxId: 0,
   liveTxId: 0,
   tables: [],
@@ -45,14 +45,14 @@ export class Recovery {
 
   transactions(request: TransactionsRequest, signal: AbortSignal): Promise<TransactionsResponse> {
     const limited = { ...request, limit: Math.min(request.limit, maxLimit) };
-    return this.#on(request.database, (source) =>
+    return this.#withSource(request.database, (source) =>
       this.#node.past.read({ kind: 'transactions', source, request: limited }, signal),
     );
   }
 
   changes(request: TransactionChangesRequest, signal: AbortSignal): Promise<TransactionChangesResponse> {
     const limited = { ...request, maxRows: Math.min(request.maxRows, maxLimit) };
-    return this.#on(request.database, (source) =>
+    return this.#withSource(request.database, (source) =>
       this.#node.past.read({ kind: 'changes', source, request: limited }, signal),
     );
   }
@@ -63,14 +63,14 @@ export class Recovery {
    * @throws QuorateError INVALID_ARGUMENT, BACKUP_NOT_FOUND, OVERLOADED, and those of `copyRowsBack`
    */
   rows(request: PastRowsRequest, begin: Begin | undefined, signal: AbortSignal): Promise<PastRowsResponse> {
-    return this.#on(request.database, async (source, database, managed) => {
+    return this.#withSource(request.database, async (source, database, managed) => {
       const point = pointOf(request, database);
       const completeBackup = () =>
         Promise.allSettled([...managed.backup.uploads.values()].map((upload) => upload.flush(flushLimitMs)));
       const answer = await this.#node.past.use(source, point, completeBackup, (copy) =>
         this.#compare(request, { source, copy, begin, signal }),
       );
-      return 'progress' in answer ? { ...nothing, ...answer } : answer;
+      return 'progress' in answer ? { ...emptyResponse, ...answer } : answer;
     });
   }
 
@@ -84,8 +84,8 @@ export class Recovery {
     const undoneTxId = until?.$case === 'undoneTxId' ? until.value : undefined;
     const kinds = request.kinds.length === 0 ? [...rowKinds] : request.kinds;
     const page = new RowPage(Math.min(request.maxRows, maxLimit));
-    const answer = { ...nothing, progress: undefined, pastTxId: copy.txId, tables: [...nothing.tables] };
-    const note = ({ message }: CompareRowsResponse) => {
+    const answer = { ...emptyResponse, progress: undefined, pastTxId: copy.txId, tables: [...emptyResponse.tables] };
+    const collect = ({ message }: CompareRowsResponse) => {
       if (message?.$case === 'liveTxId') {
         answer.liveTxId = message.value;
       } else if (message?.$case === 'table') {
@@ -118,7 +118,7 @@ export class Recovery {
         runtime,
         files,
         (response) => {
-          note(response);
+          collect(response);
           return receive(response);
         },
         signal,
@@ -130,7 +130,7 @@ export class Recovery {
   }
 
   /** The database stays open meanwhile. */
-  #on<Answer>(
+  #withSource<Answer>(
     name: string,
     action: (source: PastSource, database: Database, managed: ManagedDatabase) => Promise<Answer>,
   ): Promise<Answer> {

@@ -10,11 +10,11 @@ import type { CopyStep, PastCopy, PastSource, PastWork } from './types.ts';
 const maxCopies = 3;
 
 /** How long a copy is kept after its last use, and how long one is prepared for that nobody asks for, in milliseconds. */
-const keptMs = 10 * 60_000;
-const patienceMs = 30_000;
+const readyTtlMs = 10 * 60_000;
+const abandonedTtlMs = 30_000;
 
 /** How long a request waits for a copy before it is answered with the progress, in milliseconds. */
-const answerMs = 2_000;
+const maxWaitMs = 2_000;
 
 /** Processes that read logs or compare databases at the same time. Other requests wait. */
 const maxReaders = 2;
@@ -31,7 +31,7 @@ export interface PastStatesOptions {
 }
 
 /** A copy that is ready or being made. */
-interface KeptCopy {
+interface CachedCopy {
   readonly directory: string;
   readonly stop: AbortController;
   readonly ready: Promise<PastCopy>;
@@ -44,7 +44,7 @@ interface KeptCopy {
 /** Earlier states of the databases of a node, as temporary copies, and their former transactions. */
 export class PastStates implements AsyncDisposable {
   readonly #options: PastStatesOptions;
-  readonly #copies = new Map<string, KeptCopy>();
+  readonly #copies = new Map<string, CachedCopy>();
   readonly readers = new Slots(maxReaders);
   readonly #schedule: Schedule;
 
@@ -77,37 +77,37 @@ export class PastStates implements AsyncDisposable {
     action: (copy: PastCopy) => Promise<Result>,
   ): Promise<Result | { readonly progress: RestoreProgress }> {
     const key = JSON.stringify([source.databaseId, source.file, point]);
-    const kept = this.#copies.get(key) ?? this.#make(key, { source, point }, completeBackup);
+    const cached = this.#copies.get(key) ?? this.#make(key, { source, point }, completeBackup);
     this.#schedule.cancel(key);
-    kept.users += 1;
+    cached.users += 1;
     try {
-      const copy = await this.#soon(kept.ready).catch((error: unknown) => {
+      const copy = await this.#awaitBriefly(cached.ready).catch((error: unknown) => {
         this.#remove(key);
         throw error;
       });
-      return copy === undefined ? { progress: kept.progress } : await action(copy);
+      return copy === undefined ? { progress: cached.progress } : await action(copy);
     } finally {
-      kept.users -= 1;
-      kept.usedAtMs = this.#options.runtime.clock.monotonicMs();
-      if (kept.users === 0 && this.#copies.get(key) === kept) {
-        this.#schedule.after(kept.isReady ? keptMs : patienceMs, () => this.#remove(key), key);
+      cached.users -= 1;
+      cached.usedAtMs = this.#options.runtime.clock.monotonicMs();
+      if (cached.users === 0 && this.#copies.get(key) === cached) {
+        this.#schedule.after(cached.isReady ? readyTtlMs : abandonedTtlMs, () => this.#remove(key), key);
       }
     }
   }
 
   /** Undefined if it takes longer. */
-  async #soon(ready: Promise<PastCopy>): Promise<PastCopy | undefined> {
+  async #awaitBriefly(ready: Promise<PastCopy>): Promise<PastCopy | undefined> {
     const answered = new AbortController();
-    const late = this.#options.runtime.timers.sleep(answerMs, answered.signal).then(() => undefined);
-    return await Promise.race([ready, late]).finally(() => answered.abort());
+    const timeout = this.#options.runtime.timers.sleep(maxWaitMs, answered.signal).then(() => undefined);
+    return await Promise.race([ready, timeout]).finally(() => answered.abort());
   }
 
   #make(
     key: string,
     wanted: { readonly source: PastSource; readonly point: RestorePoint },
     completeBackup: () => Promise<unknown>,
-  ): KeptCopy {
-    this.#makeRoom();
+  ): CachedCopy {
+    this.#evictIfFull();
     const { limits, newWorkPath } = this.#options;
     const directory = newWorkPath();
     const stop = new AbortController();
@@ -115,11 +115,11 @@ export class PastStates implements AsyncDisposable {
     const copy = async () => {
       for await (const step of workResults<CopyStep>(entry, work, stop.signal)) {
         if (step.kind === 'done') {
-          kept.isReady = true;
+          cached.isReady = true;
           return step.copy;
         }
         if (step.kind === 'progress') {
-          kept.progress = step.progress;
+          cached.progress = step.progress;
         } else {
           await completeBackup();
         }
@@ -127,15 +127,15 @@ export class PastStates implements AsyncDisposable {
       throw new QuorateError('UNAVAILABLE', 'the earlier state could not be prepared');
     };
     const ready = copy();
-    const kept: KeptCopy = { directory, stop, ready, progress: noProgress, isReady: false, users: 0, usedAtMs: 0 };
-    this.#copies.set(key, kept);
+    const cached: CachedCopy = { directory, stop, ready, progress: noProgress, isReady: false, users: 0, usedAtMs: 0 };
+    this.#copies.set(key, cached);
     // Whoever asks next gets the error.
     ready.catch(() => {});
-    return kept;
+    return cached;
   }
 
   /** @throws QuorateError OVERLOADED */
-  #makeRoom(): void {
+  #evictIfFull(): void {
     if (this.#copies.size < maxCopies) {
       return;
     }
@@ -146,20 +146,21 @@ export class PastStates implements AsyncDisposable {
         hint: 'Try again in a minute.',
       });
     }
-    this.#remove(oldest[0]);
+    const [oldestKey] = oldest;
+    this.#remove(oldestKey);
   }
 
   #remove(key: string): void {
-    const kept = this.#copies.get(key);
-    if (kept === undefined) {
+    const cached = this.#copies.get(key);
+    if (cached === undefined) {
       return;
     }
     this.#copies.delete(key);
     this.#schedule.cancel(key);
-    kept.stop.abort();
-    const { directory } = kept;
+    cached.stop.abort();
+    const { directory } = cached;
     const remove = async () => {
-      await kept.ready.catch(() => {});
+      await cached.ready.catch(() => {});
       await this.read({ kind: 'remove', directory }, this.#schedule.signal);
     };
     remove().catch(() => this.#options.runtime.files.removeSync(directory));
