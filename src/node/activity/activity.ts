@@ -5,18 +5,24 @@ import type { RunningSql, SqlSource } from './running-sql.ts';
 import { StatementStatistics } from './statement-statistics.ts';
 import { TrackedTransaction, type TransactionLimits } from './tracked-transaction.ts';
 
-/** Distance of the first ids of two starts, so that an id from before a restart hardly means something else afterwards. */
+/**
+ * Each start of the node begins its ids at a random multiple of this, so that an id from before a restart is unlikely to name another
+ * statement.
+ */
 const idsPerStart = 1_000;
 
-/** Errors of statements that ran for long in vain. */
+/** Errors of statements that were interrupted. Their time still counts in the statistics. */
 const stoppedCodes: ReadonlySet<ErrorCode> = new Set(['QUERY_TIMEOUT', 'QUERY_TOO_LARGE', 'QUERY_STOPPED']);
 
-/** The SQL that runs for clients of a node, and their open transactions. The limits of each client bound their number. */
+/**
+ * Tracks the running statements and open transactions of a node's clients, so that they can be listed and stopped. The limits of each
+ * client bound their number.
+ */
 export class Activity {
   readonly #runtime: Pick<Runtime, 'clock'>;
   readonly #limits: TransactionLimits;
   readonly statistics: StatementStatistics;
-  /** Since the start, on this node. */
+  /** Reads and writes on this node since it started. */
   readonly counts = { reads: 0, writes: 0 };
   readonly #statements = new Set<RunningSql>();
   readonly #transactions = new Set<TrackedTransaction>();
@@ -29,7 +35,7 @@ export class Activity {
     this.#lastId = Math.floor(runtime.random.next() * idsPerStart) * idsPerStart;
   }
 
-  /** Call `answered` or `failed` at its end. */
+  /** Registers running SQL. Call `answered` or `failed` when it ends. */
   begin(
     source: SqlSource,
     statements: readonly Statement[],
@@ -58,7 +64,7 @@ export class Activity {
     return this.#lastId;
   }
 
-  /** Call its `close` at the end. */
+  /** Registers an open transaction. Call its `close` when it ends. */
   open(source: SqlSource): TrackedTransaction {
     const transaction = new TrackedTransaction({
       id: this.#nextId(),

@@ -10,7 +10,7 @@ const maxSamples = 360;
 export interface NodeState {
   readonly writes: number;
   readonly reads: number;
-  /** Of the replica that is furthest behind. */
+  /** The lag of the replica that is furthest behind. */
   readonly lagMs: number;
   readonly freeDiskBytes: number;
 }
@@ -20,7 +20,10 @@ type Sample = Omit<
   'untilMs' | 'intervalMs'
 >;
 
-/** The last hour of a node, for people without a monitoring system. The cost does not depend on the number of databases. */
+/**
+ * Keeps time series of a node's load for the last hour, for people without a monitoring system. The cost does not depend on the number of
+ * databases.
+ */
 export class NodeSeries implements Disposable {
   readonly #runtime: Pick<Runtime, 'clock' | 'timers' | 'logger'>;
   readonly #sample: () => NodeState;

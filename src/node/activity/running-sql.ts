@@ -21,24 +21,27 @@ interface SurroundingTransaction {
   readonly stopRead: StopRead | undefined;
 }
 
-/** A statement without an answer so far, or several that were sent together. */
+/** A statement that has not been answered yet, or several that were sent together. */
 export interface RunningSql {
   readonly id: number;
   readonly source: SqlSource;
   readonly statements: readonly Statement[];
-  /** By the monotonic clock, in milliseconds. */
+  /** When it began, by the monotonic clock, in milliseconds. */
   readonly sinceMs: number;
   /** Whether it is a transaction by itself that needs the write lock. */
   readonly writes: boolean;
   readonly transaction: SurroundingTransaction | undefined;
-  /** Present if a reader process runs it. */
+  /** Interrupts the statement. Set only if a reader process runs it. */
   readonly stop: StopRead | undefined;
 }
 
-/** What became of something that was to end. `later`: a writing statement must finish before its transaction is rolled back. */
+/**
+ * The outcome of a request to end a statement, transaction or connection. `later`: a writing statement must finish before its transaction
+ * is rolled back. `gone`: it had already ended, or is committing.
+ */
 export type Ending = 'ended' | 'later' | 'gone';
 
-/** Stops a read; undefined if this statement cannot be interrupted. */
+/** Returns the function that interrupts a statement; undefined if it cannot be interrupted. */
 export function stopOf({ transaction, stop }: RunningSql): StopRead | undefined {
   return transaction === undefined ? stop : transaction.stopRead;
 }

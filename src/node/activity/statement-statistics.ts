@@ -9,21 +9,23 @@ import {
 } from '../../sqlite/interface.ts';
 import type { RunningSql, SqlSource } from './running-sql.ts';
 
-/** Maximum number of entries; those that took the least time make room. */
+/** Maximum number of entries. Beyond it, those with the least total time are evicted. */
 const maxEntries = 2_000;
 
-/** Maximum number of texts whose statement is known, and their total length. Beyond it, all are forgotten. */
+/** Limits of the cache of normalized statements: number of texts, and their total length. Beyond either, the cache is cleared. */
 const maxTexts = 5_000;
 const maxTextsLength = 4 * 1024 * 1024;
 
-/** Characters of a text by which its statement is found. */
+/** Only this many characters of a statement are used as its cache key. */
 const maxKeyLength = 16 * 1024;
 
-/** Buckets for each doubling of a duration in microseconds, and all of them: up to two minutes. */
+/** Durations are counted in a logarithmic histogram, with this many buckets for each doubling, from a microsecond to about two minutes. */
 const bucketsPerDoubling = 4;
 const bucketCount = 27 * bucketsPerDoubling;
 
-/** A literal in most statements. It is enough that texts with the same rest are the same statement. */
+/**
+ * Matches most literals, for a cheap cache key. It need not be exact, as long as texts with the same key normalize to the same statement.
+ */
 const literal = /'[^']*'|\b\d+(?:\.\d+)?\b/g;
 
 /** What a normalized statement of one user on one database has cost. */
@@ -94,10 +96,10 @@ type AnsweredSql = Pick<RunningSql, 'source' | 'statements' | 'sinceMs'>;
 export class StatementStatistics {
   readonly #clock: Clock;
   readonly #sinceMs: number;
-  /** By text, by text without literals, and by normalized text. */
+  /** Caches the shape of a statement by its text, and by its text without literals, so that few statements must be normalized. */
   readonly #shapeCache = new Map<string, Shape>();
   #textsLength = 0;
-  /** By normalized text. */
+  /** All shapes that have entries, by normalized text. */
   readonly #shapes = new Map<string, Shape>();
   #size = 0;
 
@@ -131,7 +133,7 @@ export class StatementStatistics {
     }
   }
 
-  /** Counts a statement that was stopped after so long. */
+  /** Counts an interrupted statement with the time for which it ran. */
   stopped({ source, statements: [statement], sinceMs }: AnsweredSql): void {
     if (statement !== undefined) {
       this.#entryOf(source, statement.sql).add(this.#clock.monotonicMs() - sinceMs, 0, 0);
@@ -190,7 +192,7 @@ export class StatementStatistics {
     this.#shapeCache.set(text, shape);
   }
 
-  /** Drops a tenth of the entries: those that took the least time, except for the new one. */
+  /** Evicts the tenth of the entries with the least total time, but never the one that was just added. */
   #evict(added: Entry): void {
     const kept = new Set(
       this.#all()
@@ -225,7 +227,7 @@ export class StatementStatistics {
     );
   }
 
-  /** Those that took the most time first. */
+  /** Lists all entries, by descending total time. */
   list(): readonly StatementCost[] {
     return this.#all().sort((one, other) => other.totalMs - one.totalMs);
   }

@@ -29,19 +29,19 @@ interface TrackedOptions {
 /** Length from which the last statement is kept without its values, to save memory. */
 const longSqlLength = 4 * 1024;
 
-/** An open transaction of a client, as others see it. */
+/** The state of a client's open transaction for the list of activity, and the means to roll it back on request. */
 export class TrackedTransaction {
   readonly #options: TrackedOptions;
-  /** Copied, because a closed connection has none. */
+  /** The client's address. It is copied at the start, because a closed socket no longer has one. */
   readonly address: string;
   readonly sinceMs: number;
   /** Whether it has the write lock, or waits for it. */
   lock: 'none' | 'awaited' | 'held' = 'none';
-  /** Statements so far. */
+  /** Number of statements so far. */
   count = 0;
-  /** The last of them. */
+  /** The text of the last statement. */
   sql = '';
-  /** What it reads before its first write. */
+  /** The pinned snapshot that the transaction reads before its first write. */
   snapshot: ReadSnapshot | undefined;
   /** Gives up waiting for the write lock. */
   abandon: ((reason: QuorateError) => void) | undefined;
@@ -70,7 +70,7 @@ export class TrackedTransaction {
     return this.#options.source;
   }
 
-  /** Since the last answer; 0 while a statement runs. */
+  /** Milliseconds since the last answer; 0 while a statement runs or waits for the write lock. */
   get idleMs(): number {
     return this.#running === undefined && this.lock !== 'awaited'
       ? this.#options.clock.monotonicMs() - this.#answeredMs
@@ -125,7 +125,7 @@ export class TrackedTransaction {
     }
   }
 
-  /** Takes the write lock. */
+  /** Runs the action that acquires the write lock, and tracks the state of the lock. */
   async takeLock<Result>(action: () => Promise<Result>): Promise<Result> {
     this.lock = 'awaited';
     try {
@@ -142,7 +142,7 @@ export class TrackedTransaction {
     }
   }
 
-  /** Runs a commit, which nothing can end. */
+  /** Runs the commit. Meanwhile, `end` has no effect. */
   async commit<Result>(action: () => Promise<Result>): Promise<Result> {
     this.#isCommitting = true;
     try {
@@ -154,7 +154,7 @@ export class TrackedTransaction {
     }
   }
 
-  /** Rolls it back; its client is told so at its next request. */
+  /** Rolls the transaction back. Its client gets TRANSACTION_CLOSED at its next request. */
   end(): Ending {
     if (this.#isCommitting || this.#endReason !== undefined) {
       return 'gone';

@@ -20,12 +20,12 @@ const maxListed = 1_000;
 
 const defaultStatements = 100;
 
-/** What has the write lock, or wants it. */
+/** A statement or a transaction. Either can hold the write lock or wait for it. */
 type Work = RunningSql | TrackedTransaction;
 
 /**
- * Activity of a node as a user may see it: everything on databases with the permission `admin`, and what is the user's own. Of others,
- * only that they have a write lock for which this user waits.
+ * The activity of a node, filtered for one user, who sees their own work and everything on databases where they have `admin`. Other work is
+ * listed only if it holds a write lock for which visible work waits, and then without its user, address and SQL.
  */
 export class VisibleActivity {
   readonly #node: Node;
@@ -181,7 +181,10 @@ export class VisibleActivity {
     }
   }
 
-  /** Also ends transactions that outlive the connection, because HTTP clients may use another one for each request. */
+  /**
+   * Closes a connection and rolls back the transactions that it began. Those would otherwise stay open, because HTTP clients may use
+   * another connection for each request.
+   */
   disconnect(id: number, connections: Connections): Ending {
     const connection = [...this.#connections(connections)].find((one) => one.id === id);
     if (connection === undefined) {
@@ -218,7 +221,7 @@ function costOf(cost: StatementCost): StatementCost {
   return { database, user, sql, count, ...times, rows };
 }
 
-/** Milliseconds without digits that mean nothing. */
+/** Rounds milliseconds to three decimals. */
 function roundToMicroseconds(durationMs: number): number {
   return Math.round(durationMs * 1_000) / 1_000;
 }

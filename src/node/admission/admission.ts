@@ -24,25 +24,25 @@ export const admissionRequest = v.object({
   etcdVersion: v.optional(text),
   /** Whether it has a certificate already. */
   isCertified: v.boolean(),
-  /** Of a node that has data of the cluster, because it belonged to it before the nodes ran etcd. */
+  /** Set if the node already has data of the cluster, because it was a member before the nodes ran their own etcd. */
   nodeId: v.optional(text),
 });
 
 export type AdmissionRequest = v.InferOutput<typeof admissionRequest>;
 
-/** What a node gets that may join: all that the others share. */
+/** The answer to an admitted node: the secrets and settings that all nodes of the cluster share. */
 export const welcomeSchema = v.object({
   clusterSecret: text,
   /** Certificates of the authority, and its key unless the nodes have certificates from elsewhere. PEM. */
   authority: v.string(),
   authorityKey: v.optional(v.string()),
-  /** How its etcd begins, or which others it uses. */
+  /** The initial cluster for the new node's etcd, or the endpoints of the members that it uses instead. */
   etcd: v.object({ initialCluster: v.string(), endpoints: v.array(v.string()) }),
 });
 
 export type Welcome = v.InferOutput<typeof welcomeSchema>;
 
-/** Nodes that may ask at the same time. They need no login, so they must not take the coordinator from others. */
+/** Maximum number of concurrent join requests. They need no login, so without a limit anyone could overload the coordinator. */
 const maxRequests = 8;
 
 interface AdmissionOptions {
@@ -57,7 +57,9 @@ export class Admission {
   readonly #options: AdmissionOptions;
   readonly #tokens: JoinTokens;
   #requests = 0;
-  /** The removals that run. With thousands of databases, a removal outlasts the patience of some clients, which then ask again. */
+  /**
+   * Running removals. With thousands of databases a removal outlasts the timeout of some clients, whose retries then wait for the same one.
+   */
   readonly #removals = new Map<string, Promise<RemoveNodeResponse>>();
 
   constructor(options: AdmissionOptions) {

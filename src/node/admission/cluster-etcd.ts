@@ -1,3 +1,4 @@
+/** Starts the etcd that a node of a managed cluster runs itself, and recovers such a cluster after it has lost its majority. */
 import path from 'node:path';
 import {
   continueAlone,
@@ -23,7 +24,7 @@ interface ClusterNode {
   readonly options: NodeOptions;
   readonly identity: NodeIdentity;
   readonly runtime: Runtime;
-  /** Undefined until they are open, which needs etcd. */
+  /** Returns the node's groups, or undefined until they are open, which needs etcd. */
   readonly groups: () => Pick<Groups, 'coordinator' | 'rememberedCluster'> | undefined;
   /** Cancels the start. */
   readonly signal: AbortSignal | undefined;
@@ -49,12 +50,14 @@ export async function openClusterEtcd(node: ClusterNode): Promise<ManagedEtcd | 
   return await ManagedEtcd.open({ ...own, mayServe, cluster, signal, program }, runtime);
 }
 
-/** All nodes of a cluster share their users, so the group of `systemdb` stands for it. */
+/** Identifies a cluster by the group of `systemdb`, of which every node is a member. */
 function clusterOf(users: GroupConfig | undefined): { readonly id: string; readonly hosts: string[] } | undefined {
   return users && { id: users.databaseId, hosts: users.members.map(({ host }) => host).filter(Boolean) };
 }
 
-/** Only the coordinator knows: a node that was removed while it was away still takes itself for a member. */
+/**
+ * Asks the coordinator whether this node is a member. Local state is not enough: a node that was removed while it was down does not know.
+ */
 async function belongsToCluster({ groups, identity }: ClusterNode): Promise<boolean> {
   const { coordinator } = groups() ?? {};
   const state = coordinator && (await new GroupStore(coordinator, systemDatabaseName).read());

@@ -1,3 +1,7 @@
+/**
+ * Migrates a cluster from an external coordinator to the etcd that its nodes run. One node claims the move while its folder is prepared,
+ * and moves the groups when it starts.
+ */
 import path from 'node:path';
 import { type CoordinatorClient, type ManagedEtcd, moveGroups, openCoordinator } from '../../cluster/interface.ts';
 import { type ConfigEntries, parseOptions, serverOptions } from '../../config/interface.ts';
@@ -14,11 +18,12 @@ function formerPath(directory: string): string {
   return path.join(path.resolve(directory), 'cluster', 'former-coordinator.json');
 }
 
-/** In the former coordinator: the node that moves its groups. */
+/** The key in the former coordinator that names the node which moves its groups. */
 const moverKey = 'moved-by';
 
 /**
- * Notes the coordinator whose groups the node moves when it starts. Only one node may do it: the others join that one.
+ * Saves the options of the former coordinator, and claims the move of its groups for this node. The claim is a conditional write, so only
+ * one node succeeds; the others must join that one.
  * @throws QuorateError GROUP_EXISTS if another one does; COORDINATOR_UNAVAILABLE, DISK_FULL, IO_ERROR
  */
 export async function claimFormerCoordinator(

@@ -1,3 +1,7 @@
+/**
+ * The joining node's side of admission. The token has a fingerprint of the cluster's certificate authority, so the node can authenticate
+ * the cluster before it sends the token's secret.
+ */
 import { X509Certificate } from 'node:crypto';
 import { once } from 'node:events';
 import https from 'node:https';

@@ -79,7 +79,7 @@ export class JoinTokens {
   }
 
   /**
-   * Uses a token. Returns a function that makes it valid again, in case the node cannot join after all.
+   * Redeems a token, and deletes it if it is for one use. Returns a function that restores it, in case the node cannot join after all.
    * @throws QuorateError UNAUTHENTICATED, COORDINATOR_UNAVAILABLE
    */
   async redeem(secret: Buffer): Promise<() => Promise<void>> {

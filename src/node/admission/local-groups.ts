@@ -1,4 +1,4 @@
-/** The groups of a stopped node, from its folder alone. */
+/** What the folder of a stopped node says, from which its groups are rebuilt without a coordinator. */
 import path from 'node:path';
 import type { GroupConfig, GroupMember } from '../../cluster/interface.ts';
 import { contentPath, logPath, readSettings } from '../../database/interface.ts';

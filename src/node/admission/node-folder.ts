@@ -1,3 +1,6 @@
+/**
+ * Prepares the data folder of a node for `quorate cluster create` and `quorate cluster join`: its config file, secrets and certificates.
+ */
 import os from 'node:os';
 import path from 'node:path';
 import { type EtcdInvitation, installedEtcd, requireEtcd, storeBegin } from '../../cluster/interface.ts';
@@ -52,7 +55,7 @@ export async function prepareFirstNode(node: NewNode): Promise<void> {
     const options = { commonName: 'Quorate cluster authority', nowMs, ttlMs: authorityTtlMs };
     folder.certificates.write('ca', await createAuthority(options));
   }
-  // Not printed, which could fail after it was set.
+  // The password is written to a file instead of being printed, because printing could fail after it was set.
   const adminPassword = folder.isEmpty ? { 'admin-password': newSecret(node.runtime) } : {};
   folder.write({
     host,
@@ -75,7 +78,7 @@ export async function prepareJoiningNode(node: NewNode, addressText: string, tok
     folder.requireEmpty();
   }
   const nodeId = folder.isInGroup ? opened.identity(folder.name).nodeId : undefined;
-  // Before the token is used.
+  // Check for etcd first, so that a missing program does not use up the token.
   const etcdVersion = await installedEtcd();
   const ownAuthority = folder.hasCertificates ? folder.read('tls-ca') : undefined;
   const cluster = await findCluster(address, token, ownAuthority);
@@ -98,7 +101,7 @@ export async function prepareJoiningNode(node: NewNode, addressText: string, tok
 }
 
 /**
- * Checks that a prepared folder does not belong to another cluster than a token, which may have ended since. Unknown if the nodes have
+ * Checks that a prepared folder belongs to the cluster of a token, which need not be valid any more. Nothing is checked if the nodes have
  * certificates from elsewhere.
  * @throws QuorateError WRONG_DATABASE; INVALID_ARGUMENT if it is no token
  */
@@ -179,7 +182,10 @@ class NodeFolder {
     }
   }
 
-  /** In a new coordinator, nobody would be primary of its databases. @throws QuorateError GROUP_EXISTS */
+  /**
+   * Refuses a folder that is already in a cluster: a new coordinator would not know its groups, so they would have no primary.
+   * @throws QuorateError GROUP_EXISTS
+   */
   requireNoCluster(): void {
     if (this.isInGroup) {
       throw new QuorateError('GROUP_EXISTS', `the node in ${this.#root} belongs to a cluster already`, {

@@ -17,7 +17,7 @@ interface Removal {
   readonly runtime: Runtime;
 }
 
-/** By node id. */
+/** Whether each node can be reached, by node id. */
 type NodeStates = ReadonlyMap<string, MemberState>;
 
 /** @throws QuorateError MEMBER_NOT_FOUND, MEMBER_EXISTS if it runs; UNAVAILABLE if it needs force; errors of `Groups.leave` */
@@ -36,7 +36,7 @@ export async function removeNode(removal: Removal): Promise<RemoveNodeResponse> 
   }
   const nodes = await nodeStates(removal, found);
   const mayLoseWrites: string[] = [];
-  // New databases get this member until it has left the group of `systemdb`.
+  // Repeat until no group is left, because new databases get this member until it has left the group of `systemdb`.
   for (let next = found; next.length > 0; next = await remaining()) {
     const forced = databasesNeedingForce(next, nodes, removal);
     const databases = next.map(({ database }) => database);
@@ -55,7 +55,7 @@ export async function removeNode(removal: Removal): Promise<RemoveNodeResponse> 
 /** Which nodes can be reached. @param found the groups of the node @throws QuorateError MEMBER_EXISTS if it runs */
 async function nodeStates({ name, groups }: Removal, found: readonly Group[]): Promise<NodeStates> {
   const group = found.find(({ database }) => database === systemDatabaseName) ?? found.at(-1);
-  // A health check leaves out idle groups.
+  // The group is passed as not idle, because a health check skips idle groups.
   const [examined] = await groups.commands.health.examine(group ? [{ ...group, idle: false }] : []);
   const nodes = new Map(examined?.health?.members.map(({ nodeId, reachable }) => [nodeId, { reachable }]));
   if (examined?.members.some((member) => member.name === name && nodes.get(member.nodeId)?.reachable)) {
@@ -92,6 +92,6 @@ async function removeByForce({ name, groups, runtime }: Removal, database: strin
       hint: `Delete it, and restore it from its backup: quorate database delete ${database}`,
     });
   }
-  // If a later step fails, no answer names this database.
+  // Log the loss now: if a later step fails, the caller gets no answer that names this database.
   runtime.logger.warn({ database, node: name }, 'removed a node by force; writes that only lost nodes had are lost');
 }

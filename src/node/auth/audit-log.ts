@@ -22,7 +22,7 @@ export interface AuditedAction {
   readonly address: string;
   /** The request, without secrets. */
   readonly request: unknown;
-  /** Whether the user may cause any number of entries. */
+  /** Whether the user is exempt from the limit of entries per minute. */
   readonly isUnlimited?: boolean | undefined;
   /** The action runs even if its entry cannot be written. Used for logins, so that reads remain possible on a full disk. */
   readonly isVital?: true;
@@ -44,7 +44,7 @@ const maxEntryBytes = 64 * 1024;
 /** Outcomes that are not recorded because nothing was done. */
 const unrecorded: ReadonlySet<ErrorCode> = new Set(['OVERLOADED', 'UNAVAILABLE']);
 
-/** Repeated attempts must not push older entries out of the log. */
+/** Whether a failed action gets an entry. Retries get none, so that they cannot push older entries out of the log. */
 function isRecorded({ code, details }: QuorateError): boolean {
   return !unrecorded.has(code) && details?.['repeated'] !== true;
 }
@@ -164,7 +164,7 @@ export class AuditLog implements Disposable {
     }
   }
 
-  /** Counts a failed entry, and fails its action unless it is vital. */
+  /** Runs a write to the log. If it fails, counts the entry as lost, and rethrows the error unless the action is vital. */
   #guardWrite({ action, user, isVital }: AuditedAction, outcome: string, record: () => void): void {
     try {
       record();

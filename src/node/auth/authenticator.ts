@@ -5,7 +5,7 @@ import type { Permission } from './permissions.ts';
  * the expiry of the token is not checked again.
  */
 export interface Identity {
-  /** Whose limits apply. */
+  /** The name of the user whose resource limits apply. */
   readonly user: string;
   /** Owner of the idempotency keys in the request; undefined if a node of an earlier version did not name it. */
   readonly keyOwner: string | undefined;

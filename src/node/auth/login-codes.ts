@@ -17,7 +17,10 @@ interface UnusedCode {
   readonly expiresAtMs: number;
 }
 
-/** Codes that stand for a token until they are used: links can contain them, because a link in a history is worthless afterwards. */
+/**
+ * Single-use codes that are exchanged for a token. Login links contain a code instead of the token, so that a link in a browser's history
+ * is worthless once it was used.
+ */
 export class LoginCodes {
   readonly #runtime: Pick<Runtime, 'clock' | 'random'>;
   /** By code, oldest first. */

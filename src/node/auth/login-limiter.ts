@@ -5,7 +5,7 @@ import type { Clock } from '../../runtime/interface.ts';
 const windowMs = 60_000;
 const failuresPerUserAndAddress = 5;
 const failuresPerAddress = 30;
-/** From all addresses together; applies only to addresses without a recent login of the user. */
+/** Allowed failures of one user from all addresses together. It applies only to addresses without a recent login of the user. */
 const failuresPerUser = 60;
 
 /** How long an address with a successful login is exempt from the limit per user. */
@@ -38,7 +38,7 @@ export class LoginLimiter {
     this.#clock = clock;
   }
 
-  /** Number of keys of the larger kind. */
+  /** Number of keys in the larger of the two maps. */
   get size(): number {
     return Math.max(this.#failures.size, this.#lastSuccessMs.size);
   }

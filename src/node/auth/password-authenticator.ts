@@ -13,7 +13,7 @@ export const maxConcurrentLogins = 24;
 /** Maximum per address, so that others can still log in. */
 export const maxConcurrentLoginsPerAddress = 16;
 
-/** Size in bytes of the key for remembering passwords. */
+/** Size in bytes of the HMAC key with which login attempts are identified. */
 const guessKeyBytes = 32;
 
 interface PasswordCheck {
@@ -127,7 +127,7 @@ export class PasswordAuthenticator implements Authenticator {
 
   /** Identifies a password and the hash it is compared with, without revealing either. */
   #guessOf(user: string, password: string, stored: StoredUser | undefined): string {
-    // Longer passwords are always wrong.
+    // Longer passwords are always wrong, so the rest need not be hashed.
     const text = JSON.stringify([
       user,
       password.slice(0, maxPasswordLength + 1),

@@ -74,7 +74,7 @@ export class AppliedPassword {
     this.#files = files;
   }
 
-  /** False in a data folder of an older version. */
+  /** Whether a password was ever remembered. False in a data folder of an earlier version. */
   get isKnown(): boolean {
     return this.#files.existsSync(this.#path);
   }
@@ -95,12 +95,10 @@ export class AppliedPassword {
   }
 }
 
-/** Size in bytes of the key for remembering passwords. */
-
 /** Maximum number of remembered passwords. */
 const maxKnown = 10_000;
 
-/** Hashes passwords, and remembers which one belongs to a hash, so that the next login with it takes no time. */
+/** Hashes and verifies passwords. An LRU cache of verified ones lets the next login with the same password skip the slow hash. */
 export class PasswordCache {
   readonly #random: Random;
   readonly #key: Uint8Array;
@@ -128,7 +126,7 @@ export class PasswordCache {
   }
 
   #digestOf(password: string): string {
-    // Longer passwords are always wrong.
+    // Longer passwords are always wrong, so the rest need not be hashed.
     const text = password.slice(0, maxPasswordLength + 1);
     return createHmac('sha256', this.#key).update(text).digest('base64');
   }

@@ -45,7 +45,7 @@ interface SecurityOptions {
   readonly systemDatabase: () => Database | undefined;
   /** Whether the system database may still lack users and keys that its primary has. */
   readonly isCatchingUp: () => boolean;
-  /** What happened, for administrators. */
+  /** The node's history, in which failed logins are recorded. */
   readonly history: Pick<NodeHistory, 'record'>;
 }
 
@@ -174,7 +174,7 @@ export class Security implements Disposable {
     }
   }
 
-  /** The text is always the same, so that guesses are one event and do not push out others. */
+  /** Records a failed login in the history. The text is constant, so that many guesses merge into one event and do not evict others. */
   #recordFailedLogin(user: string, address: string): void {
     // An unknown name can be a password that somebody typed into the wrong field.
     const who = this.#directory.current().users.has(user) ? user : 'an unknown user';
@@ -246,7 +246,10 @@ export class Security implements Disposable {
       }));
   }
 
-  /** How another node recognises a user of this one. @throws QuorateError PERMISSION_DENIED for tokens with a scope */
+  /**
+   * Describes a user for a request that is relayed to another node.
+   * @throws QuorateError PERMISSION_DENIED for tokens with a scope
+   */
   relayedUser({ user, tokenId, isUnscoped }: Identity): RelayedUser {
     if (!isUnscoped) {
       throw new QuorateError('PERMISSION_DENIED', 'this token is only valid for requests to the node itself', {
@@ -256,7 +259,10 @@ export class Security implements Disposable {
     return { name: user, tokenId, tokenGeneration: this.users.require(user).tokenGeneration };
   }
 
-  /** The user of another node of the cluster, with the permissions here. @throws QuorateError PERMISSION_DENIED if it is not the same user */
+  /**
+   * The identity for a request that another node has relayed, with the user's permissions on this node.
+   * @throws QuorateError PERMISSION_DENIED if it is not the same user
+   */
   relayed({ name: user, tokenId: id, tokenGeneration: generation }: RelayedUser): Identity {
     const claims = { user, generation, id, issuer: '', issuedAtMs: 0, expiresAtMs: 0, scope: undefined };
     try {

@@ -8,8 +8,9 @@ import { isUserName } from './user-administration.ts';
 import { clusterUserName, mayUser, type StoredUser, type UserSource } from './user-directory.ts';
 
 /**
- * An identity based on a token. A node of the same cluster is trusted to name the user whose write it forwards. A super-admin
- * is so only for idempotency keys. Others can only separate the keys of their users: `follower/ada` is never a user.
+ * An identity based on a token. A request can name the user whose write it forwards. A node of the same cluster is trusted with that, and a
+ * super-admin only as far as idempotency keys go. For anyone else, the name merely separates keys within the sender's own: the owner
+ * `follower/ada` can never be the name of a user.
  */
 export class TokenIdentity implements Identity {
   readonly #claims: TokenClaims;
@@ -120,7 +121,7 @@ interface KnownToken {
   readonly keyId: string;
   /** Milliseconds since 1970; 0 if it has not been used. */
   usedAtMs: number;
-  /** Of its last use. */
+  /** The address and user agent of the token's last use. */
   address?: string | undefined;
   userAgent?: string | undefined;
 }
@@ -190,7 +191,7 @@ export class TokenRegistry {
 
   #hasExpired({ expiresAtMs, issuedAtMs }: TokenClaims): boolean {
     const { clock, maxTtlMs } = this.#options;
-    // Revoked tokens are remembered only this long.
+    // Revocations are remembered only for `maxTtlMs`, so a token that lived longer could become valid again.
     return Math.min(expiresAtMs, issuedAtMs + maxTtlMs) <= clock.nowMs();
   }
 

@@ -70,7 +70,10 @@ export class UnauthenticatedPeers {
     }
   }
 
-  /** Prefers older connections: a new one may be about to authenticate. */
+  /**
+   * Closes a connection of the network that has the most: its oldest if that is past the grace period, otherwise its newest. Connections
+   * within the grace period may be about to authenticate.
+   */
   #evictOne(): void {
     const networks = [...Map.groupBy(this.#peers.values(), ({ network }) => network).values()];
     const most = networks.reduce((one, other) => (other.length > one.length ? other : one));

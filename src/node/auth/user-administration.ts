@@ -223,7 +223,7 @@ export class UserAdministration {
   }
 
   /**
-   * Revokes one token. Half of the places are left for super-admins.
+   * Revokes one token. Half of the limit of revoked tokens is reserved for super-admins.
    * @param keepUntilMs when it has certainly expired and need not be remembered any longer
    */
   async revokeToken(id: string, keepUntilMs: number, isSysadmin: boolean): Promise<void> {
@@ -297,7 +297,7 @@ export class UserAdministration {
     }
   }
 
-  /** 0 without tables. This only reads, because a server must start on a full disk, too. */
+  /** The version of the tables; 0 if there are none. This only reads, because a server must start on a full disk too. */
   get #tableVersion(): number {
     try {
       return this.#options.users.current().version;

@@ -17,7 +17,7 @@ interface BackupPeersOptions {
   readonly runtime: Runtime;
   readonly nodeId: string;
   readonly upstreams: UpstreamClients;
-  /** Undefined without a coordinator. */
+  /** Returns the groups of this node, or undefined if it has no coordinator. */
   readonly groups: () => MemberGroups | undefined;
 }
 
@@ -57,7 +57,7 @@ export class BackupPeers {
       return undefined;
     }
     await groups()?.awaitPrimary(managed.name);
-    // The leader is known a moment before this copy follows it or leads.
+    // The coordinator names the primary shortly before this copy has taken on its role, so wait for the role.
     const hasRole = () =>
       managed.specification.upstream !== undefined || managed.specification.settings?.role === 'primary';
     await holdsInTime(this.#options.runtime, roleWait, hasRole);

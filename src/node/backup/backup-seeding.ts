@@ -12,15 +12,16 @@ const unavailableLimitMs = 60_000;
 interface FoundSnapshot {
   readonly backup: BackupReader;
   readonly snapshot: StoredSnapshot;
-  /** Its id for the replica, which continues an interrupted copy with it. */
+  /** The id with which the replica resumes an interrupted copy of this snapshot. */
   readonly snapshotId: string;
 }
 
 type Messages = AsyncGenerator<ExportSnapshotResponse, void, undefined>;
 
 /**
- * Copies snapshots from a backup instead of from the upstream. The upstream decides which one it can continue; if there is none, or
- * the backup cannot be read, it sends its own.
+ * Seeds a new replica from a backup, so that its upstream need not send a whole snapshot. The replica offers the positions of the backup's
+ * snapshots, and the upstream chooses one that its log continues. If there is none, or the backup cannot be read, the upstream sends its
+ * own snapshot.
  */
 export class BackupSeeding implements SnapshotTransport {
   readonly #upstreams: SnapshotTransport;
@@ -40,7 +41,7 @@ export class BackupSeeding implements SnapshotTransport {
   async *openSnapshot(upstream: Upstream, request: ExportSnapshotRequest, signal: AbortSignal): Messages {
     const { database } = upstream;
     this.backup = undefined;
-    // A replica with a schedule receives only what has changed, which the upstream finds out.
+    // A scheduled replica that refreshes gets only the differences, which only the upstream can compute.
     const found = request.refresh === undefined ? await this.#find(database, request, signal) : [];
     const backups = found.map(({ snapshot }) => positionMessage(snapshot));
     let chosen: Position | undefined;
@@ -65,7 +66,7 @@ export class BackupSeeding implements SnapshotTransport {
     }
   }
 
-  /** The snapshots of the backup, newest first. A copy that was begun continues with the same one, or from the upstream. */
+  /** Lists the snapshots of the backup, newest first. An interrupted copy can only resume with the snapshot that it began with. */
   async #find(
     database: string,
     { snapshotId }: ExportSnapshotRequest,
@@ -108,13 +109,16 @@ export class BackupSeeding implements SnapshotTransport {
     yield { message: { $case: 'end', value: { sha256: Buffer.from(sha256) } } };
   }
 
-  /** Returns when the snapshot must come from the upstream. @throws QuorateError if the replica should repeat this first */
+  /**
+   * Handles a failed read of the backup. Returns normally if the caller should fall back to a snapshot from the upstream.
+   * @throws QuorateError if the replica should repeat this first
+   */
   #fallBackOrThrow(database: string, thrown: unknown, signal: AbortSignal): void {
     const error = asQuorateError(thrown);
     const nowMs = this.#backups.runtime.clock.monotonicMs();
     this.#unavailableSinceMs ??= nowMs;
     if (signal.aborted || (error.retryable && nowMs - this.#unavailableSinceMs < unavailableLimitMs)) {
-      // Not every user who sees this error may see the place of the backups.
+      // The message omits the URL of the backup, which not every user who sees this error may know.
       throw new QuorateError(error.code, 'the backup cannot be read at the moment', { cause: error });
     }
     this.backup = undefined;

@@ -22,7 +22,10 @@ interface Task extends TaskName {
 
 type Work<Result> = (signal: AbortSignal) => Promise<Result>;
 
-/** The work on the backups of an open database beside its uploads. Disposing of it cancels the work and waits for its end. */
+/**
+ * Runs the backup jobs of an open database other than its uploads: storing test results and adding snapshots. Disposing of it cancels the
+ * jobs and waits until they have ended.
+ */
 export class BackupTasks implements AsyncDisposable {
   readonly #runtime: Runtime;
   readonly #database: string;

@@ -56,7 +56,7 @@ export class BackupTester implements AsyncDisposable {
     });
   }
 
-  /** Begins to follow the schedule. A run that was missed is made up once. */
+  /** Starts the scheduled tests. If runs were missed while the node was down, one run makes up for them. */
   start(): void {
     const { clock, random } = this.#options.runtime;
     if (this.#timetable !== undefined) {
@@ -75,7 +75,7 @@ export class BackupTester implements AsyncDisposable {
     const beganMs = runtime.clock.nowMs();
     for (const managed of databases.list()) {
       if (!this.#schedule.hasEnded && managed.backups.length > 0) {
-        // The log and the status have the reason if one fails.
+        // A failed test is already in the server log and the status, and must not stop the tests of other databases.
         await this.#testIfUploading(managed).catch(() => {});
       }
     }
@@ -86,7 +86,7 @@ export class BackupTester implements AsyncDisposable {
 
   /** All members of a group have the schedule, so only the one that uploads starts the test. */
   async #testIfUploading(managed: ManagedDatabase): Promise<void> {
-    // After a restart, only the status of an idle database still knows who has uploaded it.
+    // After a restart, only the saved status of an idle database shows whether this member was its uploader.
     const hasUploaded = managed.idle?.backups.some(({ state }) => state !== 'standby') === true;
     await managed.use(async () => {
       await managed.backup.opened();
@@ -130,8 +130,8 @@ export class BackupTester implements AsyncDisposable {
   }
 
   /**
-   * Leaves the test to the primary of the group, because a replica has only what reached the log, just like the backup. Returns the
-   * targets that were tested there.
+   * Forwards the test to the primary of the group, and returns the targets that were tested there. A replica and the backup are both built
+   * from the log, so comparing them would miss changes that never reached the log.
    */
   async #forward(
     managed: ManagedDatabase,
@@ -182,7 +182,7 @@ export class BackupTester implements AsyncDisposable {
     const { backup } = managed;
     const database = managed.require();
     const cutCount = database.source.cutCount();
-    // A backup begins with a snapshot, and has no earlier transaction.
+    // Wait for the first upload before choosing a transaction: one that precedes the backup's first snapshot cannot be restored.
     await backup.awaitUpload(target, signal);
     const { txId, digest } = await database.verifications.digest();
     await backup.awaitUpload(target, signal);
@@ -190,7 +190,7 @@ export class BackupTester implements AsyncDisposable {
     if (database.source.cutCount() !== cutCount) {
       throw new QuorateError('UNAVAILABLE', `${managed.name} has lost transactions in a failover during the test`);
     }
-    // A full disk or an interrupted connection shows nothing about the backup.
+    // A temporary error, such as a full disk or a lost connection, says nothing about the backup, so no result is recorded.
     if (isQuorateError(restored) && restored.retryable) {
       throw restored;
     }
@@ -230,7 +230,7 @@ export class BackupTester implements AsyncDisposable {
   }
 }
 
-/** An empty database has no backup. */
+/** The targets that this node can test: all on a primary, otherwise those that it uploads. An empty database has no backup. */
 function testableTargets({ opened, backup }: ManagedDatabase): readonly string[] {
   if (opened === undefined || opened.positions().commit === 0) {
     return [];

@@ -7,13 +7,13 @@ import { OptionalFile } from '../../runtime/interface.ts';
 import type { NodeBackups } from './node-backups.ts';
 
 /**
- * Number of databases of a node that stay open only to wait for their turn. Others lose their place when they become idle, and get a
- * new one when they are next opened.
+ * Maximum number of databases that a node keeps open only because they wait for a slot to upload a baseline. Further ones leave the queue
+ * when they become idle, and enter it again when they are next opened.
  */
 const maxHeldDatabases = 64;
 
 const fileSchema = v.object({
-  /** Hexadecimal: a database that has replaced this one has other backups. */
+  /** The id of the database, in hexadecimal. The list is ignored after the database was replaced, because the new one has other backups. */
   databaseId: v.string(),
   targets: v.array(v.string()),
 });
@@ -32,9 +32,9 @@ interface BaselineSnapshotsOptions {
  */
 export class BaselineSnapshots {
   readonly #options: BaselineSnapshotsOptions;
-  /** The targets that are known to have a baseline. The backup is what counts; this file only saves requests at each opening. */
+  /** Caches which targets have a baseline, to save requests each time the database is opened. The backup itself is authoritative. */
   readonly #file: OptionalFile<v.InferOutput<typeof fileSchema>>;
-  /** Two snapshots of the same database at the same time would make each other useless. */
+  /** Allows one snapshot of this database at a time, because two concurrent ones would invalidate each other. */
   readonly #lock = new Budget(1);
   #holds = 0;
 
@@ -63,11 +63,11 @@ export class BaselineSnapshots {
     };
   }
 
-  /** Adds a snapshot in its turn, if the backup has never had a baseline. */
+  /** Queues a snapshot if the backup has never had a baseline. */
   async addIfMissing(target: string, signal: AbortSignal): Promise<void> {
     if (await this.#isMissing(target, signal)) {
       using _slot = await this.#acquireSlot(signal);
-      // A requested snapshot may have been faster.
+      // A snapshot that a user requested may have added the baseline while this one waited for its slot.
       if (!this.#knownTargets().includes(target)) {
         await this.add(target, signal);
       }
@@ -112,8 +112,9 @@ export class BaselineSnapshots {
   }
 
   /**
-   * A primary logs a marker, so that the snapshot has a transaction of its own. At the position of an older snapshot, restores would
-   * never use that one again, although it may hold the only copy of some rows.
+   * Returns the transaction that the new snapshot must include. A primary commits a marker, so that the snapshot gets a position of its
+   * own. If it shared its position with an older snapshot, restores would never use the older one again, although that may hold the only
+   * copy of some rows.
    */
   async #prepare(signal: AbortSignal): Promise<number> {
     const { node, database, reloadUploaders } = this.#options;
@@ -122,7 +123,7 @@ export class BaselineSnapshots {
       const marker = Buffer.from(node.runtime.random.bytes(16)).toString('hex');
       txId = await unlessAborted(database.verifications.write(marker), signal);
     } else {
-      // A repair changes the content of a replica without changing its position.
+      // A repair changes the content of a replica but not its position, so an existing snapshot at this position may be stale.
       database.snapshots.discard();
     }
     await reloadUploaders();
@@ -143,7 +144,7 @@ export class BaselineSnapshots {
   }
 }
 
-/** A write can wait for acknowledgements or an open transaction, which closing the database must not. */
+/** Rejects as soon as the signal is aborted. A write can wait long for acknowledgements or the write lock, and must not delay closing. */
 async function unlessAborted<T>(work: Promise<T>, signal: AbortSignal): Promise<T> {
   const aborted = Promise.withResolvers<never>();
   const abort = () => aborted.reject(new QuorateError('CANCELLED', 'the snapshot was cancelled'));

@@ -52,7 +52,8 @@ serveWork(async function* (files: ComparedFiles): AsyncGenerator<CompareRowsResp
 });
 
 /**
- * Tells a comparison what has happened to the rows since the copy was made.
+ * Feeds the comparison the log records since the copy was made, so that it can distinguish a changed row from a new row that reuses the id
+ * of a deleted one.
  * @returns false if this is not known: the log no longer goes back to that moment, or rows of the copy have changed, too
  * @throws QuorateError LOG_CORRUPT, IO_ERROR
  */
@@ -93,7 +94,8 @@ async function traceRowsSinceCopy(
 }
 
 /**
- * Tells a comparison which rows have changed since somebody has seen them, and which ones a transaction has changed that is to be undone.
+ * Marks in the comparison the rows that the transaction to undo has changed, and the rows that were changed after `unchangedSince`, which
+ * are conflicts.
  * @throws QuorateError INVALID_ARGUMENT if the log does not tell
  */
 function markChangedRows(
@@ -121,7 +123,7 @@ function markChangedRows(
   }
 }
 
-/** The number of a transaction; undefined if the log no longer has it, or lost it in a failover. */
+/** Returns the number of a transaction if the log has it with the same hash; undefined if it was pruned or lost in a failover. */
 async function txIdIfInLog(
   files: FileSystem,
   directory: string,

@@ -10,15 +10,15 @@ export interface ComparedFiles {
   readonly live: string;
   readonly copy: string;
   readonly request: Omit<CompareRowsRequest, 'database' | 'copy'>;
-  /** For a copy that was made for this comparison. */
+  /** Set if the copy is a temporary earlier state (`PastCopy`) instead of a restored database. */
   readonly past?: PastChoice | undefined;
 }
 
-/** What is known about the rows that may be copied back. */
+/** Describes an earlier state, and restricts which of its rows may be copied back. */
 export interface PastChoice {
-  /** The last transaction in the copy, if it has no log that tells where both histories part. */
+  /** The last transaction in the copy. Set only if the copy has no log from which to find its last common transaction with the database. */
   readonly end: { readonly txId: number; readonly hash: Uint8Array } | undefined;
-  /** Only rows that this transaction has changed; undefined for all. */
+  /** Restricts the comparison to the rows that this transaction has changed; undefined for all rows. */
   readonly undoneTxId: number | undefined;
   /** Rows that a later transaction has changed are conflicts; undefined if there can be none. */
   readonly unchangedSince: number | undefined;
@@ -26,7 +26,7 @@ export interface PastChoice {
   readonly names: PresentNames;
 }
 
-/** Time limit, in milliseconds. Meanwhile, SQLite cannot shorten the WAL of the database. */
+/** Time limit of a comparison, in milliseconds. While it reads, SQLite cannot reset the WAL of the database, which keeps growing. */
 const timeoutMs = 60 * 60_000;
 
 const entry = siblingModule('compare-rows-main', import.meta.url);
@@ -52,7 +52,7 @@ export async function compareRows(
   );
 }
 
-/** The same for two SQLite files. */
+/** Compares the rows of two SQLite files in a child process, and passes on its messages. */
 export async function compareFiles(
   { timers }: Runtime,
   files: ComparedFiles,

@@ -27,9 +27,12 @@ interface DatabaseBackupOptions {
   readonly node: NodeBackups;
   /** Whether this database is a replica that has a stream from its upstream. */
   readonly isStreaming: () => boolean;
-  /** Whether its creation may still be undone. It has no backup then, which a later restore would take for the latest one. */
+  /**
+   * Whether the creation of the database may still be undone. It is not backed up until then, because a later restore would mistake that
+   * backup for the latest one.
+   */
   readonly isNew: () => boolean;
-  /** Whether its upstream runs a version that checks its log. */
+  /** Whether the upstream runs a version that audits its capture, so that its log is known to have every change. */
   readonly isUpstreamAudited?: () => boolean;
   /** Used only if the database has a group and a backup. */
   readonly reports?: () => UploadReports;
@@ -61,9 +64,9 @@ export class DatabaseBackup {
   readonly #running = new Map<string, TargetBackup>();
   #ended: Promise<unknown> = Promise.resolve();
   #open: OpenState | undefined;
-  /** Whether this member of a group uploads. */
+  /** Decides whether this member of a group is the one that uploads. */
   readonly duty: UploadDuty;
-  /** Set while they include this database. */
+  /** The node's `UploadReports` while `duty` is registered with them. */
   #reports: UploadReports | undefined;
 
   constructor(options: DatabaseBackupOptions) {
@@ -260,17 +263,17 @@ export class DatabaseBackup {
   }
 
   async #reloadUploaders(): Promise<void> {
-    // An uploader reports its own failures and retries.
+    // Errors are ignored here, because each uploader reports its own failures and retries.
     await Promise.allSettled([...this.uploads.values()].map((uploader) => uploader.reload(reloadLimitMs)));
   }
 
-  /** Stores the outcome of a test restore, unless the database was replaced. Returns what the status says from now on. */
+  /** Stores the outcome of a test restore, unless the database was replaced meanwhile. Returns the result that the status now reports. */
   async recordTest(database: Database, target: string, outcome: TestOutcome): Promise<BackupTest | undefined> {
     if (this.#open?.database !== database) {
       return undefined;
     }
     const { tasks, tests } = this.#open;
-    // If the result cannot be stored in the backup now, the task does so later.
+    // If the result cannot be stored in the backup now, a background task retries.
     await tasks
       .run(undefined, (signal) => tests.recordTest(target, outcome, signal))
       .catch(() => this.#readTestResult(target));
@@ -319,13 +322,13 @@ export class DatabaseBackup {
 interface TargetBackupOptions {
   readonly node: NodeBackups;
   readonly database: Database;
-  /** URL. */
+  /** URL of the backup. */
   readonly target: string;
   /** Whether this node uploads; otherwise it is ready to continue after another member of the group. */
   readonly uploads: boolean;
   /** See `BackupUploaderOptions`. */
   readonly isLogAudited: () => boolean;
-  /** Earlier backups of the database, which must end first. */
+  /** Resolves when the previous uploaders of the database have ended. This one starts only then. */
   readonly before: Promise<unknown>;
 }
 

@@ -1,6 +1,7 @@
+/** Finds the backups of a database that need attention, given their status. */
 import type { BackupStatus } from '../../proto/interface.ts';
 
-/** Age of the oldest transaction that is not in a backup from which that is a problem, in milliseconds. */
+/** A backup counts as late when its oldest missing transaction is older than this, in milliseconds. */
 const defaultLimitMs = 60_000;
 
 /** The first backup whose last test restore has failed. */

@@ -40,7 +40,7 @@ interface LocalRestorerOptions {
   readonly create?: (name: string, restore: () => Promise<void>) => Promise<void>;
   /** Whether the node takes part in its groups, so that their databases can be replaced. */
   readonly inGroups?: boolean;
-  /** All databases of a server are restored, so that they can work together as before. */
+  /** Whether all databases of a server are being restored. Publications then keep their role without a check of their source. */
   readonly isWholeServer?: boolean;
 }
 
@@ -96,7 +96,8 @@ export class LocalRestorer implements BackupRestorer {
   }
 
   /**
-   * A running node prefers its own backup, and a whole server has been chosen. Otherwise, nothing says which server is meant.
+   * Returns a warning if unrelated servers have backups under the same name. That is enough for a node that prefers its own backups, and
+   * for the restore of a whole server, which was chosen before. In any other case the request is ambiguous.
    * @throws QuorateError INVALID_ARGUMENT in that case
    */
   #warningsFor({ database }: RestoreRequest, doubt: BackupDoubt | undefined): string[] {
@@ -111,8 +112,9 @@ export class LocalRestorer implements BackupRestorer {
   }
 
   /**
-   * A copy is an ordinary database. With the name of the original, it takes its place. But another server can have an unrelated database with
-   * the name of a publication's source.
+   * Whether the restored database keeps its role as hub, member, publication or collection. It does under its original name; under another
+   * name it becomes an ordinary database. A publication also needs its real source on this node, because an unrelated database can have the
+   * name of that source.
    */
   async #keepsPart({ merging, filePath }: Database, isOriginal: boolean): Promise<boolean> {
     const { node, isWholeServer = false } = this.#options;
@@ -126,7 +128,10 @@ export class LocalRestorer implements BackupRestorer {
     return sourceId !== undefined && mergedTransaction(filePath, sourceId).txId > 0;
   }
 
-  /** The users of a server stay secret only under their own name, and a running server needs those that it has. */
+  /**
+   * Chooses the name of the restored database. `systemdb` is restored only under its own name, because another name would expose its
+   * password hashes, and never over the users of an existing server.
+   */
   #nameFor({ database, newName }: RestoreRequest): string {
     const { databases } = this.#options.node;
     const name = newName || (databases.has(database) ? `${database}-restored` : database);
@@ -163,13 +168,13 @@ export interface BackupWithTerm extends ListedBackup {
   readonly latestTerm: number;
 }
 
-/** Transactions in one message. */
+/** Maximum number of transactions in one message of `log`. */
 const pageLength = 500;
 
 interface LocalArchiveOptions {
   /** Where a database of this node is backed up, if it has a setting of its own. */
   readonly settingOf?: (database: string) => readonly string[] | undefined;
-  /** Id of the server whose backups are preferred, if several have the same place. Default: that of the node. */
+  /** Id of the server whose backups are preferred if several servers share a target. Default: the id of this node's server. */
   readonly serverId?: string;
 }
 
@@ -196,7 +201,7 @@ export class LocalArchive implements BackupArchive {
     });
   }
 
-  /** All places of a backup. */
+  /** Opens the given target or, if that is empty, all targets to which this node backs up the database. */
   #stores(target: string, database: string): Promise<ObjectStore[]> {
     const own = this.#options.settingOf?.(database) ?? this.#backups.defaultTargets;
     const chosen = target === '' ? own : [target];
@@ -208,7 +213,7 @@ export class LocalArchive implements BackupArchive {
     return Promise.all(chosen.map((place) => this.#backups.targets.open(place)));
   }
 
-  /** The ids of other servers whose users may be meant instead of those that a request would restore. */
+  /** The ids of unrelated servers that also have a backup of `systemdb` in the target, which makes the request ambiguous. */
   async unrelatedServers(request: RestoreRequest): Promise<string[]> {
     const point = pointOf(request);
     const { backup, candidates } = await this.open({ ...request, database: systemDatabaseName }, { point });

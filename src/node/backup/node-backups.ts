@@ -16,7 +16,7 @@ import type { BackupOptions } from '../node-options.ts';
 /** Number of new replicas that read from backups at the same time. Each can take more than 64 MiB of memory. */
 const maxConcurrentSeedings = 2;
 
-/** What the backups of a node's databases have in common. */
+/** The settings, object stores and concurrency limits that the backups of all databases of a node share. */
 export class NodeBackups implements AsyncDisposable {
   readonly runtime: Runtime;
   readonly targets: BackupTargets;
@@ -53,12 +53,15 @@ export class NodeBackups implements AsyncDisposable {
     };
   }
 
-  /** Id of the database with the users of this node, which tells servers with the same place apart. */
+  /** Identifies this server among several that share a target. It is the id of `systemdb`, which all nodes of a cluster have in common. */
   get serverId(): string | undefined {
     return Buffer.from(this.#users()?.databaseId ?? []).toString('hex') || undefined;
   }
 
-  /** Checks the places in the options of the node, or in a setting of a database. @throws QuorateError INVALID_ARGUMENT */
+  /**
+   * Validates the backup URLs in the options of the node, or in the setting of one database.
+   * @throws QuorateError INVALID_ARGUMENT
+   */
   async check(setting = 'default'): Promise<void> {
     const targets = backupSetting(setting) ?? [this.defaultTargets, this.seedFrom ?? []].flat();
     await Promise.all(targets.map((target) => this.targets.open(target)));
@@ -95,7 +98,7 @@ export function backupSetting(text: string): readonly string[] | undefined {
   return text === 'default' ? undefined : text === 'none' ? [] : targetList(text);
 }
 
-/** The places that a node backs up to. All databases share one connection to each. */
+/** The object stores that a node backs up to, by URL. All databases share one connection to each. */
 class BackupTargets implements AsyncDisposable {
   readonly #runtime: Runtime;
   readonly #stores = new Map<string, Promise<ObjectStore>>();
@@ -104,7 +107,10 @@ class BackupTargets implements AsyncDisposable {
     this.#runtime = runtime;
   }
 
-  /** Sends no request. @throws QuorateError INVALID_ARGUMENT */
+  /**
+   * Returns the store for a URL. Opening it sends no request, so this does not show that it is reachable.
+   * @throws QuorateError INVALID_ARGUMENT
+   */
   open(target: string): Promise<ObjectStore> {
     const store = this.#stores.get(target) ?? openObjectStore(target, this.#runtime);
     this.#stores.set(target, store);

@@ -38,6 +38,7 @@ export async function copyRowsBack(
   }
 }
 
+/** Runs the SQL that a comparison generates, and splits it into transactions that stay within the limits of size and time. */
 class RowWriter {
   readonly #options: RowWriterOptions;
   #triggers: TriggerPause = { before: [], after: [] };
@@ -99,7 +100,7 @@ class RowWriter {
   }
 
   async rollback(): Promise<void> {
-    // It may have ended with the error.
+    // The error may already have ended the transaction, in which case the rollback fails harmlessly.
     await this.#transaction?.rollback().catch(() => {});
   }
 }

@@ -9,7 +9,7 @@ import type { RestoredState, TestRestore } from './test-restore.ts';
 async function restoredDigest(request: TestRestore): Promise<RestoredState> {
   const { target, database: name, databaseId, key, txId, directory } = request;
   const runtime = createNodeRuntime();
-  // Gives up before the live databases on the same disk refuse writes.
+  // Doubling the required free space makes the restore fail before it fills the disk so far that live databases refuse writes.
   const limits = { ...request.limits, minFreeBytes: 2 * request.limits.minFreeBytes };
   await using store = await openObjectStore(target, runtime);
   try {
@@ -26,12 +26,12 @@ async function restoredDigest(request: TestRestore): Promise<RestoredState> {
     const { digest } = await restored.digest();
     return { digest, snapshot: { txId: snapshot.position.txId, atMs: snapshot.atMs } };
   } finally {
-    // Deleting a large file can take seconds, which the node must not wait for.
+    // This process deletes the files, because that can take seconds and would block the node's thread.
     runtime.files.removeSync(directory);
   }
 }
 
-// Threads that start later inherit it.
+// The priority is lowered first, so that threads that start later inherit it.
 lowerThreadPriority();
 serveWork(async function* (request: TestRestore) {
   yield await restoredDigest(request);

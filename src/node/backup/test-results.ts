@@ -33,8 +33,9 @@ export interface TestOutcome {
 }
 
 /**
- * What is known after a test. A difference outlasts later tests: one that begins with a newer snapshot, or compares another node after
- * a switchover, can succeed although earlier states are still wrong and the former primary has the only copy of some rows.
+ * Combines the previous result with the outcome of a new test. A known difference is cleared only by a matching test on the same node from
+ * an equally old snapshot. A test that begins with a newer snapshot, or compares another node after a switchover, can succeed although
+ * earlier states are still wrong and the former primary has the only copy of some rows.
  */
 function afterTest(previous: BackupTest | undefined, { atMs, txId, nodeId, verdict }: TestOutcome): BackupTest {
   if (previous === undefined || previous.differsAtTxId === 0) {
@@ -52,11 +53,11 @@ function afterTest(previous: BackupTest | undefined, { atMs, txId, nodeId, verdi
 }
 
 const fileSchema = v.object({
-  /** Hexadecimal: results of a replaced database do not count. */
+  /** The id of the database, in hexadecimal. The results are ignored after the database was replaced. */
   databaseId: v.string(),
   /** By target. Earlier versions read and write only this list. */
   tests: v.array(v.tuple([v.string(), v.unwrap(testRecordSchema.entries.test)])),
-  /** The number of the record of each target. */
+  /** The sequence number of each target's record. */
   seqs: v.optional(v.array(v.tuple([v.string(), v.number()]))),
 });
 
@@ -78,7 +79,7 @@ export class TestResults {
   readonly #options: TestResultsOptions;
   readonly #file: OptionalFile<StoredResults>;
   readonly #queue = new SerialQueue();
-  /** By target. Tests of earlier transactions that were running during a repair are obsolete. */
+  /** The transaction of the last repair, by target. A test of an earlier transaction ran during the repair, and its outcome is ignored. */
   readonly #repairedTxIds = new Map<string, number>();
   #loaded: Map<string, TestRecord> | undefined;
 
@@ -141,7 +142,7 @@ export class TestResults {
     });
   }
 
-  /** Returns the highest number in the backup. */
+  /** Adopts the record in the backup unless the local one is newer. Returns the highest sequence number in the backup. */
   async #adopt(target: string, access: BackupAccess): Promise<number> {
     const { seq, record } = await readTestRecord(access);
     const own = this.#records.get(target);
@@ -191,7 +192,7 @@ function recordsOf({ tests, seqs }: StoredResults): Map<string, TestRecord> {
 
 const replayFailureCodes: ReadonlySet<ErrorCode> = new Set(['DIVERGED', 'SCHEMA_MISMATCH', 'PROTOCOL_ERROR']);
 
-/** The result of an earlier version, which only this node knows. A failure gets a number, so that it is stored in the backup. */
+/** Converts a result that an earlier version stored only on this node. A failure gets sequence number 1, so that it is uploaded. */
 function legacyRecord(test: BackupTest): TestRecord {
   const { failure, txId } = test;
   if (failure === undefined) {

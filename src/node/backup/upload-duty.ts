@@ -6,7 +6,7 @@ import type { Clock } from '../../runtime/interface.ts';
 const silenceLimitMs = 3_500;
 /** Milliseconds for which a primary without an uploading replica waits for one. */
 const delegateWaitMs = 1_500;
-/** Milliseconds for which a replica whose uploads keep failing leaves them to other members. */
+/** Cooldown in milliseconds during which a replica whose uploads keep failing does not offer to upload. */
 const cooldownMs = 5 * 60_000;
 
 /** The local copy of a database, as far as its `UploadDuty` needs it. */
@@ -47,7 +47,7 @@ export class UploadDuty {
   #delegate: string | undefined;
   /** When the primary last heard from its delegate, or a replica from its primary, by the monotonic clock. */
   #lastContactMs = 0;
-  /** How far the backup is according to other members; after closing, what this member knew last. */
+  /** The last transaction in the backup according to other members. After closing, the last value that this member knew. */
   #savedTxId: number | undefined;
   #cooldownUntilMs = Number.NEGATIVE_INFINITY;
 

@@ -24,7 +24,7 @@ interface UploadReportsOptions {
 interface NodeReports {
   readonly upstream: Upstream;
   readonly reports: UploadReport[];
-  /** By the name of the database. */
+  /** The duties that get the answers, by the name of their database. */
   readonly duties: Map<string, UploadDuty>;
 }
 
@@ -36,7 +36,7 @@ export class UploadReports {
   readonly #options: UploadReportsOptions;
   readonly #schedule: Schedule;
   readonly #duties = new Set<UploadDuty>();
-  /** By the address of the other node. */
+  /** Open connections, by the address of the other node. */
   readonly #connections = new Map<string, ReportConnection>();
   /** Addresses with a running call. */
   readonly #calling = new Set<string>();

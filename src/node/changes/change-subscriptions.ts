@@ -63,7 +63,7 @@ export class ChangeSubscription implements AsyncDisposable {
     return messages;
   }
 
-  /** Notes that the consumer has processed everything up to a token. Only the position of a named consumer is stored. */
+  /** Records that the consumer has processed everything up to a token. Only the position of a named consumer is stored. */
   processed(token: string): void {
     this.#parts.position?.processed(token);
   }
@@ -93,7 +93,7 @@ interface Subscriber {
   readonly request: ChangeRequest;
   /** Undefined without a name: the consumer keeps its position itself. */
   readonly position: ConsumerPosition | undefined;
-  /** Watches its permissions. Returns a function that ends that. */
+  /** Starts watching the user's permissions, and calls `end` if they are lost. Returns a function that stops watching. */
   readonly watch: (end: (error: QuorateError) => void) => () => void;
 }
 
@@ -101,7 +101,7 @@ interface Subscriber {
 export class ChangeSubscriptions implements AsyncDisposable {
   readonly #limit: number;
   readonly #streams: ChangeStreams;
-  /** Undefined while a stream is being opened. */
+  /** The stream of each subscriber; undefined while it is being opened. */
   readonly #open = new Map<Subscriber, ChangeSubscription | undefined>();
 
   /** @param limit maximum number of streams */
@@ -182,7 +182,7 @@ export class ChangeSubscriptions implements AsyncDisposable {
     const ended = [...this.#open].filter(([{ database }]) => name === undefined || database.name === name);
     for (const [subscriber, subscription] of ended) {
       subscription?.end(reason);
-      // One that is being opened ends then.
+      // For a stream that is still being opened, `open` notices the missing entry and ends it.
       this.#open.delete(subscriber);
     }
     await Promise.all(ended.map(([, subscription]) => subscription?.[Symbol.asyncDispose]()));
@@ -195,8 +195,9 @@ export class ChangeSubscriptions implements AsyncDisposable {
 }
 
 /**
- * Refuses a token whose transaction does not exist, for which the stream would wait for ever. A replica may still receive it. Without a
- * group, so may a primary whose term is over.
+ * Refuses a token whose transaction does not exist, for which the stream would wait forever. Only a primary with a valid lease can know
+ * that: a replica may still receive the transaction. A token of a higher term is accepted without a group, because this primary may have
+ * been replaced without knowing it.
  * @throws QuorateError DIVERGED
  */
 function requireReachable(database: Database, position: Position): void {

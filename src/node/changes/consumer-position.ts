@@ -9,23 +9,26 @@ import { addedTables, type ConsumerState, consumerStateOf } from './consumer-sta
 const storeIntervalMs = 1_000;
 
 /**
- * Transactions after which the position is also stored if none of them had changes for the consumer. Storing it is a transaction,
- * too, so idle consumers would otherwise keep each other busy.
+ * The position is stored after this many transactions even if none had changes for the consumer. Storing it after each would never end:
+ * that is itself a transaction, so idle consumers would keep each other busy.
  */
 const maxUnstoredTransactions = 1_000;
 
 /** Milliseconds that the end of a stream may wait for its position to be stored. */
 const closeWaitMs = 2_000;
 
-/** Errors that come again with the same token. */
+/** Errors which mean that the position is lost: every stream that starts at the same token gets them again. */
 const lostPositionCodes: ReadonlySet<ErrorCode> = new Set(['CHANGES_EXPIRED', 'DIVERGED']);
 
-/** Stored for a consumer that must start again: no log has the changes after it. */
+/** The token that is stored for a consumer that must start again. No log has the changes after it. */
 const lostToken = 'q1-0-0';
 
 /**
- * A restored database has a new id. Its content does not show what the consumer has processed since, which the restore has undone. So the
- * consumer cannot continue, unless it gives its own token. Members of a multi-primary database have ids and tokens of their own.
+ * Creates the row of a consumer, or takes it over by writing the id of this stream into `session`, which fences the previous stream.
+ *
+ * A row with the same name but another database id means that the database was restored or copied. The restore may have undone changes that
+ * the consumer has processed, so the new row gets `lostToken`, and the consumer can continue only with a token of its own. Multi-primary
+ * databases are exempt, because each member has its own id and tokens.
  */
 const claimSql = `INSERT INTO quorate_consumers (database_id, name, token, tx_id, session, stored_at)
 SELECT :databaseId, :name, ifnull(before.token, :token), ifnull(before.tx_id, :txId), :id || :state, :at
@@ -50,7 +53,7 @@ export interface ConsumerPositionOptions {
   readonly writer: () => Writer;
   readonly user: string;
   readonly runtime: Runtime;
-  /** Undefined if it only stores a position. */
+  /** What the stream selects. Absent if this object only stores a position, without a stream. */
   readonly request?: ChangeRequest;
 }
 
@@ -68,7 +71,7 @@ export class ConsumerPosition implements AsyncDisposable {
   #storedTxId = 0;
   /** Whether its position is from the database that this one was restored or copied from. */
   #isLost = false;
-  /** Whether existing rows follow after the stored position. They do not move the position in the log. */
+  /** Whether the stored position is within the initial copy of existing rows. Progress there does not change the transaction number. */
   #lacksRows = false;
   /** Last transaction whose changes the consumer has received. */
   #receivedTxId = 0;
@@ -110,7 +113,10 @@ export class ConsumerPosition implements AsyncDisposable {
     return stored;
   }
 
-  /** Stores what the consumer selects now. Returns its token, after which it also gets the existing rows of tables that are new to it. */
+  /**
+   * Stores the tables and filter that the consumer selects now. Returns its token, changed so that it also gets the existing rows of newly
+   * selected tables if it asks for rows.
+   */
   async #updateSelection(token: string, before: ConsumerState | undefined): Promise<string> {
     const { request } = this.#options;
     if (request === undefined) {
@@ -133,7 +139,9 @@ export class ConsumerPosition implements AsyncDisposable {
     return this.#state.keepsCopy === true;
   }
 
-  /** The error for a consumer whose stored position cannot be continued, which must not go unnoticed. */
+  /**
+   * Adds the consumer's name and a hint for restarting to an error which means that its position is lost. Returns other errors unchanged.
+   */
   explain(error: unknown): unknown {
     if (!isQuorateError(error) || !lostPositionCodes.has(error.code)) {
       return error;
@@ -152,12 +160,13 @@ export class ConsumerPosition implements AsyncDisposable {
       : message;
   }
 
-  /** Notes the error of the stream. If the next stream would get it, too, it is stored at the end of this one, so that status shows it. */
+  /** Remembers an error that the next stream would get too. It is stored when this stream ends, so that the status reports it. */
   failed(error: unknown): void {
     if (!isQuorateError(error) || !(lostPositionCodes.has(error.code) || error.code === 'INVALID_ARGUMENT')) {
       return;
     }
-    // Another node may have a longer log. The position itself shows if that of the primary is too short.
+    // A log that is too short is not stored as a failure, because another node may have a longer one. If the primary's log is too short,
+    // the status derives that from the position.
     if (error.details?.['oldest'] !== undefined) {
       return;
     }
@@ -168,7 +177,10 @@ export class ConsumerPosition implements AsyncDisposable {
     this.#state = { ...this.#state, failure: { code: error.code, message, hint, atMs } };
   }
 
-  /** Call this when the stream has read the log. A start alone proves nothing: a service manager repeats it after each failure. */
+  /**
+   * Clears a stored failure. Call this only after the stream has read the log: a start alone proves nothing, because a service manager
+   * restarts the consumer after each failure.
+   */
   succeeded(): void {
     if (this.#state.failure !== undefined) {
       this.#state = { ...this.#state, failure: undefined };
@@ -182,7 +194,7 @@ export class ConsumerPosition implements AsyncDisposable {
     this.#receivedTxId = positionOf(token).txId;
   }
 
-  /** Notes that the consumer has processed everything up to a token; stores it soon. */
+  /** Records that the consumer has processed everything up to a token, and schedules storing it. */
   processed(token: string): void {
     const hasChanges = this.#receivedTxId > this.#storedTxId || this.#lacksRows;
     if (hasChanges || positionOf(token).txId >= this.#storedTxId + maxUnstoredTransactions) {
@@ -210,7 +222,7 @@ export class ConsumerPosition implements AsyncDisposable {
         this.#isStateStored = true;
       }
     } catch (error) {
-      // Without a primary, for example. The consumer can continue: at worst, it gets some changes again.
+      // This fails while there is no primary, for example. The consumer can continue: at worst, it gets some changes again.
       const fields = { consumer: name, error: asQuorateError(error).message };
       runtime.logger.info(fields, 'could not store the position of a consumer; will try again');
       this.#pendingToken ??= next;
@@ -274,7 +286,10 @@ function replaced({ name, databaseId }: ConsumerPositionOptions): QuorateError {
   });
 }
 
-/** Starting with all rows comes last: a consumer without a copy would take every old row for news. */
+/**
+ * How to restart a consumer. `rows: true` is mentioned last, because a consumer without a copy would mistake every existing row for a
+ * change.
+ */
 function restartHint({ details }: QuorateError): string {
   const restart = 'delete its row in quorate_consumers (quorate consumer forget), and start it again';
   return details?.['table'] === undefined

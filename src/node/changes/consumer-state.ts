@@ -6,16 +6,16 @@ import { sessionIdLength } from '../../sqlite/interface.ts';
 const stateSchema = v.object({
   tables: v.optional(v.pipe(v.array(v.string()), v.readonly())),
   where: v.optional(v.union([v.string(), v.record(v.string(), v.string())])),
-  /** Set once it has asked for the existing rows. */
+  /** Set once the consumer has asked for the existing rows. */
   keepsCopy: v.optional(v.literal(true)),
-  /** Why it cannot continue. */
+  /** Why the consumer cannot continue. */
   failure: v.optional(v.object({ code: v.string(), message: v.string(), hint: v.string(), atMs: v.number() })),
 });
 
 /** What the database knows about a named consumer besides its position. It is stored as JSON in `session`, after the id of the last stream. */
 export type ConsumerState = Readonly<v.InferOutput<typeof stateSchema>>;
 
-/** Undefined if an earlier version has stored none, or a client has changed the table. */
+/** Parses the state in `session`. Returns undefined if an earlier version has stored none, or a client has changed the table. */
 export function consumerStateOf(session: string): ConsumerState | undefined {
   const parsed = v.safeParse(v.pipe(v.string(), v.parseJson(), stateSchema), session.slice(sessionIdLength));
   return parsed.success ? parsed.output : undefined;

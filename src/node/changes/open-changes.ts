@@ -9,7 +9,7 @@ import type { SubscriptionRequest } from '../request-types.ts';
 import type { ChangeSubscription } from './change-subscriptions.ts';
 import { ConsumerPosition, type ConsumerPositionOptions } from './consumer-position.ts';
 
-/** Names of consumers appear in status and metrics. */
+/** The length of a consumer's name is limited, because it appears in the status and in metrics. */
 const maxNameLength = 100;
 
 /**
@@ -45,7 +45,7 @@ export async function openChanges(
 }
 
 /**
- * Stores how far a named consumer is, for clients that cannot say so in their stream.
+ * Stores the position of a named consumer, for clients that cannot acknowledge changes within their stream.
  * @throws QuorateError PERMISSION_DENIED, INVALID_ARGUMENT, READ_ONLY_REPLICA …
  */
 export async function storeProcessed(
@@ -64,7 +64,10 @@ export async function storeProcessed(
   }
 }
 
-/** Publications and their copies accept no tables of their own. @throws QuorateError INVALID_ARGUMENT */
+/**
+ * Refuses named consumers on publications and their replicas, which cannot have a table of their own for the positions.
+ * @throws QuorateError INVALID_ARGUMENT
+ */
 function refusePartial({ name, isPartial }: DatabaseSpecification): void {
   if (isPartial) {
     throw new QuorateError(

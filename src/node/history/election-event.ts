@@ -2,7 +2,10 @@ import type { Decision } from '../../cluster/interface.ts';
 import type { NewEvent } from './node-history.ts';
 import { spanText } from './span-text.ts';
 
-/** An election as people remember it; undefined if nothing changed: the same member continues after an idle time, or a better one follows. */
+/**
+ * Describes an election for the node's history. Returns undefined if it is not worth an entry: the same member continues after an idle
+ * time, or the candidate has yielded to a better one.
+ */
 export function electionEvent(decision: Decision): NewEvent | undefined {
   const { database, candidate, refusal, previousLeader, votes, mayLose, timings } = decision;
   const databases = [database];

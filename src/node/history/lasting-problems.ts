@@ -2,19 +2,19 @@ import { type Runtime, Schedule, tryMeasuring } from '../../runtime/interface.ts
 import type { NodeHistory } from './node-history.ts';
 import { spanText } from './span-text.ts';
 
-/** Milliseconds between two looks. What is over before the next one is only in the log of the server. */
+/** Milliseconds between two checks. A problem that begins and ends between them appears only in the server log. */
 const pollIntervalMs = 10_000;
 
 /** Something that is wrong now. */
 export interface Problem {
-  /** What makes it the same problem at the next look, for example an error code. */
+  /** Identifies the problem from one check to the next, for example by an error code. */
   readonly id: string;
   readonly text: string;
   /** What to do. */
   readonly hint: string;
-  /** What to say when it is over. */
+  /** The text of the event that is recorded when the problem has ended. */
   readonly over: string;
-  /** Absent if it is about the node. */
+  /** The affected database; absent for a problem of the node. */
   readonly database?: string;
 }
 
@@ -24,7 +24,7 @@ interface OpenProblem {
   readonly databases: readonly string[];
 }
 
-/** Notes in the history of a node when a problem begins and ends. */
+/** Polls for the problems of a node, and records an event in its history when one begins and when it ends. */
 export class LastingProblems implements Disposable {
   readonly #runtime: Pick<Runtime, 'clock' | 'timers' | 'logger'>;
   readonly #history: Pick<NodeHistory, 'record'>;
@@ -60,7 +60,7 @@ export class LastingProblems implements Disposable {
       if (before === undefined || added.length > 0) {
         this.#history.record({ kind: 'problem', level: 'broken', text, detail: hint, databases: added });
       }
-      // A database that has become idle shows the problem no longer, but its end must name it, too.
+      // Keep the databases that were reported earlier: an idle one no longer shows the problem, but the closing event must name it too.
       open.set(id, { over, sinceMs: before?.sinceMs ?? nowMs, databases: [...reported, ...added] });
     }
     for (const [id, { over, sinceMs, databases }] of this.#open) {

@@ -6,7 +6,7 @@ import { type Runtime, Schedule } from '../../runtime/interface.ts';
 const maxEvents = 300;
 const maxNames = 50;
 
-/** Milliseconds within which the same event is one entry, with others in between and without. */
+/** A repeated event is merged into its earlier entry within `burstMs`, or within `repetitionMs` if no other event came in between. */
 const burstMs = 60_000;
 const repetitionMs = 60 * 60_000;
 
@@ -16,14 +16,14 @@ const saveDelayMs = 1_000;
 const eventSchema = v.object({
   /** `started`, `stopped`, `elected`, `refused`, `problem`, `solved` or `login`. */
   kind: v.string(),
-  /** As that of a `Finding`. */
+  /** The severity, with the same values as in a `Finding`. */
   level: v.string(),
   text: v.string(),
   /** More about it, or what to do; can be empty. */
   detail: v.string(),
   /** Names of databases, not all if there are many; none if it is about the node. */
   databases: v.array(v.string()),
-  /** How many databases. */
+  /** Number of affected databases, including those that are not named. */
   count: v.number(),
   /** First and last time in milliseconds since 1970, and how often. */
   atMs: v.number(),
@@ -38,7 +38,7 @@ export type NodeEvent = v.InferOutput<typeof eventSchema>;
 /** An event that happens now. */
 export type NewEvent = Pick<NodeEvent, 'kind' | 'level' | 'text' | 'detail' | 'databases'>;
 
-/** What happened to a node, for people who ask later: bounded, and kept across restarts. */
+/** A bounded list of a node's notable events, such as elections and problems, which is kept across restarts for later diagnosis. */
 export class NodeHistory implements Disposable {
   readonly #runtime: Runtime;
   readonly #file: string;
@@ -107,7 +107,8 @@ function repeated(before: NodeEvent, event: NewEvent, atMs: number): NodeEvent {
   return {
     ...before,
     level: event.level,
-    // An idle database elects when it is used, perhaps much later. Its figures say nothing about the outage of the others.
+    // Keep the details of the first election. An idle database elects only when it is used, perhaps much later, so its timings say nothing
+    // about the outage of the others.
     detail: added.length > 0 && event.kind === 'elected' && event.level === before.level ? before.detail : event.detail,
     lastAtMs: atMs,
     times: before.times + 1,

@@ -14,7 +14,7 @@ interface DataFolder {
   readonly minFreeBytes: number;
 }
 
-/** What is wrong on a node now that people will ask about later. It is cheap, also with thousands of databases. */
+/** Lists the current problems of a node that belong in its history. This is cheap even with thousands of databases. */
 export function* problemsOf(databases: Iterable<ManagedDatabase>, folder: DataFolder): Generator<Problem> {
   const full = diskSpaceFailure(folder, 0);
   if (full !== undefined) {

@@ -3,10 +3,13 @@ import type { Identity } from '../auth/authenticator.ts';
 import { everyDatabase } from '../auth/permissions.ts';
 import type { Node } from '../node.ts';
 
-/** Databases that an event names in an answer. */
+/** Maximum number of databases that an event names in an answer. */
 const maxNamed = 3;
 
-/** Events of a node as a user may see them: those about databases that the user can read; about the node, who can read all. */
+/**
+ * The events of a node that a user may see: those about databases that the user can read. Events about the node itself need permission to
+ * read all databases.
+ */
 export function visibleEvents({ history, identity: { nodeName } }: Node, reader: Identity, database: string): Event[] {
   const readsAll = reader.may(everyDatabase, 'read');
   return history.list().flatMap((event): Event[] => {

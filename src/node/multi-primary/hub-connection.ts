@@ -8,7 +8,7 @@ import { mergeInto, type Pushed } from './merge-into.ts';
 
 type Connection = Awaited<ReturnType<UpstreamClients['connect']>>;
 
-/** Age after which the time of the hub is asked again before records are sent, in milliseconds: clocks drift, and can be set. */
+/** Age in milliseconds after which the hub's clock is sampled again before records are sent, because clocks drift and can be set. */
 const maxClockSampleAgeMs = 60_000;
 
 /** When the last answer of the hub was sent and received, in milliseconds. */
@@ -19,7 +19,7 @@ interface ClockSample {
   readonly receivedAtMs: number;
 }
 
-/** An error of the hub as a member shows it, where `the disk` would be its own. */
+/** Rewords DISK_FULL from the hub, which the user of a member would otherwise read as a problem of the member's own disk. */
 export function attributeToHub(error: unknown): unknown {
   return isQuorateError(error) && error.code === 'DISK_FULL'
     ? new QuorateError(error.code, `the disk of the hub is full: ${error.message}`, {
@@ -29,7 +29,10 @@ export function attributeToHub(error: unknown): unknown {
     : error;
 }
 
-/** A lasting connection from a member to its hub, with address and credentials of the hub's replica on this node. */
+/**
+ * A persistent connection from a member to its hub, which uses the address and credentials of the hub's replica on this node. Each push
+ * also carries a bound on the offset between both clocks, so that the hub can correct the times of the member's writes.
+ */
 export class HubConnection implements Disposable {
   readonly #upstreams: Pick<UpstreamClients, 'connect'>;
   readonly #clock: Clock;
@@ -41,10 +44,13 @@ export class HubConnection implements Disposable {
     this.#clock = clock;
   }
 
-  /** Returns the last transaction of the member that the hub has merged. @throws QuorateError UNAVAILABLE, PERMISSION_DENIED … */
+  /**
+   * Sends records to the hub, and returns the last transaction of the member that the hub has merged.
+   * @throws QuorateError UNAVAILABLE, PERMISSION_DENIED …
+   */
   async push(hub: Database, pushed: Pushed, signal: AbortSignal): Promise<MergedTransaction> {
     if (hub.settings.role === 'primary') {
-      // It was promoted, because the hub is gone.
+      // The local replica was promoted to replace a lost hub, so the records are merged on this node.
       return await mergeInto(hub, pushed);
     }
     try {
@@ -53,7 +59,7 @@ export class HubConnection implements Disposable {
       if (!isQuorateError(error) || error.code !== 'UNAUTHENTICATED') {
         throw error;
       }
-      // The token has expired.
+      // The token may have expired. The failed attempt has discarded it, so this one logs in again.
       return await this.#push(hub, pushed, signal);
     }
   }
@@ -95,7 +101,10 @@ export class HubConnection implements Disposable {
     return { txId: response.mergedTxId, term: response.mergedTerm, fingerprint: response.mergedFingerprint };
   }
 
-  /** On the hub, at least as much time has passed since its last answer as here since that has arrived. */
+  /**
+   * A lower bound on the hub's clock minus the local one. At least as much time has passed since the hub sent its last answer as since that
+   * answer arrived here.
+   */
   #minOffsetMs(nowMs: number): number | undefined {
     const { sentAtMs = 0, receivedAtMs = 0 } = this.#clockSample ?? {};
     return sentAtMs === 0 ? undefined : Math.floor(sentAtMs + this.#clock.monotonicMs() - receivedAtMs - nowMs);

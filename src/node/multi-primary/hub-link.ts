@@ -15,16 +15,18 @@ import { PendingCount } from './pending-count.ts';
 import { SeenPositions } from './seen-positions.ts';
 import { WokenTask } from './woken-task.ts';
 
-/** Minimum time between two pushes, and between taking the hub's rows twice, in milliseconds: each has a fixed cost. */
+/**
+ * Minimum time between two pushes, and between two pulls, in milliseconds. Each has a fixed cost, which the pause spreads over more rows.
+ */
 const pauseMs = 10;
 
 /** Size of the records that are pushed at once, in bytes; a larger record is pushed alone. */
 const maxPushBytes = 1024 * 1024;
 
-/** How often to look whether the replica of the hub was opened again, and whether its node is gone, in milliseconds. */
+/** Interval of the check whether the hub's replica was reopened or its upstream node is gone, in milliseconds. */
 const checkIntervalMs = 2_000;
 
-/** Name of this reader of the log of the hub's replica. */
+/** The name under which this link keeps the log of the hub's replica from being pruned. */
 const readerName = 'multi-primary';
 
 const zeroPosition: Position = { txId: 0, term: 0 };
@@ -44,19 +46,28 @@ export interface MemberLinkOptions {
 export interface MemberStatus {
   /** `refused`: the hub does not accept writes of this member until an administrator acts. */
   readonly state: 'connected' | 'unreachable' | 'refused';
-  /** Why writes cannot be pushed, or rows of the hub cannot be taken. */
+  /** Why writes cannot be pushed, or rows of the hub cannot be pulled. */
   readonly error: QuorateError | undefined;
   /** Transactions of clients that the hub has not merged. */
   readonly pendingTransactions: number;
   /** Time of the oldest of them in milliseconds since 1970; 0 if there are none. */
   readonly pendingSinceMs: number;
-  /** Transaction of the hub up to which this member has taken its rows. */
+  /** Transaction of the hub up to which this member has pulled its rows. */
   readonly takenTxId: number;
   /** Transaction of this member up to which the hub has all writes of clients. */
   readonly mergedTxId: number;
 }
 
-/** Keeps a member in sync with its hub: pushes the writes of its clients, and takes the rows that changed on the hub. */
+/**
+ * Keeps a member in sync with its hub, with three background tasks. One pushes the transactions of the member's clients from its log to the
+ * hub. One pulls changed rows from the replica of the hub on this node (`Merging.take`). One periodically checks the addresses of the hub
+ * and wakes the other two.
+ *
+ * Sending each transaction once is not enough: the hub can lose merged transactions in a failover, and a member can be restored from an old
+ * copy or run twice. So every push names the transaction that the member believes was merged last, and the hub answers with the real one.
+ * If the hub is behind, the member sends again from there. If the hub names a transaction that this member never had, two copies of the
+ * member have forked. The link then stops exchanging rows and reports DIVERGED, instead of silently skipping writes (I6).
+ */
 export class HubLink implements AsyncDisposable {
   readonly #options: MemberLinkOptions;
   readonly #pushTask: WokenTask;
@@ -66,19 +77,22 @@ export class HubLink implements AsyncDisposable {
   /** The replica whose changes wake this link. */
   #subscription: { readonly hub: Database; readonly unsubscribe: () => void } | undefined;
   #lastPull: TakeReport | undefined;
-  /** Last transaction that the hub has merged, as it has answered. */
+  /** The last transaction of this member that the hub has merged, according to the hub's last answer. */
   #merged = noTransaction;
-  /** The same as the copy of a publication shows it. */
+  /** For a subscriber: its last merged transaction according to the local replica of the publication. */
   #mergedInPublication = noTransaction;
-  /** Up to here, transactions are merged or need not be pushed. */
+  /** The position in the member's log after which the next push reads. Earlier transactions are merged or need not be pushed. */
   #pushCursor = zeroPosition;
-  /** Whether the hub may have lost merged transactions in a failover. */
+  /** Whether to ask the hub for its position even without records to push, because it may have lost merged transactions in a failover. */
   #mustQueryHub = true;
-  /** Set once the hub has shown a transaction of another copy of this member. From then on, nothing is exchanged. */
+  /** Set once the hub has named a transaction of another copy of this member. From then on, no writes are pushed. */
   #forkError: QuorateError | undefined;
-  /** After that: whether `#pushCursor` is the last transaction that both copies have, and whether the pending ones were counted from there. */
+  /**
+   * After a fork: `found` once `#pushCursor` is the last transaction that both copies have, `counted` once the pending transactions were
+   * counted from there.
+   */
   #forkPoint: 'unknown' | 'found' | 'counted' = 'unknown';
-  /** The number of rejoins of the hub's replica when its rows were last taken. */
+  /** How often the hub's replica had rejoined at the last pull. A rejoin can discard transactions whose rows were already pulled. */
   #rejoins: number;
   readonly #pending: PendingCount;
   readonly #seen: SeenPositions;
@@ -146,7 +160,7 @@ export class HubLink implements AsyncDisposable {
     await this.#options.nodes.check();
     await this.#options.sharing.check();
     if (this.#forkError !== undefined) {
-      // The hub cannot notice a copy that sends nothing, and forgets it without these reports.
+      // The hub cannot notice a forked copy that sends nothing, and stops reporting it unless this message is repeated.
       await this.#send(this.#requireHub(), { records: new Uint8Array(), isDiverged: true }, signal);
     }
   }
@@ -161,11 +175,11 @@ export class HubLink implements AsyncDisposable {
     }
     const { error } = this.#pullTask;
     if (this.#lastPull === undefined && error === undefined) {
-      // The first round of taking finds out what the hub has merged, and then wakes this task.
+      // The first pull finds out what the hub has merged, and then wakes this task.
       return;
     }
     if (error?.code === 'DIVERGED') {
-      // The hub would ignore older changes, which another node of the group may still have.
+      // Push nothing: after newer changes the hub would ignore older ones, which another node of the member's group may still have.
       throw error;
     }
     try {
@@ -179,7 +193,7 @@ export class HubLink implements AsyncDisposable {
 
   async #pushAll(signal: AbortSignal): Promise<void> {
     while (!signal.aborted && this.#forkError === undefined) {
-      // Without the hub, reading the log again and again would slow clients down.
+      // Fail before reading the log if the hub's replica is not open, because reading it on every retry would slow clients down.
       const hub = this.#requireHub();
       const batch = await this.#nextBatch();
       if (batch === undefined && !this.#mustQueryHub) {
@@ -191,7 +205,10 @@ export class HubLink implements AsyncDisposable {
     }
   }
 
-  /** @throws QuorateError DIVERGED if the hub has answered with a transaction of another copy of this member */
+  /**
+   * Moves the push cursor according to the hub's answer: forward if the batch was merged, back if the hub has lost transactions.
+   * @throws QuorateError DIVERGED if the hub has answered with a transaction of another copy of this member
+   */
   async #continueAfter(merged: MergedTransaction, batch: LocalRecords | undefined): Promise<void> {
     const { last = noTransaction, count = 0, end = this.#pushCursor } = batch ?? {};
     if (!isSameTransaction(merged, last)) {
@@ -241,7 +258,7 @@ export class HubLink implements AsyncDisposable {
     }
     const hub = this.#requireHub();
     try {
-      // If the hub has answered with a transaction of another copy, its replica shows later where both have parted.
+      // After a fork, wait until the hub's replica has the other copy's transaction too. The pull then fails with the fork point.
       if (this.#forkError === undefined || (await this.#replicaShowsFork(hub))) {
         await this.#pull(hub);
       }
@@ -287,16 +304,19 @@ export class HubLink implements AsyncDisposable {
       this.#pushTask.wake();
     }
     this.#lastPull = report;
-    // The next round reads its log from there.
+    // Keep the replica's log from here on, because the next pull reads it.
     hub.source.keep(readerName, Math.max(hub.source.firstTxId(), report.hub.txId + 1));
     if (hasNewTerm) {
-      // The hub may fail soon, so its other nodes must be known.
+      // The hub's group may have changed. Learn its nodes now, because they cannot be asked for once the hub has failed.
       this.#options.nodes.changed();
       await this.#options.nodes.check().catch(() => {});
     }
   }
 
-  /** A hub can lose merged transactions in a failover. Then its publication has no new term, but an older position. */
+  /**
+   * Detects for a subscriber that the hub has lost merged transactions in a failover. The publication gets no new term then, so the only
+   * sign is that its merged position has moved back.
+   */
   async #hasLostMerges(hub: Database): Promise<boolean> {
     if (!hub.gauges.isPartial) {
       return false;
@@ -317,7 +337,7 @@ export class HubLink implements AsyncDisposable {
     this.#unsubscribe();
     this.#subscription?.unsubscribe();
     await Promise.all([this.#pushTask, this.#pullTask, this.#checkTask].map((task) => task[Symbol.asyncDispose]()));
-    // Another node may be the primary now. Here, nothing reads the log of the hub's replica any more.
+    // Release the log of the hub's replica: another node may be the member's primary now, and nothing here reads that log any more.
     this.#options.hub()?.opened?.source.keep(readerName, undefined);
     this.#options.connection[Symbol.dispose]();
   }

@@ -37,7 +37,10 @@ export interface HubNodesOptions {
   readonly patienceMs?: number | undefined;
 }
 
-/** Knows the nodes of the hub's failover group. If the one that the replica of the hub follows is gone, it follows another one. */
+/**
+ * Tracks the nodes of the hub's failover group. When the node that the hub's replica follows is unreachable, it points the replica at the
+ * next one.
+ */
 export class HubNodes {
   readonly #options: HubNodesOptions;
   readonly #backoff: Backoff;
@@ -53,7 +56,7 @@ export class HubNodes {
     this.#backoff = createBackoff(runtime.random, patienceMs, maxSwitchDelayMs);
   }
 
-  /** Empty unless the hub has a failover group. */
+  /** The addresses of the hub's nodes; empty unless the hub has a failover group. */
   get known(): readonly NodeAddress[] {
     return this.#known;
   }
@@ -63,7 +66,7 @@ export class HubNodes {
     this.#isCurrent = false;
   }
 
-  /** Call this regularly. */
+  /** Refreshes the addresses while the hub is reachable, and switches to another node while it is not. Call this regularly. */
   async check(): Promise<void> {
     const hub = this.#options.hub();
     const status = hub?.replicatorStatus;

@@ -39,11 +39,11 @@ export class HubSharing {
     this.#options = options;
   }
 
-  /** Call this regularly. */
+  /** Sends the hub's upstream and addresses to each node that lacks the current ones. Call this regularly. */
   async check(): Promise<void> {
     const { hub, nodes, others, upstreams } = this.#options;
     const { upstream } = hub()?.opened?.settings.replication ?? {};
-    // It has none if it has replaced a lost hub.
+    // The replica has no upstream if it was promoted to replace a lost hub.
     if (upstream === undefined) {
       return;
     }

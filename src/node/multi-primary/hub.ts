@@ -29,7 +29,7 @@ export async function mergePushed(
     return await mergePushed(node, { ...start, database: hub.name, scope, seen }, records, false);
   }
   if (node.databases.get(start.database).specification.kind === 'member') {
-    // It would not send them to its own hub.
+    // A member pushes only the writes of its own clients, so transactions merged into it would never reach the real hub.
     throw new QuorateError('WRONG_ROLE', `${start.database} on this server is itself a member`, {
       hint: 'Join the server of the hub instead.',
     });

@@ -28,8 +28,8 @@ interface MemberWriterOptions {
 }
 
 /**
- * Writes to a member. Transactions that change the schema, or rows of other owners, run on the hub instead. They are answered when
- * they have arrived here.
+ * The writer that clients of a member use. Transactions that change the schema, or rows of other owners, run on the hub instead. They are
+ * answered only after the member has pulled their changes, so that the client can read its own writes.
  */
 export class MemberWriter implements Writer {
   readonly #options: MemberWriterOptions;
@@ -58,7 +58,10 @@ export class MemberWriter implements Writer {
     return { ...done.result, position: await this.#awaitLocally(done.hub, done.result.position) };
   }
 
-  /** Runs an action by which the hub may commit a transaction with this key; see `Merging.noteHubKey`. */
+  /**
+   * Runs an action by which the hub may commit a transaction with this idempotency key. The key is marked on the member first, so that a
+   * retry after an unknown outcome goes to the hub and does not take effect twice (I9). See `Merging.noteHubKey`.
+   */
   async #withHubKey<Result>(key: string | undefined, action: () => Promise<Result>): Promise<Result> {
     const { merging } = this.#options.database;
     await (key === undefined ? undefined : merging.noteHubKey(key, true));
@@ -104,7 +107,7 @@ export class MemberWriter implements Writer {
     return { hub, result };
   }
 
-  /** Waits until this member shows a transaction of the hub, and returns its own position then. */
+  /** Waits until a transaction of the hub is visible on this member, and returns the member's own position at that moment. */
   async #awaitLocally(hub: Database, position: Position): Promise<Position> {
     const { database, waitMs } = this.#options;
     try {
@@ -155,7 +158,7 @@ class MemberTransaction implements InteractiveTransaction {
   readonly #beginOnHub: (reason: QuorateError) => Promise<InteractiveTransaction>;
   #transaction: InteractiveTransaction;
   #canMove = true;
-  /** Settings and savepoints. */
+  /** The pragmas and savepoints so far, which run again on the hub if the transaction moves there. */
   readonly #toReplay: Statement[] = [];
 
   /**

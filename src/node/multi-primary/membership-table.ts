@@ -1,9 +1,10 @@
+/** Adds and removes rows of `quorate_members`, the table in which a hub lists its members. */
 import type { Position, Writer } from '../../database/interface.ts';
 import { isQuorateError, QuorateError } from '../../errors/interface.ts';
 import type { NodeClient } from '../../grpc-client/interface.ts';
 import { isoTime } from '../../runtime/interface.ts';
 
-/** Takes the first free slot. */
+/** Inserts a member with the lowest free slot number, from 1 to 63. Inserts nothing if all are in use. */
 const registerSql = `INSERT INTO quorate_members (slot, name, database_id, joined_at, publication)
 WITH RECURSIVE slots(slot) AS (VALUES (1) UNION ALL SELECT slot + 1 FROM slots WHERE slot < 63)
 SELECT slot, ?, ?, ?, ? FROM slots WHERE slot NOT IN (SELECT slot FROM quorate_members) ORDER BY slot LIMIT 1
@@ -17,7 +18,10 @@ export interface NewMember {
   readonly publication?: string | undefined;
 }
 
-/** Finds mistakes before the content of the hub is copied. @throws QuorateError as `registerMember` does */
+/**
+ * Checks that the database is a hub and the name is free, so that a join fails before the hub's content is copied.
+ * @throws QuorateError as `registerMember` does
+ */
 export async function checkNewMember(hub: NodeClient, database: string, name: string): Promise<void> {
   const statement = { sql: 'SELECT 1 FROM quorate_members WHERE name = ?', parameters: [name] };
   const { results } = await hub.execute(database, [statement]).catch((error: unknown) => {
@@ -38,7 +42,7 @@ export async function registerMember(
   { name, databaseId, nowMs, publication }: NewMember,
 ): Promise<Position> {
   if (name === 'hub') {
-    // It would have the rights of the hub in the rules for owners and conflicts.
+    // The rules for owners and conflicts use this name for the hub, so such a member would have the hub's rights.
     throw new QuorateError('INVALID_ARGUMENT', 'a member cannot have the name hub', {
       hint: 'Choose another one: --member NAME',
     });
@@ -79,7 +83,7 @@ function nameTaken(name: string, cause?: unknown): QuorateError {
 }
 
 /**
- * Returns the position of the hub without the member.
+ * Removes a member, and returns the position of the hub after that.
  * @param publication the one that the member has subscribed to
  */
 export async function unregisterMember(hub: Writer, databaseId: Uint8Array, publication?: string): Promise<Position> {

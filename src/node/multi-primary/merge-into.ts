@@ -38,7 +38,8 @@ export async function mergeInto(
       ? laterPosition(merged, await merging.merge(databaseId, records, { ...context, after }))
       : merged;
   }
-  // A member of an earlier version takes its records for merged, unless the hub has lost the expected transaction.
+  // A member of an earlier version sends no fingerprint, and assumes that its records were merged unless the hub has lost the expected
+  // transaction. So the hub itself must check that they do not come from another copy of the member.
   if (laterPosition(merged, expected) !== merged) {
     return merged;
   }

@@ -45,7 +45,7 @@ export class MultiAdministration {
   }
 
   /**
-   * Makes a primary the hub. A hub of an earlier version gets what that did not store.
+   * Makes a primary the hub. On an existing hub, adds the column of `quorate_conflicts` that earlier versions lack.
    * @throws QuorateError WRONG_ROLE, UNSUPPORTED_STATEMENT
    */
   async create(name: string): Promise<void> {
@@ -64,7 +64,7 @@ export class MultiAdministration {
     }
     requireReaders('multi-primary replication', database.gauges.knownReplicas());
     await this.#refuseVirtualTables(database);
-    // Such tables exist if this was interrupted.
+    // Remove the tables that an interrupted earlier attempt may have left.
     await database.merging.end();
     await database.writer.transact([membersTableSql, conflictsTableSql, resolversTableSql].map((sql) => ({ sql })));
     await this.#reopen(name);
@@ -78,7 +78,7 @@ export class MultiAdministration {
     }
   }
 
-  /** Merging rows of a full-text index one by one would damage it. */
+  /** Refuses a database with virtual tables, because merging the rows of a full-text index one by one would corrupt it. */
   async #refuseVirtualTables({ name, writer }: Database): Promise<void> {
     const sql = "SELECT name FROM sqlite_schema WHERE sql LIKE 'CREATE VIRTUAL%'";
     const { results } = await writer.transact([{ sql }]);
@@ -143,7 +143,10 @@ export class MultiAdministration {
     );
   }
 
-  /** Tells the server of a publication who writes to its copy. @param name empty for a subscriber that leaves */
+  /**
+   * Registers or unregisters a writing subscriber with the server of its publication.
+   * @param name empty for a subscriber that leaves
+   */
   #subscribe(hub: Database, { name: member, databaseId }: Pick<NewMember, 'name' | 'databaseId'>) {
     const request = { databaseId: Buffer.from(databaseId), member };
     return this.#node.upstreams.use(hub, (client, database) => client.multi.subscribe({ ...request, database }));
@@ -168,7 +171,7 @@ export class MultiAdministration {
     };
     try {
       await this.#node.upstreams.use(hub, async (client, database) => {
-        // Fails if the other database would not accept transactions.
+        // An empty push fails if the other database would not accept transactions.
         await client.multi.push({ ...start, database }, new Uint8Array());
         await (isSubscriber ? undefined : checkNewMember(client, database, name));
       });
@@ -197,7 +200,7 @@ export class MultiAdministration {
     const isSubscriber = kind === 'replica' && isPartial;
     if (isSubscriber) {
       refuseIfNeeded(name, databases.list());
-      // It refuses writes until its definition is removed below.
+      // Although it is a primary now, the subscriber refuses writes until its definition is removed below.
       await databases.change(name, (_name, current) => ({
         ...current,
         role: 'primary',
@@ -214,7 +217,8 @@ export class MultiAdministration {
         await this.#leaveHub(database, part.hub);
         break;
       case 'publication': {
-        // The members in the content of a subscriber are those of its publisher. An interrupted attempt has made it a primary.
+        // A subscriber's table of members lists those of its publisher, so they do not prevent leaving. The other two conditions recognize
+        // a subscriber that an interrupted attempt has already made a primary.
         const isCopy = isSubscriber || part.source === name || !databases.has(part.source);
         await (force || isCopy ? undefined : this.#refuseMembers(database, part.source));
         break;
@@ -259,7 +263,7 @@ export class MultiAdministration {
   async #refuseMembers({ name, writer }: Database, hub: string = name): Promise<void> {
     const tables = await writer.transact([{ sql: "SELECT 1 FROM sqlite_schema WHERE name = 'quorate_members'" }]);
     if (tables.results[0]?.rows.length === 0) {
-      // A publication without subscribers that write.
+      // A publication without writing subscribers has no table of members.
       return;
     }
     const { results } = await writer.transact([{ sql: 'SELECT name FROM quorate_members' }]);
@@ -271,11 +275,11 @@ export class MultiAdministration {
     }
   }
 
-  /** A member can also leave while the hub is gone. */
+  /** Unregisters the member from the hub. A failure is only logged, because a member must be able to leave a hub that is gone. */
   async #leaveHub({ name, databaseId = new Uint8Array() }: Database, hubName: string): Promise<void> {
     const { databases, runtime } = this.#node;
     if (isOtherCopy(databases.get(name).following.member?.error)) {
-      // The hub would refuse the other copy, which may be running.
+      // Both copies of a forked member have the same id. Unregistering it would lock out the other copy, which may still be running.
       return;
     }
     try {
@@ -286,13 +290,13 @@ export class MultiAdministration {
     }
   }
 
-  /** Lets a primary learn its new part from its content. */
+  /** Reopens a primary, so that it reads from its content what kind of database it now is. */
   async #reopen(name: string): Promise<void> {
     await this.#node.databases.get(name).reconfigure((database) => database.leadership.reopen());
   }
 }
 
-/** How long the last transactions of a member may take to reach the hub, and how often it is asked, in milliseconds. */
+/** How long `leave` waits for the hub to merge the member's last transactions, and how often it asks, in milliseconds. */
 const mergeTimeoutMs = 10_000;
 const pollIntervalMs = 50;
 

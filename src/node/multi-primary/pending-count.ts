@@ -4,7 +4,10 @@ import { decodeRecord } from '../../log/interface.ts';
 /** Size of the records that are counted at once, in bytes. */
 const stepBytes = 1024 * 1024;
 
-/** Counts the transactions of a member that its hub has not merged: from the first failure on, each is read once. */
+/**
+ * Counts the transactions of a member that its hub has not merged. The count is incremental, so each record is read only once however long
+ * the hub is unreachable.
+ */
 export class PendingCount {
   readonly #database: Pick<Database, 'merging' | 'positions'>;
   #count = 0;
@@ -17,7 +20,10 @@ export class PendingCount {
     this.#database = database;
   }
 
-  /** Later transactions are those of clients: while the hub merges nothing, few of its rows arrive. */
+  /**
+   * The number of pending transactions. All that follow the last counted one are assumed to come from clients, because few pulls happen
+   * while the hub merges nothing.
+   */
   get transactions(): number {
     return this.#count === 0 ? 0 : this.#count + Math.max(0, this.#database.positions().tip - this.#lastCounted.txId);
   }
@@ -41,12 +47,12 @@ export class PendingCount {
     }
   }
 
-  /** Call this when the hub has merged so many of them. */
+  /** Subtracts transactions that the hub has merged. */
   merged(count: number): void {
     this.#count = Math.max(0, this.#count - count);
   }
 
-  /** Call this when the hub has merged all. It may have had more of them than this node knew. */
+  /** Resets the count when the hub has merged everything. Subtracting is not enough: the hub may have had more than this node knew. */
   clear(): void {
     this.#count = 0;
     this.sinceMs = 0;

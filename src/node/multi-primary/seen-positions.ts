@@ -6,10 +6,13 @@ const stepBytes = 256 * 1024;
 
 type SearchedDatabase = Pick<Database, 'merging'>;
 
-/** Finds out which transactions of the hub a member had seen before each of its own. */
+/**
+ * Finds out, for each transaction of a member, up to which position it had pulled the hub's rows. With that, the hub can distinguish a
+ * concurrent write from one that knowingly replaces a value.
+ */
 export class SeenPositions {
   readonly #member: SearchedDatabase;
-  /** What is known after the last batch. */
+  /** The end of the last batch, and the hub position that the member had seen there. It saves a search in the log for the next batch. */
   #last: { readonly end: Position; readonly seen: Position } | undefined;
 
   constructor(member: SearchedDatabase) {
@@ -17,6 +20,7 @@ export class SeenPositions {
   }
 
   /**
+   * Returns the hub position that the member had seen at the start of a batch, and after each pull within it.
    * @param after the transaction before the batch
    * @param hubId id of the hub's database
    */
@@ -28,7 +32,7 @@ export class SeenPositions {
     return [{ fromTxId: 0, ...first }, ...batch.taken.map(({ txId, after: next }) => ({ fromTxId: txId, ...next }))];
   }
 
-  /** Call this for a batch that is not sent. */
+  /** Advances past a batch that is not sent. */
   skip({ taken, end }: LocalRecords, after: Position): void {
     const seen = taken.at(-1)?.after ?? this.#after(after);
     this.#last = seen && { end, seen };
@@ -42,13 +46,13 @@ export class SeenPositions {
 
 interface SeenAfter {
   readonly seen: Position;
-  /** The next transaction that has taken rows: until then, nothing else was seen. */
+  /** The next transaction that pulled rows. `seen` holds for all transactions before it. */
   readonly untilTxId: number;
 }
 
-/** Up to where a database had taken the rows of another one after one of its own transactions. */
+/** The position up to which a database had pulled the rows of another one, at the time of one of its own transactions. */
 async function seenAfter({ merging }: SearchedDatabase, own: Position, hubId: Uint8Array): Promise<SeenAfter> {
-  // Read before the log: if it changes meanwhile, the log says what it was.
+  // Read the current position before the log. If a pull moves it in between, the record of that pull has the earlier value.
   const { merged: current } = await merging.taken(hubId);
   for (let after = own; ; ) {
     const batch = await merging.localRecords(after, stepBytes);
@@ -60,7 +64,10 @@ async function seenAfter({ merging }: SearchedDatabase, own: Position, hubId: Ui
   }
 }
 
-/** What subscribers of a publication had seen of its hub, by what they had seen of the publication. */
+/**
+ * Translates the positions of a publication that a subscriber had seen into positions of the hub. A position that the publication's log no
+ * longer covers becomes 0.
+ */
 export async function seenThrough(
   publication: Pick<Database, 'merging' | 'source'>,
   seen: readonly SeenHub[],

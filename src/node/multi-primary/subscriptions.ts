@@ -1,3 +1,4 @@
+/** The publisher's side of subscribers that write: it registers them as members of the hub from which their publication is made. */
 import type { Database } from '../../database/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import { databaseIdBytes } from '../../log/interface.ts';
@@ -77,7 +78,7 @@ export async function subscribe(
   return { ...publication.shownPosition(), lastKeys };
 }
 
-/** With the id of one of these databases, that would take itself for a member. */
+/** Refuses an invalid id, and the id of the hub or the publication: that database would mistake itself for the member. */
 function requireOwnId(databaseId: Buffer, others: readonly Database[]): void {
   const isTaken = others.some((other) => databaseId.equals(other.databaseId ?? new Uint8Array()));
   if (databaseId.length !== databaseIdBytes || isTaken) {

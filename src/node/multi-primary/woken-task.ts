@@ -42,7 +42,7 @@ export class WokenTask implements AsyncDisposable {
     }
   }
 
-  /** Runs the action without its delay after a failure, whose cause is gone. */
+  /** Runs the action soon, and skips the remaining backoff. Call this when the cause of a failure is gone. */
   retry(): void {
     this.#error = undefined;
     this.#schedule.cancel();

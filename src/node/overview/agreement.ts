@@ -1,10 +1,11 @@
+/** Reports the problems of the coordinator, above all an etcd that has lost its majority or would lose it with one more node. */
 import type { EtcdMember, Finding } from '../../proto/interface.ts';
 import { type CoordinatorState, spareVoters } from '../group/group-forecast.ts';
 import { finding } from './findings.ts';
 import { absenceAdvice, type RemovalRules } from './group-advice.ts';
 import { namesText } from './status-words.ts';
 
-/** With so many nodes, a cluster should survive the loss of any one. */
+/** A cluster with at least this many nodes should survive the loss of any one. */
 const nodesForFailover = 3;
 
 /** A node of the cluster, as far as the coordinator is concerned. */
@@ -12,7 +13,7 @@ export interface KnownNode {
   readonly name: string;
   readonly reachable: boolean | undefined;
   readonly isSelf?: boolean | undefined;
-  /** On its disk, in all databases of groups; undefined if unknown. */
+  /** Number of transactions on the node's disk, summed over all databases of groups; undefined if unknown. */
   readonly transactions?: number | undefined;
 }
 
@@ -23,7 +24,7 @@ export function agreementProblems(
   removal: RemovalRules,
 ): Finding[] {
   const spare = spareVoters(etcd);
-  // Without a majority, no member is healthy. One that reports its size has answered.
+  // Without a majority no member reports itself healthy, so a member counts as running if it has reported its size or its node answers.
   const runs = ({ name, databaseBytes }: EtcdMember) =>
     databaseBytes > 0 || nodes.some((node) => node.name === name && node.reachable);
   const unhealthy = etcd.filter(({ healthy, name }) => !healthy && name !== '');
@@ -54,7 +55,7 @@ export function agreementProblems(
   const voters = etcd.filter(({ healthy, role }) => healthy && role !== 'learner').length;
   const text = `etcd has a vote on ${voters} of ${nodes.length} nodes: when one more fails, writes can stop`;
   const names = stopped.map(({ name }) => name);
-  // A node that is away has a finding of its own, and may take the free place when it returns.
+  // Give no hint while a node is unreachable: it has a finding of its own, and may become the missing voter when it returns.
   const waitingAdvice = nodes.some(({ reachable }) => reachable === false)
     ? ''
     : (unhealthyFindings[0]?.hint ?? votersAdvice(etcd));
@@ -62,7 +63,7 @@ export function agreementProblems(
   return [finding('at-risk', text, hint), ...unhealthyFindings];
 }
 
-/** A recovery loses what the other nodes have, so all of them are started first, also those without a vote. */
+/** Advises to start all other nodes first, also those without a vote, because a recovery loses what only they have. */
 function majorityAdvice(stoppedVoters: readonly string[], nodes: readonly KnownNode[]): string {
   const away = nodes.filter(({ reachable }) => reachable === false).map(({ name }) => name);
   const names = [...new Set([...stoppedVoters, ...away])];

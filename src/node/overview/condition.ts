@@ -1,3 +1,7 @@
+/**
+ * Reduces the status of one database to its most serious problem and a remedy. The checks run in order of severity, and the first match
+ * wins.
+ */
 import type { ConsumerHold, DatabaseStatus, ErrorInfo, ReplicatorStatus } from '../../proto/interface.ts';
 import { countedAbsence } from '../group/group-health.ts';
 import { absenceAdvice, type GroupWithForecast, groupAdvice, writesAdvice } from './group-advice.ts';
@@ -26,7 +30,10 @@ export const stuck: ReadonlySet<string> = new Set(['diverged', 'refused', 'stopp
 /** States of a replica that replicates as it should. */
 const working: ReadonlySet<string> = new Set(['streaming', 'idle', 'scheduled', 'refreshing']);
 
-/** @param group the group of the database, if it is known */
+/**
+ * Rates a database as broken, at risk, busy or fine.
+ * @param group the group of the database, if it is known
+ */
 export function conditionOf(status: DatabaseStatus, group?: GroupWithForecast): Condition {
   const broken = failureOf(status, group);
   if (broken !== undefined) {
@@ -104,7 +111,7 @@ function consumerFailureOf(status: DatabaseStatus): Problem | undefined {
     : { text: `STREAM ENDED: ${namesOf(failed)} cannot continue`, hint: `See why, and what to do: ${command}` };
 }
 
-/** Share of the largest log from which on consumers are reported that are behind by it. */
+/** A consumer is reported once it is behind by this share of the maximum size of the log. */
 const nearlyFull = 0.75;
 
 /** Named consumers whose log this node keeps. A replica can have a shorter log, because they can continue on its primary. */
@@ -124,7 +131,7 @@ function consumerRiskText(status: DatabaseStatus): string {
     : `${namesOf(late)} will lose changes when the log exceeds ${bytesText(retentionMaxBytes)}`;
 }
 
-/** Why a member cannot take the rows of its hub, or a publication those of its source. */
+/** Why a member cannot pull the rows of its hub, or a publication those of its source. */
 function sourceErrorOf({ multi, publication }: DatabaseStatus): ErrorInfo | undefined {
   return multi?.lastError ?? publication?.lastError;
 }
@@ -206,9 +213,9 @@ function riskOf(status: DatabaseStatus, group: GroupWithForecast | undefined): P
   if (consumers !== '') {
     return { text: consumers, hint: `See them: quorate consumer list ${database}` };
   }
-  // All rows of a publication are in its source, too.
+  // Missing replicas of a publication are no risk, because its source has all of its rows too.
   const holds = publication?.source ? [] : (storage?.holds ?? []);
-  // A server can have several replicas.
+  // A server can have several replicas, so its name can occur more than once.
   const known = new Set(holds.map(({ replicaName }) => replicaName));
   const [first] = known;
   return role === 'primary' && replicas.length === 0 && first !== undefined

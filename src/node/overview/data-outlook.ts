@@ -1,4 +1,4 @@
-/** The second half of the outlook: what would be lost with the disk of one node, and what the backup has. */
+/** The findings of the outlook about durability: what would be lost with the disk of one node, and how current the backup is. */
 import type { BackupStatus, DatabaseStatus, Finding } from '../../proto/interface.ts';
 import { differingBackup, failedTest } from '../backup/late-backup.ts';
 import { finding } from './findings.ts';
@@ -6,10 +6,10 @@ import type { GroupWithForecast } from './group-advice.ts';
 import { askHint, hasUnknownGroup, isDerived, isFollowing, type Scope, type Subject } from './outlook.ts';
 import { namesText } from './status-words.ts';
 
-/** Age of the oldest transaction that is not in a backup from which people should know, in milliseconds. */
+/** A backup is reported as late when its oldest missing transaction is older than this, in milliseconds. */
 const lateMs = 60_000;
 
-/** A number of acknowledged transactions; `all` if no other copy can be reached. */
+/** How many acknowledged transactions would be lost with one disk; `all` if no other copy can be reached. */
 type Loss = number | 'all' | 'unknown';
 
 function lossOf(subject: Subject, scope: Scope): Loss {
@@ -47,7 +47,7 @@ function groupLoss({ forecast, holders, health, leader }: GroupWithForecast, sta
     : 'unknown';
 }
 
-/** A replica that is not connected may never return, so it does not count. */
+/** What the most complete other copy lacks. A disconnected replica does not count, because it may never return. */
 function primaryLoss(status: DatabaseStatus): Loss {
   const { commitTxId, replicas, multi } = status;
   const missing = [

@@ -8,12 +8,12 @@ const levels: Readonly<Record<number, string>> = {
   [severities.fine]: 'fine',
 };
 
-/** A statement that names no databases. */
+/** Creates a finding, one line of a status report, that names no databases. */
 export function finding(level: string, text: string, hint = ''): Finding {
   return { level, text, hint, databases: [], count: 0 };
 }
 
-/** The condition of a database as a statement. */
+/** Converts the condition of a database into a finding. */
 export function findingOf({ severity, text, hint }: Condition): Finding {
   return finding(levels[severity] ?? '', text, hint);
 }

@@ -11,13 +11,13 @@ export interface RemovalRules {
   readonly forced: readonly string[];
 }
 
-/** A group with what follows from its state. */
+/** A group with its forecast, which says whether it accepts writes now and after a failure. */
 export interface GroupWithForecast extends Group {
   readonly forecast: GroupForecast;
   readonly removal: RemovalRules;
 }
 
-/** Members with data from which on a majority remains after the loss of one. */
+/** With at least this many members that have data, a majority remains after the loss of one. */
 const membersForFailover = 3;
 
 /** The command that takes a node out of all groups and, if the nodes run etcd, out of that. */

@@ -1,3 +1,4 @@
+/** Builds the list of a cluster's nodes for status displays, by merging what each database and group of one node knows about its peers. */
 import { nodeIdOf } from '../../database/interface.ts';
 import type { DatabaseStatus, Group, NodeVersions, StatusResponse } from '../../proto/interface.ts';
 
@@ -24,7 +25,7 @@ export interface NodeView {
   readonly httpUrl: string;
 }
 
-/** A node that has a database. */
+/** What one database or group knows about a node that has a copy of it. */
 type Observation = Pick<NodeView, 'nodeId'> & Partial<NodeView>;
 
 /** The queried node, followed by all nodes that share databases with it. @param groups its groups with their health */
@@ -35,7 +36,7 @@ export function nodeViews(status: StatusResponse, groups: readonly Group[]): Nod
     nodes.set(observation.nodeId, merged(nodes.get(observation.nodeId), observation));
   observe({ nodeId, name: nodeName, isSelf: true, reachable: true, version, versions });
   const copies = copiesOf(status, groups);
-  // Those of groups first, because others may know a member by its address only.
+  // Merge the observations of groups first, because other databases may know a member only by its address.
   groups.flatMap(({ database }) => copies.get(database) ?? []).forEach(observe);
   const grouped = new Set(groups.map(({ database }) => database));
   databases
@@ -60,7 +61,7 @@ export function copiesOf(
   ]);
 }
 
-/** What a node ran when it was last connected counts only while it cannot be reached. */
+/** Prefers the versions from a live connection. Those remembered from an earlier one count only while the node cannot be reached. */
 function latestVersions(before: NodeView | undefined, observation: Observation): NodeVersions | undefined {
   const reached = [observation, before].filter((one) => one?.reachable);
   return (reached.length > 0 ? reached : [before, observation]).find((one) => one?.versions !== undefined)?.versions;
@@ -113,7 +114,7 @@ function peersOf(
     upstreamIsReplica = false,
     upstreamVersions,
   } = replicator ?? {};
-  // Some are late on purpose.
+  // Scheduled and delayed replicas are behind on purpose, so their lag in time is not reported.
   const isUndelayed = replicator?.refresh === undefined && replicator?.delayMs === 0;
   const address = upstream.split('/')[0] as string;
   // An idle group gets no writes, and keeps a lost primary until it is used: the silence of that primary is no lag.
@@ -123,7 +124,8 @@ function peersOf(
   const isFormerMember = inGroup === true && !isReachable && !members.has(address);
   const own = { nodeId: self, primaryOf: Number(isPrimary), replicaOf: Number(!isPrimary), lagTransactions, lagMs };
   const isConnected = (id: string) => replicas.some(({ replicaId }) => replicaId === id);
-  // Those of a former primary follow its successor. The log of a group is also kept for members that were removed.
+  // Disconnected replicas count only for a primary outside of groups: those of a former primary follow its successor, and a group also
+  // keeps its log for members that were removed.
   const known = isPrimary && !inGroup ? (storage?.holds ?? []) : [];
   const disconnected = known.filter(({ replicaId }) => !isConnected(replicaId));
   const upstreamRoles = { primaryOf: Number(!upstreamIsReplica), replicaOf: Number(upstreamIsReplica) };

@@ -1,4 +1,4 @@
-/** The first half of the outlook: whether writes work, and which nodes may fail. */
+/** The findings of the outlook about availability: whether writes work, and which nodes may fail without stopping them. */
 import type { DatabaseStatus, Finding, NodeReport } from '../../proto/interface.ts';
 import type { Verdict } from '../group/group-forecast.ts';
 import { writesProblemOf } from './condition.ts';
@@ -13,7 +13,7 @@ export interface Subject {
   readonly group: GroupWithForecast | undefined;
 }
 
-/** What an outlook is about. */
+/** The databases and nodes that an outlook covers. */
 export interface Scope {
   /** Name of this node. */
   readonly self: string;
@@ -44,7 +44,7 @@ export function askHint(node: string): string {
   return `Run quorate status on ${node}.`;
 }
 
-/** `upstream`: the database is a replica outside of a group, whose primary does not tell it whether it accepts writes. */
+/** Whether a database accepts writes. `upstream` means a replica outside of a group, which cannot know that about its primary. */
 function writesOf(subject: Subject, scope: Scope): Verdict | 'upstream' {
   const { status, group } = subject;
   if (status !== undefined && writesProblemOf(status, group) !== '') {
@@ -148,7 +148,10 @@ export function failureOutlook(scope: Scope, failures: ReadonlyMap<string, Verdi
   return finding('fine', spare === 1 ? 'one node may fail' : `${spare} nodes may fail`);
 }
 
-/** The problems of groups have their own hints, so this one is for what no database of this node shows. */
+/**
+ * The remedy for databases without a group, or for groups of which this node is only a witness. Other groups have findings with their own
+ * hints.
+ */
 function failureAdvice(scope: Scope): string {
   const [[node, [database] = []] = []] = ungroupedOf(scope);
   if (database !== undefined) {

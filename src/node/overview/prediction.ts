@@ -44,7 +44,7 @@ export interface Prediction {
   readonly advice: string;
   readonly removal: RemovalRules;
   readonly nodes: readonly NodeView[];
-  /** The worst first. */
+  /** The node's databases with their conditions, the worst first. */
   readonly rated: readonly Rated[];
 }
 
@@ -81,7 +81,7 @@ export function predict(description: ClusterDescription): Prediction {
     ? [finding('broken', 'this node was removed from its cluster: its databases get no new data', removedAdvice)]
     : agreementProblems(coordinator, withTransactions(nodes, survey), removal);
   const problems = [...coordinatorProblems, ...nodeProblems(nodes, survey, removal), ...problemsOf(rated)];
-  // Both may ask for a backup.
+  // Both findings may advise a backup, so the second hint is dropped if the first has one.
   const data = [loss, loss.hint === '' ? backup : { ...backup, hint: '' }];
   const outlook = [writesOutlook(scope), failureOutlook(scope, failures), ...data];
   return {
@@ -102,7 +102,7 @@ function isRemoved({ status, etcd }: ClusterDescription): boolean {
   return etcd.length > 0 && users?.role === 'replica' && users.inGroup === false && users.replicator === undefined;
 }
 
-/** A risk that ends by itself, or never, must not hide one that a person can end now. */
+/** Chooses the most urgent hint. One that only says to wait comes last, so that it does not hide a risk that a person can end now. */
 function adviceOf(findings: readonly Finding[]): string {
   const hintsOf = (level: string) =>
     findings.filter((one) => one.level === level && one.hint !== '').map(({ hint }) => hint);
@@ -116,7 +116,7 @@ interface GroupsWithForecasts {
   readonly removal: RemovalRules;
 }
 
-/** Thousands of idle groups have few different forecasts. */
+/** Adds a forecast to each group. Forecasts are memoized, because thousands of idle groups have only a few different states. */
 function forecastGroups(description: ClusterDescription): GroupsWithForecasts {
   const { groups, survey, etcd, nowMs } = description;
   const coordinator = { etcd, isLost: survey?.coordinatorLost === true };
@@ -138,7 +138,7 @@ function forecastGroups(description: ClusterDescription): GroupsWithForecasts {
   return { byDatabase: new Map(forecasts.map((group) => [group.database, { ...group, removal }])), removal };
 }
 
-/** A disk that is full for one database counts as full for the idle ones. */
+/** The state of each node, by id. A disk that is full for one database counts as full for the idle ones too. */
 function nodeStates({ status, groups, survey }: ClusterDescription): ReadonlyMap<string, MemberState> {
   const full = new Set(groups.flatMap(({ health }) => health?.members.filter((one) => one.diskFull) ?? []).map(idOf));
   const nodes = [...(survey?.nodes ?? []), { nodeId: status.nodeId, reachable: true }];
@@ -159,14 +159,14 @@ function withReports(nodes: readonly NodeView[], survey: GroupSurvey | undefined
   return [...nodes, ...lost.map(({ nodeId, name }) => ({ ...blank, ...counts, nodeId, name, reachable: false }))];
 }
 
-/** Also has the reachable nodes of which no open database tells. */
+/** All known nodes with their number of transactions, including reachable ones that share no open database with this node. */
 function withTransactions(nodes: readonly NodeView[], survey: GroupSurvey | undefined): readonly KnownNode[] {
   const reports = new Map(survey?.nodes.map((report) => [report.nodeId, report]));
   const viewed = nodes.map((node) => (node.isSelf ? { ...node, transactions: survey?.transactions } : node));
   return [...viewed.filter(({ nodeId }) => !reports.has(nodeId)), ...reports.values()];
 }
 
-/** The users' database has a group and replicas like the others, but people think of their own. */
+/** The scope of the outlook. It leaves out `systemdb` unless that is the only database, because people ask about their own data. */
 function scopeOf(
   { status, survey }: ClusterDescription,
   byDatabase: ReadonlyMap<string, GroupWithForecast>,

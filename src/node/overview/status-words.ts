@@ -1,3 +1,4 @@
+/** Formats parts of a status as short texts for people. */
 import type {
   BackupStatus,
   CopyProgress,
@@ -20,7 +21,7 @@ export function bytesText(bytes: number): string {
   return `${unit === 0 || value >= 100 ? Math.round(value) : value.toFixed(1)} ${units[unit]}`;
 }
 
-/** Names that a sentence has room for. */
+/** Maximum number of names that a sentence lists. */
 const maxNames = 3;
 
 /** A few names in a sentence: `a, b and c`, `a, b, c and 5 more`. */

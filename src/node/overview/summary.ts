@@ -23,11 +23,14 @@ import { type ClusterDescription, predict, type Rated } from './prediction.ts';
 import { roleText } from './status-words.ts';
 import { versionProblems } from './version-problems.ts';
 
-/** Milliseconds for which a survey is shown again, and the multiple of its processor time if that is longer: it takes 1 % of a core. */
+/**
+ * A survey is cached for at least `minTtlMs`, and for `ttlPerCpuTime` times the processor time that it took, which caps its cost at 1 % of
+ * a core.
+ */
 const minTtlMs = 1_000;
 const ttlPerCpuTime = 100;
 
-/** Milliseconds to wait for a new survey while there is an old one: unreachable nodes answer late. */
+/** Milliseconds to wait for a new survey before the stale one is returned, because unreachable nodes delay a survey. */
 const refreshWaitMs = 300;
 
 /** Databases in an answer, by default and at most. */
@@ -42,7 +45,7 @@ interface Survey extends ClusterDescription {
 }
 
 interface CachedSurvey extends Survey {
-  /** For super-admins, who all see the same. */
+  /** The unfiltered report, which is computed once for all super-admins. */
   readonly report: Report;
   readonly freshUntilMs: number;
 }
@@ -58,7 +61,9 @@ interface Report {
   readonly rated: readonly Rated[];
 }
 
-/** Summaries of a node for people. Any number of readers cost as much as one. */
+/**
+ * Summarizes the state of a node and its cluster for people. All readers share one cached survey, which is filtered by their permissions.
+ */
 export class Summaries {
   readonly #node: Node;
   #latest: CachedSurvey | undefined;

@@ -26,7 +26,10 @@ export class PublicationAdministration {
     this.#node = node;
   }
 
-  /** Creates a publication with its first rows. The others follow. @throws QuorateError DATABASE_EXISTS, INVALID_ARGUMENT, DISK_FULL … */
+  /**
+   * Creates a publication and copies its first rows. `PublicationLink` copies the rest in the background.
+   * @throws QuorateError DATABASE_EXISTS, INVALID_ARGUMENT, DISK_FULL …
+   */
   async create(request: PublicationRequest): Promise<void> {
     const { databases } = this.#node;
     const managed = databases.get(request.source);
@@ -35,7 +38,7 @@ export class PublicationAdministration {
     const make = async (source: Database, context: DatabaseContext) => {
       await using database = await Database.create(context, settings);
       await database.writer.transact(statements);
-      // Its content now says what it is.
+      // Reopening makes the database read from its content that it is a publication.
       await database.leadership.reopen();
       await database.merging.take(source, { isPublished: true, isPart: true });
     };
@@ -173,7 +176,7 @@ export class CollectionAdministration {
     }
   }
 
-  /** Runs an action while the database takes no rows. */
+  /** Runs an action that changes the sources of a collection, while the collection pulls no rows. */
   #change<Result>(
     name: string,
     action: (change: (source: CollectedSource) => Promise<unknown>, sources: readonly string[]) => Promise<Result>,
@@ -186,7 +189,7 @@ export class CollectionAdministration {
           hint: 'Use the name of a new database, or the server that collects them.',
         });
       }
-      // These changes read nothing from the other database.
+      // Adding or removing a source reads no rows from it, so the collection itself is passed in its place.
       return await action((source) => database.merging.take(database, { source, isPublished: true }), part.sources);
     });
   }

@@ -7,10 +7,10 @@ import { type CopyProgress, maxUnstored } from '../../sqlite/interface.ts';
 import { WokenTask } from '../multi-primary/woken-task.ts';
 import type { OtherDatabase } from '../node-services.ts';
 
-/** Minimum time between two rounds, in milliseconds: each has a fixed cost. */
+/** Minimum time between two pulls, in milliseconds. Each has a fixed cost, which the pause spreads over more rows. */
 const pauseMs = 10;
 
-/** How often to look whether the source was opened again, in milliseconds. */
+/** Interval of the check whether the source was reopened, in milliseconds. */
 const checkIntervalMs = 5_000;
 
 interface PublicationLinkOptions {
@@ -29,19 +29,22 @@ export interface PublicationState {
   readonly source: string;
   /** Transaction of the source up to which the publication has its rows. */
   readonly takenTxId: number;
-  /** Later transactions of the source. */
+  /** Number of transactions of the source after `takenTxId`. */
   readonly lagTransactions: number;
-  /** Only while it copies or compares its rows. */
+  /** Set only while the publication copies or compares its rows. */
   readonly progress: CopyProgress | undefined;
-  /** Why it cannot follow its source. */
+  /** Why the publication cannot follow its source. */
   readonly error: QuorateError | undefined;
-  /** Lets it continue at once after its definition was changed. */
+  /** Retries without waiting for the backoff. Call this after the definition was changed. */
   readonly retry: () => void;
-  /** Only for a database that collects several sources. */
+  /** The state of each source. Set only for a collection. */
   readonly sources?: readonly PublicationState[];
 }
 
-/** Keeps a publication up to date with its source, a database on the same node. */
+/**
+ * Keeps a publication up to date: whenever its source, a database on the same node, changes, it pulls the changed rows (`Merging.take`). A
+ * collection has one link for each source.
+ */
 export class PublicationLink implements AsyncDisposable {
   readonly #options: PublicationLinkOptions;
   readonly #pullTask: WokenTask;
@@ -68,7 +71,7 @@ export class PublicationLink implements AsyncDisposable {
     return { source, takenTxId, lagTransactions, progress, error, retry: () => this.#pullTask.retry() };
   }
 
-  /** Why one of several sources is outdated. */
+  /** For a source of a collection: why its replica receives no changes. */
   get #upstreamError(): QuorateError | undefined {
     const { collected, sourceName, source } = this.#options;
     const status = collected === undefined ? undefined : source()?.replicatorStatus;
@@ -80,7 +83,7 @@ export class PublicationLink implements AsyncDisposable {
         });
   }
 
-  /** Name of this reader of the source's log. */
+  /** The name under which this link keeps the source's log from being pruned. */
   get #readerName(): string {
     return `publication ${this.#options.database.name}`;
   }
@@ -107,7 +110,7 @@ export class PublicationLink implements AsyncDisposable {
       );
     }
     if (collected !== undefined && source.databaseId === undefined) {
-      // Its replica has no content yet.
+      // The replica of this source has no content yet.
       return;
     }
     const { hub, progress } = await database.merging
@@ -126,11 +129,11 @@ export class PublicationLink implements AsyncDisposable {
     if (progress !== undefined) {
       this.#pullTask.wake();
     }
-    // After a restart, the next round reads the log of the source from there.
+    // The stored position can be up to `maxUnstored` transactions behind, and a pull after a restart reads the source's log from there.
     source.source.keep(this.#readerName, Math.max(source.source.firstTxId(), hub.txId - maxUnstored));
   }
 
-  /** The schema of the source no longer fits the definition. */
+  /** The error for a source whose schema no longer fits the definition of the publication. */
   #outdatedDefinition(cause: QuorateError): QuorateError {
     const { database, sourceName } = this.#options;
     const name = database.name.replace(`${sourceName}-`, '');
@@ -160,7 +163,7 @@ export class PublicationLink implements AsyncDisposable {
   }
 }
 
-/** The state of a database that collects several sources, by that of each. */
+/** Combines the states of a collection's sources into one. */
 export function collectionState(sources: readonly PublicationState[]): PublicationState {
   return {
     source: sources.map(({ source }) => source).join(', '),

@@ -3,7 +3,7 @@ import { QuorateError } from '../../errors/interface.ts';
 import { mergedTransaction, sourceOf } from '../../sqlite/interface.ts';
 import type { OtherDatabase } from '../node-services.ts';
 
-/** Whether an open database exchanges rows with others, or is a copy of one that does: then it would do so as a primary. */
+/** Whether a database is a hub, member, publication or collection, or a replica of one, which would exchange rows once it is primary. */
 export function hasPart({ merging, gauges }: Database): boolean {
   return merging.part() !== undefined || gauges.isPartial;
 }
@@ -19,7 +19,7 @@ export function lacksSource(replica: Database, find: (name: string) => OtherData
     return false;
   }
   const source = sourceOf(part) ?? name;
-  // Another database can have the name of the source.
+  // An unrelated database can have the name of the source, so check by its id that rows were pulled from it.
   const { databaseId } = (source !== name && find(source)) || {};
   return databaseId === undefined || mergedTransaction(filePath, databaseId).txId === 0;
 }

@@ -17,13 +17,15 @@ import type { CopyRequest, CopyStep, PastCopy } from './types.ts';
 /** Size of the records that are undone in one SQLite transaction, in bytes. They are in memory meanwhile. */
 const blockBytes = 8 * 1024 * 1024;
 
-/** Size of the records from which a backup is faster. */
+/** If more bytes of records than this must be undone, restoring a backup is faster. */
 const maxUndoneBytes = 256 * 1024 * 1024;
 
 /** How often the progress of a restore is reported, in milliseconds. */
 const progressIntervalMs = 300;
 
-/** The log is not enough: it no longer goes back so far, lacks old values, or has a record that cannot be read. */
+/**
+ * Errors which mean that the log cannot produce the state: it no longer goes back so far, lacks old values, or has an unreadable record.
+ */
 const logInsufficientCodes: ReadonlySet<ErrorCode> = new Set([
   'SNAPSHOT_REQUIRED',
   'DIVERGED',
@@ -32,12 +34,12 @@ const logInsufficientCodes: ReadonlySet<ErrorCode> = new Set([
 ]);
 
 /**
- * Makes a copy of a database as it was. The log needs no backup for this: what came later is undone in a copy of the current content.
- * Where it is not enough, the backup is restored.
+ * Makes a copy of a database at an earlier point. It first tries to undo the later log records, newest first, in a copy of the current
+ * content, which needs no backup. If the log is not enough for that, it restores the backup.
  * @throws QuorateError INVALID_ARGUMENT, BACKUP_NOT_FOUND, DISK_FULL, and those of a restore
  */
 export async function* makePastCopy(given: CopyRequest, runtime: Runtime): AsyncGenerator<CopyStep> {
-  // Gives up before the live databases on the same disk refuse writes.
+  // Doubling the required free space makes the copy fail before it fills the disk so far that live databases refuse writes.
   const request = { ...given, limits: { ...given.limits, minFreeBytes: 2 * given.limits.minFreeBytes } };
   const { source, directory } = request;
   runtime.files.makeDirectorySync(directory);
@@ -100,7 +102,7 @@ function progressOf(fraction: number): RestoreProgress {
   return { phase: 'transactions', fraction, bytes: 0, bytesPerSecond: 0 };
 }
 
-/** Consecutive transactions. */
+/** Consecutive records that are undone in one SQLite transaction. */
 interface Block {
   readonly firstTxId: number;
   readonly end: Pick<LogPosition, 'txId' | 'hash'>;

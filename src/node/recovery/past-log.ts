@@ -1,3 +1,4 @@
+/** Lists the past transactions of a database and the rows that they changed, from its log and, before that begins, from its backup. */
 import path from 'node:path';
 import {
   type BackupReader,
@@ -21,7 +22,7 @@ import { type AppliedPosition, describeRecord, ReadConnection, summarizeRecord }
 import { RowPage, shownJson } from './row-page.ts';
 import type { PastSource } from './types.ts';
 
-/** Transactions that are read together from the log, backwards. */
+/** The log is listed backwards in blocks of this many transactions. */
 const blockLength = 200;
 
 const readBytes = 4 * 1024 * 1024;
@@ -31,7 +32,7 @@ const searchLimitMs = 3_000;
 
 const defaultLimit = 50;
 
-/** The log of a database that may be open. */
+/** Read-only access to the log of a database, which another process may be writing. */
 export class PastLog implements Disposable {
   readonly reader: LogReader;
   /** The last transaction in the SQLite file. */
@@ -76,7 +77,7 @@ export class PastLog implements Disposable {
     return txId;
   }
 
-  /** The newest first. */
+  /** Yields the transactions before `txId`, newest first. */
   async *before(txId: number): AsyncGenerator<BackupLogEntry, void, undefined> {
     for (let last = txId - 1; last >= this.firstTxId; last -= blockLength) {
       const entries: BackupLogEntry[] = [];
@@ -132,7 +133,7 @@ export async function listTransactions(
   const endMs = clock.monotonicMs() + searchLimitMs;
   const transactions: BackupLogEntry[] = [];
   const wanted = table.toLowerCase();
-  /** Returns whether to stop. */
+  /** Adds an entry if it matches the request. Returns true when the answer is full or the time is up. */
   const add = (entry: BackupLogEntry) => {
     const { tables, schemaChanges, atMs } = entry;
     const hasWantedRows = tables.some(

@@ -35,7 +35,10 @@ const emptyResponse: PastRowsResponse = {
   progress: undefined,
 };
 
-/** What administrators of a database ask about its earlier states. */
+/**
+ * Serves the requests for point-in-time recovery of rows: lists past transactions and their changes, compares a database with an earlier
+ * state, and copies rows back.
+ */
 export class Recovery {
   readonly #node: Node;
 
@@ -129,7 +132,7 @@ export class Recovery {
     return { ...answer, rowsJson: page.rows, more: page.more, restoredTxId: restored?.txId ?? 0 };
   }
 
-  /** The database stays open meanwhile. */
+  /** Runs an action with the files and backups of a database, and keeps the database open meanwhile. */
   #withSource<Answer>(
     name: string,
     action: (source: PastSource, database: Database, managed: ManagedDatabase) => Promise<Answer>,

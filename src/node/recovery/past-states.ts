@@ -6,10 +6,10 @@ import { type Runtime, Schedule, Slots, siblingModule } from '../../runtime/inte
 import { workResults } from '../work-process.ts';
 import type { CopyStep, PastCopy, PastSource, PastWork } from './types.ts';
 
-/** Copies on disk at the same time, of all databases. */
+/** Maximum number of copies on disk, for all databases together. */
 const maxCopies = 3;
 
-/** How long a copy is kept after its last use, and how long one is prepared for that nobody asks for, in milliseconds. */
+/** How long a finished copy is kept after its last use, and an unfinished one after the last request for it, in milliseconds. */
 const readyTtlMs = 10 * 60_000;
 const abandonedTtlMs = 30_000;
 
@@ -41,7 +41,10 @@ interface CachedCopy {
   usedAtMs: number;
 }
 
-/** Earlier states of the databases of a node, as temporary copies, and their former transactions. */
+/**
+ * An LRU cache of temporary copies of databases at earlier points. Child processes make the copies and read the logs, to keep that work off
+ * the node's thread.
+ */
 export class PastStates implements AsyncDisposable {
   readonly #options: PastStatesOptions;
   readonly #copies = new Map<string, CachedCopy>();
@@ -53,7 +56,10 @@ export class PastStates implements AsyncDisposable {
     this.#schedule = new Schedule(options.runtime.timers);
   }
 
-  /** Lists what was changed. @throws QuorateError as `listTransactions` and `listChanges` do */
+  /**
+   * Runs a request in a child process once a slot is free, and returns its first answer.
+   * @throws QuorateError as `listTransactions` and `listChanges` do
+   */
   async read<Answer>(work: PastWork, signal: AbortSignal): Promise<Answer> {
     using _slot = await this.readers.take(signal);
     const results = workResults<Answer>(entry, work, AbortSignal.any([signal, this.#schedule.signal]));
@@ -95,7 +101,7 @@ export class PastStates implements AsyncDisposable {
     }
   }
 
-  /** Undefined if it takes longer. */
+  /** Waits for a copy; returns undefined if it is not ready within `maxWaitMs`. */
   async #awaitBriefly(ready: Promise<PastCopy>): Promise<PastCopy | undefined> {
     const answered = new AbortController();
     const timeout = this.#options.runtime.timers.sleep(maxWaitMs, answered.signal).then(() => undefined);
@@ -129,7 +135,7 @@ export class PastStates implements AsyncDisposable {
     const ready = copy();
     const cached: CachedCopy = { directory, stop, ready, progress: noProgress, isReady: false, users: 0, usedAtMs: 0 };
     this.#copies.set(key, cached);
-    // Whoever asks next gets the error.
+    // This only prevents an unhandled rejection. The next request for the copy gets the error.
     ready.catch(() => {});
     return cached;
   }

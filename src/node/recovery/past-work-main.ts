@@ -5,7 +5,7 @@ import { makePastCopy } from './past-copy.ts';
 import { listChanges, listTransactions } from './past-log.ts';
 import type { PastWork } from './types.ts';
 
-// Threads that start later inherit it.
+// The priority is lowered first, so that threads that start later inherit it.
 lowerThreadPriority();
 serveWork(async function* (work: PastWork): AsyncGenerator<unknown> {
   const runtime = createNodeRuntime();

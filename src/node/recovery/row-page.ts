@@ -1,10 +1,10 @@
 /** Maximum length of the rows in an answer, in characters; it has one row at least. */
 const maxLength = 4 * 1024 * 1024;
 
-/** Longer values are cut. */
+/** Values are truncated to this many characters. */
 const shownLength = 1_000;
 
-/** Collects the first of many rows, which are JSON. */
+/** Collects rows as JSON until a page of results is full, by their number or their total length. */
 export class RowPage {
   readonly rows: string[] = [];
   readonly #maxRows: number;
@@ -32,7 +32,7 @@ export function shownJson<Row extends object>(row: Row, sides: readonly (keyof R
   return JSON.stringify({ ...row, ...Object.fromEntries(sides.map((side) => [side, shortened(row[side])])) });
 }
 
-/** Texts are also in objects that name a type. */
+/** Truncates strings recursively, because some values are objects that wrap a string with its type. */
 function shortened(value: unknown): unknown {
   if (typeof value === 'string') {
     return value.length > shownLength ? `${value.slice(0, shownLength)}…` : value;

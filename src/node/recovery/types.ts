@@ -12,7 +12,7 @@ export interface PastSource {
   readonly file: string;
   /** URLs of its backups. */
   readonly targets: readonly string[];
-  /** Of the backups, if they are encrypted. */
+  /** The key of the backups, if they are encrypted. */
   readonly key: Uint8Array | undefined;
 }
 
@@ -21,7 +21,7 @@ export type PastWork =
   | { readonly kind: 'transactions'; readonly source: PastSource; readonly request: TransactionsRequest }
   | { readonly kind: 'changes'; readonly source: PastSource; readonly request: TransactionChangesRequest }
   | ({ readonly kind: 'copy' } & CopyRequest)
-  /** Deletes a folder: with large files, that takes seconds. */
+  /** Deletes a folder. With large files that takes seconds, which would block the node's thread. */
   | { readonly kind: 'remove'; readonly directory: string };
 
 export interface CopyRequest {
@@ -32,20 +32,20 @@ export interface CopyRequest {
   readonly limits: DatabaseLimits;
 }
 
-/** A database as it was. */
+/** A temporary copy of a database at an earlier point. */
 export interface PastCopy {
   /** The SQLite file. */
   readonly file: string;
   readonly txId: number;
-  /** Hash of that transaction if the copy has no log of its own, which would tell where both histories part. */
+  /** The hash of that transaction. Set only if the copy has no log from which to find its last common transaction with the database. */
   readonly hash: Uint8Array | undefined;
-  /** Its tables have these names. */
+  /** The present names that the tables of the copy were given, so that both can be compared after a rename. */
   readonly names: PresentNames;
 }
 
 /** What the process answers while it makes a copy. */
 export type CopyStep =
   | { readonly kind: 'progress'; readonly progress: RestoreProgress }
-  /** The log is not enough: the backup should have everything when this is answered. */
+  /** The log is not enough, so the backup is restored next. The node should first upload its newest transactions. */
   | { readonly kind: 'needs-backup' }
   | { readonly kind: 'done'; readonly copy: PastCopy };
