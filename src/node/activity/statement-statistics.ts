@@ -9,21 +9,23 @@ import {
 } from '../../sqlite/interface.ts';
 import type { RunningSql, SqlSource } from './running-sql.ts';
 
-/** Maximum number of entries; those that took the least time make room. */
+/** Maximum number of entries. Beyond it, those with the least total time are evicted. */
 const maxEntries = 2_000;
 
-/** Maximum number of texts whose statement is known, and their total length. Beyond it, all are forgotten. */
+/** Limits of the cache of normalized statements: number of texts, and their total length. Beyond either, the cache is cleared. */
 const maxTexts = 5_000;
 const maxTextsLength = 4 * 1024 * 1024;
 
-/** Characters of a text by which its statement is found. */
+/** Only this many characters of a statement are used as its cache key. */
 const maxKeyLength = 16 * 1024;
 
-/** Buckets for each doubling of a duration in microseconds, and all of them: up to two minutes. */
+/** Durations are counted in a logarithmic histogram, with this many buckets for each doubling, from a microsecond to about two minutes. */
 const bucketsPerDoubling = 4;
 const bucketCount = 27 * bucketsPerDoubling;
 
-/** A literal in most statements. It is enough that texts with the same rest are the same statement. */
+/**
+ * Matches most literals, for a cheap cache key. It need not be exact, as long as texts with the same key normalize to the same statement.
+ */
 const literal = /'[^']*'|\b\d+(?:\.\d+)?\b/g;
 
 /** What a normalized statement of one user on one database has cost. */
@@ -94,11 +96,11 @@ type AnsweredSql = Pick<RunningSql, 'source' | 'statements' | 'sinceMs'>;
 export class StatementStatistics {
   readonly #clock: Clock;
   readonly #sinceMs: number;
-  /** By text, by text without literals, and by normalized text. */
-  readonly #shapes = new Map<string, Shape>();
+  /** Caches the shape of a statement by its text, and by its text without literals, so that few statements must be normalized. */
+  readonly #shapeCache = new Map<string, Shape>();
   #textsLength = 0;
-  /** By normalized text. */
-  readonly #known = new Map<string, Shape>();
+  /** All shapes that have entries, by normalized text. */
+  readonly #shapes = new Map<string, Shape>();
   #size = 0;
 
   constructor(clock: Clock) {
@@ -131,7 +133,7 @@ export class StatementStatistics {
     }
   }
 
-  /** Counts a statement that was stopped after so long. */
+  /** Counts an interrupted statement with the time for which it ran. */
   stopped({ source, statements: [statement], sinceMs }: AnsweredSql): void {
     if (statement !== undefined) {
       this.#entryOf(source, statement.sql).add(this.#clock.monotonicMs() - sinceMs, 0, 0);
@@ -155,7 +157,7 @@ export class StatementStatistics {
       users.set(user, entry);
       this.#size += 1;
       if (this.#size > maxEntries) {
-        this.#makeRoom(entry);
+        this.#evict(entry);
       }
     }
     shape.last = entry;
@@ -164,41 +166,41 @@ export class StatementStatistics {
 
   #shapeOf(sql: string): Shape {
     const text = sql.length > maxKeyLength ? sql.slice(0, maxKeyLength) : sql;
-    return this.#shapes.get(text) ?? this.#find(text, sql);
+    return this.#shapeCache.get(text) ?? this.#normalize(text, sql);
   }
 
-  #find(text: string, sql: string): Shape {
+  #normalize(text: string, sql: string): Shape {
     const key = text.replace(literal, '?');
-    let shape = this.#shapes.get(key);
+    let shape = this.#shapeCache.get(key);
     if (shape === undefined) {
       const plain = sqlWithoutValues(sql);
       const normalized = hasDashboardComment(sql) ? withDashboardComment(plain) : plain;
-      shape = this.#known.get(normalized) ?? { sql: normalized, entries: new Map(), last: undefined };
-      this.#known.set(normalized, shape);
-      this.#remember(key, shape);
+      shape = this.#shapes.get(normalized) ?? { sql: normalized, entries: new Map(), last: undefined };
+      this.#shapes.set(normalized, shape);
+      this.#cache(key, shape);
     }
-    this.#remember(text, shape);
+    this.#cache(text, shape);
     return shape;
   }
 
-  #remember(text: string, shape: Shape): void {
+  #cache(text: string, shape: Shape): void {
     this.#textsLength += text.length;
-    if (this.#shapes.size >= maxTexts || this.#textsLength > maxTextsLength) {
-      this.#shapes.clear();
+    if (this.#shapeCache.size >= maxTexts || this.#textsLength > maxTextsLength) {
+      this.#shapeCache.clear();
       this.#textsLength = text.length;
     }
-    this.#shapes.set(text, shape);
+    this.#shapeCache.set(text, shape);
   }
 
-  /** Drops a tenth of the entries: those that took the least time, except for the new one. */
-  #makeRoom(added: Entry): void {
+  /** Evicts the tenth of the entries with the least total time, but never the one that was just added. */
+  #evict(added: Entry): void {
     const kept = new Set(
       this.#all()
         .sort((one, other) => other.totalMs - one.totalMs)
         .slice(0, maxEntries * 0.9),
     );
     kept.add(added);
-    for (const [sql, shape] of this.#known) {
+    for (const [sql, shape] of this.#shapes) {
       shape.last = undefined;
       for (const [database, users] of shape.entries) {
         for (const [user, entry] of users) {
@@ -211,21 +213,21 @@ export class StatementStatistics {
         }
       }
       if (shape.entries.size === 0) {
-        this.#known.delete(sql);
+        this.#shapes.delete(sql);
       }
     }
-    this.#shapes.clear();
+    this.#shapeCache.clear();
     this.#textsLength = 0;
     this.#size = kept.size;
   }
 
   #all(): Entry[] {
-    return [...this.#known.values()].flatMap(({ entries }) =>
+    return [...this.#shapes.values()].flatMap(({ entries }) =>
       [...entries.values()].flatMap((users) => [...users.values()]),
     );
   }
 
-  /** Those that took the most time first. */
+  /** Lists all entries, by descending total time. */
   list(): readonly StatementCost[] {
     return this.#all().sort((one, other) => other.totalMs - one.totalMs);
   }

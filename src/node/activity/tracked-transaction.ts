@@ -27,21 +27,21 @@ interface TrackedOptions {
 }
 
 /** Length from which the last statement is kept without its values, to save memory. */
-const longText = 4 * 1024;
+const longSqlLength = 4 * 1024;
 
-/** An open transaction of a client, as others see it. */
+/** The state of a client's open transaction for the list of activity, and the means to roll it back on request. */
 export class TrackedTransaction {
   readonly #options: TrackedOptions;
-  /** Copied, because a closed connection has none. */
+  /** The client's address. It is copied at the start, because a closed socket no longer has one. */
   readonly address: string;
   readonly sinceMs: number;
   /** Whether it has the write lock, or waits for it. */
   lock: 'none' | 'awaited' | 'held' = 'none';
-  /** Statements so far. */
+  /** Number of statements so far. */
   count = 0;
-  /** The last of them. */
+  /** The text of the last statement. */
   sql = '';
-  /** What it reads before its first write. */
+  /** The pinned snapshot that the transaction reads before its first write. */
   snapshot: ReadSnapshot | undefined;
   /** Gives up waiting for the write lock. */
   abandon: ((reason: QuorateError) => void) | undefined;
@@ -53,7 +53,7 @@ export class TrackedTransaction {
   #lockedMs = 0;
   #answeredMs: number;
   #isCommitting = false;
-  #ended: QuorateError | undefined;
+  #endReason: QuorateError | undefined;
 
   constructor(options: TrackedOptions) {
     this.#options = options;
@@ -70,7 +70,7 @@ export class TrackedTransaction {
     return this.#options.source;
   }
 
-  /** Since the last answer; 0 while a statement runs. */
+  /** Milliseconds since the last answer; 0 while a statement runs or waits for the write lock. */
   get idleMs(): number {
     return this.#running === undefined && this.lock !== 'awaited'
       ? this.#options.clock.monotonicMs() - this.#answeredMs
@@ -80,7 +80,7 @@ export class TrackedTransaction {
   /** Whether a time limit or a request has ended it, which its client does not know yet. */
   get hasExpired(): boolean {
     const { clock, limits } = this.#options;
-    if (this.#ended !== undefined && this.#running === undefined) {
+    if (this.#endReason !== undefined && this.#running === undefined) {
       return true;
     }
     const sinceMs = this.lock === 'held' ? this.#lockedMs : this.sinceMs;
@@ -97,15 +97,15 @@ export class TrackedTransaction {
 
   /** @throws QuorateError TRANSACTION_CLOSED after `end` */
   requireOpen(): void {
-    if (this.#ended !== undefined) {
-      throw this.#ended;
+    if (this.#endReason !== undefined) {
+      throw this.#endReason;
     }
   }
 
   async run(statement: Statement, action: () => Promise<StatementResult>): Promise<StatementResult> {
     const { activity, source, clock } = this.#options;
     this.count += 1;
-    this.sql = statement.sql.length < longText ? statement.sql : sqlWithoutValues(statement.sql);
+    this.sql = statement.sql.length < longSqlLength ? statement.sql : sqlWithoutValues(statement.sql);
     const running = activity.begin(source, [statement], { transaction: this });
     this.#running = running;
     try {
@@ -125,7 +125,7 @@ export class TrackedTransaction {
     }
   }
 
-  /** Takes the write lock. */
+  /** Runs the action that acquires the write lock, and tracks the state of the lock. */
   async takeLock<Result>(action: () => Promise<Result>): Promise<Result> {
     this.lock = 'awaited';
     try {
@@ -136,13 +136,13 @@ export class TrackedTransaction {
       return result;
     } catch (error) {
       this.lock = 'none';
-      throw this.#ended ?? error;
+      throw this.#endReason ?? error;
     } finally {
       this.abandon = undefined;
     }
   }
 
-  /** Runs a commit, which nothing can end. */
+  /** Runs the commit. Meanwhile, `end` has no effect. */
   async commit<Result>(action: () => Promise<Result>): Promise<Result> {
     this.#isCommitting = true;
     try {
@@ -154,22 +154,22 @@ export class TrackedTransaction {
     }
   }
 
-  /** Rolls it back; its client is told so at its next request. */
+  /** Rolls the transaction back. Its client gets TRANSACTION_CLOSED at its next request. */
   end(): Ending {
-    if (this.#isCommitting || this.#ended !== undefined) {
+    if (this.#isCommitting || this.#endReason !== undefined) {
       return 'gone';
     }
-    this.#ended = new QuorateError('TRANSACTION_CLOSED', 'the transaction was rolled back on request', {
+    this.#endReason = new QuorateError('TRANSACTION_CLOSED', 'the transaction was rolled back on request', {
       hint: 'An administrator can do this, and its user. Retry the whole transaction.',
     });
-    const isFree = this.#running === undefined || this.stopRead !== undefined;
+    const endsAtOnce = this.#running === undefined || this.stopRead !== undefined;
     if (this.lock === 'awaited') {
-      this.abandon?.(this.#ended);
+      this.abandon?.(this.#endReason);
     } else if (this.#running !== undefined) {
       this.stopRead?.(stoppedOnRequest());
     }
     this.rollBack();
-    return isFree ? 'ended' : 'later';
+    return endsAtOnce ? 'ended' : 'later';
   }
 
   close(): void {

@@ -2,7 +2,7 @@ import type { Database } from '../../database/interface.ts';
 import { isQuorateError, QuorateError } from '../../errors/interface.ts';
 import { latestVersion, missingSteps, type Runtime, type StoredFormat } from '../../runtime/interface.ts';
 import type { SqlValue, Statement, StatementResult } from '../../sqlite/interface.ts';
-import { type AppliedPassword, hashPassword, type KnownPasswords, maxPasswordLength } from './passwords.ts';
+import { type AppliedPassword, hashPassword, maxPasswordLength, type PasswordCache } from './passwords.ts';
 import type { Grant, Permission } from './permissions.ts';
 import type { PublishedKey } from './token-keys.ts';
 import { clusterUserName, mayUser, type StoredUser, type UserSource } from './user-directory.ts';
@@ -78,7 +78,7 @@ interface NewUser {
 
 interface UserAdministrationOptions {
   readonly users: UserSource;
-  readonly passwords: KnownPasswords;
+  readonly passwords: PasswordCache;
   readonly runtime: Runtime;
   /** The system database if this node can change users. @throws QuorateError READ_ONLY_REPLICA, UNAVAILABLE */
   readonly database: () => Pick<Database, 'writer'>;
@@ -223,7 +223,7 @@ export class UserAdministration {
   }
 
   /**
-   * Revokes one token. Half of the places are left for super-admins.
+   * Revokes one token. Half of the limit of revoked tokens is reserved for super-admins.
    * @param keepUntilMs when it has certainly expired and need not be remembered any longer
    */
   async revokeToken(id: string, keepUntilMs: number, isSysadmin: boolean): Promise<void> {
@@ -297,7 +297,7 @@ export class UserAdministration {
     }
   }
 
-  /** 0 without tables. This only reads, because a server must start on a full disk, too. */
+  /** The version of the tables; 0 if there are none. This only reads, because a server must start on a full disk too. */
   get #tableVersion(): number {
     try {
       return this.#options.users.current().version;

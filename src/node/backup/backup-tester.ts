@@ -37,16 +37,16 @@ export interface BackupTesterOptions {
  */
 export class BackupTester implements AsyncDisposable {
   readonly #options: BackupTesterOptions;
-  readonly #times: ReturnType<typeof parseSchedule> | undefined;
+  readonly #timetable: ReturnType<typeof parseSchedule> | undefined;
   readonly #schedule: Schedule;
-  readonly #turns = new SerialQueue();
+  readonly #queue = new SerialQueue();
   /** Time of the last scheduled run, in milliseconds since 1970. */
   readonly #lastRun: OptionalFile<number>;
 
   /** @throws QuorateError INVALID_ARGUMENT for an invalid schedule */
   constructor(options: BackupTesterOptions) {
     this.#options = options;
-    this.#times = options.schedule === undefined ? undefined : parseSchedule(options.schedule);
+    this.#timetable = options.schedule === undefined ? undefined : parseSchedule(options.schedule);
     this.#schedule = new Schedule(options.runtime.timers);
     this.#lastRun = new OptionalFile({
       runtime: options.runtime,
@@ -56,13 +56,13 @@ export class BackupTester implements AsyncDisposable {
     });
   }
 
-  /** Begins to follow the schedule. A run that was missed is made up once. */
+  /** Starts the scheduled tests. If runs were missed while the node was down, one run makes up for them. */
   start(): void {
     const { clock, random } = this.#options.runtime;
-    if (this.#times !== undefined) {
+    if (this.#timetable !== undefined) {
       const nowMs = clock.nowMs();
-      const dueMs = this.#times.next(this.#lastRun.read() ?? this.#saveRun(nowMs), random);
-      this.#waitUntil(dueMs < nowMs ? this.#times.makeUp(nowMs, random) : dueMs);
+      const dueMs = this.#timetable.next(this.#lastRun.read() ?? this.#saveRun(nowMs), random);
+      this.#waitUntil(dueMs < nowMs ? this.#timetable.makeUp(nowMs, random) : dueMs);
     }
   }
 
@@ -75,18 +75,18 @@ export class BackupTester implements AsyncDisposable {
     const beganMs = runtime.clock.nowMs();
     for (const managed of databases.list()) {
       if (!this.#schedule.hasEnded && managed.backups.length > 0) {
-        // The log and the status have the reason if one fails.
+        // A failed test is already in the server log and the status, and must not stop the tests of other databases.
         await this.#testIfUploading(managed).catch(() => {});
       }
     }
-    if (this.#times !== undefined && !this.#schedule.hasEnded) {
-      this.#waitUntil(this.#times.next(this.#saveRun(beganMs), runtime.random));
+    if (this.#timetable !== undefined && !this.#schedule.hasEnded) {
+      this.#waitUntil(this.#timetable.next(this.#saveRun(beganMs), runtime.random));
     }
   }
 
   /** All members of a group have the schedule, so only the one that uploads starts the test. */
   async #testIfUploading(managed: ManagedDatabase): Promise<void> {
-    // After a restart, only the status of an idle database still knows who has uploaded it.
+    // After a restart, only the saved status of an idle database shows whether this member was its uploader.
     const hasUploaded = managed.idle?.backups.some(({ state }) => state !== 'standby') === true;
     await managed.use(async () => {
       await managed.backup.opened();
@@ -105,9 +105,13 @@ export class BackupTester implements AsyncDisposable {
    * Tests the backups of a database now, after tests that are running. An idle database is opened for it.
    * @throws QuorateError BACKUP_CORRUPT when one differs, and the errors of a restore; INVALID_ARGUMENT if it has no backup
    */
-  async test(database: string, onTested: (backup: TestBackupResponse) => void, given: AbortSignal): Promise<void> {
+  async test(
+    database: string,
+    onTested: (backup: TestBackupResponse) => void,
+    callerSignal: AbortSignal,
+  ): Promise<void> {
     const managed = this.#options.databases.get(database);
-    const signal = AbortSignal.any([given, this.#schedule.signal]);
+    const signal = AbortSignal.any([callerSignal, this.#schedule.signal]);
     const failures: unknown[] = [];
     await managed.use(async () => {
       const testedOnPrimary = await this.#forward(managed, onTested, signal);
@@ -126,8 +130,8 @@ export class BackupTester implements AsyncDisposable {
   }
 
   /**
-   * Leaves the test to the primary of the group, because a replica has only what reached the log, just like the backup. Returns the
-   * targets that were tested there.
+   * Forwards the test to the primary of the group, and returns the targets that were tested there. A replica and the backup are both built
+   * from the log, so comparing them would miss changes that never reached the log.
    */
   async #forward(
     managed: ManagedDatabase,
@@ -154,7 +158,7 @@ export class BackupTester implements AsyncDisposable {
 
   #test(managed: ManagedDatabase, target: string, signal: AbortSignal): Promise<TestBackupResponse> {
     const { logger, clock } = this.#options.runtime;
-    return this.#turns.run(async () => {
+    return this.#queue.run(async () => {
       const beganMs = clock.monotonicMs();
       const fields = { database: managed.name, target };
       try {
@@ -178,7 +182,7 @@ export class BackupTester implements AsyncDisposable {
     const { backup } = managed;
     const database = managed.require();
     const cutCount = database.source.cutCount();
-    // A backup begins with a snapshot, and has no earlier transaction.
+    // Wait for the first upload before choosing a transaction: one that precedes the backup's first snapshot cannot be restored.
     await backup.awaitUpload(target, signal);
     const { txId, digest } = await database.verifications.digest();
     await backup.awaitUpload(target, signal);
@@ -186,19 +190,19 @@ export class BackupTester implements AsyncDisposable {
     if (database.source.cutCount() !== cutCount) {
       throw new QuorateError('UNAVAILABLE', `${managed.name} has lost transactions in a failover during the test`);
     }
-    // A full disk or an interrupted connection shows nothing about the backup.
+    // A temporary error, such as a full disk or a lost connection, says nothing about the backup, so no result is recorded.
     if (isQuorateError(restored) && restored.retryable) {
       throw restored;
     }
     const verdict = verdictOf(database.name, { txId, digest }, restored);
-    const noted = await backup.noteTest(database, target, { atMs: runtime.clock.nowMs(), txId, nodeId, verdict });
+    const recorded = await backup.recordTest(database, target, { atMs: runtime.clock.nowMs(), txId, nodeId, verdict });
     if (verdict.kind === 'failed' && damageCodes.has(verdict.error.code)) {
       backup.replaceSnapshot(target);
     }
     if (verdict.kind !== 'matches') {
       throw verdict.error;
     }
-    return { target, txId, differsAtTxId: noted?.differsAtTxId ?? 0 };
+    return { target, txId, differsAtTxId: recorded?.differsAtTxId ?? 0 };
   }
 
   async #restore(
@@ -220,13 +224,13 @@ export class BackupTester implements AsyncDisposable {
 
   async [Symbol.asyncDispose](): Promise<void> {
     this.#schedule[Symbol.dispose]();
-    const ended = this.#turns.run(async () => {});
-    this.#turns.end(new QuorateError('CANCELLED', 'the node is stopping'));
+    const ended = this.#queue.run(async () => {});
+    this.#queue.end(new QuorateError('CANCELLED', 'the node is stopping'));
     await ended.catch(() => {});
   }
 }
 
-/** An empty database has no backup. */
+/** The targets that this node can test: all on a primary, otherwise those that it uploads. An empty database has no backup. */
 function testableTargets({ opened, backup }: ManagedDatabase): readonly string[] {
   if (opened === undefined || opened.positions().commit === 0) {
     return [];

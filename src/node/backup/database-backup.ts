@@ -27,9 +27,12 @@ interface DatabaseBackupOptions {
   readonly node: NodeBackups;
   /** Whether this database is a replica that has a stream from its upstream. */
   readonly isStreaming: () => boolean;
-  /** Whether its creation may still be undone. It has no backup then, which a later restore would take for the latest one. */
+  /**
+   * Whether the creation of the database may still be undone. It is not backed up until then, because a later restore would mistake that
+   * backup for the latest one.
+   */
   readonly isNew: () => boolean;
-  /** Whether its upstream runs a version that checks its log. */
+  /** Whether the upstream runs a version that audits its capture, so that its log is known to have every change. */
   readonly isUpstreamAudited?: () => boolean;
   /** Used only if the database has a group and a backup. */
   readonly reports?: () => UploadReports;
@@ -50,7 +53,7 @@ const uploadLimitMs = 60_000;
 const reloadLimitMs = 2_000;
 
 /** How long the uploads of a replica may fail before it leaves them to another member, in milliseconds. */
-const patienceMs = 30_000;
+const failingLimitMs = 30_000;
 
 /**
  * Backs up one database of this node while it is open. A primary is uploaded by its node, a replica only if its own settings name a
@@ -61,9 +64,9 @@ export class DatabaseBackup {
   readonly #running = new Map<string, TargetBackup>();
   #ended: Promise<unknown> = Promise.resolve();
   #open: OpenState | undefined;
-  /** Whether this member of a group uploads. */
+  /** Decides whether this member of a group is the one that uploads. */
   readonly duty: UploadDuty;
-  /** Set while they include this database. */
+  /** The node's `UploadReports` while `duty` is registered with them. */
   #reports: UploadReports | undefined;
 
   constructor(options: DatabaseBackupOptions) {
@@ -158,7 +161,7 @@ export class DatabaseBackup {
     for (const target of targets) {
       this.#readTestResult(target);
       if (isPrimary) {
-        tasks.start({ kind: 'baseline snapshot', target }, (signal) => baselines.takeIfMissing(target, signal));
+        tasks.start({ kind: 'baseline snapshot', target }, (signal) => baselines.addIfMissing(target, signal));
       }
     }
   }
@@ -181,8 +184,8 @@ export class DatabaseBackup {
     return isNew() ? [] : (settings?.backupTo ?? (isOriginal ? node.defaultTargets : []));
   }
 
-  #end(target: string, flushes = false): void {
-    const ending = this.#running.get(target)?.end(flushes);
+  #end(target: string, { flushes = false } = {}): void {
+    const ending = this.#running.get(target)?.end({ flushes });
     this.#running.delete(target);
     this.#ended = Promise.all([this.#ended, ending]);
   }
@@ -194,7 +197,7 @@ export class DatabaseBackup {
 
   get #isFailing(): boolean {
     const statuses = this.status();
-    const isLate = ({ state, exposureMs }: BackupStatus) => state === 'retrying' && exposureMs > patienceMs;
+    const isLate = ({ state, exposureMs }: BackupStatus) => state === 'retrying' && exposureMs > failingLimitMs;
     return statuses.length > 0 && statuses.every(isLate);
   }
 
@@ -233,8 +236,8 @@ export class DatabaseBackup {
     const added: AddedSnapshot[] = [];
     for (const target of database.positions().commit === 0 ? [] : this.targets) {
       await tasks.run(signal, async (ended) => {
-        const txId = await baselines.take(target, ended);
-        await tests.noteRepair(target, txId, ended);
+        const txId = await baselines.add(target, ended);
+        await tests.recordRepair(target, txId, ended);
         added.push({ target, txId });
       });
     }
@@ -244,7 +247,7 @@ export class DatabaseBackup {
   /** Adds a baseline snapshot in the background, because parts of a backup are damaged or missing. The failed test stays reported. */
   replaceSnapshot(target: string): void {
     const { tasks, baselines } = this.#require();
-    tasks.start({ kind: 'replacement snapshot', target }, (signal) => baselines.takeInTurn(target, signal));
+    tasks.start({ kind: 'replacement snapshot', target }, (signal) => baselines.addQueued(target, signal));
   }
 
   /** Call this when another member of the group has changed the backups, or waits for an upload. */
@@ -260,19 +263,19 @@ export class DatabaseBackup {
   }
 
   async #reloadUploaders(): Promise<void> {
-    // An uploader reports its own failures and retries.
+    // Errors are ignored here, because each uploader reports its own failures and retries.
     await Promise.allSettled([...this.uploads.values()].map((uploader) => uploader.reload(reloadLimitMs)));
   }
 
-  /** Stores the outcome of a test restore, unless the database was replaced. Returns what the status says from now on. */
-  async noteTest(database: Database, target: string, outcome: TestOutcome): Promise<BackupTest | undefined> {
+  /** Stores the outcome of a test restore, unless the database was replaced meanwhile. Returns the result that the status now reports. */
+  async recordTest(database: Database, target: string, outcome: TestOutcome): Promise<BackupTest | undefined> {
     if (this.#open?.database !== database) {
       return undefined;
     }
     const { tasks, tests } = this.#open;
-    // If the result cannot be stored in the backup now, the task does so later.
+    // If the result cannot be stored in the backup now, a background task retries.
     await tasks
-      .run(undefined, (signal) => tests.noteTest(target, outcome, signal))
+      .run(undefined, (signal) => tests.recordTest(target, outcome, signal))
       .catch(() => this.#readTestResult(target));
     return tests.last(target);
   }
@@ -308,7 +311,7 @@ export class DatabaseBackup {
     this.duty.close();
     this.#reportTo(undefined);
     for (const target of this.#running.keys()) {
-      this.#end(target, flushes);
+      this.#end(target, { flushes });
     }
     const tasks = this.#open?.tasks;
     this.#open = undefined;
@@ -319,13 +322,13 @@ export class DatabaseBackup {
 interface TargetBackupOptions {
   readonly node: NodeBackups;
   readonly database: Database;
-  /** URL. */
+  /** URL of the backup. */
   readonly target: string;
   /** Whether this node uploads; otherwise it is ready to continue after another member of the group. */
   readonly uploads: boolean;
   /** See `BackupUploaderOptions`. */
   readonly isLogAudited: () => boolean;
-  /** Earlier backups of the database, which must end first. */
+  /** Resolves when the previous uploaders of the database have ended. This one starts only then. */
   readonly before: Promise<unknown>;
 }
 
@@ -386,7 +389,7 @@ class TargetBackup {
   }
 
   /** Ends the backup. With `flushes`, an uploader first uploads what is missing, for a limited time. */
-  async end(flushes: boolean): Promise<void> {
+  async end({ flushes }: { readonly flushes: boolean }): Promise<void> {
     await this.opening;
     if (flushes && this.#backup instanceof BackupUploader && this.#backup.status().state !== 'conflict') {
       await this.#backup.flush(flushLimitMs).catch((error: unknown) => this.#warn(error));

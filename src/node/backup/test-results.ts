@@ -33,8 +33,9 @@ export interface TestOutcome {
 }
 
 /**
- * What is known after a test. A difference outlasts later tests: one that begins with a newer snapshot, or compares another node after
- * a switchover, can succeed although earlier states are still wrong and the former primary has the only copy of some rows.
+ * Combines the previous result with the outcome of a new test. A known difference is cleared only by a matching test on the same node from
+ * an equally old snapshot. A test that begins with a newer snapshot, or compares another node after a switchover, can succeed although
+ * earlier states are still wrong and the former primary has the only copy of some rows.
  */
 function afterTest(previous: BackupTest | undefined, { atMs, txId, nodeId, verdict }: TestOutcome): BackupTest {
   if (previous === undefined || previous.differsAtTxId === 0) {
@@ -52,11 +53,11 @@ function afterTest(previous: BackupTest | undefined, { atMs, txId, nodeId, verdi
 }
 
 const fileSchema = v.object({
-  /** Hexadecimal: results of a replaced database do not count. */
+  /** The id of the database, in hexadecimal. The results are ignored after the database was replaced. */
   databaseId: v.string(),
   /** By target. Earlier versions read and write only this list. */
   tests: v.array(v.tuple([v.string(), v.unwrap(testRecordSchema.entries.test)])),
-  /** The number of the record of each target. */
+  /** The sequence number of each target's record. */
   seqs: v.optional(v.array(v.tuple([v.string(), v.number()]))),
 });
 
@@ -77,8 +78,8 @@ interface TestResultsOptions {
 export class TestResults {
   readonly #options: TestResultsOptions;
   readonly #file: OptionalFile<StoredResults>;
-  readonly #turns = new SerialQueue();
-  /** By target. Tests of earlier transactions that were running during a repair are obsolete. */
+  readonly #queue = new SerialQueue();
+  /** The transaction of the last repair, by target. A test of an earlier transaction ran during the repair, and its outcome is ignored. */
   readonly #repairedTxIds = new Map<string, number>();
   #loaded: Map<string, TestRecord> | undefined;
 
@@ -98,7 +99,7 @@ export class TestResults {
 
   /** Adopts the record in the backup, or stores the one of this node there if it is newer. @throws the errors of the store */
   synchronize(target: string, signal: AbortSignal): Promise<void> {
-    return this.#turns.run(async () => {
+    return this.#queue.run(async () => {
       const access = await this.#options.access(target, signal);
       const storedSeq = await this.#adopt(target, access);
       const own = this.#records.get(target);
@@ -109,13 +110,13 @@ export class TestResults {
   }
 
   /** @throws the errors of the store; the result is kept on this node, and `synchronize` stores it later */
-  noteTest(target: string, outcome: TestOutcome, signal: AbortSignal): Promise<void> {
+  recordTest(target: string, outcome: TestOutcome, signal: AbortSignal): Promise<void> {
     const isObsolete = () => outcome.txId < (this.#repairedTxIds.get(target) ?? 0);
     return this.#change(target, (previous) => (isObsolete() ? previous : afterTest(previous, outcome)), signal);
   }
 
-  /** Ends the report of a failed test, because the backup has a requested snapshot at `txId`. @throws as `noteTest` does */
-  noteRepair(target: string, txId: number, signal: AbortSignal): Promise<void> {
+  /** Ends the report of a failed test, because the backup has a requested snapshot at `txId`. @throws as `recordTest` does */
+  recordRepair(target: string, txId: number, signal: AbortSignal): Promise<void> {
     this.#repairedTxIds.set(target, txId);
     return this.#change(target, (previous) => (previous?.failure === undefined ? previous : undefined), signal);
   }
@@ -125,7 +126,7 @@ export class TestResults {
     change: (previous: BackupTest | undefined) => BackupTest | undefined,
     signal: AbortSignal,
   ): Promise<void> {
-    return this.#turns.run(async () => {
+    return this.#queue.run(async () => {
       const access = await this.#options.access(target, signal);
       // The change must not be lost if the backup cannot be read. Storing it then fails, too, and reports the error.
       const storedSeq = await this.#adopt(target, access).catch(() => 0);
@@ -141,7 +142,7 @@ export class TestResults {
     });
   }
 
-  /** Returns the highest number in the backup. */
+  /** Adopts the record in the backup unless the local one is newer. Returns the highest sequence number in the backup. */
   async #adopt(target: string, access: BackupAccess): Promise<number> {
     const { seq, record } = await readTestRecord(access);
     const own = this.#records.get(target);
@@ -183,20 +184,20 @@ export class TestResults {
 
 function recordsOf({ tests, seqs }: StoredResults): Map<string, TestRecord> {
   if (seqs === undefined) {
-    return new Map(tests.map(([target, test]) => [target, earlierRecord(test)]));
+    return new Map(tests.map(([target, test]) => [target, legacyRecord(test)]));
   }
   const byTarget = new Map(tests);
   return new Map(seqs.map(([target, seq]) => [target, { seq, test: byTarget.get(target) }]));
 }
 
-const recordFailures: ReadonlySet<ErrorCode> = new Set(['DIVERGED', 'SCHEMA_MISMATCH', 'PROTOCOL_ERROR']);
+const replayFailureCodes: ReadonlySet<ErrorCode> = new Set(['DIVERGED', 'SCHEMA_MISMATCH', 'PROTOCOL_ERROR']);
 
-/** The result of an earlier version, which only this node knows. A failure gets a number, so that it is stored in the backup. */
-function earlierRecord(test: BackupTest): TestRecord {
+/** Converts a result that an earlier version stored only on this node. A failure gets sequence number 1, so that it is uploaded. */
+function legacyRecord(test: BackupTest): TestRecord {
   const { failure, txId } = test;
   if (failure === undefined) {
     return { seq: 0, test };
   }
-  const differs = recordFailures.has(failure.code) || failure.message.includes('differs from the database');
+  const differs = replayFailureCodes.has(failure.code) || failure.message.includes('differs from the database');
   return { seq: 1, test: differs ? { ...test, differsAtTxId: txId } : test };
 }

@@ -8,19 +8,19 @@ import { mergeInto, type Pushed } from './merge-into.ts';
 
 type Connection = Awaited<ReturnType<UpstreamClients['connect']>>;
 
-/** Age after which the time of the hub is asked again before records are sent, in milliseconds: clocks drift, and can be set. */
-const maxAnswerAgeMs = 60_000;
+/** Age in milliseconds after which the hub's clock is sampled again before records are sent, because clocks drift and can be set. */
+const maxClockSampleAgeMs = 60_000;
 
 /** When the last answer of the hub was sent and received, in milliseconds. */
-interface AnswerTimes {
+interface ClockSample {
   /** On the clock of the hub; 0 if a node of an earlier version has answered. */
   readonly sentAtMs: number;
   /** On the monotonic clock of this node. */
   readonly receivedAtMs: number;
 }
 
-/** An error of the hub as a member shows it, where `the disk` would be its own. */
-export function ofHub(error: unknown): unknown {
+/** Rewords DISK_FULL from the hub, which the user of a member would otherwise read as a problem of the member's own disk. */
+export function attributeToHub(error: unknown): unknown {
   return isQuorateError(error) && error.code === 'DISK_FULL'
     ? new QuorateError(error.code, `the disk of the hub is full: ${error.message}`, {
         cause: error,
@@ -29,22 +29,28 @@ export function ofHub(error: unknown): unknown {
     : error;
 }
 
-/** A lasting connection from a member to its hub, with address and credentials of the hub's replica on this node. */
+/**
+ * A persistent connection from a member to its hub, which uses the address and credentials of the hub's replica on this node. Each push
+ * also carries a bound on the offset between both clocks, so that the hub can correct the times of the member's writes.
+ */
 export class HubConnection implements Disposable {
   readonly #upstreams: Pick<UpstreamClients, 'connect'>;
   readonly #clock: Clock;
   #open: { readonly connection: Connection; readonly upstream: Upstream | undefined } | undefined;
-  #answer: AnswerTimes | undefined;
+  #clockSample: ClockSample | undefined;
 
   constructor(upstreams: Pick<UpstreamClients, 'connect'>, clock: Clock) {
     this.#upstreams = upstreams;
     this.#clock = clock;
   }
 
-  /** Returns the last transaction of the member that the hub has merged. @throws QuorateError UNAVAILABLE, PERMISSION_DENIED … */
+  /**
+   * Sends records to the hub, and returns the last transaction of the member that the hub has merged.
+   * @throws QuorateError UNAVAILABLE, PERMISSION_DENIED …
+   */
   async push(hub: Database, pushed: Pushed, signal: AbortSignal): Promise<MergedTransaction> {
     if (hub.settings.role === 'primary') {
-      // It was promoted, because the hub is gone.
+      // The local replica was promoted to replace a lost hub, so the records are merged on this node.
       return await mergeInto(hub, pushed);
     }
     try {
@@ -53,7 +59,7 @@ export class HubConnection implements Disposable {
       if (!isQuorateError(error) || error.code !== 'UNAUTHENTICATED') {
         throw error;
       }
-      // The token has expired.
+      // The token may have expired. The failed attempt has discarded it, so this one logs in again.
       return await this.#push(hub, pushed, signal);
     }
   }
@@ -61,8 +67,8 @@ export class HubConnection implements Disposable {
   async #push(hub: Database, pushed: Pushed, signal: AbortSignal): Promise<MergedTransaction> {
     const connection = await this.#connect(hub);
     try {
-      const ageMs = this.#clock.monotonicMs() - (this.#answer?.receivedAtMs ?? Number.NEGATIVE_INFINITY);
-      if (pushed.records.length > 0 && ageMs > maxAnswerAgeMs) {
+      const ageMs = this.#clock.monotonicMs() - (this.#clockSample?.receivedAtMs ?? Number.NEGATIVE_INFINITY);
+      if (pushed.records.length > 0 && ageMs > maxClockSampleAgeMs) {
         await this.#call(connection, { ...pushed, records: new Uint8Array(), seen: [] }, signal);
       }
       return await this.#call(connection, pushed, signal);
@@ -71,7 +77,7 @@ export class HubConnection implements Disposable {
       if (isQuorateError(error) && error.code === 'UNAUTHENTICATED') {
         connection.tokenRefused();
       }
-      throw ofHub(error);
+      throw attributeToHub(error);
     }
   }
 
@@ -91,13 +97,16 @@ export class HubConnection implements Disposable {
       isDiverged,
     };
     const response = await client.multi.push(start, records, signal);
-    this.#answer = { sentAtMs: response.sentAtMs, receivedAtMs: this.#clock.monotonicMs() };
+    this.#clockSample = { sentAtMs: response.sentAtMs, receivedAtMs: this.#clock.monotonicMs() };
     return { txId: response.mergedTxId, term: response.mergedTerm, fingerprint: response.mergedFingerprint };
   }
 
-  /** On the hub, at least as much time has passed since its last answer as here since that has arrived. */
+  /**
+   * A lower bound on the hub's clock minus the local one. At least as much time has passed since the hub sent its last answer as since that
+   * answer arrived here.
+   */
   #minOffsetMs(nowMs: number): number | undefined {
-    const { sentAtMs = 0, receivedAtMs = 0 } = this.#answer ?? {};
+    const { sentAtMs = 0, receivedAtMs = 0 } = this.#clockSample ?? {};
     return sentAtMs === 0 ? undefined : Math.floor(sentAtMs + this.#clock.monotonicMs() - receivedAtMs - nowMs);
   }
 
@@ -114,6 +123,6 @@ export class HubConnection implements Disposable {
   [Symbol.dispose](): void {
     this.#open?.connection.client[Symbol.dispose]();
     this.#open = undefined;
-    this.#answer = undefined;
+    this.#clockSample = undefined;
   }
 }

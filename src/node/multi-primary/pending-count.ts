@@ -4,49 +4,55 @@ import { decodeRecord } from '../../log/interface.ts';
 /** Size of the records that are counted at once, in bytes. */
 const stepBytes = 1024 * 1024;
 
-/** Counts the transactions of a member that its hub has not merged: from the first failure on, each is read once. */
+/**
+ * Counts the transactions of a member that its hub has not merged. The count is incremental, so each record is read only once however long
+ * the hub is unreachable.
+ */
 export class PendingCount {
   readonly #database: Pick<Database, 'merging' | 'positions'>;
   #count = 0;
   /** Time of the oldest one in milliseconds since 1970; 0 if there are none. */
   sinceMs = 0;
   /** The last counted transaction. */
-  #through: Position = { txId: 0, term: 0 };
+  #lastCounted: Position = { txId: 0, term: 0 };
 
   constructor(database: Pick<Database, 'merging' | 'positions'>) {
     this.#database = database;
   }
 
-  /** Later transactions are those of clients: while the hub merges nothing, few of its rows arrive. */
+  /**
+   * The number of pending transactions. All that follow the last counted one are assumed to come from clients, because few pulls happen
+   * while the hub merges nothing.
+   */
   get transactions(): number {
-    return this.#count === 0 ? 0 : this.#count + Math.max(0, this.#database.positions().tip - this.#through.txId);
+    return this.#count === 0 ? 0 : this.#count + Math.max(0, this.#database.positions().tip - this.#lastCounted.txId);
   }
 
   /** Counts the transactions after the last merged one. */
   async update(merged: Position): Promise<void> {
     const { merging } = this.#database;
     if (this.#count === 0) {
-      this.#through = merged;
+      this.#lastCounted = merged;
     }
     for (
-      let batch = await merging.localRecords(this.#through, stepBytes);
+      let batch = await merging.localRecords(this.#lastCounted, stepBytes);
       batch !== undefined;
-      batch = await merging.localRecords(this.#through, stepBytes)
+      batch = await merging.localRecords(this.#lastCounted, stepBytes)
     ) {
       if (this.sinceMs === 0 && batch.count > 0) {
         this.sinceMs = decodeRecord(batch.records).timeMs;
       }
       this.#count += batch.count;
-      this.#through = batch.end;
+      this.#lastCounted = batch.end;
     }
   }
 
-  /** Call this when the hub has merged so many of them. */
+  /** Subtracts transactions that the hub has merged. */
   merged(count: number): void {
     this.#count = Math.max(0, this.#count - count);
   }
 
-  /** Call this when the hub has merged all. It may have had more of them than this node knew. */
+  /** Resets the count when the hub has merged everything. Subtracting is not enough: the hub may have had more than this node knew. */
   clear(): void {
     this.#count = 0;
     this.sinceMs = 0;

@@ -1,10 +1,11 @@
+/** Reports the problems of the coordinator, above all an etcd that has lost its majority or would lose it with one more node. */
 import type { EtcdMember, Finding } from '../../proto/interface.ts';
 import { type CoordinatorState, spareVoters } from '../group/group-forecast.ts';
 import { finding } from './findings.ts';
 import { absenceAdvice, type RemovalRules } from './group-advice.ts';
 import { namesText } from './status-words.ts';
 
-/** With so many nodes, a cluster should survive the loss of any one. */
+/** A cluster with at least this many nodes should survive the loss of any one. */
 const nodesForFailover = 3;
 
 /** A node of the cluster, as far as the coordinator is concerned. */
@@ -12,7 +13,7 @@ export interface KnownNode {
   readonly name: string;
   readonly reachable: boolean | undefined;
   readonly isSelf?: boolean | undefined;
-  /** On its disk, in all databases of groups; undefined if unknown. */
+  /** Number of transactions on the node's disk, summed over all databases of groups; undefined if unknown. */
   readonly transactions?: number | undefined;
 }
 
@@ -23,12 +24,12 @@ export function agreementProblems(
   removal: RemovalRules,
 ): Finding[] {
   const spare = spareVoters(etcd);
-  // Without a majority, no member is healthy. One that reports its size has answered.
+  // Without a majority no member reports itself healthy, so a member counts as running if it has reported its size or its node answers.
   const runs = ({ name, databaseBytes }: EtcdMember) =>
     databaseBytes > 0 || nodes.some((node) => node.name === name && node.reachable);
   const unhealthy = etcd.filter(({ healthy, name }) => !healthy && name !== '');
   const stopped = unhealthy.filter((member) => !runs(member));
-  const ailing = unhealthy.filter(runs).map(({ name, problem }) => {
+  const unhealthyFindings = unhealthy.filter(runs).map(({ name, problem }) => {
     const hint = `If this lasts, see the log of the server on ${name}.`;
     return finding('at-risk', `etcd on ${name} is not healthy: ${problem}`, hint);
   });
@@ -36,28 +37,33 @@ export function agreementProblems(
     const voters = stopped.filter(({ role }) => role !== 'learner').map(({ name }) => name);
     const without = voters.length === 0 ? '' : ` without ${voters.join(', ')}`;
     const text = `etcd has NO MAJORITY${without}: no node can become primary`;
-    return [finding('broken', text, majorityAdvice(voters, nodes)), ...(voters.length === 0 ? ailing : [])];
+    return [finding('broken', text, majorityAdvice(voters, nodes)), ...(voters.length === 0 ? unhealthyFindings : [])];
   }
   if (isLost) {
     const hint =
       etcd.length > 0
         ? 'If this lasts, see the log of this server.'
         : 'Check that it runs, and that this node can reach it.';
-    return [finding('broken', 'the coordinator does not answer: no node can become primary', hint), ...ailing];
+    return [
+      finding('broken', 'the coordinator does not answer: no node can become primary', hint),
+      ...unhealthyFindings,
+    ];
   }
   if (spare > 0 || nodes.length < nodesForFailover) {
-    return ailing;
+    return unhealthyFindings;
   }
   const voters = etcd.filter(({ healthy, role }) => healthy && role !== 'learner').length;
   const text = `etcd has a vote on ${voters} of ${nodes.length} nodes: when one more fails, writes can stop`;
   const names = stopped.map(({ name }) => name);
-  // A node that is away has a finding of its own, and may take the free place when it returns.
-  const patience = nodes.some(({ reachable }) => reachable === false) ? '' : (ailing[0]?.hint ?? votersAdvice(etcd));
-  const hint = names.length > 0 ? absenceAdvice(names, removal) : patience;
-  return [finding('at-risk', text, hint), ...ailing];
+  // Give no hint while a node is unreachable: it has a finding of its own, and may become the missing voter when it returns.
+  const waitingAdvice = nodes.some(({ reachable }) => reachable === false)
+    ? ''
+    : (unhealthyFindings[0]?.hint ?? votersAdvice(etcd));
+  const hint = names.length > 0 ? absenceAdvice(names, removal) : waitingAdvice;
+  return [finding('at-risk', text, hint), ...unhealthyFindings];
 }
 
-/** A recovery loses what the other nodes have, so all of them are started first, also those without a vote. */
+/** Advises to start all other nodes first, also those without a vote, because a recovery loses what only they have. */
 function majorityAdvice(stoppedVoters: readonly string[], nodes: readonly KnownNode[]): string {
   const away = nodes.filter(({ reachable }) => reachable === false).map(({ name }) => name);
   const names = [...new Set([...stoppedVoters, ...away])];

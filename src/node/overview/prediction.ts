@@ -6,7 +6,7 @@ import { agreementProblems, type KnownNode } from './agreement.ts';
 import { type Condition, conditionOf, severities } from './condition.ts';
 import { backupOutlook, lossOutlook } from './data-outlook.ts';
 import { finding, findingOf } from './findings.ts';
-import { absenceAdvice, type JudgedGroup, type RemovalRules } from './group-advice.ts';
+import { absenceAdvice, type GroupWithForecast, type RemovalRules } from './group-advice.ts';
 import { type NodeView, nodeViews } from './node-views.ts';
 import { failureOutlook, failuresOf, type Scope, writesOutlook } from './outlook.ts';
 import { namesText } from './status-words.ts';
@@ -28,7 +28,7 @@ export interface ClusterDescription {
 export interface Rated {
   readonly status: DatabaseStatus;
   readonly condition: Condition;
-  readonly group: JudgedGroup | undefined;
+  readonly group: GroupWithForecast | undefined;
 }
 
 export interface Prediction {
@@ -44,7 +44,7 @@ export interface Prediction {
   readonly advice: string;
   readonly removal: RemovalRules;
   readonly nodes: readonly NodeView[];
-  /** The worst first. */
+  /** The node's databases with their conditions, the worst first. */
   readonly rated: readonly Rated[];
 }
 
@@ -62,9 +62,9 @@ const removedAdvice =
 /** What works now, and what would happen after a failure. What the description does not show is called unknown. */
 export function predict(description: ClusterDescription): Prediction {
   const { status, groups, survey, etcd } = description;
-  const { judged, removal } = judgedGroups(description);
+  const { byDatabase, removal } = forecastGroups(description);
   const rated = status.databases.map((one): Rated => {
-    const group = judged.get(one.database);
+    const group = byDatabase.get(one.database);
     const condition = conditionOf(one, group);
     // A removed node must join the cluster again, not single groups.
     const isLeftOut = isRemoved(description) && one.role === 'replica' && one.replicator === undefined;
@@ -72,7 +72,7 @@ export function predict(description: ClusterDescription): Prediction {
   });
   rated.sort((a, b) => b.condition.severity - a.condition.severity || (a.status.database < b.status.database ? -1 : 1));
   const nodes = withReports(nodeViews(status, groups), survey);
-  const scope = scopeOf(description, judged, nodes);
+  const scope = scopeOf(description, byDatabase, nodes);
   const failures = failuresOf(scope);
   const loss = lossOutlook(scope);
   const backup = backupOutlook(scope);
@@ -81,7 +81,7 @@ export function predict(description: ClusterDescription): Prediction {
     ? [finding('broken', 'this node was removed from its cluster: its databases get no new data', removedAdvice)]
     : agreementProblems(coordinator, withTransactions(nodes, survey), removal);
   const problems = [...coordinatorProblems, ...nodeProblems(nodes, survey, removal), ...problemsOf(rated)];
-  // Both may ask for a backup.
+  // Both findings may advise a backup, so the second hint is dropped if the first has one.
   const data = [loss, loss.hint === '' ? backup : { ...backup, hint: '' }];
   const outlook = [writesOutlook(scope), failureOutlook(scope, failures), ...data];
   return {
@@ -102,7 +102,7 @@ function isRemoved({ status, etcd }: ClusterDescription): boolean {
   return etcd.length > 0 && users?.role === 'replica' && users.inGroup === false && users.replicator === undefined;
 }
 
-/** A risk that ends by itself, or never, must not hide one that a person can end now. */
+/** Chooses the most urgent hint. One that only says to wait comes last, so that it does not hide a risk that a person can end now. */
 function adviceOf(findings: readonly Finding[]): string {
   const hintsOf = (level: string) =>
     findings.filter((one) => one.level === level && one.hint !== '').map(({ hint }) => hint);
@@ -110,18 +110,18 @@ function adviceOf(findings: readonly Finding[]): string {
   return hintsOf('broken')[0] ?? risks.find((hint) => !hint.startsWith('Wait')) ?? risks[0] ?? '';
 }
 
-interface JudgedGroups {
+interface GroupsWithForecasts {
   /** By database. */
-  readonly judged: ReadonlyMap<string, JudgedGroup>;
+  readonly byDatabase: ReadonlyMap<string, GroupWithForecast>;
   readonly removal: RemovalRules;
 }
 
-/** Thousands of idle groups have few different forecasts. */
-function judgedGroups(description: ClusterDescription): JudgedGroups {
+/** Adds a forecast to each group. Forecasts are memoized, because thousands of idle groups have only a few different states. */
+function forecastGroups(description: ClusterDescription): GroupsWithForecasts {
   const { groups, survey, etcd, nowMs } = description;
   const coordinator = { etcd, isLost: survey?.coordinatorLost === true };
   const surroundings: Surroundings = { nowMs, coordinator, nodes: nodeStates(description) };
-  const known = new Map<string, JudgedGroup['forecast']>();
+  const known = new Map<string, GroupWithForecast['forecast']>();
   const forecastOf = (group: Group) => {
     const { members, acks, automatic, maxLag, pausedUntilMs, leader, idle, vacant, health } = group;
     const key = JSON.stringify([members, acks, automatic, maxLag, pausedUntilMs, leader, idle, vacant, health]);
@@ -135,10 +135,10 @@ function judgedGroups(description: ClusterDescription): JudgedGroups {
     isManaged: etcd.length > 0,
     forced: [...new Set([...known.values()].flatMap((forecast) => forecast.forcedRemovals))],
   };
-  return { judged: new Map(forecasts.map((group) => [group.database, { ...group, removal }])), removal };
+  return { byDatabase: new Map(forecasts.map((group) => [group.database, { ...group, removal }])), removal };
 }
 
-/** A disk that is full for one database counts as full for the idle ones. */
+/** The state of each node, by id. A disk that is full for one database counts as full for the idle ones too. */
 function nodeStates({ status, groups, survey }: ClusterDescription): ReadonlyMap<string, MemberState> {
   const full = new Set(groups.flatMap(({ health }) => health?.members.filter((one) => one.diskFull) ?? []).map(idOf));
   const nodes = [...(survey?.nodes ?? []), { nodeId: status.nodeId, reachable: true }];
@@ -159,29 +159,29 @@ function withReports(nodes: readonly NodeView[], survey: GroupSurvey | undefined
   return [...nodes, ...lost.map(({ nodeId, name }) => ({ ...blank, ...counts, nodeId, name, reachable: false }))];
 }
 
-/** Also has the reachable nodes of which no open database tells. */
+/** All known nodes with their number of transactions, including reachable ones that share no open database with this node. */
 function withTransactions(nodes: readonly NodeView[], survey: GroupSurvey | undefined): readonly KnownNode[] {
   const reports = new Map(survey?.nodes.map((report) => [report.nodeId, report]));
   const viewed = nodes.map((node) => (node.isSelf ? { ...node, transactions: survey?.transactions } : node));
   return [...viewed.filter(({ nodeId }) => !reports.has(nodeId)), ...reports.values()];
 }
 
-/** The users' database has a group and replicas like the others, but people think of their own. */
+/** The scope of the outlook. It leaves out `systemdb` unless that is the only database, because people ask about their own data. */
 function scopeOf(
   { status, survey }: ClusterDescription,
-  judged: ReadonlyMap<string, JudgedGroup>,
+  byDatabase: ReadonlyMap<string, GroupWithForecast>,
   nodes: readonly NodeView[],
 ): Scope {
   const local = new Map(status.databases.map((one) => [one.database, one]));
   // A witness has groups without databases.
-  const names = [...new Set([...local.keys(), ...judged.keys()])];
+  const names = [...new Set([...local.keys(), ...byDatabase.keys()])];
   const own = names.filter((name) => name !== systemDatabaseName);
   const databases = (own.length > 0 ? own : names).map((name) => ({
     name,
     status: local.get(name),
-    group: judged.get(name),
+    group: byDatabase.get(name),
   }));
-  const members = new Set([...judged.values()].flatMap((group) => group.members.map(idOf)));
+  const members = new Set([...byDatabase.values()].flatMap((group) => group.members.map(idOf)));
   const unasked = nodes.filter(
     ({ nodeId, isSelf, reachable }) => !isSelf && reachable !== false && members.has(nodeId),
   );

@@ -7,10 +7,10 @@ import { type CopyProgress, maxUnstored } from '../../sqlite/interface.ts';
 import { WokenTask } from '../multi-primary/woken-task.ts';
 import type { OtherDatabase } from '../node-services.ts';
 
-/** Minimum time between two rounds, in milliseconds: each has a fixed cost. */
+/** Minimum time between two pulls, in milliseconds. Each has a fixed cost, which the pause spreads over more rows. */
 const pauseMs = 10;
 
-/** How often to look whether the source was opened again, in milliseconds. */
+/** Interval of the check whether the source was reopened, in milliseconds. */
 const checkIntervalMs = 5_000;
 
 interface PublicationLinkOptions {
@@ -29,46 +29,49 @@ export interface PublicationState {
   readonly source: string;
   /** Transaction of the source up to which the publication has its rows. */
   readonly takenTxId: number;
-  /** Later transactions of the source. */
+  /** Number of transactions of the source after `takenTxId`. */
   readonly lagTransactions: number;
-  /** Only while it copies or compares its rows. */
+  /** Set only while the publication copies or compares its rows. */
   readonly progress: CopyProgress | undefined;
-  /** Why it cannot follow its source. */
+  /** Why the publication cannot follow its source. */
   readonly error: QuorateError | undefined;
-  /** Lets it continue at once after its definition was changed. */
+  /** Retries without waiting for the backoff. Call this after the definition was changed. */
   readonly retry: () => void;
-  /** Only for a database that collects several sources. */
+  /** The state of each source. Set only for a collection. */
   readonly sources?: readonly PublicationState[];
 }
 
-/** Keeps a publication up to date with its source, a database on the same node. */
+/**
+ * Keeps a publication up to date: whenever its source, a database on the same node, changes, it pulls the changed rows (`Merging.take`). A
+ * collection has one link for each source.
+ */
 export class PublicationLink implements AsyncDisposable {
   readonly #options: PublicationLinkOptions;
-  readonly #taking: WokenTask;
-  readonly #checking: WokenTask;
-  #followed: { readonly source: Database; readonly leave: () => void } | undefined;
+  readonly #pullTask: WokenTask;
+  readonly #checkTask: WokenTask;
+  #subscription: { readonly source: Database; readonly unsubscribe: () => void } | undefined;
   #takenTxId = 0;
   #progress: CopyProgress | undefined;
 
   constructor(options: PublicationLinkOptions) {
     const { runtime, limits } = options;
     this.#options = options;
-    this.#taking = new WokenTask({ runtime, pauseMs, ...limits, run: () => this.#take() });
-    this.#checking = new WokenTask({ runtime, pauseMs: checkIntervalMs, ...limits, run: async () => this.#check() });
-    this.#taking.wake();
-    this.#checking.wake();
+    this.#pullTask = new WokenTask({ runtime, pauseMs, ...limits, run: () => this.#pull() });
+    this.#checkTask = new WokenTask({ runtime, pauseMs: checkIntervalMs, ...limits, run: async () => this.#check() });
+    this.#pullTask.wake();
+    this.#checkTask.wake();
   }
 
   get state(): PublicationState {
     const takenTxId = this.#takenTxId;
     const progress = this.#progress;
-    const error = this.#taking.error ?? this.#upstreamError;
+    const error = this.#pullTask.error ?? this.#upstreamError;
     const { sourceName: source } = this.#options;
     const lagTransactions = Math.max(0, (this.#options.source()?.opened?.shownPosition().txId ?? 0) - takenTxId);
-    return { source, takenTxId, lagTransactions, progress, error, retry: () => this.#taking.retry() };
+    return { source, takenTxId, lagTransactions, progress, error, retry: () => this.#pullTask.retry() };
   }
 
-  /** Why one of several sources is outdated. */
+  /** For a source of a collection: why its replica receives no changes. */
   get #upstreamError(): QuorateError | undefined {
     const { collected, sourceName, source } = this.#options;
     const status = collected === undefined ? undefined : source()?.replicatorStatus;
@@ -80,23 +83,23 @@ export class PublicationLink implements AsyncDisposable {
         });
   }
 
-  /** Name of this reader of the source's log. */
+  /** The name under which this link keeps the source's log from being pruned. */
   get #readerName(): string {
     return `publication ${this.#options.database.name}`;
   }
 
   #check(): void {
-    this.#checking.wake();
+    this.#checkTask.wake();
     const source = this.#options.source()?.opened;
-    if (source !== this.#followed?.source || source?.shownPosition().txId !== this.#takenTxId) {
-      this.#taking.wake();
+    if (source !== this.#subscription?.source || source?.shownPosition().txId !== this.#takenTxId) {
+      this.#pullTask.wake();
     }
   }
 
-  async #take(): Promise<void> {
+  async #pull(): Promise<void> {
     const { database, sourceName, collected } = this.#options;
     const source = this.#options.source()?.opened;
-    this.#follow(source);
+    this.#subscribeTo(source);
     if (source === undefined) {
       throw new QuorateError(
         'UNAVAILABLE',
@@ -107,7 +110,7 @@ export class PublicationLink implements AsyncDisposable {
       );
     }
     if (collected !== undefined && source.databaseId === undefined) {
-      // Its replica has no content yet.
+      // The replica of this source has no content yet.
       return;
     }
     const { hub, progress } = await database.merging
@@ -118,49 +121,49 @@ export class PublicationLink implements AsyncDisposable {
       })
       .catch((error: unknown) => {
         throw isQuorateError(error) && error.code === 'INVALID_ARGUMENT' && collected === undefined
-          ? this.#outdated(error)
+          ? this.#outdatedDefinition(error)
           : error;
       });
     this.#progress = progress;
     this.#takenTxId = hub.txId;
     if (progress !== undefined) {
-      this.#taking.wake();
+      this.#pullTask.wake();
     }
-    // After a restart, the next round reads the log of the source from there.
+    // The stored position can be up to `maxUnstored` transactions behind, and a pull after a restart reads the source's log from there.
     source.source.keep(this.#readerName, Math.max(source.source.firstTxId(), hub.txId - maxUnstored));
   }
 
-  /** The schema of the source no longer fits the definition. */
-  #outdated(cause: QuorateError): QuorateError {
+  /** The error for a source whose schema no longer fits the definition of the publication. */
+  #outdatedDefinition(cause: QuorateError): QuorateError {
     const { database, sourceName } = this.#options;
     const name = database.name.replace(`${sourceName}-`, '');
     const hint = `The schema of ${sourceName} has changed. Define the publication again: quorate publication change ${sourceName} ${name} --table …`;
     return new QuorateError('INVALID_ARGUMENT', cause.message, { hint, cause });
   }
 
-  #follow(source: Database | undefined): void {
-    if (this.#followed?.source !== source) {
-      this.#followed?.leave();
-      const wake = () => this.#taking.wake();
+  #subscribeTo(source: Database | undefined): void {
+    if (this.#subscription?.source !== source) {
+      this.#subscription?.unsubscribe();
+      const wake = () => this.#pullTask.wake();
       // A primary reports its commits, and a replica what it has applied.
-      const ends = source && [source.source.subscribe(wake, false), source.sink.subscribe(wake)];
-      const leave = () => {
-        for (const end of ends ?? []) {
+      const unsubscribers = source && [source.source.subscribe(wake, false), source.sink.subscribe(wake)];
+      const unsubscribe = () => {
+        for (const end of unsubscribers ?? []) {
           end();
         }
         source?.source.keep(this.#readerName, undefined);
       };
-      this.#followed = source && { source, leave };
+      this.#subscription = source && { source, unsubscribe };
     }
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    await Promise.all([this.#taking, this.#checking].map((task) => task[Symbol.asyncDispose]()));
-    this.#follow(undefined);
+    await Promise.all([this.#pullTask, this.#checkTask].map((task) => task[Symbol.asyncDispose]()));
+    this.#subscribeTo(undefined);
   }
 }
 
-/** The state of a database that collects several sources, by that of each. */
+/** Combines the states of a collection's sources into one. */
 export function collectionState(sources: readonly PublicationState[]): PublicationState {
   return {
     source: sources.map(({ source }) => source).join(', '),

@@ -1,3 +1,4 @@
+/** Lists the past transactions of a database and the rows that they changed, from its log and, before that begins, from its backup. */
 import path from 'node:path';
 import {
   type BackupReader,
@@ -21,17 +22,17 @@ import { type AppliedPosition, describeRecord, ReadConnection, summarizeRecord }
 import { RowPage, shownJson } from './row-page.ts';
 import type { PastSource } from './types.ts';
 
-/** Transactions that are read together from the log, backwards. */
+/** The log is listed backwards in blocks of this many transactions. */
 const blockLength = 200;
 
-const pieceBytes = 4 * 1024 * 1024;
+const readBytes = 4 * 1024 * 1024;
 
 /** How long a search for transactions may take before the answer says where to continue, in milliseconds. */
-const searchMs = 3_000;
+const searchLimitMs = 3_000;
 
 const defaultLimit = 50;
 
-/** The log of a database that may be open. */
+/** Read-only access to the log of a database, which another process may be writing. */
 export class PastLog implements Disposable {
   readonly reader: LogReader;
   /** The last transaction in the SQLite file. */
@@ -76,12 +77,12 @@ export class PastLog implements Disposable {
     return txId;
   }
 
-  /** The newest first. */
+  /** Yields the transactions before `txId`, newest first. */
   async *before(txId: number): AsyncGenerator<BackupLogEntry, void, undefined> {
     for (let last = txId - 1; last >= this.firstTxId; last -= blockLength) {
       const entries: BackupLogEntry[] = [];
       for (let next = Math.max(this.firstTxId, last - blockLength + 1); next <= last; ) {
-        const { bytes, lastTxId } = await this.reader.read(next, last, pieceBytes);
+        const { bytes, lastTxId } = await this.reader.read(next, last, readBytes);
         entries.push(...Array.from(decodeRecords(bytes), entryOf));
         next = lastTxId + 1;
       }
@@ -129,10 +130,10 @@ export async function listTransactions(
 ): Promise<TransactionsResponse> {
   using log = new PastLog(source, runtime);
   const { clock } = runtime;
-  const endMs = clock.monotonicMs() + searchMs;
+  const endMs = clock.monotonicMs() + searchLimitMs;
   const transactions: BackupLogEntry[] = [];
   const wanted = table.toLowerCase();
-  /** Returns whether to stop. */
+  /** Adds an entry if it matches the request. Returns true when the answer is full or the time is up. */
   const add = (entry: BackupLogEntry) => {
     const { tables, schemaChanges, atMs } = entry;
     const hasWantedRows = tables.some(

@@ -25,7 +25,7 @@ const maxLimit = 1_000;
 /** How long a restore waits until the newest transactions are in the backup, in milliseconds. */
 const flushLimitMs = 10_000;
 
-const nothing: PastRowsResponse = {
+const emptyResponse: PastRowsResponse = {
   pastTxId: 0,
   liveTxId: 0,
   tables: [],
@@ -35,7 +35,10 @@ const nothing: PastRowsResponse = {
   progress: undefined,
 };
 
-/** What administrators of a database ask about its earlier states. */
+/**
+ * Serves the requests for point-in-time recovery of rows: lists past transactions and their changes, compares a database with an earlier
+ * state, and copies rows back.
+ */
 export class Recovery {
   readonly #node: Node;
 
@@ -45,14 +48,14 @@ export class Recovery {
 
   transactions(request: TransactionsRequest, signal: AbortSignal): Promise<TransactionsResponse> {
     const limited = { ...request, limit: Math.min(request.limit, maxLimit) };
-    return this.#on(request.database, (source) =>
+    return this.#withSource(request.database, (source) =>
       this.#node.past.read({ kind: 'transactions', source, request: limited }, signal),
     );
   }
 
   changes(request: TransactionChangesRequest, signal: AbortSignal): Promise<TransactionChangesResponse> {
     const limited = { ...request, maxRows: Math.min(request.maxRows, maxLimit) };
-    return this.#on(request.database, (source) =>
+    return this.#withSource(request.database, (source) =>
       this.#node.past.read({ kind: 'changes', source, request: limited }, signal),
     );
   }
@@ -63,14 +66,14 @@ export class Recovery {
    * @throws QuorateError INVALID_ARGUMENT, BACKUP_NOT_FOUND, OVERLOADED, and those of `copyRowsBack`
    */
   rows(request: PastRowsRequest, begin: Begin | undefined, signal: AbortSignal): Promise<PastRowsResponse> {
-    return this.#on(request.database, async (source, database, managed) => {
+    return this.#withSource(request.database, async (source, database, managed) => {
       const point = pointOf(request, database);
       const completeBackup = () =>
         Promise.allSettled([...managed.backup.uploads.values()].map((upload) => upload.flush(flushLimitMs)));
       const answer = await this.#node.past.use(source, point, completeBackup, (copy) =>
         this.#compare(request, { source, copy, begin, signal }),
       );
-      return 'progress' in answer ? { ...nothing, ...answer } : answer;
+      return 'progress' in answer ? { ...emptyResponse, ...answer } : answer;
     });
   }
 
@@ -84,8 +87,8 @@ export class Recovery {
     const undoneTxId = until?.$case === 'undoneTxId' ? until.value : undefined;
     const kinds = request.kinds.length === 0 ? [...rowKinds] : request.kinds;
     const page = new RowPage(Math.min(request.maxRows, maxLimit));
-    const answer = { ...nothing, progress: undefined, pastTxId: copy.txId, tables: [...nothing.tables] };
-    const note = ({ message }: CompareRowsResponse) => {
+    const answer = { ...emptyResponse, progress: undefined, pastTxId: copy.txId, tables: [...emptyResponse.tables] };
+    const collect = ({ message }: CompareRowsResponse) => {
       if (message?.$case === 'liveTxId') {
         answer.liveTxId = message.value;
       } else if (message?.$case === 'table') {
@@ -118,7 +121,7 @@ export class Recovery {
         runtime,
         files,
         (response) => {
-          note(response);
+          collect(response);
           return receive(response);
         },
         signal,
@@ -129,8 +132,8 @@ export class Recovery {
     return { ...answer, rowsJson: page.rows, more: page.more, restoredTxId: restored?.txId ?? 0 };
   }
 
-  /** The database stays open meanwhile. */
-  #on<Answer>(
+  /** Runs an action with the files and backups of a database, and keeps the database open meanwhile. */
+  #withSource<Answer>(
     name: string,
     action: (source: PastSource, database: Database, managed: ManagedDatabase) => Promise<Answer>,
   ): Promise<Answer> {
