@@ -43,7 +43,7 @@ import type { WriterChannel } from './writer/thread-signals.ts';
 import { WalLimit } from './writer/wal-checkpoints.ts';
 import type { WriterClient } from './writer/writer-client.ts';
 import type { WriterCall, WriterCalls, WriterEvent } from './writer/writer-messages.ts';
-import { WriterPulse } from './writer/writer-pulse.ts';
+import { WriterWatchdog } from './writer/writer-pulse.ts';
 
 /** How long a repair of a primary waits for running writes, in milliseconds. */
 const repairPauseMs = 10_000;
@@ -78,9 +78,9 @@ export class Database implements AsyncDisposable {
   #writer: StartedWriter | undefined;
   /** Whether the writer takes requests. */
   #isOpen = false;
-  readonly #pulse: WriterPulse;
+  readonly #watchdog: WriterWatchdog;
   #failure: DatabaseFailure | undefined;
-  readonly #acks = new AckRelay((news) => this.#send('acksChanged', news));
+  readonly #acks = new AckRelay((update) => this.#send('acksChanged', update));
   #firstTxId = 0;
 
   /** Creates an empty database. @throws QuorateError DATABASE_EXISTS, IO_ERROR, DISK_FULL */
@@ -110,7 +110,7 @@ export class Database implements AsyncDisposable {
     this.#files = new DatabaseFiles(context);
     this.#positions = new SharedPositions();
     this.#positions.set('content', this.#files.content);
-    this.#pulse = new WriterPulse(this.#positions, context.runtime.clock);
+    this.#watchdog = new WriterWatchdog(this.#positions, context.runtime.clock);
     const client = () => this.#client;
     this.#waiters = new AppliedWaiters(context, this.#positions);
     const lease = new Lease(this.#positions, context.runtime.clock);
@@ -189,7 +189,7 @@ export class Database implements AsyncDisposable {
       positions: this.#positions,
       inbox: () => this.#inbox,
       databaseId: () => this.#source.databaseId,
-      onRole: () => this.#forget(),
+      onRole: () => this.#resetRoleState(),
       onChanged: () => {
         this.#source.moved();
         this.#sink.moved();
@@ -213,7 +213,7 @@ export class Database implements AsyncDisposable {
     this.#writer = await startWriter(start, runtime.logger, (event) => this.#onEvent(event), signal);
     this.#isOpen = true;
     this.leadership.opened(this.#writer.client);
-    this.#noteFirstTxId();
+    this.#checkLogStart();
     this.#holds.resume();
   }
 
@@ -268,7 +268,7 @@ export class Database implements AsyncDisposable {
       case 'ack-status':
         return this.#acks.changed(event[1]);
       case 'moved':
-        this.#noteFirstTxId();
+        this.#checkLogStart();
         this.#source.moved({ tip: event[1], commit: event[2] });
         this.#sink.moved();
         this.#waiters.moved();
@@ -286,7 +286,7 @@ export class Database implements AsyncDisposable {
     this.verifications.checkFailure();
   }
 
-  #noteFirstTxId(): void {
+  #checkLogStart(): void {
     const first = this.#positions.get('logFirst');
     if (first !== this.#firstTxId) {
       this.#firstTxId = first;
@@ -366,14 +366,14 @@ export class Database implements AsyncDisposable {
     this.#source.reopen();
     this.#holds.truncated(this.#positions.get('tip'));
     this.#snapshots.discard();
-    this.#forget();
+    this.#resetRoleState();
     this.differences.clearOwn();
     this.#context.onFileReplaced?.(oldPath, this.filePath);
     this.#files.removeOldLater(() => this.#isOpen);
   }
 
   /** Clears state that belongs to the previous role or content. */
-  #forget(): void {
+  #resetRoleState(): void {
     this.#acks.forget();
     this.#failure = undefined;
     this.#sink.setFailure(undefined);
@@ -394,8 +394,8 @@ export class Database implements AsyncDisposable {
   }
 
   /** See `WatchedWriter`. */
-  get writerTurns(): number {
-    return this.#positions.get('turns');
+  get seqlockVersion(): number {
+    return this.#positions.seqlockVersion;
   }
 
   /**
@@ -414,10 +414,10 @@ export class Database implements AsyncDisposable {
 
   /**
    * How long the writer has been busy with one statement or fsync, or has waited for that of another database on its thread, in
-   * milliseconds; see `WriterPulse.silentMs`.
+   * milliseconds; see `WriterWatchdog.stalledMs`.
    */
   writerSilentMs(countsLongWork = false): number {
-    return Math.max(this.#pulse.silentMs(countsLongWork), this.#writer?.blockedMs?.() ?? 0);
+    return Math.max(this.#watchdog.stalledMs({ countsLongWork }), this.#writer?.blockedMs?.() ?? 0);
   }
 
   /** Treats the writer as hung, also while it is closing: pending requests fail, and closing does not wait for it. */

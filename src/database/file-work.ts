@@ -28,14 +28,14 @@ export const threadedFileWork: FileWork = {
     const isSmall = task.task === 'check' && (task.sizeBytes ?? Number.POSITIVE_INFINITY) <= smallFileBytes;
     return isSmall ? (checkSnapshot(task.file) as T) : await runMaintenance<T>(task);
   },
-  hasher: (handle) => new PatientHasher(handle),
+  hasher: (handle) => new LazyHasher(handle),
 };
 
 /** Files up to this size are checked and hashed on the thread of the node, within a few milliseconds. */
 const smallFileBytes = 1024 * 1024;
 
 /** A `Hasher` that starts the thread of a `FileHasher` only for files that are not small. */
-class PatientHasher implements AsyncDisposable {
+class LazyHasher implements AsyncDisposable {
   readonly #handle: FileHandle;
   #thread: FileHasher | undefined;
   #small: Promise<Uint8Array> | undefined;

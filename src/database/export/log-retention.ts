@@ -115,7 +115,7 @@ export class LogRetention {
     try {
       const needs = role.logNeeds(log.databaseId);
       if (needs !== undefined) {
-        this.#noteConsumers(log, needs.consumers);
+        this.#updateConsumers(log, needs.consumers);
         this.#dropOld(log, needs, checkpoint);
       }
     } catch (error) {
@@ -128,7 +128,7 @@ export class LogRetention {
     return this.#consumers.length > 0 && this.#seenTxId !== log.tip.txId;
   }
 
-  #noteConsumers(log: TransactionLog, consumers: readonly ConsumerRow[]): void {
+  #updateConsumers(log: TransactionLog, consumers: readonly ConsumerRow[]): void {
     if (!isDeepStrictEqual(consumers, this.#consumers)) {
       this.#consumers = consumers;
       this.#options.onConsumers(consumers.map((row) => holdOf(log, row)));

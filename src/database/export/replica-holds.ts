@@ -45,7 +45,7 @@ const fileSchema = v.array(
   }),
 );
 
-interface Remembered extends KnownReplica {
+interface StoredReplica extends KnownReplica {
   readonly user?: string | undefined;
   readonly seenAtMs: number;
 }
@@ -74,7 +74,7 @@ export class ReplicaHolds {
   readonly #options: ReplicaHoldsOptions;
   /** If it is lost, a disconnected replica may need a snapshot. */
   readonly #file: OptionalFile<v.InferOutput<typeof fileSchema>>;
-  readonly #replicas = new Map<string, Remembered>();
+  readonly #replicas = new Map<string, StoredReplica>();
   /**
    * The saved position of each replica. No later records are deleted: after a crash, the replica would seem to need those before, and
    * the log would keep none for it.
@@ -105,7 +105,7 @@ export class ReplicaHolds {
     for (const replica of this.#file.read() ?? []) {
       this.#replicas.set(replica.replicaId, replica);
     }
-    this.#noteSaved();
+    this.#markSaved();
   }
 
   /** The oldest record that a known replica or another reader needs; beyond the end of any log if none is needed. */
@@ -135,7 +135,7 @@ export class ReplicaHolds {
    * only at intervals keeps none.
    * @throws QuorateError PERMISSION_DENIED when its id or its name belongs to another user
    */
-  note(replica: KnownReplica, user: ReplicaUser): void {
+  update(replica: KnownReplica, user: ReplicaUser): void {
     const { replicaId, replicaName, durableTxId, refreshes = false } = replica;
     const known = this.#replicas.get(replicaId);
     // A request for a snapshot does not say what the replica runs.
@@ -148,7 +148,7 @@ export class ReplicaHolds {
     if (refreshes) {
       if (known !== undefined) {
         this.#drop(replicaId);
-        this.#pass();
+        this.#publish();
       }
       return;
     }
@@ -171,7 +171,7 @@ export class ReplicaHolds {
       !isEqual(known?.indirectReplicas, indirectReplicas);
     this.#changed ||= !isSame || isUpgraded || durableTxId < known.durableTxId || isDue;
     if (known === undefined || isUpgraded || durableTxId < known.durableTxId || known.user !== user.name) {
-      this.#pass();
+      this.#publish();
     } else {
       this.#schedule();
     }
@@ -183,7 +183,7 @@ export class ReplicaHolds {
     if (known !== undefined && !isEqual(known.versions, versions)) {
       this.#replicas.set(replicaId, { ...known, versions });
       this.#changed = true;
-      this.#pass();
+      this.#publish();
     }
   }
 
@@ -202,7 +202,7 @@ export class ReplicaHolds {
       this.#readers.set(reader, fromTxId);
     }
     if (fromTxId !== undefined && fromTxId < before) {
-      this.#pass();
+      this.#publish();
     } else {
       this.#schedule();
     }
@@ -238,14 +238,14 @@ export class ReplicaHolds {
     }
     this.#replicas.set(replicaId, { ...known, user: successor });
     this.#changed = true;
-    this.#pass();
+    this.#publish();
     return true;
   }
 
   /** Starts to keep log for the replicas known before the restart; call this when the log is open. */
   resume(): void {
     if (this.#replicas.size > 0) {
-      this.#pass();
+      this.#publish();
     }
   }
 
@@ -258,7 +258,7 @@ export class ReplicaHolds {
     }
     if (ids.length > 0) {
       this.#changed = true;
-      this.#pass();
+      this.#publish();
     }
     return ids.length > 0;
   }
@@ -272,7 +272,7 @@ export class ReplicaHolds {
       }
     }
     if (this.#changed) {
-      this.#pass();
+      this.#publish();
     }
   }
 
@@ -307,10 +307,10 @@ export class ReplicaHolds {
   }
 
   #schedule(): void {
-    this.#timer ??= this.#options.runtime.timers.after(intervalMs, () => this.#pass());
+    this.#timer ??= this.#options.runtime.timers.after(intervalMs, () => this.#publish());
   }
 
-  #pass(): void {
+  #publish(): void {
     this.#timer?.cancel();
     this.#timer = undefined;
     this.#slowTimer?.cancel();
@@ -328,7 +328,7 @@ export class ReplicaHolds {
     if (this.#replicas.size > 0 && hasChanged) {
       this.#schedule();
     } else if (this.#replicas.size > 0) {
-      this.#slowTimer = runtime.timers.after(this.#untilDueMs(), () => this.#pass());
+      this.#slowTimer = runtime.timers.after(this.#untilDueMs(), () => this.#publish());
     }
   }
 
@@ -352,7 +352,7 @@ export class ReplicaHolds {
     while (this.#replicas.size > maxReplicas) {
       const byUser = [...Map.groupBy(this.#replicas.values(), ({ user }) => user).values()];
       const most = byUser.reduce((one, other) => (other.length > one.length ? other : one));
-      this.#drop((most[0] as Remembered).replicaId);
+      this.#drop((most[0] as StoredReplica).replicaId);
     }
   }
 
@@ -366,7 +366,7 @@ export class ReplicaHolds {
     this.#changed = !this.#file.write([...this.#replicas.values()]);
     this.#savedAtMs = this.#options.runtime.clock.nowMs();
     // Also after an error: on a full disk, the log must become shorter.
-    this.#noteSaved();
+    this.#markSaved();
   }
 
   /** Whether a replica has more than was saved. While only that has changed, saving it can wait. */
@@ -376,7 +376,7 @@ export class ReplicaHolds {
     );
   }
 
-  #noteSaved(): void {
+  #markSaved(): void {
     this.#saved = new Map([...this.#replicas.values()].map(({ replicaId, durableTxId }) => [replicaId, durableTxId]));
   }
 }

@@ -25,7 +25,7 @@ function newSource() {
     databaseBytes: () => 0,
     bytesAt: () => Promise.resolve(0),
     offerDirect: () => Promise.reject(new Error('replicas cannot connect to this writer')),
-    holds: () => ({ note: () => {}, keep: () => {} }),
+    holds: () => ({ update: () => {}, keep: () => {} }),
     positions,
     tailCacheBytes: 100_000,
     settings: () => ({ role: 'primary' }),
@@ -81,7 +81,7 @@ test('a copy of a publication is known as a part, also while it lacks rows', () 
   assert.equal(source.isPartial(), false);
   const content = { termStarts: () => [], isPartial: true };
   for (const isIncomplete of [true, false]) {
-    positions.showOpened(5, { ...content, isIncomplete });
+    positions.publishOpened(5, { ...content, isIncomplete });
     assert.equal(source.isPartial(), true);
   }
 });

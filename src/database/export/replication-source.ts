@@ -31,7 +31,7 @@ interface DatabaseSourceOptions {
   readonly isLeaseExpired: () => boolean;
   readonly bytesAt: (txId: number) => Promise<number>;
   readonly offerDirect: (request: DirectRequest) => Promise<DirectInvitation>;
-  readonly holds: () => Pick<ReplicaHolds, 'note' | 'keep'>;
+  readonly holds: () => Pick<ReplicaHolds, 'update' | 'keep'>;
 }
 
 type LogEnd = Pick<DatabasePositions, 'tip' | 'commit'>;
@@ -161,7 +161,7 @@ export class DatabaseSource implements ReplicationSource {
   }
 
   hold(replica: KnownReplica, user: ReplicaUser): void {
-    this.#options.holds().note(replica, user);
+    this.#options.holds().update(replica, user);
   }
 
   keep(reader: string, fromTxId: number | undefined): void {

@@ -181,9 +181,9 @@ test('a replica that says nothing for long is forgotten', () => {
     source,
   };
   const holds = new ReplicaHolds({ ...options, onNeeded: (txId) => needed.push(txId) });
-  holds.note({ replicaId: 'old', replicaName: 'old', durableTxId: 5 }, ada);
+  holds.update({ replicaId: 'old', replicaName: 'old', durableTxId: 5 }, ada);
   nowMs += 2000;
-  holds.note({ replicaId: 'new', replicaName: 'new', durableTxId: 9 }, ada);
+  holds.update({ replicaId: 'new', replicaName: 'new', durableTxId: 9 }, ada);
   holds.close();
   assert.deepEqual(needed, [6, 10]);
   const again = new ReplicaHolds({ ...options, onNeeded: () => {} });
@@ -205,19 +205,19 @@ test('the id and the name of a replica belong to the user who followed with them
   const eve = { name: 'eve', isNode: false, mayReplace: () => false };
   const refused = { code: 'PERMISSION_DENIED', hint: /forget-replica shop r1/ };
   const first = open();
-  first.note(berlin, ada);
+  first.update(berlin, ada);
   first.close();
 
   const again = open();
-  assert.throws(() => again.note({ ...berlin, replicaName: 'paris', durableTxId: 9 }, eve), refused);
-  assert.throws(() => again.note({ ...berlin, replicaId: 'r2', durableTxId: 9 }, eve), refused);
+  assert.throws(() => again.update({ ...berlin, replicaName: 'paris', durableTxId: 9 }, eve), refused);
+  assert.throws(() => again.update({ ...berlin, replicaId: 'r2', durableTxId: 9 }, eve), refused);
   assert.equal(again.neededFrom, 6);
   isInGroup = true;
-  again.note({ ...berlin, replicaId: 'r2' }, eve);
-  again.note({ ...berlin, durableTxId: 7 }, { ...eve, mayReplace: (owner: string) => owner === ada.name });
-  assert.throws(() => again.note(berlin, ada), refused);
+  again.update({ ...berlin, replicaId: 'r2' }, eve);
+  again.update({ ...berlin, durableTxId: 7 }, { ...eve, mayReplace: (owner: string) => owner === ada.name });
+  assert.throws(() => again.update(berlin, ada), refused);
   again.forget('r1');
-  again.note(berlin, ada);
+  again.update(berlin, ada);
   again.close();
 });
 
@@ -246,11 +246,11 @@ test('no log is kept for a replica with a schedule, also if it has followed cont
   const options = { runtime, directory, database: 'shop', longLogBytes, retentionAgeMs: 60_000, source };
   const holds = new ReplicaHolds({ ...options, onNeeded: (txId) => needed.push(txId) });
   const replica = { replicaId: 'r1', replicaName: 'berlin', durableTxId: 5 };
-  holds.note(replica, ada);
-  assert.throws(() => holds.note({ ...replica, refreshes: true }, { ...ada, name: 'eve' }), {
+  holds.update(replica, ada);
+  assert.throws(() => holds.update({ ...replica, refreshes: true }, { ...ada, name: 'eve' }), {
     code: 'PERMISSION_DENIED',
   });
-  holds.note({ ...replica, refreshes: true }, ada);
+  holds.update({ ...replica, refreshes: true }, ada);
   assert.deepEqual([needed, holds.list()], [[6, Number.MAX_SAFE_INTEGER], []]);
   holds.close();
 });
@@ -290,7 +290,7 @@ test('while the log is short, it is saved once a minute that a replica has advan
   const holds = open((txId) => needed.push(txId));
   /** What the log keeps before and after a crash. */
   const neededAfter = (durableTxId: number, passedMs: number) => {
-    holds.note({ replicaId: 'r1', replicaName: 'berlin', durableTxId }, ada);
+    holds.update({ replicaId: 'r1', replicaName: 'berlin', durableTxId }, ada);
     nowMs += passedMs;
     assert.equal(timers.fire(5000), 1);
     return [needed.at(-1), open().neededFrom];
@@ -312,9 +312,9 @@ test('a user with many replicas makes room for more of them with his own', () =>
   const runtime = { ...createNodeRuntime(), files };
   const options = { runtime, directory: '/', database: 'shop', longLogBytes, retentionAgeMs: 60_000 };
   const holds = new ReplicaHolds({ ...options, source, onNeeded: () => {} });
-  holds.note({ replicaId: 'r', replicaName: 'r', durableTxId: 5 }, ada);
+  holds.update({ replicaId: 'r', replicaName: 'r', durableTxId: 5 }, ada);
   for (let index = 0; index < 1_010; index += 1) {
-    holds.note({ replicaId: `e${index}`, replicaName: 'e', durableTxId: 9 }, { ...ada, name: 'eve' });
+    holds.update({ replicaId: `e${index}`, replicaName: 'e', durableTxId: 9 }, { ...ada, name: 'eve' });
   }
   const ids = holds.list().map(({ replicaId }) => replicaId);
   assert.deepEqual([ids.length, ids[0], ids[1]], [1_000, 'r', 'e11']);

@@ -101,17 +101,17 @@ export class Leadership {
       if (isSameRole && settings.role === 'primary') {
         return this.#options.client().call('setAcks', settings.acks);
       }
-      await (isPromoted ? this.#promote(before) : this.#setRole(false));
+      await (isPromoted ? this.#promote(before) : this.#setRole());
     });
   }
 
   /** If the promotion fails, for example because records of a later term have arrived, the database stays a replica. */
   async #promote(before: DatabaseSettings): Promise<void> {
     try {
-      await this.#setRole(true);
+      await this.#setRole({ beginsTerm: true });
     } catch (error) {
       this.#options.files.saveSettings(before);
-      await this.#setRole(false);
+      await this.#setRole();
       throw error;
     }
   }
@@ -195,7 +195,7 @@ export class Leadership {
       positions.set('promised', term);
       this.#lease.set(leaseUntilMs);
       try {
-        await this.#setRole(true);
+        await this.#setRole({ beginsTerm: true });
       } catch (error) {
         await this.#stepDown();
         throw error;
@@ -253,7 +253,7 @@ export class Leadership {
     return this.#options.client().call('resumeWrites');
   }
 
-  async #setRole(beginsTerm = false): Promise<void> {
+  async #setRole({ beginsTerm = false } = {}): Promise<void> {
     const { client, files, positions, onRole, onChanged } = this.#options;
     this.#answers.termEnded();
     onRole();

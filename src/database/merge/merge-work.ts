@@ -143,7 +143,7 @@ export class MergeWork {
     { databaseId, after }: MergeRequest,
     records: readonly MemberRecord[],
   ): void {
-    this.#follow(connection);
+    this.#useConnection(connection);
     this.#positions ??= new MergePositions(connection.merging.db);
     if (after !== undefined && !continuesMerged(this.#positions.ofMember(databaseId), after, records)) {
       throw new QuorateError('UNAVAILABLE', 'the hub has merged other transactions of this member meanwhile', {
@@ -228,13 +228,13 @@ export class MergeWork {
   }
 
   #mergerOf(connection: PrimaryConnection): RecordMerger {
-    this.#follow(connection);
+    this.#useConnection(connection);
     this.#merger ??= new RecordMerger(connection.merging, this.#options.history, this.#functions.resolve);
     return this.#merger;
   }
 
   #takerOf(connection: PrimaryConnection, { opening, source }: HubLocation): RowTaker {
-    this.#follow(connection);
+    this.#useConnection(connection);
     const name = source?.name ?? '';
     const known = this.#takers.get(name);
     if (known?.opening === opening) {
@@ -246,9 +246,9 @@ export class MergeWork {
     return taker;
   }
 
-  #follow(connection: PrimaryConnection): void {
+  #useConnection(connection: PrimaryConnection): void {
     if (this.#connection !== connection) {
-      this.#forget();
+      this.#dropConnectionState();
       this.#connection = connection;
     }
   }
@@ -256,10 +256,10 @@ export class MergeWork {
   close(): void {
     this.#isClosed = true;
     this.#functions[Symbol.dispose]();
-    this.#forget();
+    this.#dropConnectionState();
   }
 
-  #forget(): void {
+  #dropConnectionState(): void {
     for (const { taker } of this.#takers.values()) {
       taker[Symbol.dispose]();
     }

@@ -46,7 +46,7 @@ function ruleFailure(database: string, { table, column, rule }: BrokenRule): Dat
 }
 
 /** Time after its last report for which a diverged copy of a member is shown, in milliseconds. It reports every two seconds. */
-const divergedShownMs = 30_000;
+const divergenceExpiryMs = 30_000;
 
 function divergenceFailure(members: readonly string[]): DatabaseFailure {
   const who = members.length === 1 ? 'member' : 'members';
@@ -85,7 +85,7 @@ export class DatabaseMerging implements Merging {
 
   get failure(): DatabaseFailure | undefined {
     for (const [member, atMs] of this.#diverged) {
-      if (this.#monotonicMs() - atMs > divergedShownMs) {
+      if (this.#monotonicMs() - atMs > divergenceExpiryMs) {
         this.#diverged.delete(member);
       }
     }

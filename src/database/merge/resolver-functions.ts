@@ -9,10 +9,10 @@ import type { PlainRow, RowConflict, RowFunction } from '../../sqlite/interface.
  * How long the writer waits for the decisions of one transaction, in milliseconds. A primary that is silent for half of its lease,
  * by default 750 ms, does not renew it.
  */
-const defaultAnswerMs = 500;
+const defaultBudgetMs = 500;
 
 /** How long a function is not called after it was too slow or could not start, in milliseconds. Each error is shown as long. */
-const pauseMs = 60_000;
+const cooldownMs = 60_000;
 
 interface ResolverFunctionsOptions {
   readonly runtime: Runtime;
@@ -29,7 +29,7 @@ export class ResolverFunctions implements Disposable {
   readonly #options: ResolverFunctionsOptions;
   readonly #running = new Map<string, ResolverFunction>();
   readonly #pausedUntilMs = new Map<string, number>();
-  #shownUntilMs: number | undefined;
+  #reportedUntilMs: number | undefined;
   #isClosed = false;
   /** Time for decisions in the current transaction, in milliseconds. */
   #spentMs = 0;
@@ -46,7 +46,7 @@ export class ResolverFunctions implements Disposable {
   }
 
   readonly resolve: RowFunction = (file, conflict) => {
-    const { answerMs = defaultAnswerMs } = this.#options;
+    const { answerMs = defaultBudgetMs } = this.#options;
     const running = this.#running.get(file);
     if (running === undefined && this.#nowMs < (this.#pausedUntilMs.get(file) ?? 0)) {
       return undefined;
@@ -64,7 +64,7 @@ export class ResolverFunctions implements Disposable {
       const error = asQuorateError(thrown);
       if (error.code === 'QUERY_TIMEOUT') {
         this.#running.delete(file);
-        this.#pausedUntilMs.set(file, this.#nowMs + pauseMs);
+        this.#pausedUntilMs.set(file, this.#nowMs + cooldownMs);
       }
       this.#failed(error);
       return undefined;
@@ -86,7 +86,7 @@ export class ResolverFunctions implements Disposable {
         this[Symbol.dispose]();
       }
     } catch (error) {
-      this.#pausedUntilMs.set(file, this.#nowMs + pauseMs);
+      this.#pausedUntilMs.set(file, this.#nowMs + cooldownMs);
       this.#failed(asQuorateError(error));
     } finally {
       this.starting = undefined;
@@ -95,23 +95,23 @@ export class ResolverFunctions implements Disposable {
 
   /** Many conflicts can fail in the same way. */
   #failed(error: QuorateError): void {
-    if (this.#nowMs >= (this.#shownUntilMs ?? 0)) {
-      this.#shownUntilMs = this.#nowMs + pauseMs;
+    if (this.#nowMs >= (this.#reportedUntilMs ?? 0)) {
+      this.#reportedUntilMs = this.#nowMs + cooldownMs;
       this.#options.runtime.logger.warn({ code: error.code, hint: error.hint }, error.message);
       this.#options.onFailure(error);
     }
   }
 
   #succeeded(): void {
-    if (this.#shownUntilMs !== undefined && this.#nowMs >= this.#shownUntilMs) {
-      this.#shownUntilMs = undefined;
+    if (this.#reportedUntilMs !== undefined && this.#nowMs >= this.#reportedUntilMs) {
+      this.#reportedUntilMs = undefined;
       this.#options.onFailure(undefined);
     }
   }
 
   [Symbol.dispose](): void {
     this.#isClosed = true;
-    if (this.#shownUntilMs !== undefined) {
+    if (this.#reportedUntilMs !== undefined) {
       this.#options.onFailure(undefined);
     }
     for (const running of this.#running.values()) {

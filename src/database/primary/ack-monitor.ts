@@ -71,9 +71,9 @@ export class AckMonitor {
    * Whether a write with this rule must not start because too few replicas are connected. One that needs more than the database
    * requires must not degrade it for others.
    */
-  isShut({ durable }: AckRule): boolean {
+  lacksReplicas({ durable }: AckRule): boolean {
     const mayDegrade = this.#settings.whenShort === 'degrade' && durable <= this.#rule.durable;
-    return this.#gate.isShut(durable) && !mayDegrade;
+    return this.#gate.lacksReplicas(durable) && !mayDegrade;
   }
 
   /**
@@ -81,7 +81,7 @@ export class AckMonitor {
    * @param sinceMs when it arrived, by the monotonic clock, if it already waits
    */
   refusal(rule: AckRule, sinceMs?: number): QuorateError | undefined {
-    return this.isShut(rule) ? this.#gate.refusal(rule.durable, this.#settings.timeoutMs, sinceMs) : undefined;
+    return this.lacksReplicas(rule) ? this.#gate.refusal(rule.durable, this.#settings.timeoutMs, sinceMs) : undefined;
   }
 
   /** Updates the positions of the replicas; `tipTxId` is the end of this log. */
@@ -197,7 +197,7 @@ class ReplicaGate {
   }
 
   /** Whether a write that needs this many replicas must not start now. */
-  isShut(needed: number): boolean {
+  lacksReplicas(needed: number): boolean {
     return needed > this.#count;
   }
 

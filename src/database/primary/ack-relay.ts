@@ -17,7 +17,7 @@ export interface AckReport {
  * acknowledgements that matter: with one client at a time, most do not.
  */
 export class AckRelay {
-  readonly #notifyWriter: (news: AckUpdate) => void;
+  readonly #notifyWriter: (update: AckUpdate) => void;
   #connected: ConnectedReplicas | undefined;
   #state: AckState = { durable: [], applied: [] };
   #reported: AckState = this.#state;
@@ -26,7 +26,7 @@ export class AckRelay {
   #degradations = 0;
 
   /** @param notifyWriter may lose a message: the writer repeats its target periodically */
-  constructor(notifyWriter: (news: AckUpdate) => void) {
+  constructor(notifyWriter: (update: AckUpdate) => void) {
     this.#notifyWriter = notifyWriter;
   }
 
@@ -60,7 +60,7 @@ export class AckRelay {
     const { durable, applied } = this.#ackTarget;
     const isDurable = isReached(durable, this.#state.durable);
     const isApplied = isReached(applied, this.#state.applied);
-    if (isDurable || isApplied || this.#status === 'degraded' || isLess(this.#state.durable, this.#reported.durable)) {
+    if (isDurable || isApplied || this.#status === 'degraded' || hasRegressed(this.#state.durable, this.#reported.durable)) {
       this.#ackTarget = { durable: isDurable ? noGoal : durable, applied: isApplied ? noGoal : applied };
       this.#reported = this.#state;
       this.#notifyWriter(this.#state);
@@ -99,6 +99,6 @@ function isReached({ count, txId }: AckGoal, positions: readonly number[]): bool
 }
 
 /** Whether a position is lower than reported: a replica has a new disk, or other replicas count now. */
-function isLess(positions: readonly number[], reported: readonly number[]): boolean {
+function hasRegressed(positions: readonly number[], reported: readonly number[]): boolean {
   return reported.some((position, i) => (positions[i] ?? 0) < position);
 }

@@ -74,14 +74,14 @@ export class DeferredTransaction implements ClientTransaction {
   }
 
   run(statement: Statement, options: TransactOptions = {}): Promise<StatementResult> {
-    return this.#inTurn(async () => {
+    return this.#serialize(async () => {
       this.#requireOpen();
       return this.#writer?.run(statement, options) ?? (await this.#runDeferred(statement, options));
     });
   }
 
   describe(sql: string): Promise<StatementDescription> {
-    return this.#inTurn(async () => {
+    return this.#serialize(async () => {
       this.#requireOpen();
       return await (this.#writer?.describe(sql) ?? this.#peek((snapshot) => snapshot.describe(sql)));
     });
@@ -89,7 +89,7 @@ export class DeferredTransaction implements ClientTransaction {
 
   /** @returns undefined when nothing was written */
   commit(key?: string): Promise<Position | undefined> {
-    return this.#inTurn(async () => {
+    return this.#serialize(async () => {
       this.#requireOpen();
       this.#end();
       try {
@@ -102,17 +102,17 @@ export class DeferredTransaction implements ClientTransaction {
   }
 
   rollback(): Promise<void> {
-    return this.#inTurn(async () => {
+    return this.#serialize(async () => {
       this.#end();
       await this.#writer?.rollback();
     });
   }
 
   /** Runs requests in order, even if the caller does not wait for the answers. */
-  #inTurn<T>(action: () => Promise<T>): Promise<T> {
-    const turn = this.#tail.then(action);
-    this.#tail = turn.catch(() => {});
-    return turn;
+  #serialize<T>(action: () => Promise<T>): Promise<T> {
+    const result = this.#tail.then(action);
+    this.#tail = result.catch(() => {});
+    return result;
   }
 
   #requireOpen(): void {
@@ -153,7 +153,7 @@ export class DeferredTransaction implements ClientTransaction {
         }
       }
     }
-    const writer = await this.#takeWriter();
+    const writer = await this.#acquireWriter();
     return await writer.run(statement, options);
   }
 
@@ -206,7 +206,7 @@ export class DeferredTransaction implements ClientTransaction {
     lost.release();
     const next = await this.#options.pin();
     const run = (statement: Statement, { bigint = false }: TransactOptions = {}) => next.query(statement, { bigint });
-    const isSame = await this.#showsTheSame({ position: next.position, run });
+    const isSame = await this.#validateReads({ position: next.position, run });
     if (isSame && this.#ended === undefined) {
       return next;
     }
@@ -214,7 +214,7 @@ export class DeferredTransaction implements ClientTransaction {
     throw this.#ended ?? reason;
   }
 
-  async #takeWriter(): Promise<InteractiveTransaction> {
+  async #acquireWriter(): Promise<InteractiveTransaction> {
     try {
       this.#writer = await this.#begin();
     } catch (error) {
@@ -232,7 +232,7 @@ export class DeferredTransaction implements ClientTransaction {
     }
     const writer = await this.#options.begin();
     try {
-      if (!(await this.#showsTheSame(writer))) {
+      if (!(await this.#validateReads(writer))) {
         // Later writes must fail, too: without this one they would commit half of the transaction.
         this.#conflict = conflict();
         throw this.#conflict;
@@ -250,11 +250,11 @@ export class DeferredTransaction implements ClientTransaction {
   }
 
   /** Whether the earlier reads give the same results there. */
-  async #showsTheSame(there: Pick<InteractiveTransaction, 'position' | 'run'>): Promise<boolean> {
+  async #validateReads(target: Pick<InteractiveTransaction, 'position' | 'run'>): Promise<boolean> {
     const pinned = this.#snapshot?.position;
-    const { txId, term } = there.position;
+    const { txId, term } = target.position;
     const isLatest = pinned?.txId === txId && pinned.term === term;
-    return isLatest || this.#history.isEmpty || (await this.#history.isRepeatedBy(there));
+    return isLatest || this.#history.isEmpty || (await this.#history.isRepeatedBy(target));
   }
 
   /** Nothing has been written yet, so only the names need to be remembered. */

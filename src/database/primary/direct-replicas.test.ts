@@ -30,7 +30,7 @@ class Upstream {
     positions: this.positions,
     openPort: openDirectPort,
     onAcknowledged: () => {},
-    onTrouble: () => {
+    onLinkLost: () => {
       this.troubles += 1;
     },
   });

@@ -24,10 +24,10 @@ import type { RecordTrace } from '../writer/write-trace.ts';
 import type { AckTarget } from './acks.ts';
 
 /** Connections to one port that have not proved to be the replica; others are refused. */
-const maxStrangers = 8;
+const maxUnauthenticated = 8;
 
 /** How long a port is open for a replica, in milliseconds. */
-const offerMs = 5_000;
+const offerTimeoutMs = 5_000;
 
 /** How long an idle connection is left alone before it is checked, in milliseconds: some firewalls forget it. */
 const keepAliveMs = 10_000;
@@ -39,7 +39,7 @@ export const openDirectPort: OpenDirectPort = async ({ host, port, certificate }
     certificate === undefined
       ? net.createServer(options, connected)
       : tls.createServer({ ...options, ...tlsOptions(certificate) }, connected);
-  server.maxConnections = maxStrangers;
+  server.maxConnections = maxUnauthenticated;
   await new Promise<void>((resolve, reject) => {
     server.on('error', reject);
     server.listen(port, host, resolve);
@@ -48,12 +48,12 @@ export const openDirectPort: OpenDirectPort = async ({ host, port, certificate }
 };
 
 function tlsOptions({ cert, key, ca }: DirectCertificate): tls.TlsOptions {
-  const pair = { cert: Buffer.from(cert), key: Buffer.from(key), handshakeTimeout: offerMs };
+  const pair = { cert: Buffer.from(cert), key: Buffer.from(key), handshakeTimeout: offerTimeoutMs };
   return ca === undefined ? pair : { ...pair, ca: Buffer.from(ca), requestCert: true, rejectUnauthorized: true };
 }
 
 /** How long to wait for an acknowledgement before gRPC sends the records again, in milliseconds. */
-const maxSilenceMs = 500;
+const ackTimeoutMs = 500;
 
 /** How often connections are checked while records are sent, in milliseconds. */
 const checkMs = 50;
@@ -68,7 +68,7 @@ interface DirectReplicasOptions {
   readonly openPort?: OpenDirectPort | undefined;
   readonly onAcknowledged: () => void;
   /** Called when an acknowledgement will not arrive: the node's thread then takes care of the records. */
-  readonly onTrouble: () => void;
+  readonly onLinkLost: () => void;
 }
 
 /**
@@ -88,7 +88,7 @@ export class DirectReplicas {
   /** Opens a port for a replica. @throws if that is impossible */
   async offer({ address, positions }: DirectRequest): Promise<DirectInvitation> {
     const { openPort, runtime } = this.#options;
-    this.#tidy();
+    this.#closeStaleLinks();
     if (openPort === undefined || this.#links.size >= maxLinks) {
       throw new QuorateError('OVERLOADED', 'this thread opens no port for another replica');
     }
@@ -98,7 +98,7 @@ export class DirectReplicas {
     try {
       const port = await openPort(address, (channel) => link.accept(channel));
       link.opened(port);
-      runtime.timers.after(offerMs, () => link.expire());
+      runtime.timers.after(offerTimeoutMs, () => link.expire());
       return { port: port.port, secret };
     } catch (error) {
       link.end();
@@ -114,7 +114,7 @@ export class DirectReplicas {
     if (this.#links.size === 0 || durable.count !== 1 || applied.count > 0 || records.length > maxDirectBytes) {
       return false;
     }
-    this.#schedule.within(checkMs, () => this.#tidy(), 'tidy');
+    this.#schedule.within(checkMs, () => this.#closeStaleLinks(), 'tidy');
     const firstTxId = decodeRecord(records).txId;
     const ready = [...this.#links].filter((link) => link.continuesWith(firstTxId));
     if (ready.length === 0) {
@@ -130,14 +130,14 @@ export class DirectReplicas {
   }
 
   /** Ends connections that the node does not want any more, and silent ones. */
-  #tidy(): void {
+  #closeStaleLinks(): void {
     for (const link of this.#links) {
-      if (link.positions.hasEnded || link.silentMs >= maxSilenceMs) {
+      if (link.positions.hasEnded || link.unacknowledgedMs >= ackTimeoutMs) {
         link.end();
       }
     }
     if ([...this.#links].some(({ isWaiting }) => isWaiting)) {
-      this.#schedule.within(checkMs, () => this.#tidy(), 'tidy');
+      this.#schedule.within(checkMs, () => this.#closeStaleLinks(), 'tidy');
     }
   }
 
@@ -177,7 +177,7 @@ class DirectLink {
   readonly #secret: Uint8Array;
   readonly #options: DirectReplicasOptions;
   readonly #onEnd: () => void;
-  readonly #strangers = new Set<FrameChannel>();
+  readonly #unauthenticated = new Set<FrameChannel>();
   #port: DirectPort | undefined;
   #channel: FrameChannel | undefined;
   /** When the oldest record without an acknowledgement was sent, by the monotonic clock. */
@@ -200,11 +200,11 @@ class DirectLink {
   }
 
   accept(channel: FrameChannel): FrameListener {
-    this.#strangers.add(channel);
+    this.#unauthenticated.add(channel);
     return {
-      onFrame: (content) => (channel === this.#channel ? this.#acknowledge(content) : this.#admit(channel, content)),
+      onFrame: (content) => (channel === this.#channel ? this.#acknowledge(content) : this.#authenticate(channel, content)),
       onEnd: () => {
-        this.#strangers.delete(channel);
+        this.#unauthenticated.delete(channel);
         if (channel === this.#channel) {
           this.end();
         }
@@ -213,14 +213,14 @@ class DirectLink {
   }
 
   /** Takes the connection whose first frame is the first half of the secret, and answers with the second. */
-  #admit(channel: FrameChannel, proof: Uint8Array): void {
+  #authenticate(channel: FrameChannel, proof: Uint8Array): void {
     const expected = this.#secret.subarray(0, proofBytes);
     const isReplica = proof.length === proofBytes && timingSafeEqual(proof, expected);
     if (!isReplica || this.#channel !== undefined || !this.positions.open()) {
       channel.end();
       return;
     }
-    this.#strangers.delete(channel);
+    this.#unauthenticated.delete(channel);
     this.#channel = channel;
     this.#closePort();
     channel.send(this.#secret.subarray(proofBytes));
@@ -229,7 +229,7 @@ class DirectLink {
   #closePort(): void {
     this.#port?.close();
     this.#port = undefined;
-    for (const channel of this.#strangers) {
+    for (const channel of this.#unauthenticated) {
       channel.end();
     }
   }
@@ -273,7 +273,7 @@ class DirectLink {
   }
 
   /** How long it has acknowledged nothing meanwhile, in milliseconds. */
-  get silentMs(): number {
+  get unacknowledgedMs(): number {
     const sinceMs = this.#waitingSinceMs;
     return sinceMs === undefined ? 0 : this.#options.runtime.clock.monotonicMs() - sinceMs;
   }
@@ -293,7 +293,7 @@ class DirectLink {
       this.#channel?.end();
       this.#onEnd();
       if (this.isWaiting) {
-        this.#options.onTrouble();
+        this.#options.onLinkLost();
       }
     }
   }

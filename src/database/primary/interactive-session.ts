@@ -45,15 +45,15 @@ export class InteractiveSession {
     const { transactionTotalTimeoutMs: totalMs, transactionIdleTimeoutMs: idleMs } = options.limits;
     this.#totalTimer = options.timers.after(totalMs, () => this.abort(transactionTimeout('total', totalMs)));
     this.#usedAtMs = options.clock.monotonicMs();
-    this.#limitIdle(idleMs, idleMs);
+    this.#armIdleTimer(idleMs, idleMs);
   }
 
-  #limitIdle(limitMs: number, restMs: number): void {
+  #armIdleTimer(limitMs: number, delayMs: number): void {
     const { timers, clock } = this.#options;
-    this.#idleTimer = timers.after(restMs, () => {
+    this.#idleTimer = timers.after(delayMs, () => {
       const leftMs = this.#usedAtMs + limitMs - clock.monotonicMs();
       if (leftMs > 0) {
-        this.#limitIdle(limitMs, leftMs);
+        this.#armIdleTimer(limitMs, leftMs);
       } else {
         this.abort(transactionTimeout('idle', limitMs));
       }
@@ -92,7 +92,7 @@ export class InteractiveSession {
     const { connection, pipeline } = this.#options;
     try {
       const keyed = this.#keyed(reply.key);
-      this.#checkForRepair();
+      this.#checkDeferredForeignKeys();
       const captured = connection.endClient(keyed);
       pipeline.checkReplicas(captured, reply.acks);
       pipeline.commitAlone(captured, reply);
@@ -107,7 +107,7 @@ export class InteractiveSession {
   }
 
   /** @throws QuorateError CONSTRAINT_VIOLATION for a deferred foreign key, if the client may repair that and commit again */
-  #checkForRepair(): void {
+  #checkDeferredForeignKeys(): void {
     const { begin, connection, clock } = this.#options;
     try {
       if (begin?.staysOpen === true) {
@@ -167,7 +167,7 @@ const maxReasons = 100;
 export class EndReasons {
   readonly #reasons = new Map<number, QuorateError>();
 
-  note(transaction: number, reason: QuorateError): void {
+  add(transaction: number, reason: QuorateError): void {
     this.#reasons.set(transaction, reason);
     const [oldest] = this.#reasons.keys();
     if (this.#reasons.size > maxReasons && oldest !== undefined) {
@@ -176,7 +176,7 @@ export class EndReasons {
   }
 
   /** Returns the reason once; after that, only that the transaction has ended. */
-  take(transaction: number): QuorateError {
+  consume(transaction: number): QuorateError {
     const reason = this.#reasons.get(transaction);
     this.#reasons.delete(transaction);
     return (

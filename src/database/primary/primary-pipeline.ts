@@ -21,7 +21,7 @@ import type { Call, WriterServices } from '../writer/writer-role.ts';
 import type { AckMonitor } from './ack-monitor.ts';
 import { type AckRule, type AckTarget, lowerOf, noGoal } from './acks.ts';
 import { type PendingTransaction, resultsOf, runTransaction } from './pending-transaction.ts';
-import { inDoubt, leaseEnded, notAcknowledged, notShown } from './write-errors.ts';
+import { inDoubt, leaseEnded, notAcknowledged, notApplied } from './write-errors.ts';
 
 /** How often a failed database tries to reopen, in milliseconds. */
 const reopenIntervalMs = 1000;
@@ -34,7 +34,7 @@ export interface PrimaryPipelineOptions {
   readonly lease: Lease;
 }
 
-interface HeldGroup {
+interface CommitBatch {
   readonly executed: readonly ExecutedTransaction[];
   /** Whether it is in the log; if not, it changed nothing. */
   readonly logged: boolean;
@@ -46,7 +46,7 @@ interface HeldGroup {
 }
 
 /** A committed transaction whose client waits until replicas have applied it. */
-interface UnshownTransaction {
+interface AwaitingApply {
   readonly transaction: ExecutedTransaction;
   readonly sinceMs: number;
 }
@@ -70,13 +70,13 @@ export class PrimaryPipeline {
   readonly history: RecordHistory;
   #connection: PrimaryConnection | undefined;
   /** A group that is in the log but still in an open SQLite transaction. */
-  #held: HeldGroup | undefined;
+  #awaitingAcks: CommitBatch | undefined;
   /** Oldest first. */
-  #unshown: UnshownTransaction[] = [];
+  #awaitingApply: AwaitingApply[] = [];
   /** Traced transactions of the current group. */
   #traced: { readonly txId: number; readonly trace: WriteTrace }[] = [];
   /** The end of the log has not been acknowledged since this role started: reads do not see it, and writes wait. */
-  #tailWaits = false;
+  #tailAwaitsAcks = false;
   #failure: QuorateError | undefined;
   #isFatal = false;
   #nextReopenMs = 0;
@@ -90,22 +90,22 @@ export class PrimaryPipeline {
     this.#acks = acks;
     this.#lease = lease;
     this.#encoder = new RecordEncoder(log.tip);
-    this.history = new GroupHistory(log, this.#encoder);
-    this.#open(this.#isTailCommitted);
+    this.history = new BatchHistory(log, this.#encoder);
+    this.#open({ isTailCommitted: this.#isTailCommitted });
   }
 
   /**
    * Commits one group of the transactions from `next`, and answers their clients.
    * @returns transactions that were taken for the group but did not run, because a rerun reached a limit; they come next
    */
-  runGroup(next: () => PendingTransaction | undefined, options?: BeginOptions): readonly PendingTransaction[] {
+  runBatch(next: () => PendingTransaction | undefined, options?: BeginOptions): readonly PendingTransaction[] {
     let rerun: PendingTransaction[] = [];
-    let group = this.#runAll(next, options);
-    while (group.lost !== undefined) {
-      rerun = [...group.lost, ...rerun];
-      group = this.#runAll(() => rerun.shift(), options);
+    let batch = this.#executeBatch(next, options);
+    while (batch.rolledBack !== undefined) {
+      rerun = [...batch.rolledBack, ...rerun];
+      batch = this.#executeBatch(() => rerun.shift(), options);
     }
-    this.#persist(group.executed);
+    this.#persist(batch.executed);
     return rerun;
   }
 
@@ -119,14 +119,14 @@ export class PrimaryPipeline {
 
   /** Commits a transaction that ran in its own SQLite transaction, outside any group. */
   commitAlone(captured: CapturedTransaction, pending: ExecutedTransaction['pending']): void {
-    this.#beginGroup();
+    this.#beginBatch();
     this.#persist([{ pending, results: [], txId: this.#encode(captured, pending.trace) }]);
   }
 
   /** Writes a record that contains only a marker. If a verification waits for it, nothing else commits until that is done. */
   commitMarker(marker: Uint8Array, call: Call): void {
     const { markers } = this.#services;
-    const connection = this.#opened;
+    const connection = this.#openConnection;
     const captured = connection.marker(marker);
     const awaited = markers.awaitedIn(captured.operations);
     connection.begin();
@@ -145,20 +145,20 @@ export class PrimaryPipeline {
 
   /**
    * Runs transactions until the group reaches a limit. A statement with `OR ROLLBACK` or `RAISE(ROLLBACK)` rolls back the whole
-   * SQLite transaction: then only its own client gets an error, and the others are returned as `lost`.
+   * SQLite transaction: then only its own client gets an error, and the others are returned as `rolledBack`.
    */
-  #runAll(
+  #executeBatch(
     next: () => PendingTransaction | undefined,
     options: BeginOptions | undefined,
-  ): { executed: ExecutedTransaction[]; lost: PendingTransaction[] | undefined } {
-    const connection = this.#opened;
+  ): { executed: ExecutedTransaction[]; rolledBack: PendingTransaction[] | undefined } {
+    const connection = this.#openConnection;
     const { runtime, start } = this.#services;
     const { clock } = runtime;
     const { limits } = start;
     const ran: PendingTransaction[] = [];
     const executed: ExecutedTransaction[] = [];
     const endMs = clock.monotonicMs() + limits.maxGroupMs;
-    this.#beginGroup();
+    this.#beginBatch();
     connection.begin(options);
     let full = false;
     for (let pending = next(); pending !== undefined; pending = full ? undefined : next()) {
@@ -168,7 +168,7 @@ export class PrimaryPipeline {
       } catch (error) {
         pending.fail(asQuorateError(error));
         if (!connection.inTransaction) {
-          return { executed: [], lost: ran };
+          return { executed: [], rolledBack: ran };
         }
       }
       full =
@@ -177,10 +177,10 @@ export class PrimaryPipeline {
         this.#encoder.bytes.length >= limits.maxGroupBytes;
     }
     this.#services.positions.set('request', 0);
-    return { executed, lost: undefined };
+    return { executed, rolledBack: undefined };
   }
 
-  #beginGroup(): void {
+  #beginBatch(): void {
     this.#encoder.reset(this.#log.tip);
     this.#traced = [];
   }
@@ -194,14 +194,14 @@ export class PrimaryPipeline {
     const { trace } = pending;
     trace?.done('queue');
     this.#services.positions.set('request', pending.request ?? 0);
-    const connection = this.#opened;
+    const connection = this.#openConnection;
     const { clock } = this.#services.runtime;
     const readers = this.#services.earlierReplicas();
     const run = runTransaction(connection, pending, this.recordAfter(this.#lastTxId()), { clock, isFirst, readers });
     trace?.done('execute');
     if ('repeats' in run) {
       const { txId, term } = run.repeats;
-      return { pending, results: pending.keepsResults === true ? this.#logged(txId) : [], txId, term };
+      return { pending, results: pending.keepsResults === true ? this.#loggedResults(txId) : [], txId, term };
     }
     try {
       return { pending, results: run.results, txId: this.#encode(run.captured, trace) };
@@ -213,7 +213,7 @@ export class PrimaryPipeline {
   }
 
   /** The results that were logged with an earlier transaction; none if its record is gone. */
-  #logged(txId: number): readonly CompactResult[] {
+  #loggedResults(txId: number): readonly CompactResult[] {
     const [record] = txId < this.history.firstTxId ? [] : this.history.records(txId);
     return resultsOf(record);
   }
@@ -243,7 +243,7 @@ export class PrimaryPipeline {
   }
 
   /** Ends a trace step for the whole group. */
-  #done(step: WriteStep): void {
+  #endTraceStep(step: WriteStep): void {
     for (const { trace } of this.#traced) {
       trace.done(step);
     }
@@ -256,7 +256,7 @@ export class PrimaryPipeline {
   /** Logs and fsyncs the open SQLite transaction, and commits it once enough replicas have it. */
   #persist(executed: readonly ExecutedTransaction[]): void {
     if (!this.#lease.isValid) {
-      this.#opened.rollback();
+      this.#openConnection.rollback();
       return failAll(executed, leaseLost());
     }
     const logged = this.#encoder.count > 0;
@@ -265,7 +265,7 @@ export class PrimaryPipeline {
       return;
     }
     const sinceMs = this.#services.runtime.clock.monotonicMs();
-    this.#held = { executed, logged, txId: this.#log.tip.txId, durable, sinceMs };
+    this.#awaitingAcks = { executed, logged, txId: this.#log.tip.txId, durable, sinceMs };
     this.acknowledged();
   }
 
@@ -274,10 +274,10 @@ export class PrimaryPipeline {
     const log = this.#log;
     try {
       const { end } = this.#encoder;
-      this.#opened.writePosition(end);
+      this.#openConnection.writePosition(end);
       log.append(this.#encoder.bytes, this.#encoder.count, end);
     } catch (error) {
-      this.#opened.rollback(error);
+      this.#openConnection.rollback(error);
       failAll(executed, asQuorateError(error));
       return false;
     }
@@ -295,62 +295,62 @@ export class PrimaryPipeline {
   #makeDurable(executed: readonly ExecutedTransaction[]): boolean {
     const { positions, runtime } = this.#services;
     const { tip } = this.#log;
-    this.#done('group');
+    this.#endTraceStep('group');
     const sinceMs = runtime.clock.monotonicMs();
     try {
       this.#log.sync();
     } catch (error) {
-      this.#opened.rollback();
+      this.#openConnection.rollback();
       failAll(executed, inDoubt(tip, error));
-      this.#fail(error, true);
+      this.#fail(error, { isFatal: true });
       return false;
     }
     positions.set('durable', tip.txId);
     positions.timings.observeMs('fsync', sinceMs, runtime.clock.monotonicMs());
     positions.timings.observe('groupSize', executed.length);
-    this.#done('fsync');
+    this.#endTraceStep('fsync');
     return true;
   }
 
   /** Call this when acknowledgements arrive or the settings change: continues as far as they allow. */
   acknowledged(): void {
-    if (this.#tailWaits && this.#isTailCommitted) {
-      this.#tailWaits = false;
+    if (this.#tailAwaitsAcks && this.#isTailCommitted) {
+      this.#tailAwaitsAcks = false;
       this.#acks.released();
       this.#openTail();
     }
-    const held = this.#held;
-    if (held !== undefined) {
-      if (held.logged && !this.#lease.isValid) {
-        return this.#awaitRenewal(held);
+    const batch = this.#awaitingAcks;
+    if (batch !== undefined) {
+      if (batch.logged && !this.#lease.isValid) {
+        return this.#awaitRenewal(batch);
       }
-      if (!this.#acks.isDurable(held.txId, held.durable)) {
+      if (!this.#acks.isDurable(batch.txId, batch.durable)) {
         return this.#acks.waiting();
       }
-      this.#held = undefined;
+      this.#awaitingAcks = undefined;
       this.#acks.released();
-      this.#timeAckWait(held);
-      if (this.#commit(held.executed)) {
-        this.#answerCommitted(held.executed, held.logged);
+      this.#timeAckWait(batch);
+      if (this.#commit(batch.executed)) {
+        this.#answerCommitted(batch.executed, batch.logged);
       }
     }
     this.#answerApplied();
   }
 
   /** The lease has ended: the logged group waits until it is renewed or this node steps down, its clients only for the grace period. */
-  #awaitRenewal(held: HeldGroup): void {
+  #awaitRenewal(batch: CommitBatch): void {
     if (this.#lease.graceLeftMs === 0 && !this.#lease.isValid) {
-      failAll(held.executed, leaseEnded({ txId: held.txId, term: this.#term }));
-      this.#held = { ...held, executed: [] };
+      failAll(batch.executed, leaseEnded({ txId: batch.txId, term: this.#term }));
+      this.#awaitingAcks = { ...batch, executed: [] };
     }
     this.#acks.waiting();
   }
 
-  #timeAckWait({ durable, sinceMs }: HeldGroup): void {
+  #timeAckWait({ durable, sinceMs }: CommitBatch): void {
     if (durable > 0) {
       const { positions, runtime } = this.#services;
       positions.timings.observeMs('ackWait', sinceMs, runtime.clock.monotonicMs());
-      this.#done('acks');
+      this.#endTraceStep('acks');
     }
   }
 
@@ -358,7 +358,7 @@ export class PrimaryPipeline {
     const { positions } = this.#services;
     const { tip } = this.#log;
     try {
-      this.#opened.commit();
+      this.#openConnection.commit();
     } catch (error) {
       try {
         this.#reopenAfter(asQuorateError(error));
@@ -369,9 +369,9 @@ export class PrimaryPipeline {
     }
     positions.set('term', this.#term);
     positions.set('commit', tip.txId);
-    positions.show(tip, this.#opened);
+    positions.publishApplied(tip, this.#openConnection);
     countKeys(executed, positions);
-    this.#done('commit');
+    this.#endTraceStep('commit');
     return true;
   }
 
@@ -384,7 +384,7 @@ export class PrimaryPipeline {
     const awaitsRenewal = logged && this.#lease.graceLeftMs > 0;
     for (const transaction of executed) {
       if (awaitsRenewal || transaction.pending.acks.applied > 0) {
-        this.#unshown.push({ transaction, sinceMs });
+        this.#awaitingApply.push({ transaction, sinceMs });
       } else {
         this.#answer(transaction, sinceMs, logged);
       }
@@ -392,12 +392,12 @@ export class PrimaryPipeline {
   }
 
   #answerApplied(): void {
-    for (let [first] = this.#unshown; first !== undefined; [first] = this.#unshown) {
+    for (let [first] = this.#awaitingApply; first !== undefined; [first] = this.#awaitingApply) {
       const { transaction } = first;
       if (!this.#acks.isApplied(transaction.txId, transaction.pending.acks.applied) || this.#lease.graceLeftMs > 0) {
         return;
       }
-      this.#unshown.shift();
+      this.#awaitingApply.shift();
       transaction.pending.trace?.done('applied');
       this.#answer(transaction, this.#services.runtime.clock.monotonicMs(), true);
     }
@@ -425,56 +425,56 @@ export class PrimaryPipeline {
       const { pending } = transaction;
       return { ...transaction, pending: { ...pending, acks: lowerOf(pending.acks, rule) } };
     };
-    if (this.#held !== undefined) {
-      const { executed, durable } = this.#held;
+    if (this.#awaitingAcks !== undefined) {
+      const { executed, durable } = this.#awaitingAcks;
       const lower = Math.min(durable, rule.durable);
-      this.#held = { ...this.#held, executed: executed.map(relaxed), durable: lower };
+      this.#awaitingAcks = { ...this.#awaitingAcks, executed: executed.map(relaxed), durable: lower };
     }
-    this.#unshown = this.#unshown.map(({ transaction, sinceMs }) => ({ transaction: relaxed(transaction), sinceMs }));
+    this.#awaitingApply = this.#awaitingApply.map(({ transaction, sinceMs }) => ({ transaction: relaxed(transaction), sinceMs }));
   }
 
   /** Reports an unknown outcome to clients that have waited longer than `limitMs`. A group in the log stays held. */
   expire(limitMs: number): void {
     const endMs = this.#services.runtime.clock.monotonicMs() - limitMs;
-    if (this.#held !== undefined && this.#held.sinceMs <= endMs) {
-      failAll(this.#held.executed, notAcknowledged({ txId: this.#held.txId, term: this.#term }, limitMs));
-      this.#held = { ...this.#held, executed: [] };
+    if (this.#awaitingAcks !== undefined && this.#awaitingAcks.sinceMs <= endMs) {
+      failAll(this.#awaitingAcks.executed, notAcknowledged({ txId: this.#awaitingAcks.txId, term: this.#term }, limitMs));
+      this.#awaitingAcks = { ...this.#awaitingAcks, executed: [] };
     }
-    const late = this.#unshown.filter(({ sinceMs }) => sinceMs <= endMs);
-    this.#unshown = this.#unshown.filter(({ sinceMs }) => sinceMs > endMs);
+    const late = this.#awaitingApply.filter(({ sinceMs }) => sinceMs <= endMs);
+    this.#awaitingApply = this.#awaitingApply.filter(({ sinceMs }) => sinceMs > endMs);
     for (const { transaction } of late) {
       const { pending, txId, term = this.#term } = transaction;
-      pending.fail(notShown({ txId, term }, limitMs));
+      pending.fail(notApplied({ txId, term }, limitMs));
     }
   }
 
   /** What replicas must have before writes can continue. */
   get ackTarget(): AckTarget {
-    if (this.#tailWaits) {
+    if (this.#tailAwaitsAcks) {
       return { durable: { count: this.#acks.rule(undefined).durable, txId: this.#log.tip.txId }, applied: noGoal };
     }
-    const held = this.#held;
-    const durable = held === undefined ? noGoal : { count: held.durable, txId: held.txId };
+    const batch = this.#awaitingAcks;
+    const durable = batch === undefined ? noGoal : { count: batch.durable, txId: batch.txId };
     return { durable, applied: this.#appliedGoal };
   }
 
   /** What replicas must have applied for the first waiting client. */
   get #appliedGoal(): AckTarget['applied'] {
-    const first = this.#unshown[0]?.transaction;
+    const first = this.#awaitingApply[0]?.transaction;
     return first === undefined ? noGoal : { count: first.pending.acks.applied, txId: first.txId };
   }
 
   get waitsForReplicas(): boolean {
-    return this.isBlocked || this.#unshown.length > 0;
+    return this.isBlocked || this.#awaitingApply.length > 0;
   }
 
   /** Whether nothing can run until replicas acknowledge. */
   get isBlocked(): boolean {
-    return this.#tailWaits || this.#held !== undefined;
+    return this.#tailAwaitsAcks || this.#awaitingAcks !== undefined;
   }
 
   /** Whether SQLite is open and has not failed. */
-  get isWell(): boolean {
+  get isHealthy(): boolean {
     return this.#connection !== undefined && this.#failure === undefined;
   }
 
@@ -482,12 +482,12 @@ export class PrimaryPipeline {
     return this.#connection;
   }
 
-  get #opened(): PrimaryConnection {
+  get #openConnection(): PrimaryConnection {
     assertInvariant(this.#connection !== undefined, 'transactions run while SQLite is open');
     return this.#connection;
   }
 
-  #open(isTailCommitted: boolean): void {
+  #open({ isTailCommitted }: { readonly isTailCommitted: boolean }): void {
     const { start, positions, runtime, file, earlierReplicas: readers } = this.#services;
     const log = this.#log;
     const options = {
@@ -512,7 +512,7 @@ export class PrimaryPipeline {
     this.#connection = connection;
     positions.set('term', this.#term);
     positions.set('commit', log.tip.txId);
-    positions.showOpened(log.tip.txId, connection);
+    positions.publishOpened(log.tip.txId, connection);
   }
 
   /**
@@ -525,20 +525,20 @@ export class PrimaryPipeline {
 
   #awaitTail({ appliedTxId, termStarts }: ShownHistory): void {
     const { positions } = this.#services;
-    this.#tailWaits = true;
+    this.#tailAwaitsAcks = true;
     positions.set('term', this.#term);
     // As a replica, it may have known that more was committed than it had applied.
     positions.set('commit', Math.max(appliedTxId, Math.min(positions.get('commit'), this.#log.tip.txId)));
-    positions.showOpened(appliedTxId, { termStarts: () => termStarts });
+    positions.publishOpened(appliedTxId, { termStarts: () => termStarts });
     this.#acks.waiting();
   }
 
   /** No client waits for this, so only the status reports an error; the next write retries. */
   #openTail(): void {
     try {
-      this.#open(true);
+      this.#open({ isTailCommitted: true });
     } catch (error) {
-      this.#fail(error, false);
+      this.#fail(error, { isFatal: false });
     }
   }
 
@@ -552,14 +552,14 @@ export class PrimaryPipeline {
   #reopen(): void {
     try {
       this.close();
-      this.#open(true);
+      this.#open({ isTailCommitted: true });
     } catch (error) {
-      this.#fail(error, false);
+      this.#fail(error, { isFatal: false });
       throw error;
     }
   }
 
-  #fail(cause: unknown, isFatal: boolean): void {
+  #fail(cause: unknown, { isFatal }: { readonly isFatal: boolean }): void {
     const { runtime, onFailure, wake } = this.#services;
     this.#failure = asQuorateError(cause);
     this.#isFatal = isFatal;
@@ -594,9 +594,9 @@ export class PrimaryPipeline {
         throw this.#failure;
       }
       try {
-        this.#open(this.#isTailCommitted);
+        this.#open({ isTailCommitted: this.#isTailCommitted });
       } catch (error) {
-        this.#fail(error, false);
+        this.#fail(error, { isFatal: false });
         throw error;
       }
       this.#failure = undefined;
@@ -614,16 +614,16 @@ export class PrimaryPipeline {
       this.#services.beforeClose();
       this.#reopen();
     }
-    const connection = this.#opened;
+    const connection = this.#openConnection;
     connection.useFunctions(functions);
     return connection;
   }
 
   /** Fails transactions that wait for acknowledgements with an unknown outcome, because the database is closing. */
   abandon(cause: QuorateError): void {
-    const waiting = [...(this.#held?.executed ?? []), ...this.#unshown.map(({ transaction }) => transaction)];
-    this.#held = undefined;
-    this.#unshown = [];
+    const waiting = [...(this.#awaitingAcks?.executed ?? []), ...this.#awaitingApply.map(({ transaction }) => transaction)];
+    this.#awaitingAcks = undefined;
+    this.#awaitingApply = [];
     for (const { pending, txId, term = this.#term } of waiting) {
       pending.fail(inDoubt({ txId, term }, cause));
     }
@@ -663,13 +663,13 @@ function countKeys(executed: readonly ExecutedTransaction[], positions: Pick<Sha
 }
 
 /** The log of a primary, followed by the transactions of the open group. */
-class GroupHistory implements RecordHistory {
+class BatchHistory implements RecordHistory {
   readonly #log: TransactionLog;
-  readonly #group: RecordEncoder;
+  readonly #batch: RecordEncoder;
 
-  constructor(log: TransactionLog, group: RecordEncoder) {
+  constructor(log: TransactionLog, batch: RecordEncoder) {
     this.#log = log;
-    this.#group = group;
+    this.#batch = batch;
   }
 
   get firstTxId(): number {
@@ -677,13 +677,13 @@ class GroupHistory implements RecordHistory {
   }
 
   get lastTxId(): number {
-    return this.#log.tip.txId + this.#group.count;
+    return this.#log.tip.txId + this.#batch.count;
   }
 
   *records(fromTxId: number): Generator<LogRecord, void, undefined> {
     if (fromTxId <= this.#log.tip.txId) {
       yield* this.#log.records(fromTxId);
     }
-    yield* decodeRecords(this.#group.bytesFrom(fromTxId));
+    yield* decodeRecords(this.#batch.bytesFrom(fromTxId));
   }
 }

@@ -102,12 +102,12 @@ export class PrimaryRole implements WriterRole {
   }
 
   /** Takes the positions of the counted replicas, or which of them are connected. Writes may have waited for either. */
-  acksChanged(news: AckUpdate): void {
-    if ('connected' in news) {
-      this.#acks.connected(news.connected);
-      this.#queue.reopen();
+  acksChanged(update: AckUpdate): void {
+    if ('connected' in update) {
+      this.#acks.connected(update.connected);
+      this.#queue.unpark();
     } else {
-      this.#acks.update(news, this.#log.tip.txId);
+      this.#acks.update(update, this.#log.tip.txId);
     }
     this.acknowledged();
   }
@@ -129,23 +129,23 @@ export class PrimaryRole implements WriterRole {
   }
 
   /** Runs clients' time limits, and degrades the database if allowed, while something waits for replicas. */
-  #startTick(again = false): void {
-    this.#services.outbox.wantAcks(this.#pipeline.ackTarget, again);
+  #startTick({ resend = false } = {}): void {
+    this.#services.outbox.requestAcks(this.#pipeline.ackTarget, { resend });
     this.#tick ??= this.#services.runtime.timers.after(waitTickMs, () => {
       this.#tick = undefined;
-      if (this.#waits) {
+      if (this.#hasWaiters) {
         this.#acks.tick(this.#log.tip.txId);
         this.acknowledged();
         this.#pipeline.expire(this.#acks.settings.timeoutMs);
         this.#expireQueued(this.#acks.settings.timeoutMs);
-        this.#startTick(true);
+        this.#startTick({ resend: true });
       }
     });
   }
 
   /** Whether time limits must be checked. */
-  get #waits(): boolean {
-    return this.#pipeline.waitsForReplicas || this.#pause.isOn || this.#queue.isShut;
+  get #hasWaiters(): boolean {
+    return this.#pipeline.waitsForReplicas || this.#pause.isOn || this.#queue.lacksReplicas;
   }
 
   /** Fails queued requests that have waited too long for replicas; they were not started. */
@@ -153,7 +153,7 @@ export class PrimaryRole implements WriterRole {
     if (!this.#lease.isValid) {
       this.#queue.failAll(leaseLost());
     }
-    this.#queue.refuseShut();
+    this.#queue.expireParked();
     const latestMs = this.#services.runtime.clock.monotonicMs() - limitMs;
     this.#queue.failOlderThan(latestMs, notBegun(limitMs, this.#pipeline.waitsForReplicas));
     this.#services.wake();
@@ -163,7 +163,7 @@ export class PrimaryRole implements WriterRole {
     switch (request[0]) {
       case 'transact':
         return this.#withLockTimeout(call, request[4]?.lockTimeoutMs, (timed, lockDeadlineMs) => {
-          const pending = this.#pendingOf(timed, request[2], request[3], request[4], request[5]);
+          const pending = this.#createPending(timed, request[2], request[3], request[4], request[5]);
           pending.request = request[1];
           pending.lockDeadlineMs = lockDeadlineMs;
           const kind = isCompaction(pending.statements) ? 'compact' : 'transact';
@@ -180,7 +180,7 @@ export class PrimaryRole implements WriterRole {
       case 'describe':
         return call.succeed(this.#sessionWith(request[2], call.functions).describe(request[3]));
       case 'commit':
-        return this.#sessionOf(request[2]).commit(this.#pendingOf(call, [], false, request[3]));
+        return this.#sessionOf(request[2]).commit(this.#createPending(call, [], false, request[3]));
       case 'rollback':
         this.#sessionOf(request[2]).abort(undefined);
         return call.succeed(undefined);
@@ -232,7 +232,7 @@ export class PrimaryRole implements WriterRole {
     if (this.#session?.id === id) {
       return this.#session;
     }
-    throw this.#endReasons.take(id);
+    throw this.#endReasons.consume(id);
   }
 
   /** Whether nothing can run until replicas acknowledge or a verification releases its marker. */
@@ -241,7 +241,7 @@ export class PrimaryRole implements WriterRole {
   }
 
   work(): boolean {
-    if (this.#waits) {
+    if (this.#hasWaiters) {
       this.#startTick();
     }
     if (this.#pipeline.isBlocked && this.#session === undefined) {
@@ -266,7 +266,7 @@ export class PrimaryRole implements WriterRole {
     if (first !== undefined) {
       this.#run(first);
     }
-    if (this.#waits) {
+    if (this.#hasWaiters) {
       this.#startTick();
     }
     return this.#session === undefined && !this.#isBlocked && this.#queue.first !== undefined;
@@ -281,7 +281,7 @@ export class PrimaryRole implements WriterRole {
         case 'transact': {
           const { foreignKeys } = first.pending;
           const next = () => this.#queue.shiftTransaction(first.pending);
-          this.#queue.putBack(this.#pipeline.runGroup(next, { foreignKeys }));
+          this.#queue.putBack(this.#pipeline.runBatch(next, { foreignKeys }));
           break;
         }
         case 'begin':
@@ -296,7 +296,7 @@ export class PrimaryRole implements WriterRole {
           this.#queue.shift();
           this.#import = new ImportRun(connection, first.spec, first.call, () => {
             // An import is one long turn, so count its progress, or the writer would look stalled. An even number leaves it busy.
-            this.#services.positions.add('turns', 2);
+            this.#services.positions.resetWatchdog();
           });
           this.#services.wake();
           break;
@@ -319,13 +319,13 @@ export class PrimaryRole implements WriterRole {
     } catch (error) {
       return pending.fail(asQuorateError(error));
     }
-    const group = [pending];
-    this.#pipeline.runGroup(() => group.shift());
+    const batch = [pending];
+    this.#pipeline.runBatch(() => batch.shift());
   }
 
   #begin(connection: PrimaryConnection, { call, options }: Extract<Queued, { kind: 'begin' }>): void {
     // Clients may still use the numbers of ended transactions, also after a change of the role or the thread.
-    this.#lastTransaction = Math.max(this.#lastTransaction + 1, this.#services.positions.get('turns'));
+    this.#lastTransaction = Math.max(this.#lastTransaction + 1, this.#services.positions.logicalClock);
     const id = this.#lastTransaction;
     this.#session = new InteractiveSession({
       id,
@@ -345,7 +345,7 @@ export class PrimaryRole implements WriterRole {
   #endSession(id: number, reason: QuorateError | undefined): void {
     this.#session = undefined;
     if (reason !== undefined) {
-      this.#endReasons.note(id, reason);
+      this.#endReasons.add(id, reason);
     }
     this.#services.wake();
   }
@@ -380,11 +380,11 @@ export class PrimaryRole implements WriterRole {
     if (this.#import !== undefined) {
       throw new QuorateError('OVERLOADED', 'an import is running', { hint: 'Retry when it has finished.' });
     }
-    this.#pause.begin(limits, call, () => this.#limitPause(limits.limitMs));
+    this.#pause.begin(limits, call, () => this.#onPauseTimeout(limits.limitMs));
     this.#services.wake();
   }
 
-  #limitPause(limitMs: number): void {
+  #onPauseTimeout(limitMs: number): void {
     this.#session?.abort(
       new QuorateError('STEPPED_DOWN', 'the transaction was rolled back: another node is becoming primary', {
         hint: 'Retry the whole transaction.',
@@ -410,12 +410,12 @@ export class PrimaryRole implements WriterRole {
   }
 
   get mayMove(): boolean {
-    const isIdle = this.#session === undefined && this.#import === undefined && !this.#waits;
-    return isIdle && this.#pipeline.isWell && this.#acks.status === 'reached';
+    const isIdle = this.#session === undefined && this.#import === undefined && !this.#hasWaiters;
+    return isIdle && this.#pipeline.isHealthy && this.#acks.status === 'reached';
   }
 
   get idleConnection(): PrimaryConnection | undefined {
-    return this.#pipeline.isWell && this.#pipeline.connection?.inTransaction === false
+    return this.#pipeline.isHealthy && this.#pipeline.connection?.inTransaction === false
       ? this.#pipeline.connection
       : undefined;
   }
@@ -436,7 +436,7 @@ export class PrimaryRole implements WriterRole {
     this.#pipeline.close();
   }
 
-  #pendingOf(
+  #createPending(
     call: Call,
     statements: PendingTransaction['statements'],
     bigint: boolean,

@@ -8,7 +8,7 @@ import { readOnlyReplica, type WriterServices } from '../writer/writer-role.ts';
 const retryMs = 1000;
 
 /** The pause after an attempt is this many times its duration, because an attempt may read the whole log. */
-const restFactor = 10;
+const backoffFactor = 10;
 
 type StorageWaitServices = Pick<WriterServices, 'runtime' | 'start' | 'positions' | 'file' | 'onFailure'>;
 
@@ -38,14 +38,14 @@ export class StorageWait {
       open();
     } catch (thrown) {
       const error = asQuorateError(thrown);
-      if (!refusesWrites(error) || role.beginsTerm || !this.#show()) {
+      if (!refusesWrites(error) || role.beginsTerm || !this.#publishReadable()) {
         throw error;
       }
       this.#failure = error;
       this.#services.onFailure(error);
       const { clock, timers } = this.#services.runtime;
-      const restMs = Math.max(retryMs, restFactor * (clock.monotonicMs() - startMs));
-      this.#timer = timers.after(restMs, () => this.#retry(role, open));
+      const delayMs = Math.max(retryMs, backoffFactor * (clock.monotonicMs() - startMs));
+      this.#timer = timers.after(delayMs, () => this.#retry(role, open));
     }
   }
 
@@ -64,7 +64,7 @@ export class StorageWait {
   }
 
   /** Publishes the position of the readable content; false if it cannot be read. */
-  #show(): boolean {
+  #publishReadable(): boolean {
     const { positions, file } = this.#services;
     try {
       using connection = ReadConnection.open(file());
@@ -73,7 +73,7 @@ export class StorageWait {
       for (const name of ['tip', 'durable', 'commit'] as const) {
         positions.set(name, Math.max(txId, positions.get(name)));
       }
-      positions.showOpened(txId, connection);
+      positions.publishOpened(txId, connection);
       return true;
     } catch {
       return false;

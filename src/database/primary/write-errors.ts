@@ -11,7 +11,7 @@ export function notAcknowledged({ txId, term }: Position, limitMs: number): Quor
 }
 
 /** Too few replicas have applied a committed transaction. */
-export function notShown({ txId, term }: Position, limitMs: number): QuorateError {
+export function notApplied({ txId, term }: Position, limitMs: number): QuorateError {
   return new QuorateError(
     'COMMIT_IN_DOUBT',
     `transaction ${txId} is committed, but too few replicas applied it within ${limitMs} ms`,
@@ -107,14 +107,14 @@ export function positionReplaced(name: string, { txId, term }: Position): Quorat
   });
 }
 
-interface ShownWait {
+interface PositionWait {
   readonly name: string;
   readonly position: Position;
   readonly appliedTxId: number;
   readonly timeoutMs: number;
 }
 
-export function positionTimeout({ name, position, appliedTxId, timeoutMs }: ShownWait): QuorateError {
+export function positionTimeout({ name, position, appliedTxId, timeoutMs }: PositionWait): QuorateError {
   const { txId } = position;
   const message = `${name} did not reach transaction ${txId} within ${timeoutMs} ms; it is at ${appliedTxId}`;
   return new QuorateError('WAIT_TIMEOUT', message, {

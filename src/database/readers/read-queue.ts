@@ -74,7 +74,7 @@ export class ReadQueue {
   }
 
   /** Removes the query that `next` returned; the user and the file go to the end. */
-  take(request: ReadRequest): void {
+  dequeue(request: ReadRequest): void {
     const { user, filePath } = request;
     const waiting = this.#users.get(user);
     const lane = waiting?.lanes.get(filePath);
@@ -187,7 +187,7 @@ function moveToEnd<Value>(map: Map<string, Value>, key: string, stays: boolean):
 /** The writer of a file, as other threads see it. */
 export interface WatchedWriter {
   /** Odd while it is at work. The file changes only then, so the content is the same as when this was the same even number. */
-  readonly writerTurns: number;
+  readonly seqlockVersion: number;
 }
 
 /** Stops a query while it waits for a reader process or runs there. */

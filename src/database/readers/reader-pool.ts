@@ -62,13 +62,13 @@ const cancelGraceMs = 100;
 const maxRetries = 1;
 
 /** Maximum number of queries in a batch. */
-const maxTogether = 32;
+const maxBatchSize = 32;
 
 /** Time limit for a batch of quick queries, and the time after which a long query may be preempted, in milliseconds. */
 const stallMs = 250;
 
 /** How long running queries may continue when their file must have no readers, in milliseconds. */
-const leaveMs = 50;
+const drainMs = 50;
 
 /**
  * Runs reads in child processes, shared by all databases of a node. Node.js cannot interrupt a SQLite statement, neither on this
@@ -87,19 +87,19 @@ export class ReaderPool implements AsyncDisposable {
   readonly #quick = new QuickQueries();
   readonly #short: ShortReads;
   /** Files whose queries must wait. */
-  readonly #held = new Set<string>();
+  readonly #pausedFiles = new Set<string>();
   #balanceTimer: Timer | undefined;
   /** A user occupied all processes while others waited: one extra process may run until a process has been idle for long. */
-  #isCrowded = false;
+  #hasExtraProcess = false;
   #closed = false;
   readonly #counts = { answered: 0, timeouts: 0, tooLarge: 0, preemptions: 0, walResets: 0, crashes: 0 };
   readonly #timings = new Histogram(durationBounds);
 
   constructor(options: ReaderPoolOptions) {
     this.#options = options;
-    this.#short = new ShortReads(options.runtime, this.#held);
+    this.#short = new ShortReads(options.runtime, this.#pausedFiles);
     this.#snapshots = new SnapshotReaders({ ...options, onTooLarge: () => (this.#counts.tooLarge += 1) });
-    this.#queue = new ReadQueue(options.queueLimit, this.#readers.load(options.maxProcesses, this.#held));
+    this.#queue = new ReadQueue(options.queueLimit, this.#readers.load(options.maxProcesses, this.#pausedFiles));
   }
 
   /**
@@ -114,12 +114,12 @@ export class ReaderPool implements AsyncDisposable {
       this.#timings.observe((this.#short.answeredMs - sinceMs) / 1_000);
       return short;
     }
-    const answer = await this.#ask(new ReadRequest(filePath, statements, options));
+    const answer = await this.#submit(new ReadRequest(filePath, statements, options));
     this.#timings.observe((clock.monotonicMs() - sinceMs) / 1_000);
     return answer;
   }
 
-  async #ask(request: ReadRequest): Promise<ReadAnswer> {
+  async #submit(request: ReadRequest): Promise<ReadAnswer> {
     if (this.#closed) {
       throw stopping();
     }
@@ -172,9 +172,9 @@ export class ReaderPool implements AsyncDisposable {
    */
   async withoutReaders<Result>(filePath: string, action: () => Promise<Result>): Promise<Result> {
     this.#counts.walResets += 1;
-    this.#held.add(filePath);
+    this.#pausedFiles.add(filePath);
     const resume = this.#snapshots.hold(filePath);
-    const timer = this.#options.runtime.timers.after(leaveMs, () => {
+    const timer = this.#options.runtime.timers.after(drainMs, () => {
       this.#snapshots.stopQueries(filePath);
       for (const reader of this.#readers.on(filePath)) {
         this.#preempt(reader);
@@ -184,7 +184,7 @@ export class ReaderPool implements AsyncDisposable {
       return await action();
     } finally {
       timer.cancel();
-      this.#held.delete(filePath);
+      this.#pausedFiles.delete(filePath);
       resume();
       this.#dispatch();
     }
@@ -222,7 +222,7 @@ export class ReaderPool implements AsyncDisposable {
 
   #dispatch(): void {
     while (this.#idle.length > 0) {
-      const requests = this.#nextTogether();
+      const requests = this.#nextBatch();
       if (requests.length === 0) {
         break;
       }
@@ -232,7 +232,7 @@ export class ReaderPool implements AsyncDisposable {
       return;
     }
     const starting = [...this.#readers].filter((reader) => reader.state === 'starting').length;
-    const maxProcesses = this.#options.maxProcesses + Number(this.#isCrowded);
+    const maxProcesses = this.#options.maxProcesses + Number(this.#hasExtraProcess);
     if (this.#idle.length === 0 && this.#queue.size > starting && this.#readers.size < maxProcesses) {
       this.#start();
     }
@@ -252,8 +252,8 @@ export class ReaderPool implements AsyncDisposable {
 
   #preemptOne(): void {
     for (const request of this.#queue.waiting()) {
-      if (!this.#isCrowded && this.#readers.count(request.user) === 0) {
-        this.#isCrowded = true;
+      if (!this.#hasExtraProcess && this.#readers.count(request.user) === 0) {
+        this.#hasExtraProcess = true;
         return;
       }
       const hog = this.#readers.readerToPreempt(request);
@@ -282,15 +282,15 @@ export class ReaderPool implements AsyncDisposable {
   }
 
   /** The next work for one reader: one query, or a fair share of the waiting quick queries of one user. */
-  #nextTogether(): ReadRequest[] {
-    const share = Math.min(maxTogether, Math.ceil(this.#queue.size / this.#idle.length));
+  #nextBatch(): ReadRequest[] {
+    const share = Math.min(maxBatchSize, Math.ceil(this.#queue.size / this.#idle.length));
     const requests: ReadRequest[] = [];
     for (let next = this.#queue.next(); next !== undefined; next = this.#queue.next(requests[0]?.user)) {
       const isQuick = this.#quick.has(next);
       if (requests.length > 0 && !isQuick) {
         break;
       }
-      this.#queue.take(next);
+      this.#queue.dequeue(next);
       if (!next.isSettled) {
         requests.push(next);
       }
@@ -327,8 +327,8 @@ export class ReaderPool implements AsyncDisposable {
   #settle(reader: Reader, outcome: Outcome): void {
     const { requests, isPreempted } = reader;
     const { outcomes, wasQuick } = outcome.kind === 'done' ? outcome : { outcomes: [], wasQuick: false };
-    this.#quick.note(requests, wasQuick);
-    this.#short.note(wasQuick ? requests : [], outcomes);
+    this.#quick.record(requests, wasQuick);
+    this.#short.record(wasQuick ? requests : [], outcomes);
     // In a batch it is unknown which query caused the end, and some may not have run.
     const cause = outcome.kind === 'ended' && requests.length === 1 && !isPreempted ? outcome : undefined;
     if (outcome.kind === 'ended' && outcome.tooLarge !== undefined) {
@@ -392,7 +392,7 @@ export class ReaderPool implements AsyncDisposable {
     reader.requests = [];
     reader.timer?.cancel();
     reader.timer = this.#options.runtime.timers.after(this.#options.idleTimeoutMs, () => {
-      this.#isCrowded = false;
+      this.#hasExtraProcess = false;
       this.#kill(reader);
     });
     this.#idle.push(reader);
@@ -456,7 +456,7 @@ class QuickQueries {
   }
 
   /** Records whether a batch was quick. If not, its queries run alone again. */
-  note(requests: readonly ReadRequest[], wasQuick: boolean): void {
+  record(requests: readonly ReadRequest[], wasQuick: boolean): void {
     for (const { statements, options } of requests) {
       const [first] = statements;
       if (first === undefined || statements.length > 1 || options.describe === true) {
@@ -511,15 +511,15 @@ class RunningReads extends Set<Reader> {
   /**
    * The load by which the next query is chosen.
    * @param maxProcesses of each user
-   * @param held files whose queries must wait
+   * @param pausedFiles files whose queries must wait
    */
-  load(maxProcesses: number, held: ReadonlySet<string>): ReadLoad {
+  load(maxProcesses: number, pausedFiles: ReadonlySet<string>): ReadLoad {
     return {
       ofUser: (user) => {
         const count = this.count(user);
         return count < maxProcesses ? count : Number.POSITIVE_INFINITY;
       },
-      ofFile: (user, file) => (held.has(file) ? Number.POSITIVE_INFINITY : this.count(user, file)),
+      ofFile: (user, file) => (pausedFiles.has(file) ? Number.POSITIVE_INFINITY : this.count(user, file)),
     };
   }
 

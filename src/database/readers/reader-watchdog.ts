@@ -7,9 +7,9 @@ import { workerData } from 'node:worker_threads';
 import { allocatedBytes, openFileBytes } from '../../runtime/interface.ts';
 import { tooLargeSignal, type WatchdogOptions } from './reader-messages.ts';
 
-/** How often memory is checked, in milliseconds; the other checks run every `restEvery` rounds. */
+/** How often memory is checked, in milliseconds; the other checks run every `fullCheckEvery` rounds. */
 const memoryIntervalMs = 50;
-const restEvery = 10;
+const fullCheckEvery = 10;
 
 /** Limit for temporary files, as a multiple of the memory limit. */
 const temporaryShare = 2;
@@ -28,11 +28,11 @@ function isTooLarge(): boolean {
 
 for (let round = 1; ; round += 1) {
   Atomics.wait(never, 0, 0, memoryIntervalMs);
-  const isThorough = round % restEvery === 0;
-  if (isTooLarge() || (isThorough && openFileBytes(temporaryPrefix) > maxBytes * temporaryShare)) {
+  const isFullCheck = round % fullCheckEvery === 0;
+  if (isTooLarge() || (isFullCheck && openFileBytes(temporaryPrefix) > maxBytes * temporaryShare)) {
     process.kill(process.pid, tooLargeSignal);
   }
-  if (isThorough && process.ppid !== nodeProcessId) {
+  if (isFullCheck && process.ppid !== nodeProcessId) {
     process.kill(process.pid, 'SIGKILL');
   }
 }

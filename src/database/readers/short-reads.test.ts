@@ -159,8 +159,8 @@ test('a lookup shows the content of its position while another thread commits an
   const thread = new Worker(new URL('../testing/committing-writer.ts', import.meta.url), { workerData });
   await using _thread = { [Symbol.asyncDispose]: async () => void (await thread.terminate()) };
   const writer = {
-    get writerTurns() {
-      return positions.get('turns');
+    get seqlockVersion() {
+      return positions.seqlockVersion;
     },
   };
   const statement = { sql: 'SELECT * FROM latest WHERE id = ?', parameters: [1n] };
@@ -178,13 +178,13 @@ test('a lookup shows the content of its position while another thread commits an
 
 test('a lookup searches for the position only after the writer has worked', async (t) => {
   const { file, pool, write, askHere } = setUp(t);
-  const writer = { writerTurns: 2 };
+  const writer = { seqlockVersion: 2 };
   const ask = async () => (await pool.query(file, [byId], { ...options, writer })).appliedTxId;
   await askHere(byId);
   assert.equal(await ask(), 1);
   write("UPDATE item SET name = 'c'");
   assert.equal(await ask(), 1, 'this writer does not say that it has worked');
-  writer.writerTurns = 3;
+  writer.seqlockVersion = 3;
   assert.equal(await ask(), 2);
   write("UPDATE item SET name = 'd'");
   assert.equal(await ask(), 3, 'it is still at work');
@@ -195,7 +195,7 @@ test('a lookup has the position of its content when the writer commits after it 
   let turns = 2;
   let afterLook = () => {};
   const writer = {
-    get writerTurns() {
+    get seqlockVersion() {
       const seen = turns;
       afterLook();
       return seen;
@@ -215,7 +215,7 @@ test('a lookup has the position of its content when the writer commits after it 
 
 test('lookups that share a snapshot see the next write, and soon let the WAL become shorter', async (t) => {
   const { file, pool, write, askHere } = setUp(t);
-  const writer = { writerTurns: 2 };
+  const writer = { seqlockVersion: 2 };
   const nameOf = async () => (await pool.query(file, [byId], { ...options, writer })).results[0]?.rows[0]?.[1];
   await askHere(byId);
   using other = new DatabaseSync(file, { timeout: 0 });
@@ -224,7 +224,7 @@ test('lookups that share a snapshot see the next write, and soon let the WAL bec
   const writeAndRead = async () => {
     writes += 1;
     write(`UPDATE item SET name = 'c${writes}'`);
-    writer.writerTurns += 2;
+    writer.seqlockVersion += 2;
     const { answered } = pool.status().short;
     for (let i = 0; i < 20; i += 1) {
       assert.equal(await nameOf(), `c${writes}`);
@@ -277,7 +277,7 @@ test('reads that take long pause, and many reads let the event loop continue', a
   const ask = async () => (await reads.answer(file, [byId], options)) !== undefined;
   const note = async () => {
     const answer = await pool.query(file, [byId], options);
-    reads.note([new ReadRequest(file, [byId], options)], [{ kind: 'answer', answer }]);
+    reads.record([new ReadRequest(file, [byId], options)], [{ kind: 'answer', answer }]);
   };
   await note();
   assert.equal(await ask(), false, 'the first read finds out the schema');
@@ -315,7 +315,7 @@ test('a lookup does not wait for a lock on this thread', async (t) => {
   const worker = new Worker(holder, { eval: true, workerData: { file, state } });
   t.after(() => worker.terminate());
   using short = new ShortReads(runtime, new Set());
-  short.note([{ filePath: file, statements: [byId], options } as unknown as ReadRequest], [{ kind: 'answer', answer }]);
+  short.record([{ filePath: file, statements: [byId], options } as unknown as ReadRequest], [{ kind: 'answer', answer }]);
   await until('the file is locked', () => Atomics.load(state, 0) === 1);
 
   assert.equal(await short.answer(file, [byId], options), undefined);

@@ -11,7 +11,7 @@ const maxFiles = 64;
 const maxStatements = 10;
 
 /** How long reads may run before the event loop continues with other work, in milliseconds. */
-const maxTurnMs = 5;
+const maxTickMs = 5;
 
 /**
  * Runs short reads on the node's thread, which costs a fraction of a message to a reader process. Nothing can interrupt a statement
@@ -23,21 +23,21 @@ export class ShortReads implements Disposable {
   /** By path, the most recently used last. */
   readonly #files = new Map<string, ShortReadFile>();
   #last: ShortReadFile | undefined;
-  readonly #held: ReadonlySet<string>;
+  readonly #pausedFiles: ReadonlySet<string>;
   /** Resolves when the event loop has continued. */
-  #turn: Promise<void> | undefined;
+  #nextTick: Promise<void> | undefined;
   /** Time that reads took since then. */
-  #turnMs = 0;
+  #tickMs = 0;
   #answered = 0;
   /** When the last one ended, by the monotonic clock in milliseconds. */
   answeredMs = 0;
   readonly #isEnabled = isFastPathOn('node-lookups');
   #closed = false;
 
-  /** @param held files that must not be read now */
-  constructor(runtime: Pick<Runtime, 'clock' | 'timers'>, held: ReadonlySet<string>) {
+  /** @param pausedFiles files that must not be read now */
+  constructor(runtime: Pick<Runtime, 'clock' | 'timers'>, pausedFiles: ReadonlySet<string>) {
     this.#runtime = runtime;
-    this.#held = held;
+    this.#pausedFiles = pausedFiles;
   }
 
   get status(): { readonly answered: number; readonly files: number; readonly maxFiles: number } {
@@ -45,7 +45,7 @@ export class ShortReads implements Disposable {
   }
 
   /** Notes that a reader process has run requests quickly. */
-  note(requests: readonly ReadRequest[], outcomes: readonly QueryOutcome[]): void {
+  record(requests: readonly ReadRequest[], outcomes: readonly QueryOutcome[]): void {
     for (const [index, { filePath, statements, options }] of requests.entries()) {
       const outcome = outcomes[index];
       const [first] = statements;
@@ -58,8 +58,8 @@ export class ShortReads implements Disposable {
         outcome?.kind === 'answer'
       ) {
         const file = this.#files.get(filePath) ?? new ShortReadFile(filePath, this.#runtime.timers);
-        this.#use(filePath, file);
-        file.note(first.sql, outcome.answer);
+        this.#touch(filePath, file);
+        file.record(first.sql, outcome.answer);
       }
     }
   }
@@ -76,16 +76,16 @@ export class ShortReads implements Disposable {
   ): Promise<ReadAnswer | undefined> {
     const { clock } = this.#runtime;
     let startMs = sinceMs;
-    while (this.#turnMs > maxTurnMs) {
-      await this.#turn;
+    while (this.#tickMs > maxTickMs) {
+      await this.#nextTick;
       startMs = clock.monotonicMs();
     }
-    const file = this.#held.has(filePath) ? undefined : this.#files.get(filePath);
+    const file = this.#pausedFiles.has(filePath) ? undefined : this.#files.get(filePath);
     const isPlain = !options.describe && !options.signal?.aborted && statements.length <= maxStatements;
     if (!isPlain || !file?.mayAnswer(statements, startMs)) {
       return undefined;
     }
-    this.#use(filePath, file);
+    this.#touch(filePath, file);
     const answer = file.answer(statements, options, startMs);
     const endMs = clock.monotonicMs();
     this.answeredMs = endMs;
@@ -101,16 +101,16 @@ export class ShortReads implements Disposable {
   }
 
   #count(elapsedMs: number): void {
-    this.#turnMs += elapsedMs;
-    if (this.#turnMs > maxTurnMs / 2) {
-      this.#turn ??= this.#runtime.timers.sleep(0).then(() => {
-        this.#turn = undefined;
-        this.#turnMs = 0;
+    this.#tickMs += elapsedMs;
+    if (this.#tickMs > maxTickMs / 2) {
+      this.#nextTick ??= this.#runtime.timers.sleep(0).then(() => {
+        this.#nextTick = undefined;
+        this.#tickMs = 0;
       });
     }
   }
 
-  #use(filePath: string, file: ShortReadFile): void {
+  #touch(filePath: string, file: ShortReadFile): void {
     if (file === this.#last) {
       return;
     }
@@ -139,16 +139,16 @@ export class ShortReads implements Disposable {
 }
 
 /** Maximum number of known statements, and of prepared ones. */
-const maxTexts = 100;
+const maxVerdicts = 100;
 
 /** Maximum size of one value. When a statement finds a larger one, a reader process runs it again. */
 const maxValueBytes = 64 * 1024;
 
 /** A lookup never waits for a lock: the node's thread would miss the renewal of its lease meanwhile. A reader process waits instead. */
-const connectionOptions = { maxValueBytes, maxCachedStatements: maxTexts, busyTimeoutMs: 0 };
+const connectionOptions = { maxValueBytes, maxCachedStatements: maxVerdicts, busyTimeoutMs: 0 };
 
 /** How long a read may take on average, and how much longer all of them together, in milliseconds. */
-const usualMs = 0.5;
+const budgetPerReadMs = 0.5;
 const maxExcessMs = 30;
 
 /** After too slow reads, reader processes get the file for this many times the excess. */
@@ -167,12 +167,12 @@ const maxSharedMs = 10;
  * What is known about a statement: where a reader process ran it quickly, or whether its program is short. Preparing it may take
  * long as well, so its program is only examined afterwards.
  */
-type Knowledge = Position | boolean;
+type StatementVerdict = Position | boolean;
 
 /** The position of the content that a writer has left after one of its turns. */
-interface KnownContent {
+interface CachedPosition {
   readonly writer: WatchedWriter;
-  readonly turns: number;
+  readonly version: number;
   readonly position: Position;
 }
 
@@ -189,12 +189,12 @@ function answerOf(
 /** The short reads of one file, over a connection of their own. */
 class ShortReadFile {
   readonly #filePath: string;
-  readonly #texts = new Map<string, Knowledge>();
+  readonly #verdicts = new Map<string, StatementVerdict>();
   #connection: ReadConnection | undefined;
   /** The first position at which this connection saw the current schema. */
   #schemaSince: Position | undefined;
   #schemaVersion: number | undefined;
-  #known: KnownContent | undefined;
+  #known: CachedPosition | undefined;
   /** Number of reads that have seen this content. */
   #knownReads = 0;
   readonly #timers: Timers;
@@ -210,19 +210,19 @@ class ShortReadFile {
   }
 
   /** Notes that a reader process has run a statement quickly. */
-  note(sql: string, { appliedTxId: txId, appliedTerm: term }: ReadAnswer): void {
-    if (typeof this.#texts.get(sql) === 'boolean') {
+  record(sql: string, { appliedTxId: txId, appliedTerm: term }: ReadAnswer): void {
+    if (typeof this.#verdicts.get(sql) === 'boolean') {
       return;
     }
-    this.#texts.set(sql, { txId, term });
-    const [oldest] = this.#texts.keys();
-    if (this.#texts.size > maxTexts && oldest !== undefined) {
-      this.#texts.delete(oldest);
+    this.#verdicts.set(sql, { txId, term });
+    const [oldest] = this.#verdicts.keys();
+    if (this.#verdicts.size > maxVerdicts && oldest !== undefined) {
+      this.#verdicts.delete(oldest);
     }
   }
 
   mayAnswer(statements: readonly Statement[], nowMs: number): boolean {
-    return nowMs >= this.#pausedUntilMs && statements.every(({ sql }) => this.#texts.get(sql) ?? false);
+    return nowMs >= this.#pausedUntilMs && statements.every(({ sql }) => this.#verdicts.get(sql) ?? false);
   }
 
   /** Runs statements in one snapshot; undefined if a reader process must run them, also to report an error. */
@@ -231,12 +231,12 @@ class ShortReadFile {
       const connection = this.#open(nowMs);
       return (
         connection &&
-        (this.#readKnown(connection, statements, options) ?? this.#readAny(connection, statements, options))
+        (this.#readAtCachedPosition(connection, statements, options) ?? this.#readInSnapshot(connection, statements, options))
       );
     } catch {
       // Until they are quick again: one may have found a large value.
       for (const { sql } of statements) {
-        this.#texts.delete(sql);
+        this.#verdicts.delete(sql);
       }
       return undefined;
     }
@@ -244,7 +244,7 @@ class ShortReadFile {
 
   /** Pauses the short reads of this file if they take too long on average, for example because its disk is slow. */
   count(elapsedMs: number, nowMs: number): void {
-    this.#excessMs = Math.max(0, this.#excessMs + elapsedMs - usualMs);
+    this.#excessMs = Math.max(0, this.#excessMs + elapsedMs - budgetPerReadMs);
     if (this.#excessMs > maxExcessMs) {
       this.#pausedUntilMs = nowMs + this.#excessMs * pauseFactor;
       this.#excessMs = 0;
@@ -277,22 +277,22 @@ class ShortReadFile {
    * the last look if the writer was idle then, and has not begun to work until the statement has ended: the file changes only
    * while it works. Undefined otherwise; the result may then show a later transaction.
    */
-  #readKnown(
+  #readAtCachedPosition(
     connection: ReadConnection,
     statements: readonly Statement[],
     { bigint, maxBytes, writer }: ReadOptions,
   ): ReadAnswer | undefined {
     const [statement] = statements;
     const known = this.#known;
-    if (known === undefined || known.writer !== writer || known.turns !== writer.writerTurns) {
+    if (known === undefined || known.writer !== writer || known.version !== writer.seqlockVersion) {
       return undefined;
     }
-    if (statement === undefined || statements.length > 1 || this.#texts.get(statement.sql) !== true) {
+    if (statement === undefined || statements.length > 1 || this.#verdicts.get(statement.sql) !== true) {
       return undefined;
     }
     this.#share(connection);
     const results = [connection.query(statement, { bigint })];
-    return known.turns === writer.writerTurns ? answerOf(results, known.position, maxBytes) : undefined;
+    return known.version === writer.seqlockVersion ? answerOf(results, known.position, maxBytes) : undefined;
   }
 
   /** While the writer does nothing, reads share a snapshot: SQLite then needs no locks, which take half of the time of a lookup. */
@@ -313,19 +313,19 @@ class ShortReadFile {
   }
 
   /** Runs statements in one snapshot, with its position. */
-  #readAny(
+  #readInSnapshot(
     connection: ReadConnection,
     statements: readonly Statement[],
     { bigint, maxBytes, writer }: ReadOptions,
   ): ReadAnswer | undefined {
     this.#endSharing();
     this.#knownReads = 0;
-    const turns = writer?.writerTurns ?? 1;
+    const version = writer?.seqlockVersion ?? 1;
     return connection.snapshot(() => {
       const position = connection.shownPosition();
       this.#checkSchema(connection, position);
-      const isStill = writer !== undefined && turns % 2 === 0 && writer.writerTurns === turns;
-      this.#known = isStill ? { writer, turns, position } : undefined;
+      const isUnchanged = writer !== undefined && version % 2 === 0 && writer.seqlockVersion === version;
+      this.#known = isUnchanged ? { writer, version, position } : undefined;
       if (!statements.every(({ sql }) => this.#isShort(connection, sql))) {
         return undefined;
       }
@@ -338,24 +338,24 @@ class ShortReadFile {
   #checkSchema(connection: ReadConnection, position: Position): void {
     const version = connection.schemaVersion();
     if (version !== this.#schemaVersion) {
-      this.#texts.clear();
+      this.#verdicts.clear();
       this.#schemaVersion = version;
       this.#schemaSince = position;
     }
   }
 
   #isShort(connection: ReadConnection, sql: string): boolean {
-    const known = this.#texts.get(sql);
+    const known = this.#verdicts.get(sql);
     if (typeof known !== 'object') {
       return known === true;
     }
     const { txId, term } = this.#schemaSince ?? known;
     const isCurrent = known.term === term && known.txId >= txId;
     if (isCurrent) {
-      this.#texts.set(sql, connection.isKeyLookup(sql));
+      this.#verdicts.set(sql, connection.isKeyLookup(sql));
     } else {
-      this.#texts.delete(sql);
+      this.#verdicts.delete(sql);
     }
-    return this.#texts.get(sql) === true;
+    return this.#verdicts.get(sql) === true;
   }
 }

@@ -45,7 +45,7 @@ export class SnapshotReaders implements AsyncDisposable {
   readonly #readers = new Map<SnapshotReader, Timer | undefined>();
   readonly #byUser = new Map<string, number>();
   /** Files that cannot be pinned now, and when that ends. */
-  readonly #held = new Map<string, Promise<void>>();
+  readonly #pausedFiles = new Map<string, Promise<void>>();
   #lastId = 0;
   #pinned = 0;
   #closed = false;
@@ -118,7 +118,7 @@ export class SnapshotReaders implements AsyncDisposable {
   async #pin(filePath: string, limits: SnapshotLimits): Promise<Pinned> {
     const { user = '', timeoutMs, maxValueBytes } = limits;
     for (let attempt = 1; ; attempt += 1) {
-      await this.#held.get(filePath);
+      await this.#pausedFiles.get(filePath);
       const reader = this.#reader(user);
       this.#lastId += 1;
       const snapshot = this.#lastId;
@@ -136,13 +136,13 @@ export class SnapshotReaders implements AsyncDisposable {
     }
   }
 
-  get #living(): SnapshotReader[] {
+  get #liveReaders(): SnapshotReader[] {
     return [...this.#readers.keys()].filter((reader) => !reader.hasEnded);
   }
 
   /** The processes where a user may have snapshots; one is always reserved for other users. */
   #choicesOf(user: string): { readonly readers: SnapshotReader[]; readonly mayStart: boolean } {
-    const living = this.#living;
+    const living = this.#liveReaders;
     const own = living.filter(({ users }) => users.includes(user));
     const { maxProcesses } = this.#options;
     return own.length < maxProcesses
@@ -201,10 +201,10 @@ export class SnapshotReaders implements AsyncDisposable {
   /** Releases the snapshots of a file, and pins no new one until the returned function is called. */
   hold(filePath: string): () => void {
     const { promise, resolve } = Promise.withResolvers<void>();
-    this.#held.set(filePath, promise);
+    this.#pausedFiles.set(filePath, promise);
     this.release(filePath);
     return () => {
-      this.#held.delete(filePath);
+      this.#pausedFiles.delete(filePath);
       resolve();
     };
   }
@@ -297,7 +297,7 @@ class SnapshotReader {
   #idle = false;
   #stalled = false;
   #timers: readonly Timer[] = [];
-  #gone: QuorateError | undefined;
+  #endReason: QuorateError | undefined;
   /** Users of its present and expected snapshots, one entry for each snapshot. */
   readonly users: string[] = [];
 
@@ -318,7 +318,7 @@ class SnapshotReader {
 
   /** Whether it was killed or has ended; it accepts no more requests. */
   get hasEnded(): boolean {
-    return this.#gone !== undefined;
+    return this.#endReason !== undefined;
   }
 
   get isBusy(): boolean {
@@ -329,13 +329,13 @@ class SnapshotReader {
    * @throws QuorateError TRANSACTION_CLOSED when the snapshots of this process were lost, or another process is available sooner
    */
   run(task: ReaderTask, { user, timeoutMs }: Pick<Job, 'user' | 'timeoutMs'>): Promise<ReadAnswer> {
-    if (this.#gone !== undefined) {
-      return Promise.reject(this.#gone);
+    if (this.#endReason !== undefined) {
+      return Promise.reject(this.#endReason);
     }
     return new Promise((resolve, reject) => {
       this.#jobs.push({ task, user, timeoutMs, resolve, reject });
       this.#next();
-      this.#moveOn();
+      this.#shedWaiting();
     });
   }
 
@@ -380,7 +380,7 @@ class SnapshotReader {
       timers.after(job.timeoutMs, () => this.#onTimeout(job)),
       timers.after(stallMs, () => {
         this.#stalled = true;
-        this.#moveOn();
+        this.#shedWaiting();
       }),
     ];
     this.process.run(job.task, (outcome) => this.#settle(job, outcome));
@@ -391,7 +391,7 @@ class SnapshotReader {
     this.#stalled = false;
     this.#cancelTimers();
     if (outcome.kind === 'ended') {
-      job.reject(outcome.tooLarge ?? this.#gone ?? snapshotLost(outcome.reason));
+      job.reject(outcome.tooLarge ?? this.#endReason ?? snapshotLost(outcome.reason));
       if (outcome.tooLarge !== undefined) {
         this.#options.onTooLarge();
       }
@@ -406,7 +406,7 @@ class SnapshotReader {
   }
 
   /** Rejects requests that wait behind a long query, so that their transactions pin another snapshot. */
-  #moveOn(): void {
+  #shedWaiting(): void {
     for (const job of this.#stalled ? this.#jobs.drain() : []) {
       if (this.#options.hasAlternative(job.user)) {
         job.reject(snapshotLost('its process was busy with a long query'));
@@ -424,8 +424,8 @@ class SnapshotReader {
 
   #end(reason: string): void {
     this.#cancelTimers();
-    this.#gone ??= snapshotLost(reason);
-    this.#rejectWaiting(this.#gone);
+    this.#endReason ??= snapshotLost(reason);
+    this.#rejectWaiting(this.#endReason);
   }
 
   #rejectWaiting(error: QuorateError): void {

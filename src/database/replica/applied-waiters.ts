@@ -32,7 +32,7 @@ export class AppliedWaiters {
       return;
     }
     const { promise, resolve, reject } = Promise.withResolvers<void>();
-    const look = () => {
+    const check = () => {
       const presence = positions.presenceOf(position);
       if (presence === 'shown') {
         resolve();
@@ -41,7 +41,7 @@ export class AppliedWaiters {
       }
       return presence;
     };
-    if (look() !== 'ahead') {
+    if (check() !== 'ahead') {
       return await promise;
     }
     const timer = this.#timers.after(timeoutMs, () =>
@@ -49,20 +49,20 @@ export class AppliedWaiters {
     );
     const cancel = () => reject(new QuorateError('CANCELLED', 'the wait was cancelled', { cause: signal?.reason }));
     signal?.addEventListener('abort', cancel, { once: true });
-    this.#waiters.add(look);
+    this.#waiters.add(check);
     try {
       await promise;
     } finally {
       timer.cancel();
       signal?.removeEventListener('abort', cancel);
-      this.#waiters.delete(look);
+      this.#waiters.delete(check);
     }
   }
 
   /** Call this when the applied position has moved. */
   moved(): void {
-    for (const look of this.#waiters) {
-      look();
+    for (const check of this.#waiters) {
+      check();
     }
   }
 }

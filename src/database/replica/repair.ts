@@ -65,7 +65,7 @@ export function isUnappliableRecord({
 }
 
 /** Number of log records in memory at once while they are undone. */
-const undoneAtOnce = 256;
+const undoChunkRecords = 256;
 
 /**
  * Takes a replica back to its fork point, the last transaction that it has in common with its upstream. The records after it are
@@ -83,12 +83,12 @@ export function rejoin(
   const { connection, log } = saving;
   const common = commonTxId === undefined ? undefined : log.positionOf(commonTxId);
   const saved = saveRecords(saving, common);
-  const isBack = mayGoBack && common !== undefined && undoRecords(connection, log, common);
-  if (isBack) {
+  const isRewound = mayGoBack && common !== undefined && undoRecords(connection, log, common);
+  if (isRewound) {
     makeDurable();
     log.truncateAfter(common.txId);
   }
-  return { commonTxId: common?.txId ?? 0, ...saved, snapshot: !isBack };
+  return { commonTxId: common?.txId ?? 0, ...saved, snapshot: !isRewound };
 }
 
 /** Undoes the records in one SQLite transaction, newest first. False when the log lacks the information for it. */
@@ -116,9 +116,9 @@ function undoRecords(connection: ReplicaConnection, log: TransactionLog, common:
 }
 
 function* recordsBackwards(log: TransactionLog, firstTxId: number, lastTxId: number): Generator<LogRecord> {
-  for (let end = lastTxId; end >= firstTxId; end -= undoneAtOnce) {
+  for (let end = lastTxId; end >= firstTxId; end -= undoChunkRecords) {
     const slice: LogRecord[] = [];
-    for (const record of log.records(Math.max(firstTxId, end - undoneAtOnce + 1))) {
+    for (const record of log.records(Math.max(firstTxId, end - undoChunkRecords + 1))) {
       if (record.txId > end) {
         break;
       }
@@ -170,7 +170,7 @@ export class Tolerance {
   }
 
   /** Records a row; `sync` makes the entry durable. */
-  note(txId: number, { table, key, before, after }: ToleratedRow): void {
+  record(txId: number, { table, key, before, after }: ToleratedRow): void {
     const { files, directory, clock } = this.#options;
     this.#lines ??= SavedLines.open(files, directory, `repaired-${txId}.jsonl`);
     this.#lines.add({ time: isoTime(clock.nowMs()), txId, table, key, before, after });
@@ -328,7 +328,7 @@ class SavedLines implements Disposable {
 }
 
 /** Number of the newest records that are reported one by one: as many as a primary may write, and lose, at once. */
-const offeredSingly = 512;
+const denseRecords = 512;
 
 /**
  * What a replica reports about its log when it connects.
@@ -354,14 +354,14 @@ function genesisOf(log: TransactionLog): LogPosition {
 
 function positionsBetween(log: TransactionLog, commitTxId: number): LogPosition[] {
   const end = log.durable.txId;
-  const firstSingle = Math.max(commitTxId + 1, end - offeredSingly, log.firstTxId);
+  const firstSingle = Math.max(commitTxId + 1, end - denseRecords, log.firstTxId);
   const positions: LogPosition[] = [];
   for (const { txId, term, hash } of firstSingle < end ? log.records(firstSingle) : []) {
     if (txId < end) {
       positions.unshift({ txId, term, hash });
     }
   }
-  for (let distance = offeredSingly * 2; end - distance > commitTxId; distance *= 2) {
+  for (let distance = denseRecords * 2; end - distance > commitTxId; distance *= 2) {
     positions.push(...[log.positionOf(end - distance)].filter((position) => position !== undefined));
   }
   return positions;

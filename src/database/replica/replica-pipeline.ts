@@ -34,7 +34,7 @@ interface Arrival {
 }
 
 /** How long applying is postponed at most while clients of the upstream wait for acknowledgements, in milliseconds. */
-const applyRestMs = 2;
+const maxApplyDeferralMs = 2;
 
 /** Temporary errors of the machine, not of the data: applying is retried. */
 const temporaryErrors: ReadonlySet<ErrorCode> = new Set(['DISK_FULL', 'DATABASE_LOCKED', 'IO_ERROR']);
@@ -53,7 +53,7 @@ export class ReplicaPipeline {
   #upstreamCommit: Position = { term: 0, txId: 0 };
   #failure: QuorateError | undefined;
   /** Until when applying is postponed, by the monotonic clock. */
-  #restUntilMs: number | undefined;
+  #deferredUntilMs: number | undefined;
   /** When a delay lets the next committed record be applied, by the wall clock; undefined when none is delayed. */
   #nextDueAtMs: number | undefined;
 
@@ -84,7 +84,7 @@ export class ReplicaPipeline {
 
   #mayApply(): boolean {
     const { markers, isHeld } = this.#options;
-    return this.#hasUnapplied && !isHeld && !markers.isHeld && !this.#isWaiting() && this.restMs === 0;
+    return this.#hasUnapplied && !isHeld && !markers.isHeld && !this.#isDelayed() && this.deferralMs === 0;
   }
 
   get #hasUnapplied(): boolean {
@@ -94,33 +94,33 @@ export class ReplicaPipeline {
 
   /** When the next delayed record is due, by the wall clock in milliseconds; undefined unless a delay holds it back. */
   get nextDueAtMs(): number | undefined {
-    return this.#isWaiting() ? this.#nextDueAtMs : undefined;
+    return this.#isDelayed() ? this.#nextDueAtMs : undefined;
   }
 
-  #isWaiting(): boolean {
+  #isDelayed(): boolean {
     return this.#nextDueAtMs !== undefined && this.#options.runtime.clock.nowMs() < this.#nextDueAtMs;
   }
 
   /** How long applying is still postponed, in milliseconds; 0 if it is not. */
-  get restMs(): number {
-    const untilMs = this.#hasUnapplied ? this.#restUntilMs : undefined;
+  get deferralMs(): number {
+    const untilMs = this.#hasUnapplied ? this.#deferredUntilMs : undefined;
     return untilMs === undefined ? 0 : Math.max(0, untilMs - this.#options.runtime.clock.monotonicMs());
   }
 
   /** Queues records; `arrival.done` is called when they are durable. */
   append(arrival: Arrival, commitTxId: number): void {
-    this.#keep(arrival);
+    this.#enqueue(arrival);
     this.#upstreamCommit = laterPosition(this.#upstreamCommit, { term: arrival.term, txId: commitTxId });
   }
 
-  #keep(arrival: Arrival): void {
+  #enqueue(arrival: Arrival): void {
     this.#arrivals.push(arrival);
     this.#options.positions.add('receivedBytes', arrival.records.length);
   }
 
   /** Takes a commit position without records. Then there is no reason to postpone applying. */
   commitTo(position: Position): void {
-    this.#restUntilMs = undefined;
+    this.#deferredUntilMs = undefined;
     this.#upstreamCommit = laterPosition(this.#upstreamCommit, position);
     this.#advanceCommit();
   }
@@ -140,11 +140,11 @@ export class ReplicaPipeline {
    * transactions at once is much cheaper. Acknowledgements are sent when this turn ends.
    */
   step(): void {
-    const confirms = this.#log();
+    const isAckAwaited = this.#logArrivals();
     this.#advanceCommit();
     if (this.#failure === undefined) {
-      this.#attempt(() => this.#options.tolerance.check());
-      if (!confirms && this.#mayApply()) {
+      this.#recordingFailure(() => this.#options.tolerance.check());
+      if (!isAckAwaited && this.#mayApply()) {
         this.#applySlice();
       }
     }
@@ -159,17 +159,17 @@ export class ReplicaPipeline {
    */
   showAll(): boolean {
     const { connection, log, positions, markers, tolerance, traces, onCompacted } = this.#options;
-    this.#log();
+    this.#logArrivals();
     this.#advanceCommit();
     if (this.#failure !== undefined) {
       throw this.#failure;
     }
     const end: { marker?: string | undefined } = {};
-    this.#attempt(() => {
+    this.#recordingFailure(() => {
       try {
         const last = applyRecords(connection, this.#committed(end), tolerance.isOn ? tolerance : undefined);
         if (last !== undefined) {
-          positions.show(last, connection);
+          positions.publishApplied(last, connection);
           positions.set('appliedBytes', log.recordBytesAt(last.txId));
         }
       } finally {
@@ -206,7 +206,7 @@ export class ReplicaPipeline {
 
   /** Ends the repair of this replica. @throws QuorateError DIVERGED when wrong rows may remain; applying stops then */
   endRepair(isEqual: boolean): void {
-    this.#attempt(() => this.#options.tolerance.end(isEqual));
+    this.#recordingFailure(() => this.#options.tolerance.end(isEqual));
   }
 
   /** Resumes applying after a failure; the same error may stop it again. */
@@ -215,7 +215,7 @@ export class ReplicaPipeline {
   }
 
   /** Stores a permanent failure. */
-  #attempt(action: () => void): void {
+  #recordingFailure(action: () => void): void {
     try {
       action();
     } catch (error) {
@@ -228,8 +228,8 @@ export class ReplicaPipeline {
   }
 
   /** Logs what has arrived. Returns whether a client waits for the acknowledgement. */
-  #log(): boolean {
-    const arrivals = this.#takeArrivals();
+  #logArrivals(): boolean {
+    const arrivals = this.#drainArrivals();
     const [first] = arrivals;
     if (first === undefined) {
       return false;
@@ -248,18 +248,18 @@ export class ReplicaPipeline {
     for (const arrival of arrivals) {
       arrival.done();
     }
-    const confirms = arrivals.some(({ awaited }) => awaited?.durable);
-    if (confirms) {
-      this.#restUntilMs ??= this.#options.runtime.clock.monotonicMs() + applyRestMs;
+    const isAckAwaited = arrivals.some(({ awaited }) => awaited?.durable);
+    if (isAckAwaited) {
+      this.#deferredUntilMs ??= this.#options.runtime.clock.monotonicMs() + maxApplyDeferralMs;
       this.#options.onDurable();
     }
     if (arrivals.some(({ awaited }) => awaited?.applied)) {
-      this.#restUntilMs = undefined;
+      this.#deferredUntilMs = undefined;
     }
-    return confirms;
+    return isAckAwaited;
   }
 
-  #takeArrivals(): readonly Arrival[] {
+  #drainArrivals(): readonly Arrival[] {
     const arrivals = this.#arrivals;
     if (arrivals.length > 0) {
       this.#arrivals = [];
@@ -296,8 +296,8 @@ export class ReplicaPipeline {
     const { connection, positions, start, markers, tolerance, runtime, traces } = this.#options;
     const { clock } = runtime;
     const commit = positions.get('commit');
-    this.#restUntilMs = undefined;
-    this.#attempt(() => {
+    this.#deferredUntilMs = undefined;
+    this.#recordingFailure(() => {
       const { slice, marker } = this.#upToMarker(this.#due(this.#unapplied.peek(commit, start.limits)));
       const sinceMs = clock.monotonicMs();
       const last = applyRecords(connection, slice, tolerance.isOn ? tolerance : undefined);
@@ -305,7 +305,7 @@ export class ReplicaPipeline {
       if (last !== undefined) {
         positions.timings.observeMs('apply', sinceMs, clock.monotonicMs());
         traces.applied(slice, sinceMs);
-        positions.show(last, connection);
+        positions.publishApplied(last, connection);
       }
       positions.set(
         'appliedBytes',
@@ -339,20 +339,20 @@ export class ReplicaPipeline {
       return records;
     }
     const newestMs = runtime.clock.nowMs() - delayMs;
-    const young = records.findIndex(({ timeMs }) => timeMs > newestMs);
-    if (young < 0) {
+    const firstNotDue = records.findIndex(({ timeMs }) => timeMs > newestMs);
+    if (firstNotDue < 0) {
       return records;
     }
-    this.#nextDueAtMs = (records[young] as LogRecord).timeMs + delayMs;
-    return records.slice(0, young);
+    this.#nextDueAtMs = (records[firstNotDue] as LogRecord).timeMs + delayMs;
+    return records.slice(0, firstNotDue);
   }
 
   /** Fails received records that are not yet logged, if `refusal` returns an error for the term of their upstream. */
   failArrivals(refusal: (term: number) => QuorateError | undefined): void {
-    for (const arrival of this.#takeArrivals()) {
+    for (const arrival of this.#drainArrivals()) {
       const error = refusal(arrival.term);
       if (error === undefined) {
-        this.#keep(arrival);
+        this.#enqueue(arrival);
       } else {
         arrival.fail(error);
       }
@@ -400,7 +400,7 @@ interface SliceLimits {
  * the others are read from the log in batches when they are due.
  */
 export class UnappliedRecords {
-  readonly #log: TransactionLog;
+  readonly #logArrivals: TransactionLog;
   readonly #limitBytes: number;
   #records: LogRecord[] = [];
   #head = 0;
@@ -409,7 +409,7 @@ export class UnappliedRecords {
   #nextTxId: number;
 
   constructor(log: TransactionLog, appliedTxId: number, limitBytes: number) {
-    this.#log = log;
+    this.#logArrivals = log;
     this.#limitBytes = limitBytes;
     this.#nextTxId = appliedTxId + 1;
   }
@@ -470,10 +470,10 @@ export class UnappliedRecords {
   }
 
   #refill(): void {
-    if (this.#nextTxId > this.#log.tip.txId) {
+    if (this.#nextTxId > this.#logArrivals.tip.txId) {
       return;
     }
-    for (const record of this.#log.records(this.#nextTxId)) {
+    for (const record of this.#logArrivals.records(this.#nextTxId)) {
       this.#push(record);
       if (this.#bytes >= this.#limitBytes * refillShare) {
         return;

@@ -48,7 +48,7 @@ export class ReplicaRole implements WriterRole {
   readonly #tolerance: Tolerance;
   readonly #traces: ReplicaTraces;
   /** The refresh that is being shown. */
-  #showing: Call | undefined;
+  #refreshCall: Call | undefined;
 
   constructor(services: WriterServices, log: TransactionLog | undefined, settings: RoleSettings) {
     this.#services = services;
@@ -69,7 +69,7 @@ export class ReplicaRole implements WriterRole {
     try {
       this.#connection.takeCheckpoints();
       if (log !== undefined) {
-        this.useLog(log, settings.hasCommittedAll);
+        this.useLog(log, { isCommitted: settings.hasCommittedAll === true });
       }
     } catch (error) {
       this.#connection.close();
@@ -78,13 +78,13 @@ export class ReplicaRole implements WriterRole {
   }
 
   /** Starts to use this log. `isCommitted`: all of it is known to be committed. */
-  useLog(log: TransactionLog, isCommitted = false): void {
+  useLog(log: TransactionLog, { isCommitted = false } = {}): void {
     const { positions } = this.#services;
     const applied = this.#connection.readPosition();
     checkAgainstLog(applied, log);
     this.#log = log;
     this.#traces.clear();
-    positions.showOpened(applied.txId, this.#connection);
+    positions.publishOpened(applied.txId, this.#connection);
     positions.set('appliedBytes', log.recordBytesAt(applied.txId));
     // What was known to be committed stays committed under any upstream.
     const known = isCommitted ? log.tip.txId : Math.min(positions.get('commit'), log.tip.txId);
@@ -118,7 +118,7 @@ export class ReplicaRole implements WriterRole {
     }
   }
 
-  #following(): ReplicaPipeline {
+  #requirePipeline(): ReplicaPipeline {
     if (this.#pipeline === undefined) {
       throw new QuorateError('PROTOCOL_ERROR', 'the replica has no log yet');
     }
@@ -134,7 +134,7 @@ export class ReplicaRole implements WriterRole {
   append({ records, commitTxId, term, awaited, traces }: AppendRequest, call: Call): void {
     this.#requireTerm(term);
     const traced = this.#traces.arrived(traces);
-    this.#following().append(
+    this.#requirePipeline().append(
       { records, awaited, term, traced, done: () => call.succeed(undefined), fail: (error) => call.fail(error) },
       commitTxId,
     );
@@ -167,7 +167,7 @@ export class ReplicaRole implements WriterRole {
   truncate(txId: number, term: number): void {
     this.#requireTerm(term);
     this.#syncContent();
-    const pipeline = this.#following();
+    const pipeline = this.#requirePipeline();
     pipeline.checkTruncation(txId);
     const saving = this.#saving();
     const saved = saveRecords(saving, saving.log.positionOf(txId));
@@ -188,25 +188,25 @@ export class ReplicaRole implements WriterRole {
 
   /** Shows everything that this replica has received since its last refresh. */
   showAll(call: Call): void {
-    this.#showing = call;
-    this.#show(this.#following());
+    this.#refreshCall = call;
+    this.#continueRefresh(this.#requirePipeline());
   }
 
-  #show(pipeline: ReplicaPipeline): void {
+  #continueRefresh(pipeline: ReplicaPipeline): void {
     const { positions, markers } = this.#services;
-    const call = this.#showing;
+    const call = this.#refreshCall;
     if (call === undefined || markers.isHeld) {
       return;
     }
     try {
       duringLongWork(positions, () => {
         if (pipeline.showAll()) {
-          this.#showing = undefined;
+          this.#refreshCall = undefined;
           call.succeed(undefined);
         }
       });
     } catch (error) {
-      this.#showing = undefined;
+      this.#refreshCall = undefined;
       if (pipeline.failure !== undefined) {
         this.#reportError(pipeline.failure, pipeline);
       }
@@ -251,7 +251,7 @@ export class ReplicaRole implements WriterRole {
    */
   setRepairPhase(phase: RepairPhase): void {
     const { onFailure, wake } = this.#services;
-    const pipeline = this.#following();
+    const pipeline = this.#requirePipeline();
     this.#schedule.cancel('repair');
     if (phase === 'goes-on') {
       // Also wakes the role when the repair stops reporting and nobody writes.
@@ -294,7 +294,7 @@ export class ReplicaRole implements WriterRole {
     if (pipeline === undefined) {
       return false;
     }
-    this.#show(pipeline);
+    this.#continueRefresh(pipeline);
     try {
       pipeline.step();
       this.#markCommit();
@@ -311,11 +311,11 @@ export class ReplicaRole implements WriterRole {
 
   #markCommit(): void {
     if (this.#delayMs > 0 && this.#log !== undefined) {
-      this.#mark.note(this.#log, this.#services.positions.get('commit'));
+      this.#mark.writeThrottled(this.#log, this.#services.positions.get('commit'));
     }
   }
 
-  #keepMark(): void {
+  #saveMark(): void {
     const { positions, runtime, start } = this.#services;
     try {
       if (this.#delayMs > 0 && this.#log !== undefined) {
@@ -329,15 +329,15 @@ export class ReplicaRole implements WriterRole {
   }
 
   /** Wakes this role when applying is no longer postponed, or when the next delayed record is due. */
-  #wakeWhenDue({ nextDueAtMs, restMs }: ReplicaPipeline): void {
+  #wakeWhenDue({ nextDueAtMs, deferralMs }: ReplicaPipeline): void {
     const { runtime, wake } = this.#services;
     this.#schedule.cancel('due');
     if (nextDueAtMs !== undefined) {
       const waitMs = Math.ceil(nextDueAtMs - runtime.clock.nowMs());
       this.#schedule.after(Math.min(Math.max(waitMs, 1), longestDelayMs), wake, 'due');
     }
-    if (restMs > 0) {
-      this.#schedule.within(Math.ceil(restMs), wake, 'rest');
+    if (deferralMs > 0) {
+      this.#schedule.within(Math.ceil(deferralMs), wake, 'rest');
     }
   }
 
@@ -364,7 +364,7 @@ export class ReplicaRole implements WriterRole {
 
   get mayMove(): boolean {
     const isPlain = this.#delayMs === 0 && !this.#isHeld && !this.#tolerance.isOn && !this.#failing;
-    return isPlain && this.#showing === undefined && this.#pipeline?.hasArrivals !== true;
+    return isPlain && this.#refreshCall === undefined && this.#pipeline?.hasArrivals !== true;
   }
 
   get idleConnection(): ReplicaConnection {
@@ -377,9 +377,9 @@ export class ReplicaRole implements WriterRole {
 
   close(reason = new QuorateError('CANCELLED', 'the database is closing')): void {
     this.#schedule[Symbol.dispose]();
-    this.#keepMark();
+    this.#saveMark();
     this.#pipeline?.failArrivals(() => reason);
-    this.#showing?.fail(reason);
+    this.#refreshCall?.fail(reason);
     this.#services.positions.set('unappliedBytes', 0);
     this.#connection.close();
   }
@@ -420,7 +420,7 @@ class CommitMark {
   }
 
   /** Writes the position if it has moved and enough time has passed. @throws QuorateError DISK_FULL, IO_ERROR */
-  note(log: TransactionLog, commitTxId: number): void {
+  writeThrottled(log: TransactionLog, commitTxId: number): void {
     const now = this.#clock.monotonicMs();
     if (now - this.#writtenAtMs >= writeIntervalMs) {
       this.write(log, commitTxId);

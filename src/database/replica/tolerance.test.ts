@@ -23,7 +23,7 @@ function begin(directory: string) {
 test('a repair that is heard of again goes on, and one that has gone ends as a divergence when rows were tolerated', () => {
   using folder = new TestFolder();
   const { tolerance, leaseMs, at } = begin(folder.path);
-  tolerance.note(7, row);
+  tolerance.record(7, row);
   tolerance.sync();
   at(leaseMs - 1);
   tolerance.check();
@@ -40,7 +40,7 @@ test('a repair that is heard of again goes on, and one that has gone ends as a d
 test('a repair ends well when a comparison has found nothing, or when it has tolerated nothing', () => {
   using folder = new TestFolder();
   const first = begin(folder.path).tolerance;
-  first.note(7, row);
+  first.record(7, row);
   first.end(true);
   const { tolerance, leaseMs, at } = begin(folder.path);
   at(leaseMs);

@@ -4,14 +4,14 @@ import type { WalCheckpoints } from '../writer/wal-checkpoints.ts';
 import type { Call, WriterServices } from '../writer/writer-role.ts';
 
 /** How long to try to freeze the file, and how often, in milliseconds. */
-const patienceMs = 1000;
+const timeoutMs = 1000;
 const retryMs = 10;
 
 interface FreezeRequest {
   readonly call: Call;
   readonly untilMs: number;
   /** Set between two attempts: each may cost a useless checkpoint. */
-  rests: boolean;
+  isBackingOff: boolean;
 }
 
 /**
@@ -31,7 +31,7 @@ export class FileFreeze {
 
   /** Whether the file is normal. */
   get isIdle(): boolean {
-    return this.#frozen === undefined && this.#request === undefined && !this.#checkpoints.isHeld;
+    return this.#frozen === undefined && this.#request === undefined && !this.#checkpoints.isSuspended;
   }
 
   /** Answers with the position of the file when it is frozen, or with null if that takes too long. */
@@ -40,14 +40,14 @@ export class FileFreeze {
       throw new QuorateError('OVERLOADED', 'the file of this database is already frozen');
     }
     const nowMs = this.#services.runtime.clock.monotonicMs();
-    this.#request = { call, untilMs: nowMs + patienceMs, rests: false };
+    this.#request = { call, untilMs: nowMs + timeoutMs, isBackingOff: false };
     this.#services.wake();
   }
 
   /** Call this between commits. */
   step(): void {
     const request = this.#request;
-    if (request === undefined || request.rests) {
+    if (request === undefined || request.isBackingOff) {
       return;
     }
     try {
@@ -67,9 +67,9 @@ export class FileFreeze {
   }
 
   #retryLater(request: FreezeRequest): void {
-    request.rests = true;
+    request.isBackingOff = true;
     this.#services.runtime.timers.after(retryMs, () => {
-      request.rests = false;
+      request.isBackingOff = false;
       this.#services.wake();
     });
   }
@@ -79,7 +79,7 @@ export class FileFreeze {
       return false;
     }
     this.#frozen = FrozenFile.open(this.#services.file());
-    this.#checkpoints.hold(true);
+    this.#checkpoints.suspend();
     return true;
   }
 
@@ -94,6 +94,6 @@ export class FileFreeze {
     this.#request?.call.fail(new QuorateError('CANCELLED', 'the database is closing'));
     this.#request = undefined;
     this.thaw();
-    this.#checkpoints.hold(false);
+    this.#checkpoints.resume();
   }
 }

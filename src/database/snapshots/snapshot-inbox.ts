@@ -210,7 +210,7 @@ class ReceivedFile {
   /** Unfinished reads and writes; the file is closed after them. */
   #running: Promise<unknown> = Promise.resolve();
   /** Why data may be missing on disk. */
-  #lost: unknown;
+  #syncError: unknown;
 
   /** Continues a file that has `sizeBytes`. @throws QuorateError IO_ERROR */
   constructor(files: FileSystem, filePath: string, sizeBytes: number, fileWork: FileWork) {
@@ -227,7 +227,7 @@ class ReceivedFile {
 
   /** Whether an fsync has failed. The system may have dropped data then, and reports that only once, so the file must be received again. */
   get isDamaged(): boolean {
-    return this.#lost !== undefined;
+    return this.#syncError !== undefined;
   }
 
   /** Call this again only after it has resolved. @throws QuorateError DISK_FULL, IO_ERROR */
@@ -254,7 +254,7 @@ class ReceivedFile {
     try {
       await this.#track(this.#handle.sync());
     } catch (error) {
-      this.#lost ??= error;
+      this.#syncError ??= error;
     }
   }
 
@@ -272,8 +272,8 @@ class ReceivedFile {
       });
     }
     await Promise.all([synced, check()]);
-    if (this.#lost !== undefined) {
-      throw this.#lost;
+    if (this.#syncError !== undefined) {
+      throw this.#syncError;
     }
   }
 
@@ -331,8 +331,8 @@ export class SnapshotInstaller implements SnapshotTarget {
     const { replaceThrough } = this.#options.files;
     const isOlder = committed.txId < position.txId;
     const isSame = committed.txId === position.txId && Buffer.compare(committed.hash, position.hash) === 0;
-    const mayGo = replaceThrough !== undefined && durable.txId <= replaceThrough;
-    if (committed.txId > 0 && !isOlder && !isSame && !mayGo) {
+    const mayDiscard = replaceThrough !== undefined && durable.txId <= replaceThrough;
+    if (committed.txId > 0 && !isOlder && !isSame && !mayDiscard) {
       throw diverged(position.txId, committed.txId, this.#options.context.name);
     }
   }

@@ -90,7 +90,7 @@ export class SnapshotStore implements SnapshotSource {
     try {
       return this.#lease(entry, await entry.ready);
     } catch (error) {
-      this.#release(entry, false);
+      this.#release(entry, { complete: false });
       throw error;
     }
   }
@@ -261,7 +261,7 @@ export class SnapshotStore implements SnapshotSource {
       [Symbol.dispose]: () => {
         if (open) {
           open = false;
-          this.#release(entry, complete);
+          this.#release(entry, { complete });
         }
       },
     };
@@ -272,7 +272,7 @@ export class SnapshotStore implements SnapshotSource {
   }
 
   /** A frozen database file is released as soon as possible. */
-  #release(entry: Entry, complete: boolean): void {
+  #release(entry: Entry, { complete }: { readonly complete: boolean }): void {
     entry.leases -= 1;
     if (entry.leases > 0 || !this.#entries.has(entry.snapshotId)) {
       return;
@@ -447,7 +447,7 @@ class FrozenContent implements SnapshotContent {
   #isFrozen = true;
   #isGone = false;
   #timer: Timer | undefined;
-  #leaving: Promise<void> | undefined;
+  #movingToCopy: Promise<void> | undefined;
 
   /** Undefined when the file cannot be frozen now. @throws QuorateError IO_ERROR, CANCELLED */
   static async make(options: FrozenContentOptions): Promise<FrozenContent | undefined> {
@@ -460,7 +460,7 @@ class FrozenContent implements SnapshotContent {
     this.position = position;
     this.sizeBytes = options.handle.sizeSync();
     this.#file = new HashedFile(options.handle, this.sizeBytes, options.fileWork);
-    this.#watch();
+    this.#watchWalSize();
   }
 
   get isFrozen(): boolean {
@@ -478,20 +478,20 @@ class FrozenContent implements SnapshotContent {
     return this.#isGone ? Promise.reject(snapshotGone()) : this.#file.sha256();
   }
 
-  #watch(): void {
+  #watchWalSize(): void {
     const { runtime, databasePath, limits } = this.#options;
     this.#timer = runtime.timers.after(walIntervalMs, () => {
       const walBytes = tryMeasuring(runtime.logger, 'the WAL', () => runtime.files.fileSizeSync(`${databasePath}-wal`));
       if (walBytes === undefined || walBytes < limits.snapshotWalBytes) {
-        this.#watch();
+        this.#watchWalSize();
       } else {
-        this.#leaving = this.#leave();
+        this.#movingToCopy = this.#moveToCopy();
       }
     });
   }
 
   /** If the copy fails, the snapshot is dropped: the database must not be held up any longer. */
-  async #leave(): Promise<void> {
+  async #moveToCopy(): Promise<void> {
     const { runtime, copyPath, limits, databasePath, onLost } = this.#options;
     const { logger, files } = runtime;
     logger.info(
@@ -549,7 +549,7 @@ class FrozenContent implements SnapshotContent {
     const { runtime, copyPath } = this.#options;
     this.#isGone = true;
     this.#timer?.cancel();
-    await this.#leaving;
+    await this.#movingToCopy;
     await this.#file.settle();
     this.#copy?.closeSync();
     runtime.files.removeSync(copyPath);

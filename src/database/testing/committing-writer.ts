@@ -1,7 +1,7 @@
 import { workerData } from 'node:worker_threads';
 import { PrimaryConnection } from '../../sqlite/interface.ts';
 import { SharedPositions } from '../writer/shared-positions.ts';
-import { WriterTurns } from '../writer/writer-pulse.ts';
+import { WriterLock } from '../writer/writer-pulse.ts';
 
 /** Data of a thread that commits all the time, with short pauses. */
 export interface CommittingWriter {
@@ -16,7 +16,7 @@ export interface CommittingWriter {
 
 const { file, positions, txId: first, schemaInterval } = workerData as CommittingWriter;
 const primary = PrimaryConnection.open(file);
-const turns = new WriterTurns(new SharedPositions(positions));
+const lock = new WriterLock(new SharedPositions(positions));
 
 function commit(txId: number): void {
   primary.begin();
@@ -32,6 +32,6 @@ function commit(txId: number): void {
 
 const pause = new Int32Array(new SharedArrayBuffer(4));
 for (let txId = first + 1; ; txId += 1) {
-  turns.run(() => commit(txId));
+  lock.run(() => commit(txId));
   Atomics.wait(pause, 0, 0, txId % 3);
 }

@@ -17,13 +17,13 @@ export interface BlockingChannel {
 export class BlockingPort implements BlockingChannel {
   readonly #port: MessagePort;
   readonly #signals: ThreadSignals;
-  readonly #meanwhile: () => void;
+  readonly #onWait: () => void;
 
   /** @param meanwhile called before the thread blocks, and after each post that `signals` tell of */
-  constructor(port: MessagePort, signals: ThreadSignals, meanwhile = () => {}) {
+  constructor(port: MessagePort, signals: ThreadSignals, onWait = () => {}) {
     this.#port = port;
     this.#signals = signals;
-    this.#meanwhile = meanwhile;
+    this.#onWait = onWait;
   }
 
   post(message: unknown, transfer: readonly Transferable[] = []): void {
@@ -32,7 +32,7 @@ export class BlockingPort implements BlockingChannel {
 
   receive(limitMs: number): unknown {
     const seen = this.#signals.posted;
-    this.#meanwhile();
+    this.#onWait();
     const waiting = receiveMessageOnPort(this.#port);
     if (waiting !== undefined) {
       return waiting.message;

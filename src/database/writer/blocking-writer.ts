@@ -17,10 +17,10 @@ import {
 const checkMs = 50;
 
 /** How long a request may go without an answer at least, whatever its lock timeout, in milliseconds. */
-const minPatienceMs = 5_000;
+const minTimeoutMs = 5_000;
 
 /** How long the answer of a writer that has withdrawn a request may take to arrive, in milliseconds. */
-const answerMs = 1_000;
+const replyGraceMs = 1_000;
 
 export interface BlockingWriterOptions {
   readonly port: BlockingChannel;
@@ -63,10 +63,10 @@ export class BlockingWriter {
     if (result !== undefined && 'code' in result) {
       throw QuorateError.deserialize(result);
     }
-    return result ?? this.#runThere(transaction, statement);
+    return result ?? this.#runByMessage(transaction, statement);
   }
 
-  #runThere(transaction: number, statement: Statement): StatementResult {
+  #runByMessage(transaction: number, statement: Statement): StatementResult {
     return expandResult(this.#request<CompactResult>((id) => ['run', id, transaction, statement, true], rolledBack));
   }
 
@@ -87,8 +87,8 @@ export class BlockingWriter {
     this.#options.port.close();
   }
 
-  get #patienceMs(): number {
-    return Math.max(this.#options.timeoutMs(), minPatienceMs) + answerMs;
+  get #replyTimeoutMs(): number {
+    return Math.max(this.#options.timeoutMs(), minTimeoutMs) + replyGraceMs;
   }
 
   #request<T>(make: (id: number) => WriterRequest, expired: (timeoutMs: number) => QuorateError): T {
@@ -99,7 +99,7 @@ export class BlockingWriter {
     const reply = this.#await(id);
     if (reply === undefined) {
       this.#abandon(request);
-      throw expired(this.#patienceMs);
+      throw expired(this.#replyTimeoutMs);
     }
     if (reply[1] !== null) {
       throw QuorateError.deserialize(reply[1] as SerializedError);
@@ -126,20 +126,20 @@ export class BlockingWriter {
     const { port, positions, clock } = this.#options;
     let idleMs = 0;
     let sinceMs = clock.monotonicMs();
-    while (idleMs <= this.#patienceMs) {
+    while (idleMs <= this.#replyTimeoutMs) {
       const replies = port.receive(checkMs) as readonly WriterReply[] | undefined;
-      const reply = replies && this.#take(id, replies);
+      const reply = replies && this.#findReply(id, replies);
       if (reply !== undefined) {
         return reply;
       }
       const nowMs = clock.monotonicMs();
-      idleMs += positions.get('turns') % 2 === 0 ? nowMs - sinceMs : 0;
+      idleMs += positions.isWriterBusy ? 0 : nowMs - sinceMs;
       sinceMs = nowMs;
     }
     return undefined;
   }
 
-  #take(id: number, replies: readonly WriterReply[]): WriterReply | undefined {
+  #findReply(id: number, replies: readonly WriterReply[]): WriterReply | undefined {
     for (const reply of replies) {
       if (this.#abandoned.delete(reply[0]) && reply[1] === null) {
         const [transaction] = reply[2] as BegunValue;

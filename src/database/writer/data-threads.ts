@@ -17,27 +17,27 @@ import { ThreadSignals } from './thread-signals.ts';
 import { WriterClient } from './writer-client.ts';
 import { SharedLogTail } from './writer-log.ts';
 import type { WriterEvent, WriterRequest, WriterStart } from './writer-messages.ts';
-import { takeFromWriter, WriterPulse } from './writer-pulse.ts';
+import { fenceWriter, WriterWatchdog } from './writer-pulse.ts';
 
 /** How often busy threads are checked, in milliseconds. */
 const checkMs = 25;
 
 /** How often replicas are told what a program has committed while it computes, in milliseconds. Each time slows it down. */
-const programNewsMs = 50;
+const programPollMs = 50;
 
-const defaultPatienceMs = 75;
+const defaultStallThresholdMs = 75;
 
 /** The same for opening databases and for commits: on another thread, the disk would be as slow. */
-const diskPatienceMs = 1_000;
+const diskStallThresholdMs = 1_000;
 
 /** How long other threads are preferred for further databases after such a statement, in milliseconds. */
-const calmMs = 60_000;
+const cooldownMs = 60_000;
 
 /** Maximum number of threads that start before there are databases for them. */
 const maxPrepared = 4;
 
 /** Databases of a thread before another thread is started. */
-const firstDatabases = 2;
+const databasesBeforeNewThread = 2;
 
 /** Number of further threads: while others are busy with long statements, and for databases that cannot move or have ended one. */
 const maxSpareThreads = 16;
@@ -54,13 +54,13 @@ export class DataThreads implements AsyncDisposable {
   readonly #runtime: Runtime;
   /** Number of threads, apart from those that start while statements take long. */
   readonly count: number;
-  readonly #patienceMs: number;
+  readonly #stallThresholdMs: number;
   readonly #schedule: Schedule;
   readonly #threads = new Set<DataThread>();
   /** Threads of programs, by their ports. */
   readonly #programs = new Map<MessagePort, DataThread>();
   /** Names of databases that were at work when their thread ended. Each gets a thread of its own. */
-  readonly #dangerous = new Set<string>();
+  readonly #quarantined = new Set<string>();
   /** So many threads stay, even without databases. */
   #prepared = 0;
   #started = 0;
@@ -69,11 +69,11 @@ export class DataThreads implements AsyncDisposable {
 
   /**
    * @param count number of threads; 0 for one per processor core, at least 2
-   * @param patienceMs how long a statement may delay other databases of its thread, in milliseconds
+   * @param stallThresholdMs how long a statement may delay other databases of its thread, in milliseconds
    */
-  constructor(runtime: Runtime, count = 1, patienceMs = defaultPatienceMs) {
+  constructor(runtime: Runtime, count = 1, stallThresholdMs = defaultStallThresholdMs) {
     this.#runtime = runtime;
-    this.#patienceMs = patienceMs;
+    this.#stallThresholdMs = stallThresholdMs;
     this.count = count > 0 ? count : Math.max(2, availableParallelism());
     this.#schedule = new Schedule(runtime.timers);
   }
@@ -89,10 +89,10 @@ export class DataThreads implements AsyncDisposable {
 
   readonly start: WriterStarter = async (start, logger, onEvent, signal) => {
     const { clock } = this.#runtime;
-    const writer = new PlacedWriter({ start, clock, logger, onEvent, onMessage: () => this.#noteMessage() });
-    const mustBeAlone = this.#dangerous.has(start.name) && this.size < this.count + maxSpareThreads;
+    const writer = new PlacedWriter({ start, clock, logger, onEvent, onMessage: () => this.#countMessage() });
+    const mustBeAlone = this.#quarantined.has(start.name) && this.size < this.count + maxSpareThreads;
     try {
-      await writer.open(mustBeAlone ? this.#startThread() : this.#choose(), signal);
+      await writer.open(mustBeAlone ? this.#startThread() : this.#chooseThread(), signal);
     } catch (error) {
       await Promise.all([writer.cancel(), this.#endUnused()]);
       throw error;
@@ -116,7 +116,7 @@ export class DataThreads implements AsyncDisposable {
   async #lend(writer: PlacedWriter, program: DataThreadStart, limitMs: number): Promise<boolean> {
     const thread = this.#programThread(program);
     const isThere = () => writer.isOn(thread) || writer.move(() => thread);
-    return !writer.hasClients && (await holdsInTime(this.#runtime, { limitMs, tickMs: retryMs }, isThere));
+    return !writer.hasDirectClients && (await holdsInTime(this.#runtime, { limitMs, tickMs: retryMs }, isThere));
   }
 
   #programThread(program: DataThreadStart): DataThread {
@@ -126,7 +126,7 @@ export class DataThreads implements AsyncDisposable {
     }
     const thread = DataThread.ofProgram(program, (ended) => {
       this.#programs.delete(program.port);
-      this.#ended(ended);
+      this.#onThreadExit(ended);
     });
     this.#programs.set(program.port, thread);
     return thread;
@@ -136,42 +136,42 @@ export class DataThreads implements AsyncDisposable {
   async #separate(writer: PlacedWriter): Promise<void> {
     const { clock, timers } = this.#runtime;
     const untilMs = clock.monotonicMs() + separationMs;
-    const mustMove = () => !writer.hasClients && writer.neighbours.some(({ hasClients }) => hasClients);
-    while (mustMove() && clock.monotonicMs() < untilMs && !writer.move(() => this.#choose())) {
+    const mustMove = () => !writer.hasDirectClients && writer.neighbours.some(({ hasDirectClients }) => hasDirectClients);
+    while (mustMove() && clock.monotonicMs() < untilMs && !writer.move(() => this.#chooseThread())) {
       await timers.sleep(retryMs);
     }
-    writer.hasClients = true;
+    writer.hasDirectClients = true;
   }
 
   /**
    * The thread for another database: a free one without recent long statements if possible, with the fewest databases. None that a
    * database may end, or on which one would have to wait because it cannot move.
    */
-  #choose(): DataThread {
-    const sinceMs = this.#runtime.clock.monotonicMs() - calmMs;
+  #chooseThread(): DataThread {
+    const sinceMs = this.#runtime.clock.monotonicMs() - cooldownMs;
     const isReserved = ({ writers }: DataThread) =>
-      [...writers].some(({ hasClients, start }) => hasClients || this.#dangerous.has(start.name));
+      [...writers].some(({ hasDirectClients, start }) => hasDirectClients || this.#quarantined.has(start.name));
     // A thread that is busy for long passes its other databases on.
-    const isFree = (thread: DataThread) => thread.busyMs < this.#patienceMs || thread.busy === undefined;
+    const isFree = (thread: DataThread) => thread.busyMs < this.#stallThresholdMs || thread.busy === undefined;
     const free = [...this.#threads]
       .filter((thread) => isFree(thread) && !isReserved(thread))
       .sort((one, other) => one.size - other.size);
-    const calm = free.find(({ slowAtMs }) => slowAtMs < sinceMs);
-    if (calm !== undefined && (calm.size < firstDatabases || this.size >= this.count)) {
-      return calm;
+    const cooledDown = free.find(({ slowAtMs }) => slowAtMs < sinceMs);
+    if (cooledDown !== undefined && (cooledDown.size < databasesBeforeNewThread || this.size >= this.count)) {
+      return cooledDown;
     }
     const isFull = this.size >= this.count + (free.length === 0 ? maxSpareThreads : 0);
-    return isFull ? (free[0] ?? this.#emptiest()) : this.#startThread();
+    return isFull ? (free[0] ?? this.#leastLoaded()) : this.#startThread();
   }
 
-  #emptiest(): DataThread {
+  #leastLoaded(): DataThread {
     return [...this.#threads].reduce((one, other) => (other.size < one.size ? other : one));
   }
 
   #startThread(): DataThread {
     this.#started += 1;
     try {
-      const thread = DataThread.start(`quorate data ${this.#started}`, (ended) => this.#ended(ended));
+      const thread = DataThread.start(`quorate data ${this.#started}`, (ended) => this.#onThreadExit(ended));
       this.#threads.add(thread);
       return thread;
     } catch (error) {
@@ -179,18 +179,18 @@ export class DataThreads implements AsyncDisposable {
         throw error;
       }
       // The system allows no more threads.
-      return this.#emptiest();
+      return this.#leastLoaded();
     }
   }
 
-  #ended(thread: DataThread): void {
+  #onThreadExit(thread: DataThread): void {
     this.#threads.delete(thread);
     if (thread.busy !== undefined) {
-      this.#dangerous.add(thread.busy.start.name);
+      this.#quarantined.add(thread.busy.start.name);
     }
     // The others have nothing to do with its end.
     for (const writer of [...thread.writers]) {
-      writer.move(() => this.#choose());
+      writer.move(() => this.#chooseThread());
     }
   }
 
@@ -217,30 +217,30 @@ export class DataThreads implements AsyncDisposable {
     await Promise.all(unused.map((thread) => thread.end()));
   }
 
-  #noteMessage(): void {
+  #countMessage(): void {
     this.#messages += 1;
     this.#schedule.every(checkMs, () => this.#check());
   }
 
   /** Returns whether to check again. */
   #check(): boolean {
-    const hasNews = this.#messages !== this.#seenMessages;
+    const hasChanged = this.#messages !== this.#seenMessages;
     this.#seenMessages = this.#messages;
     let isBusy = this.#checkPrograms();
     for (const thread of this.#threads) {
       const { busy } = thread;
       isBusy ||= busy !== undefined;
-      thread.busyMs = busy?.pulse.silentMs(true) ?? 0;
+      thread.busyMs = busy?.watchdog.stalledMs({ countsLongWork: true }) ?? 0;
       if (thread.busyMs > 0) {
         for (const writer of thread.writers) {
           writer.reportCommitted();
         }
       }
-      if (busy !== undefined && thread.busyMs >= (busy.isOnDisk ? diskPatienceMs : this.#patienceMs)) {
-        this.#relieve(thread);
+      if (busy !== undefined && thread.busyMs >= (busy.isOnDisk ? diskStallThresholdMs : this.#stallThresholdMs)) {
+        this.#evacuate(thread);
       }
     }
-    return hasNews || isBusy;
+    return hasChanged || isBusy;
   }
 
   /**
@@ -251,17 +251,17 @@ export class DataThreads implements AsyncDisposable {
     const writers = [...this.#programs.values()].flatMap((thread) => [...thread.writers]);
     let isBusy = false;
     for (const writer of writers) {
-      const isWatched = writer.watchProgram();
+      const isWatched = writer.pollProgram();
       isBusy ||= isWatched || writer.client.isWaiting;
-      if (writer.unansweredMs > this.#patienceMs) {
-        writer.move(() => this.#choose());
+      if (writer.unansweredMs > this.#stallThresholdMs) {
+        writer.move(() => this.#chooseThread());
       }
     }
     return isBusy;
   }
 
   /** Moves the databases that wait for a busy thread. */
-  #relieve(thread: DataThread): void {
+  #evacuate(thread: DataThread): void {
     thread.slowAtMs = this.#runtime.clock.monotonicMs();
     const isFull = this.size >= this.count + maxSpareThreads;
     if (thread.size === 1 || (isFull && [...this.#threads].every(({ busy }) => busy !== undefined))) {
@@ -269,7 +269,7 @@ export class DataThreads implements AsyncDisposable {
     }
     for (const writer of [...thread.writers]) {
       if (writer.hasWork(thread.busyMs)) {
-        writer.move(() => this.#choose());
+        writer.move(() => this.#chooseThread());
       }
     }
   }
@@ -290,7 +290,7 @@ interface PlacedWriterOptions {
   readonly onMessage: () => void;
 }
 
-function endedByItself(database: string, cause: unknown): QuorateError {
+function writerCrashed(database: string, cause: unknown): QuorateError {
   const reason = cause instanceof Error ? `: ${cause.message}` : '';
   return new QuorateError('UNAVAILABLE', `the writer of database ${database} has crashed${reason}`, {
     cause,
@@ -304,32 +304,32 @@ class PlacedWriter {
   readonly #options: PlacedWriterOptions;
   readonly #positions: SharedPositions;
   /** Shows how long it has been busy. */
-  readonly pulse: WriterPulse;
+  readonly watchdog: WriterWatchdog;
   readonly #opened = Promise.withResolvers<void>();
   /** Whether its end is an event: after it has opened, and before it was told to close. */
   #isOpen = false;
   #start: WriterStart;
   /** When its positions last moved, by the monotonic clock. */
-  #movedAtMs: number;
+  #advancedAtMs: number;
   /** The last committed transaction that the node knows of. */
   #reportedTxId = 0;
   /** Whether other threads send requests to it directly. Then it cannot move. */
-  hasClients = false;
+  hasDirectClients = false;
   /** When the first request was sent after the last message from the writer, by the monotonic clock. */
-  #askedAtMs: number | undefined;
+  #firstRequestAtMs: number | undefined;
   #thread: DataThread | undefined;
   #id = 0;
 
   constructor(options: PlacedWriterOptions) {
     const { start, clock } = options;
     this.#options = options;
-    this.#movedAtMs = clock.monotonicMs();
+    this.#advancedAtMs = clock.monotonicMs();
     this.#start = { ...start, logTail: new SharedLogTail().buffer };
     this.#positions = new SharedPositions(start.positions);
-    this.pulse = new WriterPulse(this.#positions, clock);
+    this.watchdog = new WriterWatchdog(this.#positions, clock);
     const unused = { onMessage: () => {}, onClose: () => {}, close: () => {} };
     const post = (requests: unknown, transfer: Parameters<DataThread['post']>[1]) => {
-      this.#askedAtMs ??= clock.monotonicMs();
+      this.#firstRequestAtMs ??= clock.monotonicMs();
       this.#thread?.post([this.#id, 'requests', requests as readonly WriterRequest[]], transfer);
       options.onMessage();
     };
@@ -343,7 +343,7 @@ class PlacedWriter {
   /** Whether it probably has work, after another database has kept it from that for `blockedMs`. */
   hasWork(blockedMs: number): boolean {
     const { client } = this;
-    const silentMs = this.#options.clock.monotonicMs() - this.#movedAtMs;
+    const silentMs = this.#options.clock.monotonicMs() - this.#advancedAtMs;
     return !this.#isOpen || client.isWaiting || (client.hasFeed && silentMs < silenceFactor * blockedMs);
   }
 
@@ -354,7 +354,7 @@ class PlacedWriter {
   }
 
   get isBusy(): boolean {
-    return this.#positions.get('turns') % 2 === 1;
+    return this.#positions.isWriterBusy;
   }
 
   /** Whether it opens the database or commits; otherwise it runs a statement. */
@@ -372,7 +372,7 @@ class PlacedWriter {
     }
     // Until the thread begins to open it.
     this.#positions.set('mayMove', 1);
-    this.#put(thread);
+    this.#assignTo(thread);
     try {
       await this.#opened.promise;
       this.#isOpen = true;
@@ -381,7 +381,7 @@ class PlacedWriter {
     }
   }
 
-  #put(thread: DataThread, requests: readonly WriterRequest[] = []): void {
+  #assignTo(thread: DataThread, requests: readonly WriterRequest[] = []): void {
     this.#thread = thread;
     this.#id = thread.open(this, requests);
     this.#options.onMessage();
@@ -394,7 +394,7 @@ class PlacedWriter {
   /** How long clients have waited for a sign of its thread, in milliseconds. */
   get unansweredMs(): number {
     const isAwaited = this.client.isWaiting && !this.isBusy;
-    return isAwaited && this.#askedAtMs !== undefined ? this.#options.clock.monotonicMs() - this.#askedAtMs : 0;
+    return isAwaited && this.#firstRequestAtMs !== undefined ? this.#options.clock.monotonicMs() - this.#firstRequestAtMs : 0;
   }
 
   /** The other writers of its thread. */
@@ -405,29 +405,29 @@ class PlacedWriter {
   /** Continues on another thread. Returns false if the present one is in the middle of something. */
   move(choose: () => DataThread): boolean {
     const from = this.#thread;
-    const turns = this.hasClients || !this.client.canResend ? undefined : takeFromWriter(this.#positions);
-    if (from === undefined || turns === undefined) {
+    const lockSequence = this.hasDirectClients || !this.client.canResend ? undefined : fenceWriter(this.#positions);
+    if (from === undefined || lockSequence === undefined) {
       return false;
     }
     // Everything that it has answered. The rest was not begun.
-    from.takeMessages();
+    from.drainMessages();
     if (!from.has(this.#id)) {
       // It has crashed, so the node opens the database again.
       return false;
     }
     void from.discard(this.#id);
-    this.#start = { ...this.#start, turns };
-    this.#put(choose(), this.client.unfinished);
+    this.#start = { ...this.#start, lockSequence };
+    this.#assignTo(choose(), this.client.unfinished);
     return true;
   }
 
   receive({ events = [], replies = [], ...message }: FromWriter): void {
     const { logger, onEvent, onMessage } = this.#options;
-    this.#askedAtMs = undefined;
+    this.#firstRequestAtMs = undefined;
     onMessage();
     for (const event of events) {
       if (event[0] === 'moved') {
-        this.#movedAtMs = this.#options.clock.monotonicMs();
+        this.#advancedAtMs = this.#options.clock.monotonicMs();
         this.#reportedTxId = event[2];
       }
       onEvent(event);
@@ -448,39 +448,39 @@ class PlacedWriter {
   }
 
   /** Reports what was committed before its thread became busy: replicas then read it from the log. Returns whether there was something. */
-  reportCommitted(byProgram = false): boolean {
+  reportCommitted({ byProgram = false } = {}): boolean {
     const txId = this.#positions.get('commit');
-    const hasNews = this.#isOpen && txId > this.#reportedTxId;
-    if (hasNews) {
+    const hasChanged = this.#isOpen && txId > this.#reportedTxId;
+    if (hasChanged) {
       this.#reportedTxId = txId;
       this.#options.onEvent(['moved', txId, txId, byProgram]);
     }
-    return hasNews;
+    return hasChanged;
   }
 
   /**
    * Reports now and then what a program has committed, because it runs no timers while it computes. Returns false after a while without
    * commits. The next one then sends a message (`WriterOutbox`).
    */
-  watchProgram(): boolean {
+  pollProgram(): boolean {
     const nowMs = this.#options.clock.monotonicMs();
-    if (nowMs - this.#movedAtMs < programNewsMs) {
+    if (nowMs - this.#advancedAtMs < programPollMs) {
       return true;
     }
     this.#positions.set('watched', 0);
-    const hasNews = this.reportCommitted(true);
-    if (hasNews) {
-      this.#movedAtMs = nowMs;
+    const hasChanged = this.reportCommitted({ byProgram: true });
+    if (hasChanged) {
+      this.#advancedAtMs = nowMs;
       this.#positions.set('watched', 1);
     }
-    return hasNews;
+    return hasChanged;
   }
 
   /** Its files are closed. Before it was open, this is why it cannot be opened. */
   ended(cause: unknown): void {
     const { logger, onEvent } = this.#options;
     const { name } = this.#start;
-    const failure = endedByItself(name, cause);
+    const failure = writerCrashed(name, cause);
     this.#opened.reject(cause === undefined ? failure : asQuorateError(cause));
     this.client.fail(failure);
     if (this.#isOpen) {
@@ -509,9 +509,9 @@ class PlacedWriter {
   /** Ends an opening that was cancelled. Waits for its thread only while that opens this database, not while it is busy with another. */
   async cancel(): Promise<void> {
     if (this.#thread?.has(this.#id)) {
-      const isTaken = takeFromWriter(this.#positions) !== undefined;
+      const isFenced = fenceWriter(this.#positions) !== undefined;
       const discarded = this.#thread.discard(this.#id);
-      await (isTaken ? undefined : discarded);
+      await (isFenced ? undefined : discarded);
     }
   }
 }
@@ -594,7 +594,7 @@ class DataThread {
 
   post(message: ToDataThread, transfer: readonly Transferable[] = []): void {
     this.#port.postMessage(message, transfer as Transferable[]);
-    this.#signals.notePost();
+    this.#signals.notifyPosted();
   }
 
   has(id: number): boolean {
@@ -611,7 +611,7 @@ class DataThread {
   }
 
   /** Handles all messages that the thread has sent until now. */
-  takeMessages(): void {
+  drainMessages(): void {
     for (let next = receiveMessageOnPort(this.#port); next !== undefined; next = receiveMessageOnPort(this.#port)) {
       this.#receive(next.message);
     }
@@ -629,7 +629,7 @@ class DataThread {
   }
 
   #end(cause: unknown): void {
-    this.takeMessages();
+    this.drainMessages();
     this.#port.close();
     for (const writer of this.#writers.values()) {
       writer.ended(cause);

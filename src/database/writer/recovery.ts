@@ -57,7 +57,7 @@ export function applyRecords(
       } else if (last.term !== record.term) {
         connection.writePosition(last);
       }
-      connection.apply(record.operations, record.schemaHash, tolerance && ((row) => tolerance.note(record.txId, row)));
+      connection.apply(record.operations, record.schemaHash, tolerance && ((row) => tolerance.record(record.txId, row)));
       last = record;
     }
     if (last !== undefined) {
@@ -169,7 +169,7 @@ export function syncContent(files: FileSystem, sqliteFile: string): void {
   }
   const file = files.openSync(wal, 'readwrite');
   try {
-    writeAgain(file);
+    rewriteFile(file);
     file.syncSync();
   } finally {
     file.closeSync();
@@ -181,7 +181,7 @@ export function syncContent(files: FileSystem, sqliteFile: string): void {
  * After a failed fsync, the kernel considers the pages clean although they are not on disk, and later fsyncs succeed. SQLite may have got
  * that error and ignored it.
  */
-function writeAgain(file: FileHandle): void {
+function rewriteFile(file: FileHandle): void {
   const chunk = new Uint8Array(chunkBytes);
   for (let position = 0, length = 0; ; position += length) {
     length = file.readSync(chunk, position);

@@ -64,7 +64,7 @@ export class ServedWriter {
         return [term, txId, [], 0] satisfies TransactValue;
       }
       case 'rollback':
-        return await this.#take(request[2]).rollback();
+        return await this.#remove(request[2]).rollback();
       default:
         return undefined;
     }
@@ -82,7 +82,7 @@ export class ServedWriter {
 
   /** A transaction that stays open is rolled back if its client has left meanwhile. */
   async #commit(number: number, key: string | undefined): Promise<Position> {
-    const transaction = this.#take(number);
+    const transaction = this.#remove(number);
     try {
       return await transaction.commit(key);
     } catch (error) {
@@ -104,7 +104,7 @@ export class ServedWriter {
     return transaction;
   }
 
-  #take(number: number): InteractiveTransaction {
+  #remove(number: number): InteractiveTransaction {
     const transaction = this.#find(number);
     this.#transactions.delete(number);
     return transaction;

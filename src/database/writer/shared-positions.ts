@@ -179,7 +179,6 @@ const slot = {
 type Slot = keyof typeof slot;
 type Sum =
   | 'streamedBytes'
-  | 'turns'
   | 'receivedBytes'
   | 'keysTaken'
   | 'keysRepeated'
@@ -200,7 +199,7 @@ function halvesOf({ buffer, byteOffset, length }: BigInt64Array): Int32Array {
 }
 
 /** A connection to the applied content. */
-interface ShownContent {
+interface VisibleContent {
   termStarts(): readonly TermStart[];
   /** Whether it is a part of another database. Default: false. */
   readonly isPartial?: boolean;
@@ -208,7 +207,7 @@ interface ShownContent {
   readonly isIncomplete?: boolean;
 }
 
-function partOf({ isPartial = false, isIncomplete = false }: ShownContent): number {
+function partOf({ isPartial = false, isIncomplete = false }: VisibleContent): number {
   return isIncomplete ? 2 : Number(isPartial);
 }
 
@@ -256,7 +255,7 @@ export class SharedPositions {
   }
 
   /** Publishes the last applied transaction. A new term is stored before its first transaction. */
-  show({ txId, term }: Position, content: ShownContent): void {
+  publishApplied({ txId, term }: Position, content: VisibleContent): void {
     if (this.#terms.latestTerm !== term) {
       this.#terms.write(content.termStarts());
     }
@@ -265,7 +264,7 @@ export class SharedPositions {
   }
 
   /** The same after opening content, which may have another history. */
-  showOpened(txId: number, content: ShownContent): void {
+  publishOpened(txId: number, content: VisibleContent): void {
     this.set('fileBytes', 0);
     this.#terms.write(content.termStarts());
     this.set('partial', partOf(content));
@@ -287,9 +286,53 @@ export class SharedPositions {
     return { txId, term: termAt(txId, this.#terms.read()) };
   }
 
-  /** Changes the number of turns, unless it is no longer the given one. */
-  changeTurns(from: number, to: number): boolean {
+  /** Lock: whether the writer is in a critical section. */
+  get isWriterBusy(): boolean {
+    return this.get('turns') % 2 === 1;
+  }
+
+  /** Lock: the present value of the counter, for `swapLockSequence`. */
+  get lockSequence(): number {
+    return this.get('turns');
+  }
+
+  /** Lock: compare-and-swap. Adding 1 acquires the lock, and adding 2 fences the writer. Returns false if the value was not `from`. */
+  swapLockSequence(from: number, to: number): boolean {
     return Atomics.compareExchange(this.#slots, slot.turns, BigInt(from), BigInt(to)) === BigInt(from);
+  }
+
+  /** Lock: releases it, and returns the sequence number that the same writer needs to acquire it again. */
+  releaseWriterLock(): number {
+    return this.#advanceCounter(1);
+  }
+
+  /** Seqlock: if this is the same even number before and after a read, the writer has not changed the SQLite file in between. */
+  get seqlockVersion(): number {
+    return this.get('turns');
+  }
+
+  /** Seqlock: stores the version that the writer's process has sent, in a process that cannot share its memory. */
+  mirrorSeqlockVersion(version: number): void {
+    this.set('turns', version);
+  }
+
+  /** Watchdog: a writer makes no progress while this stays at the same odd number. */
+  get watchdogCount(): number {
+    return this.get('turns');
+  }
+
+  /** Watchdog: reports progress within a long critical section. Adding 2 keeps the counter odd, so the lock stays held. */
+  resetWatchdog(): void {
+    this.#advanceCounter(2);
+  }
+
+  /** Source of ids: a logical clock that grows with each critical section, also across changes of the writer's role and thread. */
+  get logicalClock(): number {
+    return this.get('turns');
+  }
+
+  #advanceCounter(amount: number): number {
+    return Number(Atomics.add(this.#slots, slot.turns, BigInt(amount))) + amount;
   }
 
   /** Adds `amount` to a counter and returns the sum. */

@@ -30,7 +30,7 @@ export class ThreadSignals {
   }
 
   /** Notifies the thread, which may block in `waitForPost`, of a message. */
-  notePost(): void {
+  notifyPosted(): void {
     Atomics.add(this.#posted, 0, 1);
     Atomics.notify(this.#posted, 0);
   }
@@ -51,5 +51,5 @@ export interface WriterChannel {
 /** Returns a function that notifies the thread with this memory of a message. */
 export function notifier(signals: SharedArrayBuffer): () => void {
   const thread = new ThreadSignals(signals);
-  return () => thread.notePost();
+  return () => thread.notifyPosted();
 }

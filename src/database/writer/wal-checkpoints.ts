@@ -16,7 +16,7 @@ const nothingSeen = { txId: Number.NEGATIVE_INFINITY, bytes: 0 };
 export class WalCheckpoints {
   readonly #services: WriterServices;
   readonly #role: () => WriterRole | undefined;
-  #isHeld = false;
+  #isSuspended = false;
   /** The end of the log when the WAL was last looked at. */
   #seen = nothingSeen;
   /** Whether the last attempt has failed, which is logged once. */
@@ -27,13 +27,17 @@ export class WalCheckpoints {
     this.#role = role;
   }
 
-  get isHeld(): boolean {
-    return this.#isHeld;
+  get isSuspended(): boolean {
+    return this.#isSuspended;
   }
 
   /** While held, the database file stays as it is. */
-  hold(isHeld: boolean): void {
-    this.#isHeld = isHeld;
+  suspend(): void {
+    this.#isSuspended = true;
+  }
+
+  resume(): void {
+    this.#isSuspended = false;
   }
 
   get isWalTorn(): boolean {
@@ -44,9 +48,9 @@ export class WalCheckpoints {
   step(): void {
     const { positions } = this.#services;
     const seen = { txId: positions.get('applied'), bytes: positions.get('tipBytes') };
-    const isFar = Math.abs(seen.txId - this.#seen.txId) >= transactionsBetweenSteps;
+    const isDue = Math.abs(seen.txId - this.#seen.txId) >= transactionsBetweenSteps;
     const connection =
-      isFar || seen.bytes - this.#seen.bytes >= bytesBetweenSteps ? this.#role()?.idleConnection : undefined;
+      isDue || seen.bytes - this.#seen.bytes >= bytesBetweenSteps ? this.#role()?.idleConnection : undefined;
     if (connection === undefined) {
       return;
     }
@@ -85,7 +89,7 @@ export class WalCheckpoints {
    */
   run(): number | undefined {
     const { runtime, file, positions } = this.#services;
-    const connection = this.#isHeld ? undefined : this.#role()?.idleConnection;
+    const connection = this.#isSuspended ? undefined : this.#role()?.idleConnection;
     if (connection === undefined) {
       return undefined;
     }
@@ -108,15 +112,15 @@ export class WalCheckpoints {
  * The WAL is not looked at before so many transactions or bytes of records have followed. Flushes compete with the fsyncs of the log: ten
  * times as many of them take a twelfth of the writes of one client.
  */
-const transactionsBetween = 1000;
-const bytesBetween = 1024 * 1024;
+const transactionsBetweenChecks = 1000;
+const bytesBetweenChecks = 1024 * 1024;
 
 /** How often the size is checked during writes, and the pause after an attempt that did not help, in milliseconds. */
 const intervalMs = 100;
 const retryMs = 5_000;
 
 /** Fraction of the limit at which reads are interrupted. */
-const share = 0.5;
+const limitFraction = 0.5;
 
 /** Normal size of the WAL, in bytes: the writer checkpoints it at 16 MB. */
 const usualBytes = 32 * 1024 * 1024;
@@ -152,7 +156,7 @@ export class WalLimit {
     const { positions, files } = this.#parts;
     const seen = { txId: positions.get('applied'), bytes: positions.get('tipBytes') };
     const isNew = (name: keyof typeof seen, least: number) => Math.abs(seen[name] - this.#seen[name]) >= least;
-    if (!isNew('txId', transactionsBetween) && !isNew('bytes', bytesBetween)) {
+    if (!isNew('txId', transactionsBetweenChecks) && !isNew('bytes', bytesBetweenChecks)) {
       return;
     }
     this.#seen = seen;
@@ -167,7 +171,7 @@ export class WalLimit {
     // The file does not shrink when the WAL is reset, so only growth shows that the WAL fills the file.
     const isGrowing = bytes > this.#lastBytes;
     this.#lastBytes = bytes;
-    if (isGrowing && bytes >= Math.max(this.#context.limits.snapshotWalBytes * share, usualBytes)) {
+    if (isGrowing && bytes >= Math.max(this.#context.limits.snapshotWalBytes * limitFraction, usualBytes)) {
       this.#shorten(bytes);
     }
   }
@@ -177,13 +181,13 @@ export class WalLimit {
     const { snapshots, verifications } = this.#parts;
     if (!snapshots.isFreezing && verifications.size === 0) {
       this.#nextMs = Number.POSITIVE_INFINITY;
-      void this.#beginAgain(walBytes);
+      void this.#resetWal(walBytes);
     } else if (walBytes >= this.#context.limits.snapshotWalBytes) {
       verifications.expireAll();
     }
   }
 
-  async #beginAgain(walBytes: number): Promise<void> {
+  async #resetWal(walBytes: number): Promise<void> {
     const { name, runtime, withoutReaders = (_file, action) => action() } = this.#context;
     const { clock, logger } = runtime;
     try {

@@ -73,7 +73,7 @@ function mayCommit([kind]: WriterRequest): boolean {
 }
 
 /** The part of a request that moves to the writer's thread instead of being copied. */
-function movedPart([kind, , name, parameter]: WriterRequest): Transferable | undefined {
+function transferableOf([kind, , name, parameter]: WriterRequest): Transferable | undefined {
   if (kind === 'call' && name === 'append') {
     return (parameter as AppendRequest).records.buffer as ArrayBuffer;
   }
@@ -105,7 +105,7 @@ export class WriterClient implements Writer {
   #outgoing: WriterRequest[] = [];
   #nextId = 1;
   /** The last requests without an answer that stay valid, by what they set. */
-  readonly #lasting = new Map<string, WriterRequest>();
+  readonly #stickyRequests = new Map<string, WriterRequest>();
   #closed: QuorateError | undefined;
   #lease: AnswerLease | undefined;
 
@@ -143,7 +143,7 @@ export class WriterClient implements Writer {
 
   /** Whether everything that another thread needs to continue can be sent again. */
   get canResend(): boolean {
-    return ![...this.#waiting.values()].some(({ request }) => movedPart(request) !== undefined);
+    return ![...this.#waiting.values()].some(({ request }) => transferableOf(request) !== undefined);
   }
 
   /** Whether a request waits that can be answered soon. */
@@ -241,7 +241,7 @@ export class WriterClient implements Writer {
     const [value] = parameters;
     // Positions are repeated when they matter. Old ones may be from another history, in which they would count as committed.
     if (typeof value !== 'object' || 'connected' in value) {
-      this.#lasting.set(name, request);
+      this.#stickyRequests.set(name, request);
     }
     this.#enqueue(request);
   }
@@ -252,7 +252,7 @@ export class WriterClient implements Writer {
   get unfinished(): readonly WriterRequest[] {
     const outgoing = new Set(this.#outgoing);
     const unanswered = [...this.#waiting.values()].filter(({ isSent, request }) => isSent && !outgoing.has(request));
-    return [...this.#lasting.values(), ...unanswered.map(({ request }) => request)];
+    return [...this.#stickyRequests.values(), ...unanswered.map(({ request }) => request)];
   }
 
   #request<T>(make: (id: number) => WriterRequest, { sizeBytes = 0, user = '' }: RequestOptions = {}): Promise<T> {
@@ -311,7 +311,7 @@ export class WriterClient implements Writer {
     const requests = this.#outgoing;
     this.#outgoing = [];
     if (this.#closed === undefined) {
-      const moved = requests.map(movedPart).filter((part) => part !== undefined);
+      const moved = requests.map(transferableOf).filter((part) => part !== undefined);
       this.#port.post(requests, moved);
     }
   }
@@ -441,19 +441,19 @@ const largeRequestBytes = 64 * 1024;
 /** Maximum size of the large requests that the writer has at the same time, in bytes. */
 const maxSentBytes = 32 * 1024 * 1024;
 
-interface Held {
+interface DeferredRequest {
   readonly sizeBytes: number;
   readonly send: () => void;
 }
 
 /** Holds back large requests: each is copied for the writer's thread, so it needs less memory until the writer is free. */
 export class LargeRequests {
-  readonly #held = new UserLanes<Held>();
+  readonly #deferred = new UserLanes<DeferredRequest>();
   #sentBytes = 0;
 
   /** Sends a request now or later. */
-  add(user: string, held: Held): void {
-    this.#held.push(user, held);
+  add(user: string, request: DeferredRequest): void {
+    this.#deferred.push(user, request);
     this.#sendMore();
   }
 
@@ -464,11 +464,11 @@ export class LargeRequests {
   }
 
   #sendMore(): void {
-    for (let next = this.#held.first; next !== undefined; next = this.#held.first) {
+    for (let next = this.#deferred.first; next !== undefined; next = this.#deferred.first) {
       if (this.#sentBytes > 0 && this.#sentBytes + next.sizeBytes > maxSentBytes) {
         return;
       }
-      this.#held.shift();
+      this.#deferred.shift();
       this.#sentBytes += next.sizeBytes;
       next.send();
     }

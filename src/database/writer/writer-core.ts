@@ -21,7 +21,7 @@ import { repairFile } from './recovery.ts';
 import { SharedPositions } from './shared-positions.ts';
 import { maxBlockedMs } from './thread-signals.ts';
 import { WalCheckpoints } from './wal-checkpoints.ts';
-import { createLog, Handover, noteLog, openLog, requireSameDatabase } from './writer-log.ts';
+import { createLog, Handover, publishLogState, openLog, requireSameDatabase } from './writer-log.ts';
 import {
   type AppendRequest,
   type ClientRequest,
@@ -38,7 +38,7 @@ import {
   type WriterStart,
 } from './writer-messages.ts';
 import { WriterOutbox } from './writer-outbox.ts';
-import { WriterTurns } from './writer-pulse.ts';
+import { WriterLock } from './writer-pulse.ts';
 import { type Call, steppedDown, type WriterServices, wrongRole } from './writer-role.ts';
 
 /** How much of the next log segment is prepared in one turn, in bytes: small enough not to delay a commit. */
@@ -90,7 +90,7 @@ export class WriterCore {
   readonly #freeze: FileFreeze;
   readonly #checkpoints: WalCheckpoints;
   readonly #storage: StorageWait;
-  readonly #turns: WriterTurns;
+  readonly #lock: WriterLock;
   readonly #calls: CallHandlers = {
     attach: (port) => {
       this.listen(portChannel(port));
@@ -110,7 +110,7 @@ export class WriterCore {
     freeze: () => (call) => this.#freeze.freeze(call),
     thaw: () => this.#freeze.thaw(),
     checkpoint: () => this.#checkpoints.run(),
-    resumeCheckpoints: () => this.#checkpoints.hold(false),
+    resumeCheckpoints: () => this.#checkpoints.resume(),
     openFeed: (request) => (call) => this.#feeds.open(request, call),
     closeFeed: (feed) => this.#feeds.close(feed),
     close: () => (call) => this.#close(call),
@@ -118,46 +118,46 @@ export class WriterCore {
     setAcks: (acks) => {
       // Other replicas may count now.
       this.#direct.close();
-      this.#as(PrimaryRole).configureAcks(acks);
+      this.#requireRole(PrimaryRole).configureAcks(acks);
       this.#handover.acks = acks;
     },
-    acksChanged: (news) => (this.#role instanceof PrimaryRole ? this.#role.acksChanged(news) : undefined),
-    import: (spec) => (call) => this.#as(PrimaryRole).importFrom(spec, call),
-    writeMarker: (marker) => (call) => this.#as(PrimaryRole).writeMarker(marker, call),
+    acksChanged: (update) => (this.#role instanceof PrimaryRole ? this.#role.acksChanged(update) : undefined),
+    import: (spec) => (call) => this.#requireRole(PrimaryRole).importFrom(spec, call),
+    writeMarker: (marker) => (call) => this.#requireRole(PrimaryRole).writeMarker(marker, call),
     offerDirect: (request) => (call) => {
-      this.#as(PrimaryRole);
+      this.#requireRole(PrimaryRole);
       this.#direct.offer(request).then(
         (invitation) => call.succeed(invitation),
         (error: unknown) => call.fail(asQuorateError(error)),
       );
     },
-    pauseWrites: (limits) => (call) => this.#as(PrimaryRole).pauseWrites(limits, call),
+    pauseWrites: (limits) => (call) => this.#requireRole(PrimaryRole).pauseWrites(limits, call),
     repairPrimary: (request) => this.#repairPrimary(request),
-    resumeWrites: () => this.#as(PrimaryRole).resumeWrites(),
-    merge: (request) => (call) => this.#as(PrimaryRole).merging.merge(request, call),
-    take: (hub) => (call) => this.#as(PrimaryRole).merging.take(hub, call),
-    endMerging: () => (call) => this.#as(PrimaryRole).merging.end(call),
-    noteHubKey: (key, mayCommit) => (call) => this.#as(PrimaryRole).merging.noteHubKey(key, mayCommit, call),
+    resumeWrites: () => this.#requireRole(PrimaryRole).resumeWrites(),
+    merge: (request) => (call) => this.#requireRole(PrimaryRole).merging.merge(request, call),
+    take: (hub) => (call) => this.#requireRole(PrimaryRole).merging.take(hub, call),
+    endMerging: () => (call) => this.#requireRole(PrimaryRole).merging.end(call),
+    noteHubKey: (key, mayCommit) => (call) => this.#requireRole(PrimaryRole).merging.noteHubKey(key, mayCommit, call),
 
     append: (request) => (call) => this.#append(request, call),
-    commitTo: (position) => this.#as(ReplicaRole).commitTo(position),
-    truncate: ({ txId, term }) => this.#as(ReplicaRole).truncate(txId, term),
-    ends: () => this.#as(ReplicaRole).ends(),
-    rejoin: (request) => this.#as(ReplicaRole).rejoin(request),
-    saveRecords: ({ commonTxId }) => this.#as(ReplicaRole).saveRecords(commonTxId),
-    repair: (request) => this.#as(ReplicaRole).repair(request),
-    setRepairPhase: (phase) => this.#as(ReplicaRole).setRepairPhase(phase),
-    showAll: () => (call) => this.#as(ReplicaRole).showAll(call),
+    commitTo: (position) => this.#requireRole(ReplicaRole).commitTo(position),
+    truncate: ({ txId, term }) => this.#requireRole(ReplicaRole).truncate(txId, term),
+    ends: () => this.#requireRole(ReplicaRole).ends(),
+    rejoin: (request) => this.#requireRole(ReplicaRole).rejoin(request),
+    saveRecords: ({ commonTxId }) => this.#requireRole(ReplicaRole).saveRecords(commonTxId),
+    repair: (request) => this.#requireRole(ReplicaRole).repair(request),
+    setRepairPhase: (phase) => this.#requireRole(ReplicaRole).setRepairPhase(phase),
+    showAll: () => (call) => this.#requireRole(ReplicaRole).showAll(call),
   };
 
   /** For the inbound streams on this thread, which need no messages. */
   readonly #ownClient: SinkClient = {
     call: (name, ...parameters) =>
       new Promise((succeed, fail) => {
-        this.#ask(['call', noReply, name, ...parameters], { succeed: succeed as Call['succeed'], fail });
+        this.#enqueueOwnRequest(['call', noReply, name, ...parameters], { succeed: succeed as Call['succeed'], fail });
       }),
     send: (name, ...parameters) => {
-      this.#ask(['call', noReply, name, ...parameters], { succeed: () => {}, fail: () => {} });
+      this.#enqueueOwnRequest(['call', noReply, name, ...parameters], { succeed: () => {}, fail: () => {} });
     },
   };
 
@@ -175,8 +175,8 @@ export class WriterCore {
     const { clock, files, logger } = runtime;
     const { limits } = start;
     const positions = new SharedPositions(start.positions);
-    this.#turns = new WriterTurns(positions, start.turns, () => this.#offer(), host.onTurn);
-    const timers = this.#turns.counting(runtime.timers);
+    this.#lock = new WriterLock(positions, start.lockSequence, () => this.#prepareHandover(), host.onLock);
+    const timers = this.#lock.guardTimers(runtime.timers);
     this.#idle = new Schedule(timers);
     this.#direct = this.#directReplicas({ ...runtime, timers }, positions);
     this.#outbox = new WriterOutbox({
@@ -206,7 +206,7 @@ export class WriterCore {
       client: () => this.#ownClient,
       positions,
       databaseId: () => this.#log?.databaseId,
-      hasMoved: () => this.#turns.hasMoved,
+      hasMoved: () => this.#lock.hasMoved,
     });
     this.#feeds = new WriterFeeds(sink, feedRunner, (feed, event) => this.#emit(['feed', { feed, event }]));
     this.#services = {
@@ -226,8 +226,8 @@ export class WriterCore {
       earlierReplicas: () => this.#retention.earlierReplicas,
       wake: () => this.#wake(),
       beforeClose: () => this.#checkpoints.end(),
-      onDurable: () => this.#endTurn(),
-      onFailure: (failure) => this.#failed(failure),
+      onDurable: () => this.#flushOrDefer(),
+      onFailure: (failure) => this.#reportFailure(failure),
       onResolverFailure: (failure) => this.#emit(['resolver-failure', this.#describe(failure)]),
     };
     this.#storage = new StorageWait(this.#services);
@@ -241,13 +241,13 @@ export class WriterCore {
       positions,
       openPort: this.#host.openPort,
       onAcknowledged: () => this.#acknowledged(),
-      onTrouble: () => this.#turns.run(() => this.#outbox.callNode()),
+      onLinkLost: () => this.#lock.run(() => this.#outbox.fallBackToNode()),
     });
   }
 
   /** Opens log and SQLite and recovers. @throws QuorateError LOG_CORRUPT, DATABASE_CORRUPT, IO_ERROR, DISK_FULL */
   open(): void {
-    this.#turns.run(() => {
+    this.#lock.run(() => {
       this.#openContent(this.#services.start.role);
       // The node needs the database id first, or no replica could follow the database.
       this.#outbox.flush();
@@ -258,24 +258,24 @@ export class WriterCore {
 
   /** Whether this writer can begin another turn. */
   get isHere(): boolean {
-    return !this.#stopped && !this.#turns.hasMoved;
+    return !this.#stopped && !this.#lock.hasMoved;
   }
 
   /** Whether it is a primary that has nothing to do until a client sends something. */
   get isAwaitingRequests(): boolean {
     return (
-      !(this.#scheduled || this.#stopped) && this.#role instanceof PrimaryRole && this.#outbox.heldTxId === undefined
+      !(this.#scheduled || this.#stopped) && this.#role instanceof PrimaryRole && this.#outbox.awaitingAcksTxId === undefined
     );
   }
 
   /** Takes the next requests of clients on other threads, if any have arrived. */
-  takeRequests(): boolean {
+  pollRequests(): boolean {
     return [...this.#ports].some((port) => port !== this.#host && port.receive?.(0));
   }
 
   /** Whether it runs something, such as a function of the program that is called by a statement. */
   get isBusy(): boolean {
-    return this.#turns.isRunning;
+    return this.#lock.isHeld;
   }
 
   /** Runs a statement of an open transaction for the program on this thread. Returns undefined if the writer has moved. */
@@ -285,15 +285,15 @@ export class WriterCore {
     functions: readonly ProgramFunction[],
   ): StatementResult | undefined {
     let result: StatementResult | undefined;
-    this.#turns.run(() => {
+    this.#lock.run(() => {
       this.#floor.check();
-      result = this.#as(PrimaryRole).run(transaction, statement, true, functions);
+      result = this.#requireRole(PrimaryRole).run(transaction, statement, true, functions);
     });
     return result;
   }
 
   /** Whether another thread may continue, after this turn. */
-  #offer(): boolean {
+  #prepareHandover(): boolean {
     const isIdle = this.#services.markers.isIdle && this.#freeze.isIdle && this.#outbox.isEmpty;
     return !this.#stopped && isIdle && this.#role?.mayMove === true && this.#handover.offer(this.#log);
   }
@@ -305,7 +305,7 @@ export class WriterCore {
       if (log !== undefined) {
         this.#useLog(log);
       }
-      this.#takeRole(role);
+      this.#switchRole(role);
     });
   }
 
@@ -324,12 +324,12 @@ export class WriterCore {
     this.#openContent(role);
   }
 
-  #retain(): void {
+  #enforceRetention(): void {
     const log = this.#log;
     const role = this.#role;
     if (log !== undefined && role !== undefined) {
       this.#retention.step(log, role, () => this.#checkpoints.run());
-      noteLog(this.#services.positions, log);
+      publishLogState(this.#services.positions, log);
       if (this.#retention.hasOutdatedConsumers(log)) {
         this.#idle.within(retentionIntervalMs, () => this.#wake(), 'consumers');
       }
@@ -346,7 +346,7 @@ export class WriterCore {
     return log;
   }
 
-  #takeRole(settings: RoleSettings): void {
+  #switchRole(settings: RoleSettings): void {
     this.#checkpoints.end();
     this.#direct.close();
     this.#keepWal();
@@ -380,7 +380,7 @@ export class WriterCore {
   /** Leaves the database without a role; `setRole` opens it again, which also restores its triggers. */
   #repairPrimary(request: RepairRequest): RepairReport {
     const { runtime, start, file } = this.#services;
-    const role = this.#as(PrimaryRole);
+    const role = this.#requireRole(PrimaryRole);
     this.#checkpoints.end();
     this.#direct.close();
     this.#releaseWal();
@@ -395,7 +395,7 @@ export class WriterCore {
     this.#ports.add(port);
     port.onClose(() => this.#ports.delete(port));
     port.onMessage((message) =>
-      this.#turns.run(() => {
+      this.#lock.run(() => {
         for (const request of message as WriterRequest[]) {
           this.#receive(request, port);
         }
@@ -413,13 +413,13 @@ export class WriterCore {
   }
 
   /** Requests of one event are handled together, like those in a message. */
-  #ask(request: WriterRequest, call: Call): void {
+  #enqueueOwnRequest(request: WriterRequest, call: Call): void {
     this.#ownRequests.push([request, call]);
     if (this.#ownRequests.length === 1) {
       queueMicrotask(() => {
         const requests = this.#ownRequests;
         this.#ownRequests = [];
-        this.#turns.run(() => {
+        this.#lock.run(() => {
           for (const own of requests) {
             this.#handle(...own);
           }
@@ -462,7 +462,7 @@ export class WriterCore {
     if (this.#isUrgent || this.#host.isOfProgram === true) {
       this.#work();
     } else {
-      this.#outbox.endTurn();
+      this.#outbox.flushOrDefer();
     }
   }
 
@@ -478,7 +478,7 @@ export class WriterCore {
 
   #append(request: AppendRequest, call: Call): void {
     this.#floor.check();
-    this.#as(ReplicaRole).append(request, call);
+    this.#requireRole(ReplicaRole).append(request, call);
     if (request.awaited?.durable) {
       this.#isUrgent = true;
     } else {
@@ -486,7 +486,7 @@ export class WriterCore {
     }
   }
 
-  #as<T extends PrimaryRole | ReplicaRole>(kind: abstract new (...parameters: never[]) => T): T {
+  #requireRole<T extends PrimaryRole | ReplicaRole>(kind: abstract new (...parameters: never[]) => T): T {
     const role = this.#role;
     if (!(role instanceof kind)) {
       this.#storage.check();
@@ -512,7 +512,7 @@ export class WriterCore {
   #initialize(databaseId: Uint8Array): void {
     this.#storage.check();
     if (this.#log === undefined) {
-      this.#as(ReplicaRole).useLog(this.#createLog(databaseId));
+      this.#requireRole(ReplicaRole).useLog(this.#createLog(databaseId));
     } else {
       requireSameDatabase(this.#log, databaseId);
     }
@@ -520,7 +520,7 @@ export class WriterCore {
 
   #close(call: Call): void {
     this.#checkpoints.end();
-    this.#closeFiles(false);
+    this.#closeFiles({ isFenced: false });
     call.succeed(undefined);
     this.#outbox.close();
     this.#closePorts();
@@ -530,7 +530,7 @@ export class WriterCore {
   discard(): void {
     if (!this.#stopped) {
       this.#services.positions.detach();
-      this.#closeFiles(true);
+      this.#closeFiles({ isFenced: true });
       this.#closePorts();
     }
   }
@@ -542,7 +542,7 @@ export class WriterCore {
     }
   }
 
-  #closeFiles(isTaken: boolean): void {
+  #closeFiles({ isFenced }: { readonly isFenced: boolean }): void {
     this.#stopped = true;
     this.#idle[Symbol.dispose]();
     this.#storage.end();
@@ -551,14 +551,14 @@ export class WriterCore {
     this.#releaseWal();
     this.#freeze.close();
     this.#role?.close();
-    this.#log?.close(isTaken);
+    this.#log?.close(isFenced);
   }
 
   #wake(): void {
     if (!this.#scheduled && !this.#stopped) {
       this.#scheduled = true;
       // It may be done earlier, with the requests of a program.
-      this.#schedule(() => this.#scheduled && this.#turns.run(() => this.#work()));
+      this.#schedule(() => this.#scheduled && this.#lock.run(() => this.#work()));
     }
   }
 
@@ -571,11 +571,11 @@ export class WriterCore {
     this.#working = true;
     this.#checkpoints.step();
     const more = this.#role?.work() ?? false;
-    this.#outbox.flushToOthers();
+    this.#outbox.flushClientReplies();
     this.#freeze.step();
     this.#working = false;
-    this.#retain();
-    this.#endTurn();
+    this.#enforceRetention();
+    this.#flushOrDefer();
     if (more) {
       this.#wake();
     }
@@ -594,7 +594,7 @@ export class WriterCore {
    * blocked thread is faster than waking its event loop. It blocks once per group; slow replicas are awaited in the event loop.
    */
   #awaitAcknowledgements(): void {
-    const txId = this.#outbox.heldTxId;
+    const txId = this.#outbox.awaitingAcksTxId;
     if (txId === undefined || txId === this.#awaitedTxId || this.#direct.awaits(txId)) {
       return;
     }
@@ -602,7 +602,7 @@ export class WriterCore {
     const { clock } = this.#services.runtime;
     const endMs = clock.monotonicMs() + maxBlockedMs;
     let remainingMs = maxBlockedMs;
-    while (remainingMs > 0 && this.#outbox.heldTxId === txId && this.#host.receive?.(remainingMs)) {
+    while (remainingMs > 0 && this.#outbox.awaitingAcksTxId === txId && this.#host.receive?.(remainingMs)) {
       remainingMs = endMs - clock.monotonicMs();
     }
   }
@@ -610,20 +610,20 @@ export class WriterCore {
   /** Continues when a replica has acknowledged records on this thread. */
   #acknowledged(): void {
     const role = this.#role;
-    if (role instanceof PrimaryRole && this.#outbox.heldTxId !== undefined) {
-      this.#turns.run(() => {
+    if (role instanceof PrimaryRole && this.#outbox.awaitingAcksTxId !== undefined) {
+      this.#lock.run(() => {
         this.#working = true;
         role.acknowledged();
         this.#working = false;
-        this.#endTurn();
+        this.#flushOrDefer();
       });
     }
   }
 
   /** Sends the results of this turn. */
-  #endTurn(): void {
+  #flushOrDefer(): void {
     this.#feeds.moved();
-    this.#outbox.endTurn();
+    this.#outbox.flushOrDefer();
   }
 
   #wakeToFlush(): void {
@@ -636,7 +636,7 @@ export class WriterCore {
     return failure && failureOf(failure, this.#services.runtime.clock.nowMs());
   }
 
-  #failed(error: QuorateError | undefined): void {
+  #reportFailure(error: QuorateError | undefined): void {
     const failure = this.#describe(error);
     this.#feeds.setFailure(failure);
     this.#emit(['failure', failure]);

@@ -21,7 +21,7 @@ import type { WriterPort, WriterStart } from './writer-messages.ts';
 const { clock } = createNodeRuntime();
 
 /** A writer may block this thread when it was the only one that worked for this many turns. */
-const turnsAlone = 16;
+const runsBeforeBlocking = 16;
 
 /** A client on the thread of its writer. */
 export interface OwnClient {
@@ -44,7 +44,7 @@ export class WriterHost {
   readonly #postponed: ToDataThread[] = [];
   /** The writer that worked last, and for how many turns it has been the only one. */
   #latest: HostedWriter | undefined;
-  #turns = 0;
+  #consecutiveRuns = 0;
   /** Number of the writer whose connections are running. */
   readonly #streaming = new AsyncLocalStorage<number>();
 
@@ -58,8 +58,8 @@ export class WriterHost {
   /** Takes messages in the event loop. */
   listen(): void {
     this.#port.on('message', (message: ToDataThread) => {
-      this.#takePostponed();
-      this.#take(message);
+      this.#dispatchPostponed();
+      this.#dispatch(message);
     });
   }
 
@@ -76,9 +76,9 @@ export class WriterHost {
 
   /** Takes messages that have arrived. Blocks this thread until there is one, for at most `limitMs`. */
   takeMessages(limitMs = 0): void {
-    this.#takePostponed();
+    this.#dispatchPostponed();
     for (let next = this.#channel.receive(limitMs); next !== undefined; next = this.#channel.receive(0)) {
-      this.#take(next as ToDataThread);
+      this.#dispatch(next as ToDataThread);
     }
   }
 
@@ -89,13 +89,13 @@ export class WriterHost {
     return id !== undefined;
   }
 
-  #takePostponed(): void {
+  #dispatchPostponed(): void {
     for (const message of this.#postponed.splice(0)) {
-      this.#take(message);
+      this.#dispatch(message);
     }
   }
 
-  #take([id, kind, content]: ToDataThread): void {
+  #dispatch([id, kind, content]: ToDataThread): void {
     if (kind === 'open') {
       const opening = new HostedWriter(this.#contextOf(id));
       this.#writers.set(id, opening);
@@ -104,7 +104,7 @@ export class WriterHost {
     }
     const writer = this.#writers.get(id);
     if (kind === 'requests') {
-      writer?.run(() => writer.take(content));
+      writer?.run(() => writer.deliver(content));
       return;
     }
     this.#writers.delete(id);
@@ -122,14 +122,14 @@ export class WriterHost {
       isOfProgram: this.#isOfProgram,
       post: (message, transfer) => this.#post(id, message, transfer),
       receive: (limitMs) => this.#receive(id, limitMs),
-      during: (work) => this.#streaming.run(id, work),
-      onTurn: () => {
+      runStreaming: (work) => this.#streaming.run(id, work),
+      onLock: () => {
         this.#signals.working = id;
       },
       signals: this.#signals.buffer,
       awaitRequests: () => this.#awaitRequests(id),
       onRun: (writer) => {
-        this.#turns = this.#latest === writer ? this.#turns + 1 : 0;
+        this.#consecutiveRuns = this.#latest === writer ? this.#consecutiveRuns + 1 : 0;
         this.#latest = writer;
       },
       onEnd: () => this.#writers.delete(id),
@@ -138,7 +138,7 @@ export class WriterHost {
 
   /** Whether only one writer has had work for a while, which may therefore block this thread. */
   get #isAlone(): boolean {
-    return this.#turns >= turnsAlone && this.#postponed.length === 0;
+    return this.#consecutiveRuns >= runsBeforeBlocking && this.#postponed.length === 0;
   }
 
   /**
@@ -151,11 +151,11 @@ export class WriterHost {
     let remainingMs = maxBlockedMs;
     while (this.#isAlone && writer?.core?.isAwaitingRequests === true && remainingMs > 0) {
       const seen = this.#signals.posted;
-      if (writer.takeRequests() || this.#receive(id, 0)) {
+      if (writer.pollRequests() || this.#receive(id, 0)) {
         writer.continue();
       } else if (this.#isAlone && !this.#signals.waitForPost(seen, remainingMs)) {
         // The clients of this writer do not send one request after another.
-        this.#turns = 0;
+        this.#consecutiveRuns = 0;
       }
       remainingMs = endMs - clock.monotonicMs();
     }
@@ -168,12 +168,12 @@ export class WriterHost {
     }
     const message = this.#channel.receive(limitMs) as ToDataThread | undefined;
     if (message?.[0] === id && message[1] === 'requests') {
-      this.#writers.get(id)?.take(message[2]);
+      this.#writers.get(id)?.deliver(message[2]);
       return true;
     }
     if (message !== undefined) {
       this.#postponed.push(message);
-      setImmediate(() => this.#takePostponed());
+      setImmediate(() => this.#dispatchPostponed());
     }
     return false;
   }
@@ -185,7 +185,7 @@ class OwnChannel implements BlockingChannel {
   readonly #client: OwnClient;
   #writer: HostedWriter | undefined;
   #requests: unknown;
-  #take: (requests: unknown) => void = () => {};
+  #listener: (requests: unknown) => void = () => {};
   #onClose = () => {};
   readonly #replies: unknown[] = [];
 
@@ -208,7 +208,7 @@ class OwnChannel implements BlockingChannel {
     if (this.#writer === undefined || this.#host.present !== this.#writer) {
       this.#connect();
     }
-    this.#writer?.run(() => this.#take(this.#requests));
+    this.#writer?.run(() => this.#listener(this.#requests));
   }
 
   #connect(): void {
@@ -220,7 +220,7 @@ class OwnChannel implements BlockingChannel {
       functions: this.#client.functions,
       post: (replies) => this.#replies.push(replies),
       onMessage: (listener) => {
-        this.#take = listener;
+        this.#listener = listener;
       },
       onClose: (listener) => {
         this.#onClose = listener;
@@ -263,8 +263,8 @@ interface WriterContext {
   readonly post: (message: FromWriter, transfer?: Parameters<WriterPort['post']>[1]) => void;
   readonly receive: (limitMs: number) => boolean;
   /** Runs connections of this writer, whose errors end only this one. */
-  readonly during: <Result>(work: () => Result) => Result;
-  readonly onTurn: () => void;
+  readonly runStreaming: <Result>(work: () => Result) => Result;
+  readonly onLock: () => void;
   readonly signals: SharedArrayBuffer;
   readonly awaitRequests: () => void;
   readonly onRun: (writer: HostedWriter) => void;
@@ -301,7 +301,7 @@ export class HostedWriter {
     this.#core.open();
     this.#context.post({ opened: true });
     if (requests.length > 0) {
-      this.take(requests);
+      this.deliver(requests);
     }
   }
 
@@ -326,7 +326,7 @@ export class HostedWriter {
 
   #feeds({ feedModule }: WriterStart): FeedRunner | undefined {
     const feeds = feedModule === undefined ? undefined : new LazyFeeds(feedModule);
-    return feeds && { open: (...stream) => this.#context.during(() => feeds.open(...stream)) };
+    return feeds && { open: (...stream) => this.#context.runStreaming(() => feeds.open(...stream)) };
   }
 
   #runtime(): Runtime {
@@ -366,7 +366,7 @@ export class HostedWriter {
   }
 
   #host(): WriterPort {
-    const { post, receive, during, onTurn, isOfProgram, signals } = this.#context;
+    const { post, receive, runStreaming, onLock, isOfProgram, signals } = this.#context;
     const port: WriterPort = {
       post: (message, transfer) => post(message as FromWriter, transfer),
       onMessage: (listener) => {
@@ -374,27 +374,27 @@ export class HostedWriter {
       },
       receive,
       signals,
-      onTurn,
+      onLock,
       onClose: () => {},
       close: () => {},
     };
     // A program may compute for long, and read no connection meanwhile.
     return isOfProgram
       ? { ...port, isOfProgram }
-      : { ...port, openPort: (...wanted) => during(() => openDirectPort(...wanted)) };
+      : { ...port, openPort: (...wanted) => runStreaming(() => openDirectPort(...wanted)) };
   }
 
-  take(requests: unknown): void {
+  deliver(requests: unknown): void {
     this.#listener(requests);
   }
 
   /** Takes requests of clients on other threads, if any have arrived. */
-  takeRequests(): boolean {
-    let hasTaken = false;
+  pollRequests(): boolean {
+    let hasReceived = false;
     this.run(() => {
-      hasTaken = this.#core?.takeRequests() === true;
+      hasReceived = this.#core?.pollRequests() === true;
     });
-    return hasTaken;
+    return hasReceived;
   }
 
   /** Runs a part of the writer's work. An error ends only this writer. */

@@ -19,25 +19,25 @@ export function openLog(services: LogServices, directory: string): TransactionLo
   const { segments, logTail } = start;
   if (segments !== undefined && directory === start.directory) {
     const tail = new SharedLogTail(logTail).read();
-    return taken(services, directory, TransactionLog.resume(runtime.files, path, { segments, tail, segmentSizeBytes }));
+    return publishOpenedLog(services, directory, TransactionLog.resume(runtime.files, path, { segments, tail, segmentSizeBytes }));
   }
   const { log, report } = TransactionLog.open(runtime.files, path, { segmentSizeBytes });
   const { cutBytes } = report;
   if (cutBytes > 0) {
     runtime.logger.warn({ database: start.name, cutBytes }, 'removed an incomplete frame at the end of the log');
   }
-  return taken(services, directory, log);
+  return publishOpenedLog(services, directory, log);
 }
 
 /** Creates a log in a content folder. @throws QuorateError IO_ERROR, DISK_FULL */
 export function createLog(services: LogServices, directory: string, databaseId: Uint8Array): TransactionLog {
   const { runtime, start } = services;
   const options = { segmentSizeBytes: start.limits.logSegmentBytes };
-  return taken(services, directory, TransactionLog.create(runtime.files, logPath(directory), databaseId, options));
+  return publishOpenedLog(services, directory, TransactionLog.create(runtime.files, logPath(directory), databaseId, options));
 }
 
 /** Publishes the state of the log to other threads. */
-export function noteLog(positions: SharedPositions, log: TransactionLog): void {
+export function publishLogState(positions: SharedPositions, log: TransactionLog): void {
   positions.set('logFirst', log.firstTxId);
   positions.set('logBytes', log.sizeBytes);
   positions.set('tipBytes', log.recordBytes);
@@ -56,14 +56,14 @@ export function requireSameDatabase(log: TransactionLog, databaseId: Uint8Array)
   }
 }
 
-function taken(services: LogServices, directory: string, log: TransactionLog): TransactionLog {
+function publishOpenedLog(services: LogServices, directory: string, log: TransactionLog): TransactionLog {
   const { positions, runtime, hybridClock } = services;
   // A killed process may have created the log folder without syncing its parent.
   runtime.files.syncDirectorySync(directory);
   positions.set('tip', log.tip.txId);
   positions.set('durable', log.tip.txId);
   positions.set('term', log.tip.term);
-  noteLog(positions, log);
+  publishLogState(positions, log);
   hybridClock.observeTip(log);
   return log;
 }

@@ -271,8 +271,8 @@ export interface WriterStart {
   readonly neededFrom: number;
   /** URL of the module for inbound streams. */
   readonly feedModule?: string | undefined;
-  /** See `WriterTurns`. Default: 0. */
-  readonly turns?: number | undefined;
+  /** See `WriterLock`. Default: 0. */
+  readonly lockSequence?: number | undefined;
   /** Memory of a `SharedLogTail`, if another thread may continue. */
   readonly logTail?: SharedArrayBuffer | undefined;
   /** Segments of the log, if another thread has already opened it. */
@@ -300,7 +300,7 @@ export interface WriterPort {
   /** The present functions of a client on the writer's thread. */
   functions?(): readonly ProgramFunction[];
   /** Called when the writer begins a turn. Absent if nothing else runs on its thread. */
-  onTurn?(): void;
+  onLock?(): void;
   onClose(listener: () => void): void;
   close(): void;
 }

@@ -20,8 +20,8 @@ const pauseMs = 2;
 const maxPauses = 5;
 
 /** Number of transactions, and size of their records in bytes, at which they are sent earlier: many clients write as much at once. */
-export const collectedTransactions = 16;
-const collectedBytes = 64 * 1024;
+export const coalescedTransactions = 16;
+const coalescedBytes = 64 * 1024;
 
 export interface WriterOutboxOptions {
   /** The node's port, which also receives the events. */
@@ -84,7 +84,7 @@ export class WriterOutbox {
    */
   appended(records: Uint8Array, ackTarget?: AckTarget, traces: readonly RecordTrace[] = []): void {
     const { positions, streamLimitBytes, sendDirectly } = this.#options;
-    if (!this.streaming || (this.#isComputing && ackTarget === undefined && traces.length === 0)) {
+    if (!this.streaming || (this.#isPolledByNode && ackTarget === undefined && traces.length === 0)) {
       return;
     }
     const isSent = ackTarget !== undefined && sendDirectly?.(records, ackTarget, traces) === true;
@@ -101,7 +101,7 @@ export class WriterOutbox {
     if (isSent) {
       this.#ackTarget = ackTarget;
     } else if (ackTarget !== undefined) {
-      this.wantAcks(ackTarget);
+      this.requestAcks(ackTarget);
       this.flush();
     }
   }
@@ -118,22 +118,22 @@ export class WriterOutbox {
   }
 
   /** Sends the acknowledgements that the writer waits for, if they have changed or with `again`. */
-  wantAcks(ackTarget: AckTarget, again = false): void {
-    if (again || !isDeepStrictEqual(ackTarget, this.#ackTarget)) {
+  requestAcks(ackTarget: AckTarget, { resend = false } = {}): void {
+    if (resend || !isDeepStrictEqual(ackTarget, this.#ackTarget)) {
       this.#ackTarget = ackTarget;
       this.emit(['acks-wanted', ackTarget]);
     }
   }
 
   /** The transaction that waits until replicas have it on disk, if any. */
-  get heldTxId(): number | undefined {
+  get awaitingAcksTxId(): number | undefined {
     const { count, txId } = this.#ackTarget?.durable ?? noGoal;
     return count > 0 && this.#options.positions.get('commit') < txId ? txId : undefined;
   }
 
   /** Lets the node's thread look after all replicas: a direct connection does not do its part. */
-  callNode(): void {
-    if (this.#ackTarget !== undefined && this.heldTxId !== undefined) {
+  fallBackToNode(): void {
+    if (this.#ackTarget !== undefined && this.awaitingAcksTxId !== undefined) {
       this.emit(['acks-wanted', this.#ackTarget]);
     }
     this.#sentPositions = [];
@@ -142,7 +142,7 @@ export class WriterOutbox {
 
   /** Cancels the target of an earlier role. */
   expectNoAcks(): void {
-    this.wantAcks({ durable: noGoal, applied: noGoal });
+    this.requestAcks({ durable: noGoal, applied: noGoal });
     this.emit(['ack-status', 'reached']);
   }
 
@@ -156,7 +156,7 @@ export class WriterOutbox {
     const { host, positions } = this.#options;
     const toHost = this.#replies.get(host) ?? [];
     this.#replies.delete(host);
-    this.flushToOthers();
+    this.flushClientReplies();
     this.#emitRecords();
     const current = this.#positions();
     if (!this.#isSent(current)) {
@@ -172,15 +172,15 @@ export class WriterOutbox {
   }
 
   /** Sends everything. What no client waits for is collected, because waking the node's thread costs a third of a write. */
-  endTurn(): void {
+  flushOrDefer(): void {
     if (this.#events.length > 0 || this.#replies.has(this.#options.host)) {
       this.flush();
       return;
     }
-    this.flushToOthers();
+    this.flushClientReplies();
     const isFirst = this.#records.length > 0 && this.#batchingTimer === undefined;
-    if (isFirst || this.#hasCollected || (this.#isComputing && this.#options.positions.get('watched') === 0)) {
-      this.#flushNews();
+    if (isFirst || this.#isBufferFull || (this.#isPolledByNode && this.#options.positions.get('watched') === 0)) {
+      this.#flushUpdates();
     } else if (!this.#isSent(this.#positions())) {
       this.#flushAfter(this.isPrimary && !this.streaming ? idleBatchingWindowMs : batchingWindowMs);
     }
@@ -190,19 +190,19 @@ export class WriterOutbox {
    * Whether the thread of a program may have no time for timers. The node and its replicas would slow down each write that the program waits
    * for, so the node looks now and then for what was committed, and reads it from the log. See `DataThreads`.
    */
-  get #isComputing(): boolean {
+  get #isPolledByNode(): boolean {
     return this.#options.host.isOfProgram === true && this.isPrimary && this.#batchingTimer !== undefined;
   }
 
   /** Whether no more records should be collected. On a replica, the upstream has collected them. */
-  get #hasCollected(): boolean {
+  get #isBufferFull(): boolean {
     const transactions = this.#options.positions.get('tip') - (this.#sentPositions[0] ?? 0);
-    const isFull = transactions >= collectedTransactions || this.#recordsBytes >= collectedBytes;
+    const isFull = transactions >= coalescedTransactions || this.#recordsBytes >= coalescedBytes;
     return this.#records.length > 0 && (isFull || !this.isPrimary);
   }
 
   /** Sends everything. On a primary, the next news waits for more. */
-  #flushNews(): void {
+  #flushUpdates(): void {
     this.#options.positions.set('watched', 1);
     this.flush();
     if (this.isPrimary && this.streaming) {
@@ -220,13 +220,13 @@ export class WriterOutbox {
       if (pauses > 1 && txId !== lastTxId && txId !== this.#sentPositions[0]) {
         this.#flushAfter(delayMs, pauses - 1);
       } else if (this.#records.length > 0 || !this.#isSent(this.#positions())) {
-        this.#flushNews();
+        this.#flushUpdates();
       }
     });
   }
 
   /** Sends answers to other threads first, because clients wait for them. */
-  flushToOthers(): void {
+  flushClientReplies(): void {
     for (const [port, replies] of this.#replies) {
       if (port !== this.#options.host) {
         this.#replies.delete(port);

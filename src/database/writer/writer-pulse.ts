@@ -6,39 +6,39 @@ import type { SharedPositions } from './shared-positions.ts';
  * writes to the database file only then, which short reads rely on. Nothing runs any more when another thread has taken over the
  * database.
  */
-export class WriterTurns {
+export class WriterLock {
   readonly #positions: SharedPositions;
   readonly #mayMove: () => boolean;
   readonly #onTurn: () => void;
-  #isRunning = false;
+  #isHeld = false;
   /** The number after the last turn. */
-  #turns: number;
+  #sequence: number;
 
   /**
-   * @param turns the number at which this writer starts
+   * @param sequence the number at which this writer starts
    * @param mayMove whether everything that was begun is finished, so that another thread could continue
-   * @param onTurn called when a turn begins
+   * @param onLock called when a turn begins
    */
-  constructor(positions: SharedPositions, turns = 0, mayMove = () => false, onTurn = () => {}) {
+  constructor(positions: SharedPositions, sequence = 0, mayMove = () => false, onLock = () => {}) {
     this.#positions = positions;
-    this.#turns = turns;
+    this.#sequence = sequence;
     this.#mayMove = mayMove;
-    this.#onTurn = onTurn;
+    this.#onTurn = onLock;
   }
 
-  get isRunning(): boolean {
-    return this.#isRunning;
+  get isHeld(): boolean {
+    return this.#isHeld;
   }
 
   run(action: () => void): void {
-    if (this.#isRunning) {
+    if (this.#isHeld) {
       action();
       return;
     }
-    if (!this.#positions.changeTurns(this.#turns, this.#turns + 1)) {
+    if (!this.#positions.swapLockSequence(this.#sequence, this.#sequence + 1)) {
       return;
     }
-    this.#isRunning = true;
+    this.#isHeld = true;
     this.#onTurn();
     let mayMove = false;
     try {
@@ -46,18 +46,18 @@ export class WriterTurns {
       mayMove = this.#mayMove();
     } finally {
       this.#positions.set('mayMove', Number(mayMove));
-      this.#turns = this.#positions.add('turns', 1);
-      this.#isRunning = false;
+      this.#sequence = this.#positions.releaseWriterLock();
+      this.#isHeld = false;
     }
   }
 
   /** Whether another thread has taken over the database. */
   get hasMoved(): boolean {
-    return !this.#isRunning && this.#positions.get('turns') !== this.#turns;
+    return !this.#isHeld && this.#positions.lockSequence !== this.#sequence;
   }
 
   /** Timers whose actions are counted, too. */
-  counting(timers: Timers): Timers {
+  guardTimers(timers: Timers): Timers {
     return {
       after: (delayMs, action) => timers.after(delayMs, () => this.run(action)),
       sleep: (delayMs, signal) => timers.sleep(delayMs, signal),
@@ -74,7 +74,7 @@ export function duringLongWork(positions: SharedPositions, work: () => void): vo
   try {
     work();
   } finally {
-    positions.add('turns', 2);
+    positions.resetWatchdog();
     positions.set('longWork', 0);
   }
 }
@@ -84,20 +84,20 @@ export function duringLongWork(positions: SharedPositions, work: () => void): vo
  * begun is not finished.
  * @returns the number of turns at which the next writer starts
  */
-export function takeFromWriter(positions: SharedPositions): number | undefined {
-  const turns = positions.get('turns');
-  const next = turns + 2;
-  return turns % 2 === 0 && positions.get('mayMove') === 1 && positions.changeTurns(turns, next) ? next : undefined;
+export function fenceWriter(positions: SharedPositions): number | undefined {
+  const sequence = positions.lockSequence;
+  const next = sequence + 2;
+  return sequence % 2 === 0 && positions.get('mayMove') === 1 && positions.swapLockSequence(sequence, next) ? next : undefined;
 }
 
 /**
  * Measures from another thread how long a writer has been busy with one turn. Its work in SQLite or on the disk cannot be
  * interrupted, and it answers no requests meanwhile. Threads have no common clock, so the time counts from the first observation.
  */
-export class WriterPulse {
+export class WriterWatchdog {
   readonly #positions: SharedPositions;
   readonly #clock: Clock;
-  #seenTurns = 0;
+  #seenCount = 0;
   #sinceMs = 0;
 
   constructor(positions: SharedPositions, clock: Clock) {
@@ -108,15 +108,15 @@ export class WriterPulse {
   /**
    * Milliseconds since the current turn was first observed; 0 if the writer is idle, and during long work unless that counts.
    */
-  silentMs(countsLongWork = false): number {
+  stalledMs({ countsLongWork = false } = {}): number {
     // Read this before the turns: long work ends with a new turn.
-    const isExcused = !countsLongWork && this.#positions.get('longWork') === 1;
-    const turns = this.#positions.get('turns');
+    const isExempt = !countsLongWork && this.#positions.get('longWork') === 1;
+    const count = this.#positions.watchdogCount;
     const nowMs = this.#clock.monotonicMs();
-    if (turns !== this.#seenTurns) {
-      this.#seenTurns = turns;
+    if (count !== this.#seenCount) {
+      this.#seenCount = count;
       this.#sinceMs = nowMs;
     }
-    return isExcused || turns % 2 === 0 ? 0 : nowMs - this.#sinceMs;
+    return isExempt || count % 2 === 0 ? 0 : nowMs - this.#sinceMs;
   }
 }

@@ -31,32 +31,32 @@ const ownLane = '';
 
 /** Waiting requests; users take turns. Those that need more replicas than are connected let the others pass. */
 export class WriterQueue {
-  readonly #acks: Pick<AckMonitor, 'rule' | 'isShut' | 'refusal'>;
+  readonly #acks: Pick<AckMonitor, 'rule' | 'lacksReplicas' | 'refusal'>;
   readonly #lanes = new UserLanes<Queued>();
   /** Requests that wait for replicas to connect, in order of arrival. */
-  #shut: Queued[] = [];
+  #parked: Queued[] = [];
 
-  constructor(acks: Pick<AckMonitor, 'rule' | 'isShut' | 'refusal'>) {
+  constructor(acks: Pick<AckMonitor, 'rule' | 'lacksReplicas' | 'refusal'>) {
     this.#acks = acks;
   }
 
   /** Whether a request must not start, because it needs more replicas than are connected. */
-  get isShut(): boolean {
-    this.#putShutAside();
-    return this.#shut.length > 0;
+  get lacksReplicas(): boolean {
+    this.#parkBlocked();
+    return this.#parked.length > 0;
   }
 
-  #putShutAside(): void {
-    for (let next = this.#lanes.first; next && this.#acks.isShut(this.#ruleOf(next)); next = this.#lanes.first) {
+  #parkBlocked(): void {
+    for (let next = this.#lanes.first; next && this.#acks.lacksReplicas(this.#ruleOf(next)); next = this.#lanes.first) {
       this.#lanes.shift();
-      this.#shut.push(next);
+      this.#parked.push(next);
     }
   }
 
   /** Takes back what was put aside. Call this when more replicas are connected, or fewer are needed. */
-  reopen(): void {
-    const entries = this.#shut;
-    this.#shut = [];
+  unpark(): void {
+    const entries = this.#parked;
+    this.#parked = [];
     for (const entry of entries.toReversed()) {
       this.#lanes.putBack(userOf(entry), entry);
     }
@@ -77,7 +77,7 @@ export class WriterQueue {
 
   /** The next request that may start. */
   get first(): Queued | undefined {
-    this.#putShutAside();
+    this.#parkBlocked();
     return this.#lanes.first;
   }
 
@@ -110,13 +110,13 @@ export class WriterQueue {
 
   /** Lowers the requirements of waiting transactions to this rule. */
   relax(rule: AckRule): void {
-    this.reopen();
+    this.unpark();
     const relaxed = (pending: PendingTransaction) => ({ ...pending, acks: lowerOf(pending.acks, rule) });
     this.#lanes.revise((entry) => ('pending' in entry ? { ...entry, pending: relaxed(entry.pending) } : entry));
   }
 
   /** Fails all requests that have waited too long for replicas to connect. */
-  refuseShut(): void {
+  expireParked(): void {
     this.#failWhere((entry) => this.#acks.refusal(this.#ruleOf(entry), entry.sinceMs));
   }
 
@@ -144,7 +144,7 @@ export class WriterQueue {
       return undefined;
     };
     this.#lanes.revise(keep);
-    this.#shut = this.#shut.map(keep).filter((entry) => entry !== undefined);
+    this.#parked = this.#parked.map(keep).filter((entry) => entry !== undefined);
   }
 }
 
@@ -238,13 +238,13 @@ export class UserLanes<Entry> {
       }
       lane = new Lane(user);
       this.#lanes.set(user, lane);
-      this.#endTurn();
+      this.#rotate();
     }
     return lane;
   }
 
   /** Moves the user who was served last to the end. */
-  #endTurn(): void {
+  #rotate(): void {
     const [first] = this.#lanes.values();
     if (first !== undefined && first.user === this.#lastUser) {
       this.#lanes.delete(first.user);
@@ -265,7 +265,7 @@ export class UserLanes<Entry> {
       if (lane.isEmpty) {
         this.#lanes.delete(lane.user);
       }
-      this.#endTurn();
+      this.#rotate();
     }
   }
 

@@ -26,7 +26,7 @@ export class LocalFile {
   #holds = 0;
   readonly #mayShare: boolean;
   /** The turns of the writer at the last read, and how many reads in a row have seen this number. */
-  #seenTurns = -1;
+  #seenVersion = -1;
   #reads = 0;
   /** Whether these reads share a snapshot. */
   #isShared = false;
@@ -38,16 +38,16 @@ export class LocalFile {
 
   /** Opened again after a snapshot has replaced the file, or when a full disk has room again, but not while it is pinned or held. */
   get connection(): ReadConnection {
-    this.#loadTurns();
+    this.#loadVersion();
     return this.#opened;
   }
 
-  /** Ends the shared snapshot if the writer has begun a turn since it was taken. The file changes only during a turn. */
-  #loadTurns(): void {
-    const turns = this.#options.positions.get('turns');
-    if (turns !== this.#seenTurns) {
+  /** Ends the shared snapshot if the writer has acquired its lock since it was taken. The file changes only under that lock. */
+  #loadVersion(): void {
+    const version = this.#options.positions.seqlockVersion;
+    if (version !== this.#seenVersion) {
       this.endSharing();
-      this.#seenTurns = turns;
+      this.#seenVersion = version;
       this.#reads = 0;
     }
   }
@@ -70,9 +70,9 @@ export class LocalFile {
    * loop: SQLite then needs no locks, which take almost half of the time of a short read.
    */
   get reader(): ReadConnection {
-    // The turns are loaded once, before the snapshot is taken. A later number would claim a write that the snapshot lacks.
+    // The seqlock version is loaded once, before the snapshot is taken. A later number would claim a write that the snapshot lacks.
     const { connection } = this;
-    const isWriterIdle = this.#seenTurns % 2 === 0;
+    const isWriterIdle = this.#seenVersion % 2 === 0;
     this.#reads += 1;
     const isWorthIt = this.#mayShare && isWriterIdle && this.#reads > readsBeforeSharing;
     if (isWorthIt && !this.#isShared && this.#holds === 0 && !connection.isSingleUse) {

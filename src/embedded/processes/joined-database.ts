@@ -119,12 +119,12 @@ export class JoinedDatabase {
   }
 
   #note({ content, applied, turns, termStarts }: PositionsNews): void {
-    this.#positions.set('turns', turns);
+    this.#positions.mirrorSeqlockVersion(turns);
     this.#positions.set('content', content);
     if (termStarts === undefined) {
       this.#positions.set('applied', applied);
     } else {
-      this.#positions.showOpened(applied, { termStarts: () => termStarts });
+      this.#positions.publishOpened(applied, { termStarts: () => termStarts });
     }
   }
 }

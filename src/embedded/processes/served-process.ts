@@ -237,7 +237,7 @@ class ServedDatabase implements WriterPort {
     const { positions } = this.#shared;
     const content = positions.get('content');
     const applied = positions.get('applied');
-    const turns = positions.get('turns');
+    const turns = positions.seqlockVersion;
     const { termStarts } = positions.history;
     const isBusy = turns % 2 === 1;
     const hasNewTerms = termStarts !== this.#sentTerms;
