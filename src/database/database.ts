@@ -238,10 +238,12 @@ export class Database implements AsyncDisposable {
 
   #onEvent(event: WriterEvent): void {
     switch (event[0]) {
-      case 'appended':
-        this.#positions.add('streamedBytes', -event[1].length);
-        this.#source.appended(event[1], event[2], event[3]);
-        return;
+      case 'appended': {
+const [, records, lastTxId, traces] = event;
+        this.#positions.add('streamedBytes', -records.length);
+        this.#source.appended(records, lastTxId, traces);
+return;
+}
       case 'truncated':
         this.#source.forget();
         return this.#holds.truncated(event[1]);
@@ -267,12 +269,14 @@ export class Database implements AsyncDisposable {
         return this.#acks.wanted(event[1]);
       case 'ack-status':
         return this.#acks.changed(event[1]);
-      case 'moved':
+      case 'moved': {
+const [, tip, commit, byProgram] = event;
         this.#checkLogStart();
-        this.#source.moved({ tip: event[1], commit: event[2] });
+        this.#source.moved({ tip, commit });
         this.#sink.moved();
         this.#waiters.moved();
-        return this.#walLimit.check(event[3]);
+        return this.#walLimit.check(byProgram);
+}
     }
   }
 

@@ -161,29 +161,40 @@ export class PrimaryRole implements WriterRole {
 
   accept(request: ClientRequest, call: Call): void {
     switch (request[0]) {
-      case 'transact':
-        return this.#withLockTimeout(call, request[4]?.lockTimeoutMs, (timed, lockDeadlineMs) => {
-          const pending = this.#createPending(timed, request[2], request[3], request[4], request[5]);
-          pending.request = request[1];
+      case 'transact': {
+        const [, id, statements, bigint, extras, user] = request;
+        return this.#withLockTimeout(call, extras?.lockTimeoutMs, (timed, lockDeadlineMs) => {
+          const pending = this.#createPending(timed, statements, bigint, extras, user);
+          pending.request = id;
           pending.lockDeadlineMs = lockDeadlineMs;
           const kind = isCompaction(pending.statements) ? 'compact' : 'transact';
           this.#enqueue({ kind, pending, sinceMs: pending.sinceMs });
         });
-      case 'begin':
-        return this.#withLockTimeout(call, request[2]?.lockTimeoutMs, (timed, lockDeadlineMs) => {
+      }
+      case 'begin': {
+        const [, , options, user] = request;
+        return this.#withLockTimeout(call, options?.lockTimeoutMs, (timed, lockDeadlineMs) => {
           const sinceMs = this.#services.runtime.clock.monotonicMs();
-          const user = request[3] ?? '';
-          this.#enqueue({ kind: 'begin', call: timed, options: request[2], user, sinceMs, lockDeadlineMs });
+          this.#enqueue({ kind: 'begin', call: timed, options, user: user ?? '', sinceMs, lockDeadlineMs });
         });
-      case 'run':
-        return call.succeed(compactResult(this.run(request[2], request[3], request[4], call.functions)));
-      case 'describe':
-        return call.succeed(this.#sessionWith(request[2], call.functions).describe(request[3]));
-      case 'commit':
-        return this.#sessionOf(request[2]).commit(this.#createPending(call, [], false, request[3]));
-      case 'rollback':
-        this.#sessionOf(request[2]).abort(undefined);
-        return call.succeed(undefined);
+      }
+      case 'run': {
+        const [, , transaction, statement, bigint] = request;
+        return call.succeed(compactResult(this.run(transaction, statement, bigint, call.functions)));
+      }
+      case 'describe': {
+        const [, , transaction, sql] = request;
+        return call.succeed(this.#sessionWith(transaction, call.functions).describe(sql));
+      }
+      case 'commit': {
+        const [, , transaction, extras] = request;
+        return this.#sessionOf(transaction).commit(this.#createPending(call, [], false, extras));
+      }
+      case 'rollback': {
+const [, , transaction] = request;
+this.#sessionOf(transaction).abort(undefined);
+return call.succeed(undefined);
+}
     }
   }
 

@@ -1,4 +1,4 @@
-import { QuorateError, type SerializedError } from '../../errors/interface.ts';
+import { QuorateError } from '../../errors/interface.ts';
 import type { Clock } from '../../runtime/interface.ts';
 import type { Statement, StatementDescription, StatementResult } from '../../sqlite/interface.ts';
 import type { BeginOptions, Position, TransactOptions } from '../types.ts';
@@ -101,10 +101,11 @@ export class BlockingWriter {
       this.#abandon(request);
       throw expired(this.#replyTimeoutMs);
     }
-    if (reply[1] !== null) {
-      throw QuorateError.deserialize(reply[1] as SerializedError);
+    const [, error, value] = reply;
+    if (error !== null) {
+      throw QuorateError.deserialize(error);
     }
-    return reply[2] as T;
+    return value as T;
   }
 
   /** A statement that was reported as failed may still run, so its transaction must not commit. */
@@ -140,13 +141,13 @@ export class BlockingWriter {
   }
 
   #findReply(id: number, replies: readonly WriterReply[]): WriterReply | undefined {
-    for (const reply of replies) {
-      if (this.#abandoned.delete(reply[0]) && reply[1] === null) {
-        const [transaction] = reply[2] as BegunValue;
+    for (const [repliedId, error, value] of replies) {
+      if (this.#abandoned.delete(repliedId) && error === null) {
+        const [transaction] = value as BegunValue;
         this.#rollBackWithoutAnswer(transaction);
       }
     }
-    return replies.find((reply) => reply[0] === id);
+    return replies.find(([repliedId]) => repliedId === id);
   }
 }
 

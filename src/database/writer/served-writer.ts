@@ -55,12 +55,17 @@ export class ServedWriter {
       }
       case 'begin':
         return await this.#begin(request);
-      case 'run':
-        return compactResult(await this.#find(request[2]).run(request[3], { bigint: request[4] }));
-      case 'describe':
-        return await this.#find(request[2]).describe(request[3]);
+      case 'run': {
+const [, , transaction, statement, bigint] = request;
+return compactResult(await this.#find(transaction).run(statement, { bigint }));
+}
+      case 'describe': {
+const [, , transaction, sql] = request;
+return await this.#find(transaction).describe(sql);
+}
       case 'commit': {
-        const { term, txId } = await this.#commit(request[2], request[3]?.key);
+        const [, , transaction, extras] = request;
+const { term, txId } = await this.#commit(transaction, extras?.key);
         return [term, txId, [], 0] satisfies TransactValue;
       }
       case 'rollback':

@@ -1,6 +1,6 @@
 import type { MessagePort, Transferable } from 'node:worker_threads';
 import type { DatabaseLimits } from '../../config/interface.ts';
-import { assertInvariant, QuorateError, type SerializedError } from '../../errors/interface.ts';
+import { assertInvariant, QuorateError } from '../../errors/interface.ts';
 import { exceedsShare } from '../../runtime/interface.ts';
 import type { SqlValue, Statement, StatementResult } from '../../sqlite/interface.ts';
 import { inSpan, type Span } from '../../tracing/interface.ts';
@@ -321,24 +321,24 @@ export class WriterClient implements Writer {
     if (this.#closed !== undefined) {
       return;
     }
-    for (const reply of replies) {
-      const waiting = this.#waiting.get(reply[0]);
-      assertInvariant(waiting !== undefined, `the writer answered unknown request ${reply[0]}`);
-      this.#waiting.delete(reply[0]);
+    for (const [id, error, result] of replies) {
+      const waiting = this.#waiting.get(id);
+      assertInvariant(waiting !== undefined, `the writer answered unknown request ${id}`);
+      this.#waiting.delete(id);
       this.#shares.remove(waiting.user, waiting.sizeBytes);
       if (waiting.isLarge) {
         this.#large.answered(waiting.sizeBytes);
       }
-      if (reply[1] === null && mayCommit(waiting.request) && this.#lease?.isValid === false) {
-        const value = reply[2] as TransactValue;
+      if (error === null && mayCommit(waiting.request) && this.#lease?.isValid === false) {
+        const value = result as TransactValue;
         const [term, txId] = value;
         this.#lease.afterRenewal((isRenewed) =>
           isRenewed ? waiting.resolve(value as never) : waiting.reject(leaseEnded({ txId, term })),
         );
-      } else if (reply[1] === null) {
-        waiting.resolve(reply[2] as never);
+      } else if (error === null) {
+        waiting.resolve(result as never);
       } else {
-        waiting.reject(QuorateError.deserialize(reply[1] as SerializedError));
+        waiting.reject(QuorateError.deserialize(error));
       }
     }
   }
