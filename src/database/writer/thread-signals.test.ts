@@ -8,7 +8,7 @@ import { ThreadSignals } from './thread-signals.ts';
 const post = `
   import { workerData } from 'node:worker_threads';
   const { ThreadSignals } = await import(workerData.module);
-  new ThreadSignals(workerData.buffer).notePost();
+  new ThreadSignals(workerData.buffer).notifyPosted();
 `;
 
 test('who waits for a post is woken by it, and does not wait for one that has come already', async () => {
