@@ -1,3 +1,4 @@
+/** Gives a closed or new primary its first content: from a SQLite file, from another folder, or as a copy of another database. */
 import path from 'node:path';
 import { TransactionLog } from '../log/interface.ts';
 import { type AppliedPosition, copySnapshot } from '../sqlite/interface.ts';
@@ -51,7 +52,10 @@ export function adoptContent(
   });
 }
 
-/** Size of a file, in bytes, from which it becomes the content itself. The log of a smaller one has its rows, for consumers of changes. */
+/**
+ * A file of at least this many bytes is adopted as the content. A smaller one is imported row by row, so that its rows are in the log for
+ * consumers of change streams.
+ */
 const adoptedBytes = 16 * 1024 * 1024;
 
 interface ImportedDatabase {

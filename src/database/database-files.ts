@@ -1,3 +1,7 @@
+/**
+ * The folder of a database: `settings.json` with its role, term and promise, and numbered content folders, each with a SQLite file and its
+ * log. The settings name the current content, so one atomic write replaces it, also across a crash (I10).
+ */
 import path from 'node:path';
 import * as v from 'valibot';
 import { isQuorateError, QuorateError } from '../errors/interface.ts';
@@ -123,7 +127,7 @@ export class DatabaseFiles {
   readonly #context: DatabaseContext;
   #settings: DatabaseSettings;
   #content: number;
-  /** Requests ask for it all the time. */
+  /** Cached, because every read request needs it. */
   #sqlitePath: string;
   #replaceThrough: number | undefined;
   #promise: TermPromise | undefined;
@@ -131,7 +135,7 @@ export class DatabaseFiles {
   #repair: RepairPoint | undefined;
   #awaitedRepair: number | undefined;
   /**
-   * It last ran as a primary that waited for no replicas, and nothing was saved since: everything durable in its log is
+   * Whether this copy last ran as a primary that waited for no replicas, and nothing was saved since: everything durable in its log is
    * committed.
    */
   #hasCommittedAll: boolean;

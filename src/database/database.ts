@@ -74,9 +74,9 @@ export class Database implements AsyncDisposable {
     () => this.#context.runtime.clock.monotonicMs(),
   );
   readonly #files: DatabaseFiles;
-  /** Undefined before it has opened the database, and after it has closed it. */
+  /** Undefined until the writer has opened the database, and after it has closed it. */
   #writer: StartedWriter | undefined;
-  /** Whether the writer takes requests. */
+  /** Whether the writer accepts requests. */
   #isOpen = false;
   readonly #watchdog: WriterWatchdog;
   #failure: DatabaseFailure | undefined;
@@ -239,11 +239,11 @@ export class Database implements AsyncDisposable {
   #onEvent(event: WriterEvent): void {
     switch (event[0]) {
       case 'appended': {
-const [, records, lastTxId, traces] = event;
+        const [, records, lastTxId, traces] = event;
         this.#positions.add('streamedBytes', -records.length);
         this.#source.appended(records, lastTxId, traces);
-return;
-}
+        return;
+      }
       case 'truncated':
         this.#source.forget();
         return this.#holds.truncated(event[1]);
@@ -270,13 +270,13 @@ return;
       case 'ack-status':
         return this.#acks.changed(event[1]);
       case 'moved': {
-const [, tip, commit, byProgram] = event;
+        const [, tip, commit, byProgram] = event;
         this.#checkLogStart();
         this.#source.moved({ tip, commit });
         this.#sink.moved();
         this.#waiters.moved();
         return this.#walLimit.check(byProgram);
-}
+      }
     }
   }
 
@@ -362,7 +362,7 @@ const [, tip, commit, byProgram] = event;
     if (mayHaveOwnRows && this.#positions.get('applied') > 0) {
       this.#files.keepContent();
     }
-    // Until the writer has opened the new file, nobody may take a part for a whole database.
+    // Mark the content as partial until the writer has opened the new file, so that nobody mistakes a publication for a whole database.
     this.#positions.set('partial', 1);
     this.#files.switchTo(content, txId);
     const { contentDirectory: directory, role } = this.#files;
@@ -490,7 +490,7 @@ const [, tip, commit, byProgram] = event;
       this.#files.requireSnapshot(this.#positions.get('tip'));
     }
     if (this.settings.group === undefined && this.#files.promise !== undefined) {
-      // It was given to a group that this database has left, and could keep it from following an upstream.
+      // The promise was given to a group that this database has left, and could keep it from following an upstream.
       this.#files.forgetPromise();
       this.#positions.set('promised', 0);
     }

@@ -31,7 +31,8 @@ export class DiskFloor {
   }
 
   /**
-   * @param neededBytes what will be written, if that is known. The free space that writes leave is for it, too
+   * Refuses a write if too little space is free.
+   * @param neededBytes size of the write, if it is known. The write may use the reserve of `minFreeBytes`
    * @throws QuorateError DISK_FULL while too little is free; IO_ERROR
    */
   check(neededBytes = 0): void {

@@ -1,3 +1,7 @@
+/**
+ * Runs work on whole database files, such as hashing, checking and exporting, on worker threads, so that it blocks neither the node's
+ * thread nor a writer.
+ */
 import { createHash } from 'node:crypto';
 import { Worker } from 'node:worker_threads';
 import { asQuorateError, QuorateError, type SerializedError } from '../errors/interface.ts';

@@ -1,3 +1,7 @@
+/**
+ * The types that the `database` layer shares with higher layers: settings, positions, and the interfaces for writing, for sending the log
+ * (`ReplicationSource`) and for receiving it (`ReplicationSink`).
+ */
 import type { AckLevel } from '../api/interface.ts';
 import type { ErrorCode } from '../errors/interface.ts';
 import type { LogPosition, RecordBatch, Term, TxId } from '../log/interface.ts';
@@ -134,7 +138,7 @@ export interface TransactOptions {
   readonly keepsResults?: boolean | undefined;
   /** Pragmas that the client has set on its connection. */
   readonly pragmas?: TransactionPragmas | undefined;
-  /** Users take turns when many transactions wait. Default: the application itself. */
+  /** Waiting transactions are served round-robin by user. Default: the application itself. */
   readonly user?: string | undefined;
   /**
    * How long it may wait for the write lock or for a primary, in milliseconds. If it has not begun by then, it is withdrawn, and fails with
@@ -184,7 +188,7 @@ export interface Writer {
    * DISK_FULL …; `details.statement` is the index of the failed statement.
    */
   transact(statements: readonly Statement[], options?: TransactOptions): Promise<TransactResult>;
-  /** Waits for its turn, then has exclusive use of the writer until it ends or exceeds its idle or total time limit. */
+  /** Waits in the queue, then has exclusive use of the writer until it ends or exceeds its idle or total time limit. */
   begin(options?: BeginOptions): Promise<InteractiveTransaction>;
 }
 
@@ -289,7 +293,7 @@ export interface ReplicationSource {
   bytesAt(txId: TxId): Promise<number>;
   /** Bytes of the SQLite file. */
   databaseBytes(): number;
-  /** Whether it has only a part of another database. Then a new replica must not see what was in this part before. */
+  /** Whether the database has only a part of another one. A new replica must then not see rows that this part contained earlier. */
   isPartial(): boolean;
   /**
    * Keeps the log after `durableTxId` for a replica.
@@ -380,10 +384,10 @@ export interface ReplicationSink {
     awaited?: Awaited,
     traces?: readonly RecordTrace[],
   ): Promise<void>;
-  /** Takes a higher commit position without new records. */
+  /** Accepts a higher commit position without new records. */
   commitTo(commitTxId: TxId, term: Term): void;
   /**
-   * Shows everything that is committed in one step, on a replica with a schedule.
+   * Applies everything that is committed in one SQLite transaction, on a replica with a schedule.
    * @throws QuorateError DIVERGED, SCHEMA_MISMATCH, DISK_FULL …; readers still see the old state then
    */
   showAll(): Promise<void>;

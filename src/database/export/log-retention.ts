@@ -82,7 +82,7 @@ export interface LogRetentionOptions {
 export class LogRetention {
   readonly #options: LogRetentionOptions;
   #neededFrom: TxId;
-  /** The log must contain nothing that they cannot apply. */
+  /** Replicas that run an earlier version. The log must contain nothing that they cannot apply. */
   earlierReplicas: readonly RecordReader[] = [];
   #consumers: readonly ConsumerRow[] = [];
   #nextMs = 0;
@@ -149,7 +149,7 @@ export class LogRetention {
   #target(log: TransactionLog, segments: readonly SegmentInfo[]): TxId {
     const { clock, limits, isDiskShort } = this.#options;
     const beganAtMs = ({ firstTxId }: SegmentInfo) => timeOf(log, firstTxId);
-    // One that has already lost what it needs keeps nothing.
+    // A consumer whose next record is already deleted retains nothing.
     const next = this.#consumers.map(({ txId }) => txId + 1).filter((txId) => txId >= log.firstTxId);
     const neededFrom = Math.min(this.#neededFrom, ...next);
     const state = { segments, neededFrom, limits, isDiskShort: isDiskShort() };

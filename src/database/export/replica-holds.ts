@@ -11,7 +11,7 @@ import { restrictingReaders, versionsSchema } from './replica-versions.ts';
 
 const fileName = 'replicas.json';
 
-/** How often the positions of replicas are passed on, in milliseconds. */
+/** How often the writer is told which records replicas still need, in milliseconds. */
 const intervalMs = 5000;
 
 /**
@@ -20,7 +20,7 @@ const intervalMs = 5000;
  */
 const saveIntervalMs = 60_000;
 
-/** How often it is saved that a replica is still there, while its position does not change, until it would be forgotten. */
+/** The last-seen time of a replica whose position does not change is saved this many times per retention period. */
 const savesUntilForgotten = 100;
 
 /** Maximum number of known replicas. Beyond it, the user with the most loses the one that was silent the longest. */
@@ -131,8 +131,8 @@ export class ReplicaHolds {
   }
 
   /**
-   * Takes the position of a replica. A new replica, or one with less than before, keeps its records at once. One that connects
-   * only at intervals keeps none.
+   * Updates the position of a replica. For a new one, or one that has less than before, the log is retained at once. Nothing is retained
+   * for one that connects only at intervals.
    * @throws QuorateError PERMISSION_DENIED when its id or its name belongs to another user
    */
   update(replica: KnownReplica, user: ReplicaUser): void {
@@ -177,7 +177,7 @@ export class ReplicaHolds {
     }
   }
 
-  /** Takes the versions of a known replica that waits for changes without a stream. It may have been upgraded since its last one. */
+  /** Updates the versions of a known replica that waits for changes without a stream. It may have been upgraded since its last one. */
   noteVersions(replicaId: string, versions: NodeVersions | undefined): void {
     const known = this.#replicas.get(replicaId);
     if (known !== undefined && !isEqual(known.versions, versions)) {
@@ -365,7 +365,7 @@ export class ReplicaHolds {
   #write(): void {
     this.#changed = !this.#file.write([...this.#replicas.values()]);
     this.#savedAtMs = this.#options.runtime.clock.nowMs();
-    // Also after an error: on a full disk, the log must become shorter.
+    // Positions count as saved even if the write has failed, so that the log can still be shortened on a full disk.
     this.#markSaved();
   }
 

@@ -1,3 +1,4 @@
+/** Tracks which versions direct and indirect replicas run, so that a primary logs nothing that one of them cannot apply. */
 import * as v from 'valibot';
 import type { IndirectReplica, NodeVersions } from '../../proto/interface.ts';
 import { latestOperation, type RecordReader, sqliteVersion } from '../../sqlite/interface.ts';
@@ -18,7 +19,7 @@ export function checkedVersions(versions: NodeVersions | undefined): NodeVersion
   return v.is(versionsSchema, versions) ? versions : undefined;
 }
 
-/** The same for the indirect replicas that it has sent. */
+/** Limits and validates the indirect replicas that another node has reported. */
 export function checkedIndirectReplicas(replicas: readonly IndirectReplica[]): IndirectReplica[] {
   return replicas.slice(0, maxIndirectReplicas).map(({ replicaId, replicaName, versions }) => ({
     replicaId: replicaId.slice(0, maxNameLength),

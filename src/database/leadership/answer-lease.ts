@@ -3,7 +3,7 @@ import type { Lease } from './terms.ts';
 
 /**
  * The lease of a primary as the node's thread checks it before it answers a committed write. After an expiry, answers wait for the grace
- * period. The writer commits nothing meanwhile, so the limit of its queue also limits them.
+ * period. The writer commits nothing meanwhile, so the limit of its queue also bounds the number of waiting answers.
  */
 export class AnswerLease {
   readonly #lease: Lease;

@@ -1,3 +1,4 @@
+/** Fencing on the writer's thread: promises of terms (I5), and the lease that limits how long a primary may commit. */
 import { QuorateError } from '../../errors/interface.ts';
 import type { LogPosition, Term, TransactionLog } from '../../log/interface.ts';
 import type { Clock } from '../../runtime/interface.ts';

@@ -52,17 +52,20 @@ export interface MergeWorkOptions {
   readonly enqueue: (pending: PendingTransaction) => void;
 }
 
-/** Merging and taking on the writer thread. Both are transactions among those of clients. */
+/**
+ * The writer's side of multi-primary replication: a hub merges the records of members, and a member applies the rows of the hub. Both are
+ * queued and committed like the transactions of clients.
+ */
 export class MergeWork {
   readonly #options: MergeWorkOptions;
-  /** They belong to one connection, which is replaced after a failure. */
+  /** The connection to which the cached helpers below belong. They are dropped when it is replaced, for example after a failure. */
   #connection: PrimaryConnection | undefined;
   #merger: RecordMerger | undefined;
   #positions: MergePositions | undefined;
   /** By the name of the source; see `HubLocation` for `opening`. */
   readonly #takers = new Map<string, { readonly opening: number; readonly taker: RowTaker }>();
   readonly #functions: ResolverFunctions;
-  /** Whether the hub has refused some of several transactions. After that, this must not undo the whole group again. */
+  /** Whether a merge was refused before. Later merges then use a savepoint, so that a refusal does not roll back the whole batch again. */
   #hasRefused = false;
   #isClosed = false;
   #hasEnded = false;
@@ -88,7 +91,7 @@ export class MergeWork {
         : Array.from(memberRecords(request), (one) => [one]);
     const last = transactionOf(all.at(-1)?.at(-1) ?? noTransaction);
     let waiting = all.length;
-    // Members and clients take turns.
+    // Each member has its own lane in the writer's queue, so members and clients are served round-robin.
     const user = `member ${Buffer.from(databaseId).toString('hex')}`;
     let failure: QuorateError | undefined;
     const fail = (error: QuorateError) => {
@@ -97,7 +100,7 @@ export class MergeWork {
         const { starting } = this.#functions;
         this.#hasRefused ||= isRefusal(error);
         const isRepeated = starting !== undefined || (isTogether && isRefusal(error));
-        // Those that are merged already are skipped.
+        // Repeating the request is safe, because records that are already merged are skipped.
         void (isRepeated
           ? Promise.resolve(starting).then(() => this.#mergeAgain(request, call, isTogether && starting !== undefined))
           : call.fail(error));
@@ -126,7 +129,7 @@ export class MergeWork {
           now,
           next,
           undoesGroup: !this.#hasRefused,
-          // They are written to SQLite and to the log. Without room for both, each attempt would use up the space of others for a while.
+          // The records are written to both SQLite and the log. Without room for both, each failed attempt would fill the disk for a while.
           checkRoom: () => floor.check(2 * request.records.length),
         });
       };
@@ -137,7 +140,7 @@ export class MergeWork {
     }
   }
 
-  /** Two copies of a member can send at the same time, and both have found the same transaction in their logs. */
+  /** Refuses records that do not continue the last merged transaction. Two copies of a member may send from the same point at once. */
   #requireContinued(
     connection: PrimaryConnection,
     { databaseId, after }: MergeRequest,
@@ -163,7 +166,10 @@ export class MergeWork {
     }
   }
 
-  /** @param rest of a round that needs several transactions */
+  /**
+   * Applies the changes of the hub to this database.
+   * @param rest what remains of a round that needs several transactions
+   */
   take(hub: HubLocation, call: Call, rest?: TakeRest): void {
     if (this.#hasEnded) {
       return call.fail(steppedDown());
@@ -197,7 +203,7 @@ export class MergeWork {
 
   /** See `Merging.end`. */
   end(call: Call): void {
-    // It would create the removed tables again.
+    // Refuse later calls of `take`, which would create the removed tables again.
     this.#hasEnded = true;
     const run = (connection: PrimaryConnection) => {
       connection.beginClient();
@@ -216,7 +222,7 @@ export class MergeWork {
   noteHubKey(key: string, mayCommit: boolean, call: Call): void {
     const run: PendingTransaction['run'] = (connection, { timeMs }) => {
       connection.beginClient();
-      // Without a time, the key has expired.
+      // The time 0 marks the key as expired, so that it can be used again.
       return connection.endClient({ key, txId: 0, term: 0, timeMs: mayCommit ? timeMs : 0 });
     };
     const succeed = () => call.succeed(undefined);

@@ -76,7 +76,7 @@ export class DatabaseMerging implements Merging {
     this.#client = client;
   }
 
-  /** Most databases have none, which the writer knows: then no file is opened. */
+  /** The role of this database in multi-primary replication. The writer publishes when there is none, which saves opening the file. */
   part(): MultiPart | undefined {
     const { name, filePath, databaseId = new Uint8Array(), sharedPositions } = this.#database;
     const isAlone = new SharedPositions(sharedPositions).get('alone') === 1;
@@ -97,7 +97,7 @@ export class DatabaseMerging implements Merging {
     this.#diverged.set(member, this.#monotonicMs());
   }
 
-  /** Most changes are none of rules or the schema, but reading both takes less time than a status. */
+  /** Finds a conflict rule that a change of the schema has broken. It is cheap enough to check for each status. */
   #ruleFailure(): DatabaseFailure | undefined {
     const broken = this.part()?.kind === 'hub' ? brokenRuleIn(this.#database.filePath) : undefined;
     return broken && ruleFailure(this.#database.name, broken);

@@ -1,3 +1,7 @@
+/**
+ * Runs the JavaScript functions with which users resolve conflicts on a hub. Each has a worker thread, so that the writer can wait for it
+ * with a time limit and terminate it.
+ */
 import path from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { MessageChannel, type MessagePort, receiveMessageOnPort, Worker } from 'node:worker_threads';
@@ -93,7 +97,7 @@ export class ResolverFunctions implements Disposable {
     }
   }
 
-  /** Many conflicts can fail in the same way. */
+  /** Reports at most one failure per cooldown, because many conflicts can fail in the same way. */
   #failed(error: QuorateError): void {
     if (this.#nowMs >= (this.#reportedUntilMs ?? 0)) {
       this.#reportedUntilMs = this.#nowMs + cooldownMs;
@@ -122,7 +126,7 @@ export class ResolverFunctions implements Disposable {
 }
 
 export interface ResolverStart {
-  /** Of the file with the function. */
+  /** URL of the module that exports the function. */
   readonly url: string;
   readonly port: MessagePort;
   /** Becomes 1 when the answer has been sent. */

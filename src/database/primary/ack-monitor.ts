@@ -16,7 +16,10 @@ interface AckMonitorOptions {
   readonly logger: Logger;
   readonly settings: AckSettings | undefined;
   readonly onStatus: (status: AckStatus) => void;
-  /** What one of the counted replicas has on disk. Others may have it, too, but it may also be one of those that `update` reports. */
+  /**
+   * The last record that a replica has acknowledged over a direct connection. `update` may report the same replica, so the two must not be
+   * added up.
+   */
   readonly directTxId: () => number;
 }
 
@@ -50,7 +53,7 @@ export class AckMonitor {
     return this.#status;
   }
 
-  /** The transaction's own level, or that of the database. */
+  /** The rule for a transaction's own level, or for that of the database if it has none. */
   rule(level: AckLevel | undefined): AckRule {
     return level === undefined ? this.#rule : ruleOf(level, this.#settings.members);
   }
@@ -77,8 +80,8 @@ export class AckMonitor {
   }
 
   /**
-   * The error for such a write; undefined while it may start, or may wait for replicas to reconnect.
-   * @param sinceMs when it arrived, by the monotonic clock, if it already waits
+   * The error for a write that lacks replicas; undefined while it may start, or may wait for them to reconnect.
+   * @param sinceMs when the write arrived, by the monotonic clock, if it is already queued
    */
   refusal(rule: AckRule, sinceMs?: number): QuorateError | undefined {
     return this.lacksReplicas(rule) ? this.#gate.refusal(rule.durable, this.#settings.timeoutMs, sinceMs) : undefined;
@@ -166,12 +169,12 @@ const minGraceMs = 15_000;
  */
 class ReplicaGate {
   readonly #clock: Clock;
-  /** Infinity until the node has reported the number. */
+  /** Number of connected replicas; infinite until the node has reported it, so that no write is refused before. */
   #count = Number.POSITIVE_INFINITY;
   #missing: readonly string[] = [];
-  /** For each number of replicas, when it was last connected; nothing for numbers that were never reached. */
+  /** At index n: when the number of connected replicas last fell below n, by the monotonic clock. */
   #lostAtMs: number[] = [];
-  /** Since when to wait for numbers that were never reached. */
+  /** The start of the grace period for writes that need more replicas than were ever connected. */
   #firstAtMs: number;
 
   constructor(clock: Clock) {
@@ -190,7 +193,7 @@ class ReplicaGate {
     this.#missing = missing;
   }
 
-  /** Call this when other replicas may count. */
+  /** Restarts the grace period. Call this when the set of replicas that count may have changed. */
   reset(): void {
     this.#lostAtMs = [];
     this.#firstAtMs = this.#clock.monotonicMs();
@@ -202,8 +205,8 @@ class ReplicaGate {
   }
 
   /**
-   * The error for such a write; undefined while it should wait: for up to `timeoutMs` after its arrival, and after the replicas
-   * were lost.
+   * The error for a write that needs more replicas than are connected. It is undefined while the write should keep waiting: until
+   * `timeoutMs` after its arrival, or the end of the grace period after the replicas were lost, whichever is first.
    */
   refusal(needed: number, timeoutMs: number, sinceMs = Number.POSITIVE_INFINITY): QuorateError | undefined {
     const nowMs = this.#clock.monotonicMs();

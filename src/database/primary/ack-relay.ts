@@ -60,7 +60,12 @@ export class AckRelay {
     const { durable, applied } = this.#ackTarget;
     const isDurable = isReached(durable, this.#state.durable);
     const isApplied = isReached(applied, this.#state.applied);
-    if (isDurable || isApplied || this.#status === 'degraded' || hasRegressed(this.#state.durable, this.#reported.durable)) {
+    if (
+      isDurable ||
+      isApplied ||
+      this.#status === 'degraded' ||
+      hasRegressed(this.#state.durable, this.#reported.durable)
+    ) {
       this.#ackTarget = { durable: isDurable ? noGoal : durable, applied: isApplied ? noGoal : applied };
       this.#reported = this.#state;
       this.#notifyWriter(this.#state);

@@ -1,3 +1,4 @@
+/** Translates acknowledgement levels (async, sync, quorum, applied) into numbers of replicas, and compares those with their positions. */
 import { QuorateError } from '../../errors/interface.ts';
 import type { AckLevel, AckSettings } from '../types.ts';
 

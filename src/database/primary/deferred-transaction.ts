@@ -24,9 +24,9 @@ import { transactionTimeout } from './write-errors.ts';
 interface DeferredOptions {
   /** Pins the latest committed state for reading. */
   readonly pin: () => Promise<ReadSnapshot>;
-  /** Takes the writer; undefined for a transaction that may only read. */
+  /** Acquires the writer; undefined for a read-only transaction. */
   readonly begin: (() => Promise<InteractiveTransaction>) | undefined;
-  /** Take the writer at the first statement, also for a read. Default false. */
+  /** Whether the first statement acquires the writer even if it only reads. Default false. */
   readonly isImmediate?: boolean | undefined;
   readonly runtime: Pick<Runtime, 'clock' | 'timers'>;
   /** Time limit for the part before the first write, in milliseconds. */
@@ -36,12 +36,12 @@ interface DeferredOptions {
 }
 
 /**
- * A transaction that starts like SQLite's plain `BEGIN`: the first read pins a snapshot, the first write takes the writer, and a
- * read-only transaction never takes it.
+ * A transaction that starts like SQLite's plain `BEGIN`: the first read pins a snapshot, the first write acquires the writer, and a
+ * read-only transaction never does.
  *
- * SQLite refuses that first write if anything was committed since the snapshot. Here the reads are repeated on the writer
- * instead. If the results are the same, the transaction continues on the latest state, and the client cannot tell the difference.
- * A snapshot that was lost, because its process ended or the transaction was idle, is replaced in the same way.
+ * SQLite refuses that first write if anything was committed since the snapshot. Here the reads are repeated on the writer instead. If the
+ * results are the same, the transaction continues on the latest state, and the client cannot tell the difference. A snapshot that was lost,
+ * because its process ended or the transaction was idle, is replaced in the same way.
  */
 export class DeferredTransaction implements ClientTransaction {
   readonly #options: DeferredOptions;
@@ -249,7 +249,7 @@ export class DeferredTransaction implements ClientTransaction {
     }
   }
 
-  /** Whether the earlier reads give the same results there. */
+  /** Whether the earlier reads of this transaction give the same results in `target`, as in optimistic concurrency control. */
   async #validateReads(target: Pick<InteractiveTransaction, 'position' | 'run'>): Promise<boolean> {
     const pinned = this.#snapshot?.position;
     const { txId, term } = target.position;
@@ -257,7 +257,7 @@ export class DeferredTransaction implements ClientTransaction {
     return isLatest || this.#history.isEmpty || (await this.#history.isRepeatedBy(target));
   }
 
-  /** Nothing has been written yet, so only the names need to be remembered. */
+  /** Runs SAVEPOINT, RELEASE or ROLLBACK TO before the first write, when only the names of the savepoints need to be tracked. */
   #runSavepoint(sql: string): StatementResult {
     const { action, name } = parseSavepoint(sql);
     const at = this.#savepoints.lastIndexOf(name);
@@ -279,7 +279,7 @@ function settingOf(sql: string): PragmaCall | undefined {
   return second === undefined ? first?.setting : undefined;
 }
 
-/** SQLite's own code for it, which clients know: https://www.sqlite.org/rescode.html#busy_snapshot */
+/** The error for a failed validation of reads. Clients know SQLite's code for it: https://www.sqlite.org/rescode.html#busy_snapshot */
 function conflict(): QuorateError {
   return new QuorateError(
     'DATABASE_LOCKED',
@@ -325,8 +325,8 @@ class ReadHistory {
   async add(statement: Statement, bigint: boolean, run: () => Promise<StatementResult>): Promise<StatementResult> {
     const startMs = this.#clock.monotonicMs();
     const result = await run().catch((error: unknown) => {
-      // READ_ONLY_QUERY: it was no read, and runs again as a write. Other errors may depend on the data, so the client has read
-      // something.
+      // After READ_ONLY_QUERY or a lost snapshot, the statement runs again. Any other error may reveal data to the client, and has no
+      // digest, so the reads can no longer be validated.
       this.#isComplete &&= isSnapshotLost(error) || (isQuorateError(error) && error.code === 'READ_ONLY_QUERY');
       throw error;
     });

@@ -1,3 +1,7 @@
+/**
+ * The fast path of synchronous replication: a socket between the writer's thread and a replica, which spares a commit the detour through
+ * the node's thread. The replica authenticates with a secret from its invitation (I3). If the socket fails, gRPC resends the records.
+ */
 import { timingSafeEqual } from 'node:crypto';
 import net, { type AddressInfo, type Socket } from 'node:net';
 import tls from 'node:tls';
@@ -23,13 +27,13 @@ import type { SharedPositions } from '../writer/shared-positions.ts';
 import type { RecordTrace } from '../writer/write-trace.ts';
 import type { AckTarget } from './acks.ts';
 
-/** Connections to one port that have not proved to be the replica; others are refused. */
+/** Maximum number of connections to one port that have not authenticated yet; further ones are refused. */
 const maxUnauthenticated = 8;
 
 /** How long a port is open for a replica, in milliseconds. */
 const offerTimeoutMs = 5_000;
 
-/** How long an idle connection is left alone before it is checked, in milliseconds: some firewalls forget it. */
+/** Idle time before TCP keep-alive probes begin, in milliseconds. Some firewalls drop connections without traffic. */
 const keepAliveMs = 10_000;
 
 export const openDirectPort: OpenDirectPort = async ({ host, port, certificate }, accept) => {
@@ -129,7 +133,7 @@ export class DirectReplicas {
     return true;
   }
 
-  /** Ends connections that the node does not want any more, and silent ones. */
+  /** Closes the connections that the node has given up, and those whose acknowledgement is overdue. */
   #closeStaleLinks(): void {
     for (const link of this.#links) {
       if (link.positions.hasEnded || link.unacknowledgedMs >= ackTimeoutMs) {
@@ -202,7 +206,8 @@ class DirectLink {
   accept(channel: FrameChannel): FrameListener {
     this.#unauthenticated.add(channel);
     return {
-      onFrame: (content) => (channel === this.#channel ? this.#acknowledge(content) : this.#authenticate(channel, content)),
+      onFrame: (content) =>
+        channel === this.#channel ? this.#acknowledge(content) : this.#authenticate(channel, content),
       onEnd: () => {
         this.#unauthenticated.delete(channel);
         if (channel === this.#channel) {
@@ -212,7 +217,7 @@ class DirectLink {
     };
   }
 
-  /** Takes the connection whose first frame is the first half of the secret, and answers with the second. */
+  /** Accepts the connection whose first frame is the first half of the secret, and answers with the second half. */
   #authenticate(channel: FrameChannel, proof: Uint8Array): void {
     const expected = this.#secret.subarray(0, proofBytes);
     const isReplica = proof.length === proofBytes && timingSafeEqual(proof, expected);
@@ -234,7 +239,7 @@ class DirectLink {
     }
   }
 
-  /** Takes an acknowledgement. @throws QuorateError PROTOCOL_ERROR for a record that was not sent here */
+  /** Handles an acknowledgement. @throws QuorateError PROTOCOL_ERROR for a record that was not sent here */
   #acknowledge(content: Uint8Array): void {
     const txId = decodeDirectAck(content);
     const sentTxId = this.positions.get('sent');
@@ -252,7 +257,7 @@ class DirectLink {
     }
   }
 
-  /** Whether the replica has everything before a record, or gets it here. */
+  /** Whether a record can be sent without a gap: the one before it was sent on this connection, or acknowledged over gRPC. */
   continuesWith(txId: number): boolean {
     const { positions } = this;
     return positions.isOpen && (positions.get('sent') === txId - 1 || positions.get('confirmed') >= txId - 1);
@@ -272,7 +277,7 @@ class DirectLink {
     return this.#waitingSinceMs !== undefined;
   }
 
-  /** How long it has acknowledged nothing meanwhile, in milliseconds. */
+  /** How long the replica has owed an acknowledgement without sending any, in milliseconds. */
   get unacknowledgedMs(): number {
     const sinceMs = this.#waitingSinceMs;
     return sinceMs === undefined ? 0 : this.#options.runtime.clock.monotonicMs() - sinceMs;

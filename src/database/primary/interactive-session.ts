@@ -33,7 +33,7 @@ export class InteractiveSession {
   readonly #options: InteractiveSessionOptions;
   readonly #totalTimer: Timer;
   #idleTimer: Timer | undefined;
-  /** When the last statement ended. One timer for all of them is cheaper than one each. */
+  /** When the last statement ended. The idle timer checks this when it fires, which is cheaper than a new timer for each statement. */
   #usedAtMs: number;
   #ended = false;
 

@@ -19,7 +19,7 @@ import type { WritePart, WriteTrace } from '../writer/write-trace.ts';
 import { type CompactResult, compactResult, expandResult } from '../writer/writer-messages.ts';
 import type { AckRule } from './acks.ts';
 
-/** A client's transaction that waits for its group commit. Exactly one of `succeed` and `fail` is called, once. */
+/** A client's transaction that waits for its commit batch. Exactly one of `succeed` and `fail` is called, once. */
 export interface PendingTransaction {
   readonly statements: readonly Statement[];
   /** Makes the changes instead of `statements`, as one client transaction. `next` describes the record that it will write. */
@@ -32,11 +32,11 @@ export interface PendingTransaction {
   readonly pragmas?: TransactionPragmas | undefined;
   /** Functions of its client. Default: none. */
   readonly functions?: readonly ProgramFunction[] | undefined;
-  /** When it is withdrawn unless it has begun, by the monotonic clock. Default: never. */
+  /** Deadline by the monotonic clock: if the transaction has not begun by then, it is withdrawn. Default: none. */
   readonly lockDeadlineMs?: number | undefined;
   /** Idempotency key, if any. */
   readonly key?: string | undefined;
-  /** Whether it gets its results again if it repeats an earlier one. Default false. */
+  /** Whether the results are logged with the key, so that a retry gets them, too. Default false. */
   readonly keepsResults?: boolean | undefined;
   /** Name of the user, if any. */
   readonly user?: string | undefined;
@@ -66,15 +66,15 @@ export type TransactionRun =
 
 interface RunOptions {
   readonly clock: Clock;
-  /** Whether it is the first transaction of its group. */
+  /** Whether it is the first transaction of its batch. */
   readonly isFirst: boolean;
-  /** The replicas that may not read everything. */
+  /** The replicas of other versions, which may be unable to decode newer record formats. */
   readonly readers: readonly RecordReader[];
 }
 
 /**
- * Runs one client transaction inside the open group. When it throws, its changes are undone; a statement may also have rolled
- * back the whole group. `next` describes the record that it will write, if any.
+ * Runs one client transaction inside the open batch. When it throws, its changes are undone; a statement may also have rolled back the
+ * whole batch. `next` describes the record that it will write, if any.
  */
 export function runTransaction(
   connection: PrimaryConnection,

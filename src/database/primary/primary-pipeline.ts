@@ -1,3 +1,23 @@
+/**
+ * The commit pipeline of a primary: group commit across SQLite, the transaction log and the replicas.
+ *
+ * The obvious approach is to commit each transaction in SQLite, and then to log and replicate it. That fails in two ways. Readers would see
+ * a transaction that a crash or a failover can still lose (I2), and after a crash SQLite could have changes that the log lacks, so that no
+ * replica would ever get them (I4). It also costs one fsync for each transaction.
+ *
+ * Instead, SQLite commits last, and waiting transactions share the work as one batch:
+ * 1. Execute: all of them run in one SQLite transaction. A failed one is rolled back to its savepoint (I8). If it rolls back the whole
+ *    SQLite transaction, the others run again. The first has no savepoint: if it fails, the batch starts again without it.
+ * 2. Log: the new position is written into the open SQLite transaction, and all records are appended with one write and one fsync. If
+ *    clients need acknowledgements, the records are sent before that fsync, so that the replicas sync at the same time.
+ * 3. Await acknowledgements: the SQLite transaction stays open, and no other batch starts, until enough replicas have the records on disk
+ *    (I1). The lease is checked before logging, before the commit and before each answer, which fences a former primary.
+ * 4. Commit in SQLite, publish the position, and answer the clients. Those at the level `applied` wait longer, but block nobody.
+ *
+ * After a crash, SQLite can therefore be behind the log but never ahead, and opening replays the missing records (I10). The price is that
+ * this primary cannot take back a batch once it is logged. Its clients then get COMMIT_IN_DOUBT after a timeout, the end of the lease or a
+ * failed fsync, and the batch may still commit later.
+ */
 import { asQuorateError, assertInvariant, QuorateError } from '../../errors/interface.ts';
 import { decodeRecords, type LogRecord, RecordEncoder, type TransactionLog } from '../../log/interface.ts';
 import type { ShownHistory } from '../../position/interface.ts';
@@ -36,11 +56,11 @@ export interface PrimaryPipelineOptions {
 
 interface CommitBatch {
   readonly executed: readonly ExecutedTransaction[];
-  /** Whether it is in the log; if not, it changed nothing. */
+  /** Whether the batch has written records. If not, it has changed nothing. */
   readonly logged: boolean;
-  /** Its last transaction. */
+  /** The end of the log after this batch. */
   readonly txId: number;
-  /** Replicas that must have it on disk. */
+  /** Number of replicas that must have the batch on disk before it commits. */
   readonly durable: number;
   readonly sinceMs: number;
 }
@@ -51,15 +71,7 @@ interface AwaitingApply {
   readonly sinceMs: number;
 }
 
-/**
- * The write path of a primary: many client transactions in one SQLite transaction and one fsync.
- *
- * The order makes it safe (invariants I2 and I4). Every transaction runs in its own savepoint, so a failed one does not affect
- * the others. Then all records are written to the log with one write and one fsync. Only then does SQLite commit: readers never
- * see changes that a crash could undo, and after a crash SQLite may be behind its log, never ahead.
- *
- * The SQLite file matches the end of the log, and is opened again after a failure.
- */
+/** Commits batches, and owns the writing SQLite connection, which it opens again after a failure. */
 export class PrimaryPipeline {
   readonly #services: WriterServices;
   readonly #log: TransactionLog;
@@ -69,11 +81,11 @@ export class PrimaryPipeline {
   readonly #encoder: RecordEncoder;
   readonly history: RecordHistory;
   #connection: PrimaryConnection | undefined;
-  /** A group that is in the log but still in an open SQLite transaction. */
+  /** The batch that is in the log while its SQLite transaction is still open. It waits for replicas, or for a renewal of the lease. */
   #awaitingAcks: CommitBatch | undefined;
-  /** Oldest first. */
+  /** Committed transactions whose answer waits until replicas have applied them or the lease is renewed, oldest first. */
   #awaitingApply: AwaitingApply[] = [];
-  /** Traced transactions of the current group. */
+  /** Traced transactions of the current batch. */
   #traced: { readonly txId: number; readonly trace: WriteTrace }[] = [];
   /** The end of the log has not been acknowledged since this role started: reads do not see it, and writes wait. */
   #tailAwaitsAcks = false;
@@ -95,8 +107,8 @@ export class PrimaryPipeline {
   }
 
   /**
-   * Commits one group of the transactions from `next`, and answers their clients.
-   * @returns transactions that were taken for the group but did not run, because a rerun reached a limit; they come next
+   * Commits one batch of the transactions from `next`, and answers their clients.
+   * @returns transactions that were rolled back with another one and no longer fit into the batch; the caller must queue them again
    */
   runBatch(next: () => PendingTransaction | undefined, options?: BeginOptions): readonly PendingTransaction[] {
     let rerun: PendingTransaction[] = [];
@@ -117,7 +129,7 @@ export class PrimaryPipeline {
     }
   }
 
-  /** Commits a transaction that ran in its own SQLite transaction, outside any group. */
+  /** Commits a transaction that ran in its own SQLite transaction, outside any batch. */
   commitAlone(captured: CapturedTransaction, pending: ExecutedTransaction['pending']): void {
     this.#beginBatch();
     this.#persist([{ pending, results: [], txId: this.#encode(captured, pending.trace) }]);
@@ -131,7 +143,7 @@ export class PrimaryPipeline {
     const awaited = markers.awaitedIn(captured.operations);
     connection.begin();
     this.commitAlone(captured, {
-      // Answered when it is committed, even if clients wait until replicas have applied their transactions.
+      // A marker is answered when it is committed, even if clients wait until replicas have applied their transactions.
       acks: { ...this.#acks.rule(undefined), applied: 0 },
       succeed: (_term, txId) => {
         if (awaited !== undefined) {
@@ -144,8 +156,8 @@ export class PrimaryPipeline {
   }
 
   /**
-   * Runs transactions until the group reaches a limit. A statement with `OR ROLLBACK` or `RAISE(ROLLBACK)` rolls back the whole
-   * SQLite transaction: then only its own client gets an error, and the others are returned as `rolledBack`.
+   * Runs transactions until the batch reaches a limit. A statement with `OR ROLLBACK` or `RAISE(ROLLBACK)` rolls back the whole SQLite
+   * transaction: then only its own client gets an error, and the others are returned as `rolledBack`.
    */
   #executeBatch(
     next: () => PendingTransaction | undefined,
@@ -206,7 +218,7 @@ export class PrimaryPipeline {
     try {
       return { pending, results: run.results, txId: this.#encode(run.captured, trace) };
     } catch (error) {
-      // Its changes are already in the group and must not stay without a record: roll back, and rerun the others.
+      // The changes of this transaction must not commit without a record, so roll back the batch; the others run again.
       connection.rollback();
       throw error;
     }
@@ -242,7 +254,7 @@ export class PrimaryPipeline {
     return last + 1;
   }
 
-  /** Ends a trace step for the whole group. */
+  /** Ends a trace step for the whole batch. */
   #endTraceStep(step: WriteStep): void {
     for (const { trace } of this.#traced) {
       trace.done(step);
@@ -312,7 +324,7 @@ export class PrimaryPipeline {
     return true;
   }
 
-  /** Call this when acknowledgements arrive or the settings change: continues as far as they allow. */
+  /** Commits and answers whatever has enough acknowledgements now. Call this when they arrive or the settings change. */
   acknowledged(): void {
     if (this.#tailAwaitsAcks && this.#isTailCommitted) {
       this.#tailAwaitsAcks = false;
@@ -337,7 +349,10 @@ export class PrimaryPipeline {
     this.#answerApplied();
   }
 
-  /** The lease has ended: the logged group waits until it is renewed or this node steps down, its clients only for the grace period. */
+  /**
+   * Keeps a logged batch uncommitted after the lease has expired, until it is renewed or this node steps down. The clients of the batch get
+   * COMMIT_IN_DOUBT when the grace period is over.
+   */
   #awaitRenewal(batch: CommitBatch): void {
     if (this.#lease.graceLeftMs === 0 && !this.#lease.isValid) {
       failAll(batch.executed, leaseEnded({ txId: batch.txId, term: this.#term }));
@@ -430,14 +445,20 @@ export class PrimaryPipeline {
       const lower = Math.min(durable, rule.durable);
       this.#awaitingAcks = { ...this.#awaitingAcks, executed: executed.map(relaxed), durable: lower };
     }
-    this.#awaitingApply = this.#awaitingApply.map(({ transaction, sinceMs }) => ({ transaction: relaxed(transaction), sinceMs }));
+    this.#awaitingApply = this.#awaitingApply.map(({ transaction, sinceMs }) => ({
+      transaction: relaxed(transaction),
+      sinceMs,
+    }));
   }
 
-  /** Reports an unknown outcome to clients that have waited longer than `limitMs`. A group in the log stays held. */
+  /** Reports an unknown outcome to clients that have waited longer than `limitMs`. A logged batch keeps waiting, and may still commit. */
   expire(limitMs: number): void {
     const endMs = this.#services.runtime.clock.monotonicMs() - limitMs;
     if (this.#awaitingAcks !== undefined && this.#awaitingAcks.sinceMs <= endMs) {
-      failAll(this.#awaitingAcks.executed, notAcknowledged({ txId: this.#awaitingAcks.txId, term: this.#term }, limitMs));
+      failAll(
+        this.#awaitingAcks.executed,
+        notAcknowledged({ txId: this.#awaitingAcks.txId, term: this.#term }, limitMs),
+      );
       this.#awaitingAcks = { ...this.#awaitingAcks, executed: [] };
     }
     const late = this.#awaitingApply.filter(({ sinceMs }) => sinceMs <= endMs);
@@ -533,7 +554,7 @@ export class PrimaryPipeline {
     this.#acks.waiting();
   }
 
-  /** No client waits for this, so only the status reports an error; the next write retries. */
+  /** Replays the end of the log, now that it is committed. No client waits for this, so an error is only reported in the status. */
   #openTail(): void {
     try {
       this.#open({ isTailCommitted: true });
@@ -542,7 +563,7 @@ export class PrimaryPipeline {
     }
   }
 
-  /** SQLite refused a group that is in the log: reopening replays it from there. Throws if that fails, too. */
+  /** SQLite refused to commit a batch that is in the log: reopening replays it from there. Throws if that fails, too. */
   #reopenAfter({ message }: QuorateError): void {
     const { runtime, start } = this.#services;
     runtime.logger.error({ database: start.name, error: message }, 'SQLite refused a commit; recovering from the log');
@@ -608,7 +629,10 @@ export class PrimaryPipeline {
     return this.#connection;
   }
 
-  /** The same for a client with these functions. Call it between two batches: removing those of another client can need a new connection. */
+  /**
+   * Like `ensureOpen`, and defines the SQL functions of a client. Call it between two batches, because removing the functions of another
+   * client can need a new connection.
+   */
   ensureOpenWith(functions: readonly ProgramFunction[]): PrimaryConnection {
     if (!this.ensureOpen().canUseFunctions(functions)) {
       this.#services.beforeClose();
@@ -621,7 +645,10 @@ export class PrimaryPipeline {
 
   /** Fails transactions that wait for acknowledgements with an unknown outcome, because the database is closing. */
   abandon(cause: QuorateError): void {
-    const waiting = [...(this.#awaitingAcks?.executed ?? []), ...this.#awaitingApply.map(({ transaction }) => transaction)];
+    const waiting = [
+      ...(this.#awaitingAcks?.executed ?? []),
+      ...this.#awaitingApply.map(({ transaction }) => transaction),
+    ];
     this.#awaitingAcks = undefined;
     this.#awaitingApply = [];
     for (const { pending, txId, term = this.#term } of waiting) {
@@ -637,7 +664,7 @@ export class PrimaryPipeline {
   }
 }
 
-/** A transaction that has run inside the open group and waits for the log. */
+/** A transaction that has run inside the open batch and waits for the log. */
 interface ExecutedTransaction {
   readonly pending: Pick<PendingTransaction, 'succeed' | 'fail' | 'acks' | 'key' | 'sinceMs' | 'trace'>;
   readonly results: readonly CompactResult[];
@@ -662,7 +689,7 @@ function countKeys(executed: readonly ExecutedTransaction[], positions: Pick<Sha
   }
 }
 
-/** The log of a primary, followed by the transactions of the open group. */
+/** The log of a primary, followed by the transactions of the open batch. */
 class BatchHistory implements RecordHistory {
   readonly #log: TransactionLog;
   readonly #batch: RecordEncoder;

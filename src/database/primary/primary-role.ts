@@ -1,3 +1,7 @@
+/**
+ * What the writer does while its database is primary. It queues requests and decides what runs next: a batch of transactions, an
+ * interactive transaction, an import, a marker or a compaction. All of them commit through `PrimaryPipeline`.
+ */
 import { isDeepStrictEqual } from 'node:util';
 import { asQuorateError, QuorateError } from '../../errors/interface.ts';
 import { type LogPosition, RecordEncoder, type TransactionLog } from '../../log/interface.ts';
@@ -43,7 +47,7 @@ import { closing, lockTimedOut, notBegun } from './write-errors.ts';
 /** How often time limits are checked while something waits for replicas, in milliseconds. */
 const waitTickMs = 50;
 
-/** The primary role: runs client requests, in groups or one interactive transaction at a time. */
+/** The primary role: runs client requests, in batches or one interactive transaction at a time. */
 export class PrimaryRole implements WriterRole {
   readonly #services: WriterServices;
   readonly #log: TransactionLog;
@@ -101,7 +105,7 @@ export class PrimaryRole implements WriterRole {
     }
   }
 
-  /** Takes the positions of the counted replicas, or which of them are connected. Writes may have waited for either. */
+  /** Updates the positions of the replicas that count, or which of them are connected. Writes may have waited for either. */
   acksChanged(update: AckUpdate): void {
     if ('connected' in update) {
       this.#acks.connected(update.connected);
@@ -122,13 +126,13 @@ export class PrimaryRole implements WriterRole {
     this.acknowledged();
   }
 
-  /** Continues as far as the acknowledgements allow. */
+  /** Commits whatever has enough acknowledgements now, and schedules the next work. */
   acknowledged(): void {
     this.#pipeline.acknowledged();
     this.#services.wake();
   }
 
-  /** Runs clients' time limits, and degrades the database if allowed, while something waits for replicas. */
+  /** Starts a periodic timer that enforces time limits, and degrades the database if allowed, while something waits for replicas. */
   #startTick({ resend = false } = {}): void {
     this.#services.outbox.requestAcks(this.#pipeline.ackTarget, { resend });
     this.#tick ??= this.#services.runtime.timers.after(waitTickMs, () => {
@@ -143,7 +147,7 @@ export class PrimaryRole implements WriterRole {
     });
   }
 
-  /** Whether time limits must be checked. */
+  /** Whether anything waits for replicas or for the end of a pause, so that time limits must be checked. */
   get #hasWaiters(): boolean {
     return this.#pipeline.waitsForReplicas || this.#pause.isOn || this.#queue.lacksReplicas;
   }
@@ -191,10 +195,10 @@ export class PrimaryRole implements WriterRole {
         return this.#sessionOf(transaction).commit(this.#createPending(call, [], false, extras));
       }
       case 'rollback': {
-const [, , transaction] = request;
-this.#sessionOf(transaction).abort(undefined);
-return call.succeed(undefined);
-}
+        const [, , transaction] = request;
+        this.#sessionOf(transaction).abort(undefined);
+        return call.succeed(undefined);
+      }
     }
   }
 
@@ -227,7 +231,7 @@ return call.succeed(undefined);
     return this.#sessionWith(transaction, functions).run(statement, bigint);
   }
 
-  /** A program can define further functions while its transaction is open. */
+  /** Returns an open transaction, after defining the client's SQL functions again: it may have added some since the last statement. */
   #sessionWith(id: number, functions = noFunctions): InteractiveSession {
     const session = this.#sessionOf(id);
     this.#pipeline.connection?.useFunctions(functions);
@@ -306,7 +310,7 @@ return call.succeed(undefined);
         case 'import':
           this.#queue.shift();
           this.#import = new ImportRun(connection, first.spec, first.call, () => {
-            // An import is one long turn, so count its progress, or the writer would look stalled. An even number leaves it busy.
+            // A large import runs in one critical section, and would look like a stall unless it reported its progress.
             this.#services.positions.resetWatchdog();
           });
           this.#services.wake();
@@ -335,7 +339,7 @@ return call.succeed(undefined);
   }
 
   #begin(connection: PrimaryConnection, { call, options }: Extract<Queued, { kind: 'begin' }>): void {
-    // Clients may still use the numbers of ended transactions, also after a change of the role or the thread.
+    // Ids must not repeat after a change of the role or the thread: a late request for an ended transaction would run in a new one.
     this.#lastTransaction = Math.max(this.#lastTransaction + 1, this.#services.positions.logicalClock);
     const id = this.#lastTransaction;
     this.#session = new InteractiveSession({
@@ -384,8 +388,8 @@ return call.succeed(undefined);
   }
 
   /**
-   * Starts nothing new; answers the call when everything that was started is committed, or logged. An open interactive
-   * transaction may finish within the time limit; then it is rolled back.
+   * Pauses new writes, and answers the call when all started ones are committed or logged, as `limits.until` says. An open interactive
+   * transaction is rolled back if it does not finish within the time limit.
    */
   pauseWrites(limits: PauseLimits, call: Call): void {
     if (this.#import !== undefined) {
@@ -484,7 +488,7 @@ return call.succeed(undefined);
   }
 }
 
-/** VACUUM builds indexes again, which must not depend on the functions of its client. */
+/** The SQL functions that a request may call. VACUUM gets none, because the indexes that it rebuilds must not depend on its client. */
 function functionsOf(entry: Queued): readonly ProgramFunction[] {
   const client = 'pending' in entry ? entry.pending : entry.call;
   return entry.kind === 'compact' ? noFunctions : (client.functions ?? noFunctions);
@@ -539,7 +543,7 @@ class WritePause {
   }
 }
 
-/** Imports everything in one transaction. */
+/** Chunk limits with which a whole file is imported in one transaction. */
 const whole = { chunkBytes: Number.POSITIVE_INFINITY, chunkSteps: Number.POSITIVE_INFINITY };
 
 /** Imports a SQLite file, in one transaction or chunk by chunk. */
@@ -573,7 +577,7 @@ class ImportRun {
     }
   }
 
-  /** Answers the client. The next step ends the import, because its last chunk may still wait for replicas. */
+  /** Fails the client's call. Only the next step ends the import, because its last chunk may still wait for replicas. */
   fail(reason: QuorateError): void {
     if (!this.#hasFailed) {
       this.#hasFailed = true;

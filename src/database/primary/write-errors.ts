@@ -1,3 +1,4 @@
+/** The errors of the write path. They tell a client whether its write was certainly not made, or is in doubt and may still commit. */
 import { asQuorateError, QuorateError } from '../../errors/interface.ts';
 import type { Position } from '../../position/interface.ts';
 import type { DatabaseFailure } from '../types.ts';

@@ -184,9 +184,9 @@ function moveToEnd<Value>(map: Map<string, Value>, key: string, stays: boolean):
   }
 }
 
-/** The writer of a file, as other threads see it. */
+/** The seqlock of the writer of a file, as readers on other threads see it. */
 export interface WatchedWriter {
-  /** Odd while it is at work. The file changes only then, so the content is the same as when this was the same even number. */
+  /** Odd while the writer is busy. The file changes only then, so two reads under the same even version see the same content. */
   readonly seqlockVersion: number;
 }
 
@@ -210,7 +210,7 @@ export interface ReadOptions {
   readonly onQueued?: ((stop: StopRead) => void) | undefined;
   /** User for fair scheduling. */
   readonly user?: string | undefined;
-  /** Of the file, if it is open for writing in this process. Makes short reads faster. */
+  /** The writer of the file, if it runs in this process. Its seqlock lets short reads reuse a known position. */
   readonly writer?: WatchedWriter | undefined;
 }
 
@@ -227,7 +227,7 @@ export class ReadRequest {
   sizeBytes: number | undefined;
   /** Running time in readers from which it was preempted, in milliseconds. */
   spentMs = 0;
-  /** It was in a batch that took too long. */
+  /** Set after the query was in a batch that took too long or whose process ended. */
   mustRunAlone = false;
   /** Called when the caller cancels. */
   onCancel: (() => void) | undefined;

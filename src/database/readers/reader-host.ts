@@ -1,3 +1,7 @@
+/**
+ * The code of a reader process: it runs the queries that the node sends on read-only connections, and holds pinned snapshots. The node
+ * kills the process to stop a query (reader-pool.ts).
+ */
 import process from 'node:process';
 import { asQuorateError } from '../../errors/interface.ts';
 import { createNodeRuntime } from '../../runtime/interface.ts';
@@ -192,7 +196,7 @@ function sizeOfAll(results: readonly StatementResult[]): number {
 }
 
 function reply(message: ReaderReply): void {
-  // When the node has ended, so does this process.
+  // Errors are ignored: if the node has ended, this process exits on `disconnect`.
   process.send?.(message, undefined, undefined, () => {});
 }
 

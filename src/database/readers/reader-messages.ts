@@ -1,3 +1,4 @@
+/** The messages between a node and its reader processes, and the errors of reads. */
 import { QuorateError, type SerializedError } from '../../errors/interface.ts';
 import type { Statement, StatementResult } from '../../sqlite/interface.ts';
 

@@ -487,7 +487,7 @@ interface Reader {
   requests: readonly ReadRequest[];
   /** When they started, by the monotonic clock in milliseconds. */
   sinceMs: number;
-  /** It was killed to make room for other users, not because of its queries. */
+  /** Whether the process was killed to make room for other users, not because of its queries. */
   isPreempted: boolean;
   /** Time limit of the start, of the running query, or of the idle time. */
   timer: Timer | undefined;

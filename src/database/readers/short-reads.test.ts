@@ -315,7 +315,10 @@ test('a lookup does not wait for a lock on this thread', async (t) => {
   const worker = new Worker(holder, { eval: true, workerData: { file, state } });
   t.after(() => worker.terminate());
   using short = new ShortReads(runtime, new Set());
-  short.record([{ filePath: file, statements: [byId], options } as unknown as ReadRequest], [{ kind: 'answer', answer }]);
+  short.record(
+    [{ filePath: file, statements: [byId], options } as unknown as ReadRequest],
+    [{ kind: 'answer', answer }],
+  );
   await until('the file is locked', () => Atomics.load(state, 0) === 1);
 
   assert.equal(await short.answer(file, [byId], options), undefined);

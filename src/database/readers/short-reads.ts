@@ -26,10 +26,10 @@ export class ShortReads implements Disposable {
   readonly #pausedFiles: ReadonlySet<string>;
   /** Resolves when the event loop has continued. */
   #nextTick: Promise<void> | undefined;
-  /** Time that reads took since then. */
+  /** Time that reads have taken in this tick, in milliseconds. */
   #tickMs = 0;
   #answered = 0;
-  /** When the last one ended, by the monotonic clock in milliseconds. */
+  /** When the last short read ended, by the monotonic clock in milliseconds. */
   answeredMs = 0;
   readonly #isEnabled = isFastPathOn('node-lookups');
   #closed = false;
@@ -44,7 +44,7 @@ export class ShortReads implements Disposable {
     return { answered: this.#answered, files: this.#files.size, maxFiles };
   }
 
-  /** Notes that a reader process has run requests quickly. */
+  /** Records that a reader process has run these requests quickly, which makes their statements candidates for short reads. */
   record(requests: readonly ReadRequest[], outcomes: readonly QueryOutcome[]): void {
     for (const [index, { filePath, statements, options }] of requests.entries()) {
       const outcome = outcomes[index];
@@ -147,14 +147,14 @@ const maxValueBytes = 64 * 1024;
 /** A lookup never waits for a lock: the node's thread would miss the renewal of its lease meanwhile. A reader process waits instead. */
 const connectionOptions = { maxValueBytes, maxCachedStatements: maxVerdicts, busyTimeoutMs: 0 };
 
-/** How long a read may take on average, and how much longer all of them together, in milliseconds. */
+/** The time budget of a read, and by how much all reads together may exceed their budgets, in milliseconds. */
 const budgetPerReadMs = 0.5;
 const maxExcessMs = 30;
 
-/** After too slow reads, reader processes get the file for this many times the excess. */
+/** When reads exceed their budget, short reads of the file are suspended for this many times the excess. */
 const pauseFactor = 50;
 
-/** How long reader processes get a file that cannot be opened normally, in milliseconds. */
+/** How long short reads are suspended for a file that cannot be opened normally, in milliseconds. */
 const unreadablePauseMs = 10_000;
 
 /** After so many reads without a write in between, the next ones share a snapshot. */
@@ -164,12 +164,12 @@ const readsBeforeSharing = 8;
 const maxSharedMs = 10;
 
 /**
- * What is known about a statement: where a reader process ran it quickly, or whether its program is short. Preparing it may take
- * long as well, so its program is only examined afterwards.
+ * For a candidate, the position at which a reader process ran it quickly; after its bytecode was examined, whether it is a key lookup.
+ * Preparing a statement can be slow, too, so only candidates are examined.
  */
 type StatementVerdict = Position | boolean;
 
-/** The position of the content that a writer has left after one of its turns. */
+/** The position of the content, which stays valid while the writer's seqlock has this version. */
 interface CachedPosition {
   readonly writer: WatchedWriter;
   readonly version: number;
@@ -209,7 +209,7 @@ class ShortReadFile {
     this.#filePath = filePath;
   }
 
-  /** Notes that a reader process has run a statement quickly. */
+  /** Records that a reader process has run a statement quickly. */
   record(sql: string, { appliedTxId: txId, appliedTerm: term }: ReadAnswer): void {
     if (typeof this.#verdicts.get(sql) === 'boolean') {
       return;
@@ -231,10 +231,11 @@ class ShortReadFile {
       const connection = this.#open(nowMs);
       return (
         connection &&
-        (this.#readAtCachedPosition(connection, statements, options) ?? this.#readInSnapshot(connection, statements, options))
+        (this.#readAtCachedPosition(connection, statements, options) ??
+          this.#readInSnapshot(connection, statements, options))
       );
     } catch {
-      // Until they are quick again: one may have found a large value.
+      // One of the statements may have found a large value, so all must qualify in a reader process again.
       for (const { sql } of statements) {
         this.#verdicts.delete(sql);
       }
@@ -273,9 +274,9 @@ class ShortReadFile {
   }
 
   /**
-   * Runs a single statement without looking for the position and the schema, which takes four more statements. They are those of
-   * the last look if the writer was idle then, and has not begun to work until the statement has ended: the file changes only
-   * while it works. Undefined otherwise; the result may then show a later transaction.
+   * Runs a single statement without reading the position and the schema, which would take four more statements. The cached ones are valid
+   * if the writer's seqlock is unchanged before and after the statement. Otherwise this returns undefined, because the result may include a
+   * later transaction.
    */
   #readAtCachedPosition(
     connection: ReadConnection,
@@ -334,7 +335,7 @@ class ShortReadFile {
     });
   }
 
-  /** With another schema, any statement can be long. */
+  /** Forgets all verdicts when the schema has changed: a key lookup may have become a scan. */
   #checkSchema(connection: ReadConnection, position: Position): void {
     const version = connection.schemaVersion();
     if (version !== this.#schemaVersion) {

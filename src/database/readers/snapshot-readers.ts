@@ -114,7 +114,7 @@ export class SnapshotReaders implements AsyncDisposable {
     }
   }
 
-  /** Nothing has been read yet, so a lost process can be replaced by another one. */
+  /** Pins a snapshot, and tries another process if the first is lost. That is safe, because nothing has been read yet. */
   async #pin(filePath: string, limits: SnapshotLimits): Promise<Pinned> {
     const { user = '', timeoutMs, maxValueBytes } = limits;
     for (let attempt = 1; ; attempt += 1) {

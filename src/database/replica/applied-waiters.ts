@@ -11,7 +11,7 @@ export class AppliedWaiters {
   readonly #name: string;
   readonly #timers: Timers;
   readonly #positions: SharedPositions;
-  /** Each checks the applied position again. */
+  /** One callback for each waiting request, which checks the applied position again. */
   readonly #waiters = new Set<() => void>();
 
   constructor({ name, runtime }: Pick<DatabaseContext, 'name' | 'runtime'>, positions: SharedPositions) {

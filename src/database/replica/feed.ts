@@ -1,3 +1,7 @@
+/**
+ * A feed is the inbound replication stream of a replica. The node opens it (`Feeds`), it runs on the writer's thread (`WriterFeeds`), and
+ * it delivers its records through a `DatabaseSink`.
+ */
 import { asQuorateError, assertInvariant, QuorateError } from '../../errors/interface.ts';
 import type { Term } from '../../log/interface.ts';
 import { Listeners } from '../listeners.ts';
@@ -174,7 +178,7 @@ interface DatabaseSinkOptions {
   readonly client: () => SinkClient;
   readonly positions: SharedPositions;
   readonly databaseId: () => Uint8Array | undefined;
-  /** Whether the database has another sink on another thread. Then this one confirms nothing to its upstream. */
+  /** Whether the writer was fenced and continues on another thread. This sink must then acknowledge nothing to its upstream. */
   readonly hasMoved?: () => boolean;
 }
 

@@ -1,3 +1,7 @@
+/**
+ * Brings a diverged replica back in line with its upstream: by overwriting rows (`repair`), or by undoing records back to the fork point
+ * (`rejoin`). Whatever is overwritten or dropped is first saved to a readable file (I6).
+ */
 import path from 'node:path';
 import { type ErrorCode, errorCodes, isQuorateError, QuorateError } from '../../errors/interface.ts';
 import { genesisHash, type LogPosition, type LogRecord, type TransactionLog } from '../../log/interface.ts';
@@ -58,7 +62,7 @@ export function isUnappliableRecord({
   readonly message: string;
 }): boolean {
   if (newerSqliteHint({ message }) !== undefined) {
-    // Its content is right, and it continues with a newer Node.js.
+    // The replica has not diverged: it only needs the SQLite of a newer Node.js.
     return false;
   }
   return code === 'PROTOCOL_ERROR' || (errorCodes[code].replica === 'diverged' && code !== 'DATABASE_CORRUPT');

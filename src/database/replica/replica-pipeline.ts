@@ -118,7 +118,7 @@ export class ReplicaPipeline {
     this.#options.positions.add('receivedBytes', arrival.records.length);
   }
 
-  /** Takes a commit position without records. Then there is no reason to postpone applying. */
+  /** Handles a commit position that arrives without records. No acknowledgement is urgent then, so applying is no longer postponed. */
   commitTo(position: Position): void {
     this.#deferredUntilMs = undefined;
     this.#upstreamCommit = laterPosition(this.#upstreamCommit, position);
@@ -135,9 +135,9 @@ export class ReplicaPipeline {
   }
 
   /**
-   * Logs everything that has arrived, then applies committed records in one SQLite transaction. If clients only wait for records
-   * to be durable, applying is postponed briefly: the processors are needed to deliver acknowledgements, and applying many
-   * transactions at once is much cheaper. Acknowledgements are sent when this turn ends.
+   * Logs everything that has arrived, then applies committed records in one SQLite transaction. If clients only wait for records to be
+   * durable, applying is postponed briefly: the processors are needed to deliver acknowledgements, and applying many transactions at once
+   * is much cheaper. Acknowledgements are sent at the end of this round of work.
    */
   step(): void {
     const isAckAwaited = this.#logArrivals();
@@ -214,7 +214,7 @@ export class ReplicaPipeline {
     this.#failure = undefined;
   }
 
-  /** Stores a permanent failure. */
+  /** Runs an action and rethrows its error. An error that is not temporary is also stored, which stops applying. */
   #recordingFailure(action: () => void): void {
     try {
       action();

@@ -47,7 +47,7 @@ export class ReplicaRole implements WriterRole {
   #failing = false;
   readonly #tolerance: Tolerance;
   readonly #traces: ReplicaTraces;
-  /** The refresh that is being shown. */
+  /** The call of a scheduled refresh (`showAll`) that has not finished. */
   #refreshCall: Call | undefined;
 
   constructor(services: WriterServices, log: TransactionLog | undefined, settings: RoleSettings) {
@@ -126,7 +126,7 @@ export class ReplicaRole implements WriterRole {
   }
 
   accept([kind]: ClientRequest, call: Call): void {
-    // Transactions that are open have begun while this database was the primary.
+    // Any other request belongs to a transaction that began while this database was primary.
     const isNew = kind === 'transact' || kind === 'begin';
     call.fail(isNew ? readOnlyReplica(this.#services.start.name, this.#primary) : steppedDown());
   }
@@ -186,7 +186,7 @@ export class ReplicaRole implements WriterRole {
     return saveRecords(saving, commonTxId === undefined ? undefined : saving.log.positionOf(commonTxId));
   }
 
-  /** Shows everything that this replica has received since its last refresh. */
+  /** Refreshes a replica with a schedule: applies all records that were committed since its last refresh. */
   showAll(call: Call): void {
     this.#refreshCall = call;
     this.#continueRefresh(this.#requirePipeline());

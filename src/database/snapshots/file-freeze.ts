@@ -29,7 +29,7 @@ export class FileFreeze {
     this.#checkpoints = checkpoints;
   }
 
-  /** Whether the file is normal. */
+  /** Whether the file is not frozen, no freeze is requested, and checkpoints are not suspended. */
   get isIdle(): boolean {
     return this.#frozen === undefined && this.#request === undefined && !this.#checkpoints.isSuspended;
   }

@@ -13,7 +13,7 @@ import type { SavedRecords } from '../replica/repair.ts';
 import type { ReplicationSink } from '../types.ts';
 import type { SnapshotHeader, SnapshotInbox } from './types.ts';
 
-/** What takes a received snapshot: a replica, or a database that is restored. */
+/** The target of a received snapshot: a replica, or a database that is restored. */
 interface SnapshotTarget {
   /** Whether it accepts only a snapshot. */
   readonly isRequired: boolean;
@@ -109,7 +109,7 @@ export class FileInbox implements SnapshotInbox {
     this.#file = new ReceivedFile(this.#files, this.#filePath, this.#sizeBytes, this.#fileWork);
   }
 
-  /** A primary of a later term may have replaced the sender meanwhile. */
+  /** Refuses the snapshot if a later term was promised meanwhile, because its sender may no longer be primary (I5). */
   #checkTerm(): void {
     const latest = this.#target.promisedTerm;
     if (latest > this.#promisedTerm) {

@@ -37,7 +37,7 @@ interface Entry {
   readonly snapshotId: string;
   readonly ready: Promise<SnapshotContent>;
   content: SnapshotContent | undefined;
-  /** It belongs to a history that this database has left. */
+  /** Whether the snapshot belongs to a history that this database has left. */
   isOutdated: boolean;
   leases: number;
   expiry: Timer | undefined;
@@ -126,7 +126,9 @@ export class SnapshotStore implements SnapshotSource {
     });
   }
 
-  /** Otherwise replaced files would take space until the database is closed. Nothing writes to them, so locks do not matter. */
+  /**
+   * Closes the handles of replaced files, which would otherwise occupy disk space. Nothing writes to them, so their locks do not matter.
+   */
   async #closeReplaced(): Promise<void> {
     await this.#removals;
     for (const [filePath, handle] of this.#databaseFiles) {
@@ -528,7 +530,7 @@ class FrozenContent implements SnapshotContent {
     }
   }
 
-  /** Another thread checkpoints the long WAL before the writer does so again. */
+  /** Unfreezes the file. A worker thread checkpoints the long WAL before the writer resumes its checkpoints, so that writes do not wait. */
   async #thaw(): Promise<void> {
     if (this.#isFrozen) {
       this.#isFrozen = false;

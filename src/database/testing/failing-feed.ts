@@ -6,7 +6,7 @@ export function createFeedRunner(): FeedRunner {
   return {
     open: (start, sink, owner) => {
       if (start === 'ends the thread') {
-        // Called during the database's next turn, which the report causes.
+        // Called during the database's next critical section, which the report causes.
         sink.subscribe(() => process.exit());
         owner.report('open');
       } else {

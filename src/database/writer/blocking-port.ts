@@ -3,7 +3,7 @@ import type { SerializedError } from '../../errors/interface.ts';
 import type { Statement, StatementResult } from '../../sqlite/interface.ts';
 import type { ThreadSignals } from './thread-signals.ts';
 
-/** A channel for a thread that cannot wait for its event loop, because its caller expects the answer at once. */
+/** A channel for synchronous callers, whose thread blocks for the answer instead of returning to its event loop. */
 export interface BlockingChannel {
   post(message: unknown): void;
   /** Returns the next message. Blocks this thread until there is one, for at most `limitMs`; it may also return earlier. */
@@ -13,13 +13,13 @@ export interface BlockingChannel {
   close(): void;
 }
 
-/** One end of such a channel to another thread. The other end notes each message in `signals`. */
+/** A `BlockingChannel` to another thread, which must signal each message in `signals`. */
 export class BlockingPort implements BlockingChannel {
   readonly #port: MessagePort;
   readonly #signals: ThreadSignals;
   readonly #onWait: () => void;
 
-  /** @param meanwhile called before the thread blocks, and after each post that `signals` tell of */
+  /** @param onWait called at the start of each `receive`, before the thread may block */
   constructor(port: MessagePort, signals: ThreadSignals, onWait = () => {}) {
     this.#port = port;
     this.#signals = signals;

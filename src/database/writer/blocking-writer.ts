@@ -16,7 +16,7 @@ import {
 /** How often it is checked whether the writer is at work, in milliseconds. */
 const checkMs = 50;
 
-/** How long a request may go without an answer at least, whatever its lock timeout, in milliseconds. */
+/** Minimum time to wait for a reply, in milliseconds, even if the lock timeout is shorter. */
 const minTimeoutMs = 5_000;
 
 /** How long the answer of a writer that has withdrawn a request may take to arrive, in milliseconds. */
@@ -122,7 +122,10 @@ export class BlockingWriter {
     this.#options.port.post([['rollback', this.#lastId, transaction]]);
   }
 
-  /** A statement may take any time. What counts is how long the writer does nothing: others hold it, replicas are missing, or it has ended. */
+  /**
+   * Blocks until the reply arrives. A statement may take any time, so only the time in which the writer is idle counts toward the limit:
+   * then another client has a transaction open, replicas are missing, or the writer has ended.
+   */
   #await(id: number): WriterReply | undefined {
     const { port, positions, clock } = this.#options;
     let idleMs = 0;

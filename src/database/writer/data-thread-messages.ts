@@ -1,3 +1,4 @@
+/** The messages between the node's thread and a data thread. Each names one of the thread's writers by its number. */
 import type { MessagePort } from 'node:worker_threads';
 import type { SerializedError } from '../../errors/interface.ts';
 import type { LogEntry } from '../forwarding-logger.ts';
@@ -9,7 +10,7 @@ export interface DataThreadStart {
   readonly signals: SharedArrayBuffer;
 }
 
-/** Opens a database. `requests`: what another thread has left. */
+/** Opens a database. `requests`: those that its previous thread had not begun. */
 export interface WriterOpening {
   readonly start: WriterStart;
   readonly requests: readonly WriterRequest[];
@@ -25,12 +26,12 @@ export type ToDataThread =
 /** What a data thread reports about one of its writers. */
 export interface FromWriter extends WriterToHost {
   readonly log?: LogEntry;
-  /** Sent when it has changed. */
+  /** What a successor on another thread would start with; sent only when it has changed. */
   readonly latestStart?: LatestStart;
   readonly opened?: true;
   /** Why the writer has ended, or cannot open the database; its files are closed. */
   readonly crashed?: SerializedError;
-  /** Its files are closed. */
+  /** The answer to `discard`: the files of the writer are closed. */
   readonly discarded?: true;
 }
 

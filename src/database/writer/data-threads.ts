@@ -1,3 +1,23 @@
+/**
+ * The pool of threads that run writers, and the migration of a writer from one thread to another.
+ *
+ * A thread for each database would be simplest, but a node can have thousands of databases, so they share a few threads. Nothing can
+ * interrupt a SQLite statement, so one long statement would then stall every database of its thread (I11). Asking that thread to hand them
+ * over does not work either, because it reads no messages until the statement has ended.
+ *
+ * Instead, the node's thread moves the other writers away without their cooperation (`PlacedWriter.move`):
+ * 1. A writer works only while it holds its lock, a counter in shared memory (writer-pulse.ts). Before it releases the lock, it publishes
+ *    whether anything is unfinished, such as an open transaction, and where its log ends (`Handover`).
+ * 2. The node fences an idle writer by advancing that counter with compare-and-swap. The old writer can never acquire the lock again, so
+ *    two threads never write to one log and SQLite file (I4).
+ * 3. The node drains the messages of the old thread. A request that has no answer then was never begun, so it can be sent again without
+ *    running twice.
+ * 4. A new writer on another thread continues at the published end of the log, without recovery, and gets those requests. The old one only
+ *    closes its files, once its thread is free.
+ *
+ * A writer stays and waits if it has unfinished work, or clients with ports of their own, which cannot move. The same steps lend a writer
+ * to the thread of a *program*, an application that embeds the node, and take it back when other clients wait.
+ */
 import { availableParallelism } from 'node:os';
 import { MessageChannel, type MessagePort, receiveMessageOnPort, type Transferable, Worker } from 'node:worker_threads';
 import { asQuorateError, QuorateError } from '../../errors/interface.ts';
@@ -22,34 +42,31 @@ import { fenceWriter, WriterWatchdog } from './writer-pulse.ts';
 /** How often busy threads are checked, in milliseconds. */
 const checkMs = 25;
 
-/** How often replicas are told what a program has committed while it computes, in milliseconds. Each time slows it down. */
+/** How often the node polls for the commits of a program, in milliseconds. Passing them on to replicas slows the program down. */
 const programPollMs = 50;
 
 const defaultStallThresholdMs = 75;
 
-/** The same for opening databases and for commits: on another thread, the disk would be as slow. */
+/** The stall threshold while a writer opens its database or commits. It is higher, because the disk is as slow on any other thread. */
 const diskStallThresholdMs = 1_000;
 
-/** How long other threads are preferred for further databases after such a statement, in milliseconds. */
+/** How long a thread is avoided for further databases after it has stalled, in milliseconds. */
 const cooldownMs = 60_000;
 
 /** Maximum number of threads that start before there are databases for them. */
 const maxPrepared = 4;
 
-/** Databases of a thread before another thread is started. */
+/** A new thread is started only when the existing ones have this many databases. */
 const databasesBeforeNewThread = 2;
 
-/** Number of further threads: while others are busy with long statements, and for databases that cannot move or have ended one. */
+/** Maximum number of threads beyond `count`. They start when all others are stalled, or reserved for quarantined or immovable databases. */
 const maxSpareThreads = 16;
 
-/** How long and how often to try to move a database that is in use, in milliseconds. */
+/** Time limit and retry interval for moving a writer that is in use, in milliseconds. */
 const separationMs = 500;
 const retryMs = 5;
 
-/**
- * The threads that run the writers of all databases of a node. Nothing can interrupt a statement, so when one takes long, the other
- * databases of its thread continue on another one.
- */
+/** Places the writers of all databases of a node on threads, and moves them away from a thread that stalls. */
 export class DataThreads implements AsyncDisposable {
   readonly #runtime: Runtime;
   /** Number of threads, apart from those that start while statements take long. */
@@ -59,9 +76,9 @@ export class DataThreads implements AsyncDisposable {
   readonly #threads = new Set<DataThread>();
   /** Threads of programs, by their ports. */
   readonly #programs = new Map<MessagePort, DataThread>();
-  /** Names of databases that were at work when their thread ended. Each gets a thread of its own. */
+  /** Names of the databases that were busy when their thread died. They may have caused that, so each gets a thread of its own. */
   readonly #quarantined = new Set<string>();
-  /** So many threads stay, even without databases. */
+  /** Number of threads that are kept even when they have no databases. */
   #prepared = 0;
   #started = 0;
   #messages = 0;
@@ -82,7 +99,7 @@ export class DataThreads implements AsyncDisposable {
     return this.#threads.size;
   }
 
-  /** Whether a writer is in a turn now. If none is, none is stalled, and nobody needs to ask each database. */
+  /** Whether any writer holds its lock. If none does, none is stalled, and the caller need not check each database. */
   get hasBusyWriter(): boolean {
     return [...this.#threads, ...this.#programs.values()].some(({ busy }) => busy !== undefined);
   }
@@ -132,11 +149,15 @@ export class DataThreads implements AsyncDisposable {
     return thread;
   }
 
-  /** Two databases that cannot move are on different threads, so that no long statement of one delays the other. */
+  /**
+   * Pins a writer to its thread before it gets direct clients. It first tries to move away from other pinned writers, because neither could
+   * escape a long statement of the other.
+   */
   async #separate(writer: PlacedWriter): Promise<void> {
     const { clock, timers } = this.#runtime;
     const untilMs = clock.monotonicMs() + separationMs;
-    const mustMove = () => !writer.hasDirectClients && writer.neighbours.some(({ hasDirectClients }) => hasDirectClients);
+    const mustMove = () =>
+      !writer.hasDirectClients && writer.neighbours.some(({ hasDirectClients }) => hasDirectClients);
     while (mustMove() && clock.monotonicMs() < untilMs && !writer.move(() => this.#chooseThread())) {
       await timers.sleep(retryMs);
     }
@@ -144,14 +165,14 @@ export class DataThreads implements AsyncDisposable {
   }
 
   /**
-   * The thread for another database: a free one without recent long statements if possible, with the fewest databases. None that a
-   * database may end, or on which one would have to wait because it cannot move.
+   * Chooses the thread for a writer: the least loaded one that has not stalled recently, or a new one. Threads with a quarantined writer
+   * are avoided because they may die, and those with a pinned writer because it could not escape a stall.
    */
   #chooseThread(): DataThread {
     const sinceMs = this.#runtime.clock.monotonicMs() - cooldownMs;
     const isReserved = ({ writers }: DataThread) =>
       [...writers].some(({ hasDirectClients, start }) => hasDirectClients || this.#quarantined.has(start.name));
-    // A thread that is busy for long passes its other databases on.
+    // A stalled thread is no candidate, because its other writers are being moved away.
     const isFree = (thread: DataThread) => thread.busyMs < this.#stallThresholdMs || thread.busy === undefined;
     const free = [...this.#threads]
       .filter((thread) => isFree(thread) && !isReserved(thread))
@@ -188,7 +209,7 @@ export class DataThreads implements AsyncDisposable {
     if (thread.busy !== undefined) {
       this.#quarantined.add(thread.busy.start.name);
     }
-    // The others have nothing to do with its end.
+    // The other writers have not caused the end of the thread, so they continue elsewhere if they can.
     for (const writer of [...thread.writers]) {
       writer.move(() => this.#chooseThread());
     }
@@ -222,7 +243,7 @@ export class DataThreads implements AsyncDisposable {
     this.#schedule.every(checkMs, () => this.#check());
   }
 
-  /** Returns whether to check again. */
+  /** The watchdog: measures how long each thread has been busy, and evacuates stalled ones. Returns whether to check again. */
   #check(): boolean {
     const hasChanged = this.#messages !== this.#seenMessages;
     this.#seenMessages = this.#messages;
@@ -243,10 +264,7 @@ export class DataThreads implements AsyncDisposable {
     return hasChanged || isBusy;
   }
 
-  /**
-   * Returns whether to check again. When clients have waited for the thread of a program for a while, their database continues on another
-   * thread.
-   */
+  /** Takes a writer back from the thread of a program when other clients have waited too long for it. Returns whether to check again. */
   #checkPrograms(): boolean {
     const writers = [...this.#programs.values()].flatMap((thread) => [...thread.writers]);
     let isBusy = false;
@@ -260,7 +278,7 @@ export class DataThreads implements AsyncDisposable {
     return isBusy;
   }
 
-  /** Moves the databases that wait for a busy thread. */
+  /** Moves the writers that have work away from a stalled thread. */
   #evacuate(thread: DataThread): void {
     thread.slowAtMs = this.#runtime.clock.monotonicMs();
     const isFull = this.size >= this.count + maxSpareThreads;
@@ -276,8 +294,8 @@ export class DataThreads implements AsyncDisposable {
 }
 
 /**
- * A database with an inbound stream counts as receiving if it was silent for less than this many times as long as it is kept from
- * its work.
+ * The node cannot see records that wait in a stalled thread. It assumes that a replica has some if its positions last advanced less than
+ * this many times the length of the stall ago.
  */
 const silenceFactor = 64;
 
@@ -303,17 +321,16 @@ class PlacedWriter {
   readonly client: WriterClient;
   readonly #options: PlacedWriterOptions;
   readonly #positions: SharedPositions;
-  /** Shows how long it has been busy. */
   readonly watchdog: WriterWatchdog;
   readonly #opened = Promise.withResolvers<void>();
-  /** Whether its end is an event: after it has opened, and before it was told to close. */
+  /** True from the opening until `close`. Only in that time is the end of the writer reported as a crash. */
   #isOpen = false;
   #start: WriterStart;
   /** When its positions last moved, by the monotonic clock. */
   #advancedAtMs: number;
   /** The last committed transaction that the node knows of. */
   #reportedTxId = 0;
-  /** Whether other threads send requests to it directly. Then it cannot move. */
+  /** Whether other threads send requests to it directly. Their ports cannot move, so the writer is pinned to its thread. */
   hasDirectClients = false;
   /** When the first request was sent after the last message from the writer, by the monotonic clock. */
   #firstRequestAtMs: number | undefined;
@@ -370,7 +387,7 @@ class PlacedWriter {
     if (signal?.aborted) {
       giveUp();
     }
-    // Until the thread begins to open it.
+    // The writer may move until its thread begins to open the database.
     this.#positions.set('mayMove', 1);
     this.#assignTo(thread);
     try {
@@ -391,10 +408,12 @@ class PlacedWriter {
     return this.#thread === thread;
   }
 
-  /** How long clients have waited for a sign of its thread, in milliseconds. */
+  /** How long requests have waited without a message from the writer, in milliseconds; 0 while it is busy itself. */
   get unansweredMs(): number {
     const isAwaited = this.client.isWaiting && !this.isBusy;
-    return isAwaited && this.#firstRequestAtMs !== undefined ? this.#options.clock.monotonicMs() - this.#firstRequestAtMs : 0;
+    return isAwaited && this.#firstRequestAtMs !== undefined
+      ? this.#options.clock.monotonicMs() - this.#firstRequestAtMs
+      : 0;
   }
 
   /** The other writers of its thread. */
@@ -402,17 +421,19 @@ class PlacedWriter {
     return [...(this.#thread?.writers ?? [])].filter((writer) => writer !== this);
   }
 
-  /** Continues on another thread. Returns false if the present one is in the middle of something. */
+  /**
+   * Fences the writer and starts a new one on another thread. Returns false if it is busy, has unfinished work, is pinned or has crashed.
+   */
   move(choose: () => DataThread): boolean {
     const from = this.#thread;
     const lockSequence = this.hasDirectClients || !this.client.canResend ? undefined : fenceWriter(this.#positions);
     if (from === undefined || lockSequence === undefined) {
       return false;
     }
-    // Everything that it has answered. The rest was not begun.
+    // Receive all replies of the fenced writer first. Requests without a reply were never begun, so resending them repeats nothing.
     from.drainMessages();
     if (!from.has(this.#id)) {
-      // It has crashed, so the node opens the database again.
+      // The writer has crashed, so the node opens the database again.
       return false;
     }
     void from.discard(this.#id);
@@ -447,7 +468,10 @@ class PlacedWriter {
     }
   }
 
-  /** Reports what was committed before its thread became busy: replicas then read it from the log. Returns whether there was something. */
+  /**
+   * Reports commits that the writer has not announced because its thread is busy, so that replicas can read them from the log. Returns
+   * whether there were any.
+   */
   reportCommitted({ byProgram = false } = {}): boolean {
     const txId = this.#positions.get('commit');
     const hasChanged = this.#isOpen && txId > this.#reportedTxId;
@@ -459,8 +483,8 @@ class PlacedWriter {
   }
 
   /**
-   * Reports now and then what a program has committed, because it runs no timers while it computes. Returns false after a while without
-   * commits. The next one then sends a message (`WriterOutbox`).
+   * Polls for the commits of a program, whose thread runs no timers while it computes. Returns false, and stops polling, after an interval
+   * without commits; the writer then announces its next commit with a message (`WriterOutbox`).
    */
   pollProgram(): boolean {
     const nowMs = this.#options.clock.monotonicMs();
@@ -476,7 +500,7 @@ class PlacedWriter {
     return hasChanged;
   }
 
-  /** Its files are closed. Before it was open, this is why it cannot be opened. */
+  /** Handles the unexpected end of the writer, whose files are already closed. If it was still opening, `open` fails with this cause. */
   ended(cause: unknown): void {
     const { logger, onEvent } = this.#options;
     const { name } = this.#start;
@@ -520,7 +544,7 @@ const entry = siblingModule('data-thread', import.meta.url);
 
 /** A data thread or that of a program, seen from the node's thread. */
 class DataThread {
-  /** Absent for a program. */
+  /** Undefined for the thread of a program. */
   readonly #worker: Worker | undefined;
   readonly #port: MessagePort;
   readonly #signals: ThreadSignals;
@@ -531,7 +555,7 @@ class DataThread {
   #lastId = 0;
   /** When one of its writers was last busy for long, by the monotonic clock. */
   slowAtMs = Number.NEGATIVE_INFINITY;
-  /** How long the present turn had lasted when this was last checked, in milliseconds. */
+  /** How long the present critical section had lasted when this was last checked, in milliseconds. */
   busyMs = 0;
 
   private constructor(port: MessagePort, signals: ThreadSignals, worker?: Worker) {
@@ -577,13 +601,13 @@ class DataThread {
     return this.#writers.size;
   }
 
-  /** The writer that is in a turn. */
+  /** The writer of this thread that holds its lock, if any. */
   get busy(): PlacedWriter | undefined {
     const writer = this.#writers.get(this.#signals.working);
     return writer?.isBusy ? writer : undefined;
   }
 
-  /** Opens a database and returns the number of its writer here. `requests`: what another thread has left. */
+  /** Opens a database and returns the number of its writer here. `requests`: those that its previous thread had not begun. */
   open(writer: PlacedWriter, requests: readonly WriterRequest[]): number {
     this.#lastId += 1;
     const id = this.#lastId;

@@ -1,3 +1,7 @@
+/**
+ * Keeps the SQLite file consistent with the log (I4): checks its position, replays missing records, and syncs it before the log drops
+ * records. Repair and compaction of the file are here, too.
+ */
 import path from 'node:path';
 import type { DatabaseLimits } from '../../config/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
@@ -57,7 +61,11 @@ export function applyRecords(
       } else if (last.term !== record.term) {
         connection.writePosition(last);
       }
-      connection.apply(record.operations, record.schemaHash, tolerance && ((row) => tolerance.record(record.txId, row)));
+      connection.apply(
+        record.operations,
+        record.schemaHash,
+        tolerance && ((row) => tolerance.record(record.txId, row)),
+      );
       last = record;
     }
     if (last !== undefined) {
@@ -178,8 +186,8 @@ export function syncContent(files: FileSystem, sqliteFile: string): void {
 }
 
 /**
- * After a failed fsync, the kernel considers the pages clean although they are not on disk, and later fsyncs succeed. SQLite may have got
- * that error and ignored it.
+ * Rewrites every byte to make its page dirty again. After a failed fsync, the kernel considers the pages clean although they are not on
+ * disk, and later fsyncs succeed. SQLite may have got that error and ignored it.
  */
 function rewriteFile(file: FileHandle): void {
   const chunk = new Uint8Array(chunkBytes);

@@ -56,16 +56,16 @@ export class ServedWriter {
       case 'begin':
         return await this.#begin(request);
       case 'run': {
-const [, , transaction, statement, bigint] = request;
-return compactResult(await this.#find(transaction).run(statement, { bigint }));
-}
+        const [, , transaction, statement, bigint] = request;
+        return compactResult(await this.#find(transaction).run(statement, { bigint }));
+      }
       case 'describe': {
-const [, , transaction, sql] = request;
-return await this.#find(transaction).describe(sql);
-}
+        const [, , transaction, sql] = request;
+        return await this.#find(transaction).describe(sql);
+      }
       case 'commit': {
         const [, , transaction, extras] = request;
-const { term, txId } = await this.#commit(transaction, extras?.key);
+        const { term, txId } = await this.#commit(transaction, extras?.key);
         return [term, txId, [], 0] satisfies TransactValue;
       }
       case 'rollback':

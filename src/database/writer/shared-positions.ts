@@ -1,3 +1,7 @@
+/**
+ * The state that a writer publishes to other threads through shared memory: log positions, the starts of terms, flags and metrics. Reading
+ * it needs no message, so it also works while the writer is busy with a long statement.
+ */
 import {
   locate,
   maxTermStarts,
@@ -9,7 +13,7 @@ import {
 import { durationBounds, Histogram, type HistogramCounts } from '../../runtime/interface.ts';
 import type { DatabasePositions, Position } from '../types.ts';
 
-/** Slots before the entries: a counter, which is odd during a write, and the number of entries. */
+/** Slots before the entries: a seqlock, which is odd during a write, and the number of entries. */
 const headSlots = 2;
 const entrySlots = 2;
 
@@ -18,7 +22,7 @@ class SharedTerms {
   /** Required shared memory, in bytes. */
   static readonly sizeBytes = BigInt64Array.BYTES_PER_ELEMENT * (headSlots + entrySlots * maxTermStarts);
   readonly #slots: BigInt64Array;
-  /** The counter when the entries were last read, and those. */
+  /** The seqlock version of the last read, and the entries that it returned. */
   #readVersion: number | undefined;
   #read: readonly TermStart[] = [];
 
@@ -49,7 +53,7 @@ class SharedTerms {
         term: this.#get(headSlots + i * entrySlots),
         txId: this.#get(headSlots + i * entrySlots + 1),
       }));
-      // A write takes a few microseconds, and happens only after a failover.
+      // Spinning is cheap here: a write takes a few microseconds, and is rare.
       if (version % 2 === 0 && this.#get(0) === version) {
         this.#readVersion = version;
         this.#read = termStarts;
@@ -83,7 +87,7 @@ const measures = {
   fsync: durationBounds,
   /** Client transactions that share one fsync. */
   groupSize: sizeBounds,
-  /** How long a group waits for acknowledgements after its own fsync, in seconds. */
+  /** How long a batch waits for acknowledgements after its own fsync, in seconds. */
   ackWait: durationBounds,
   /** Duration of a SQLite transaction that applies records on a replica, in seconds. */
   apply: durationBounds,
@@ -143,12 +147,15 @@ const slot = {
   promised: 11,
   /** End of the primary's lease, by the monotonic clock in milliseconds; 0 for no limit. */
   leaseUntilMs: 12,
-  /** Odd while the writer's thread is busy (writer-pulse.ts). */
+  /**
+   * Odd while the writer is in a critical section (writer-pulse.ts). This one counter is its lock, a seqlock for readers, the input of the
+   * watchdog and a logical clock for transaction ids. `SharedPositions` has separate accessors for each of these jobs.
+   */
   turns: 13,
   /** Bytes of records that a replica has received but not yet fsynced, and of those in memory that wait to be applied. */
   receivedBytes: 14,
   unappliedBytes: 15,
-  /** 1 if another thread may take over the database between two turns. */
+  /** 1 if another thread may take over the database while the writer's lock is free. */
   mayMove: 16,
   /** Writes with an idempotency key since the database was opened: new ones, and repeated ones. */
   keysTaken: 17,
@@ -169,7 +176,7 @@ const slot = {
   walIsTorn: 25,
   /** Number of the client's request whose transaction runs now; 0 if none does. */
   request: 26,
-  /** 1 while the node looks by itself for what the thread of a program has committed. */
+  /** 1 while the node polls for the commits of a program's thread, which then need not announce them. */
   watched: 27,
   /** Size of the SQLite file with the pages in its WAL, as of a few transactions ago; 0 if it is unknown. */
   fileBytes: 28,
@@ -177,20 +184,14 @@ const slot = {
   replaced: 29,
 } as const;
 type Slot = keyof typeof slot;
-type Sum =
-  | 'streamedBytes'
-  | 'receivedBytes'
-  | 'keysTaken'
-  | 'keysRepeated'
-  | 'tracesNotFollowed'
-  | 'tooLarge';
+type Sum = 'streamedBytes' | 'receivedBytes' | 'keysTaken' | 'keysRepeated' | 'tracesNotFollowed' | 'tooLarge';
 const slotCount = Object.keys(slot).length;
 const slotBytes = slotCount * BigInt64Array.BYTES_PER_ELEMENT;
 const timingsOffset = slotBytes + SharedTerms.sizeBytes;
 
 const twoTo32 = 2 ** 32;
 
-/** Where the halves of a slot are depends on the processor. */
+/** The index of the lower 32 bits of a slot depends on the byte order of the processor. */
 const lowerHalf = new Int32Array(BigInt64Array.of(1n).buffer)[0] === 1 ? 0 : 1;
 const upperHalf = 1 - lowerHalf;
 
@@ -218,7 +219,7 @@ function partOf({ isPartial = false, isIncomplete = false }: VisibleContent): nu
 export class SharedPositions {
   readonly buffer: SharedArrayBuffer;
   #slots: BigInt64Array;
-  /** The same memory in halves. Each `bigint` would be an object, and a small write needs fifty of them. */
+  /** The same memory as 32-bit halves. Reading it as `bigint` would allocate an object each time, about fifty for a small write. */
   #halves: Int32Array;
   readonly #terms: SharedTerms;
   readonly timings: WriterTimings;
@@ -263,7 +264,7 @@ export class SharedPositions {
     this.set('applied', txId);
   }
 
-  /** The same after opening content, which may have another history. */
+  /** Like `publishApplied`, for newly opened content. It may have another history, so the starts of terms are always rewritten. */
   publishOpened(txId: number, content: VisibleContent): void {
     this.set('fileBytes', 0);
     this.#terms.write(content.termStarts());
@@ -340,7 +341,7 @@ export class SharedPositions {
     return Number(Atomics.add(this.#slots, slot[name], BigInt(amount))) + amount;
   }
 
-  /** Keeps what this object stores from now on to itself: another writer may have taken over the database. */
+  /** Switches to a private copy of the slots, so that a fenced writer that closes cannot overwrite the positions of its successor. */
   detach(): void {
     this.#slots = this.#slots.slice();
     this.#halves = halvesOf(this.#slots);

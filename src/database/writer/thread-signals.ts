@@ -3,7 +3,7 @@ import type { MessagePort } from 'node:worker_threads';
 /** Maximum time that a data thread waits for a message outside its event loop, in milliseconds. */
 export const maxBlockedMs = 2;
 
-/** Memory that a thread which blocks while it waits shares with the one that posts to it. */
+/** Shared memory with which one thread wakes another that blocks for messages outside its event loop. */
 export class ThreadSignals {
   readonly buffer: SharedArrayBuffer;
   readonly #posted: Int32Array;
@@ -15,7 +15,7 @@ export class ThreadSignals {
     this.#working = new Int32Array(buffer, Int32Array.BYTES_PER_ELEMENT, 1);
   }
 
-  /** Number of the writer that has worked last. Of a client: 1 while it waits for its writer. */
+  /** For a data thread, the number of the writer that has worked last. For a client's thread, 1 while it waits for its writer. */
   get working(): number {
     return Atomics.load(this.#working, 0);
   }

@@ -1,3 +1,7 @@
+/**
+ * Manages SQLite's WAL. `WalCheckpoints` runs checkpoints on the writer's thread. On the node's thread, `WalLimit` pauses readers that keep
+ * the WAL from being reset, and `WalFlush` syncs it in the background.
+ */
 import type { FileSystem } from '../../runtime/interface.ts';
 import type { DatabaseContext } from '../database-context.ts';
 import type { GaugedParts } from '../database-gauges.ts';
@@ -10,8 +14,8 @@ const bytesBetweenSteps = 64 * 1024;
 const nothingSeen = { txId: Number.NEGATIVE_INFINITY, bytes: 0 };
 
 /**
- * Moves committed pages from SQLite's WAL into the database file. The checkpoints of commits would ignore a failed fsync of the WAL. The
- * next fsync succeeds although the WAL is not on disk, so a power failure during that checkpoint would damage the database.
+ * Moves committed pages from SQLite's WAL into the database file. SQLite's automatic checkpoints would ignore a failed fsync of the WAL.
+ * The next fsync succeeds although the WAL is not on disk, so a power failure during that checkpoint would damage the database.
  */
 export class WalCheckpoints {
   readonly #services: WriterServices;
@@ -31,7 +35,7 @@ export class WalCheckpoints {
     return this.#isSuspended;
   }
 
-  /** While held, the database file stays as it is. */
+  /** Suspends checkpoints, so that the database file stays unchanged until `resume`. */
   suspend(): void {
     this.#isSuspended = true;
   }
@@ -94,7 +98,7 @@ export class WalCheckpoints {
       return undefined;
     }
     const { isWalTorn } = this;
-    // First, because the background flush may report a failure meanwhile.
+    // Clear the flag before the checkpoint, so that a failure which the background flush reports meanwhile is not overwritten.
     positions.set('walIsTorn', 0);
     try {
       if (isWalTorn) {
@@ -109,8 +113,8 @@ export class WalCheckpoints {
 }
 
 /**
- * The WAL is not looked at before so many transactions or bytes of records have followed. Flushes compete with the fsyncs of the log: ten
- * times as many of them take a twelfth of the writes of one client.
+ * The WAL is flushed and measured only after this many transactions or bytes of records. Flushes compete with the fsyncs of the log: ten
+ * times as many would cost a single client a twelfth of its writes.
  */
 const transactionsBetweenChecks = 1000;
 const bytesBetweenChecks = 1024 * 1024;
@@ -147,9 +151,8 @@ export class WalLimit {
   }
 
   /**
-   * Call this after a commit.
-   * @param byProgram whether the thread of a program has written, which waits for each fsync of the log. It is faster when only its
-   * checkpoints write the WAL, as with SQLite
+   * Flushes the WAL and checks its size when that is due. Call this after a commit.
+   * @param byProgram whether a program's thread has committed. It waits for each fsync of the log, so background flushes would slow it down
    */
   check(byProgram = false): void {
     const { clock } = this.#context.runtime;
@@ -176,7 +179,9 @@ export class WalLimit {
     }
   }
 
-  /** Snapshots for replicas and verifications may need the WAL; the former enforce its limit themselves. */
+  /**
+   * Resets the WAL unless snapshots or verifications need it. Snapshots enforce the limit themselves; verifications are cancelled at it.
+   */
   #shorten(walBytes: number): void {
     const { snapshots, verifications } = this.#parts;
     if (!snapshots.isFreezing && verifications.size === 0) {

@@ -13,7 +13,7 @@ export type WriteStep =
   /** Waiting in the queue. */
   | 'queue'
   | 'execute'
-  /** Waiting until the rest of its group has run and the group is in the log. */
+  /** Waiting until the rest of its batch has run and the batch is in the log. */
   | 'group'
   | 'fsync'
   /** Waiting until enough replicas have it on disk. */
@@ -23,7 +23,7 @@ export type WriteStep =
   /** Waiting until enough replicas have applied it. */
   | 'applied';
 
-/** Maximum number of reported steps; a transaction that runs again with its group repeats some. */
+/** Maximum number of reported steps; a transaction that runs again with its batch repeats some. */
 const maxParts = 32;
 
 /** Records the steps of one traced transaction in the writer. */

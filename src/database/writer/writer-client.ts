@@ -62,7 +62,7 @@ function statementBytes(statement: Statement): number {
   return size;
 }
 
-/** Such a request is answered when the stream has ended. */
+/** Whether a request opens an inbound stream. It stays unanswered until the stream ends, so it does not count as waiting work. */
 function opensFeed(request: WriterRequest): boolean {
   return request[0] === 'call' && request[2] === 'openFeed';
 }
@@ -92,19 +92,19 @@ function inDoubt(cause: QuorateError): QuorateError {
 }
 
 /**
- * Client of a writer thread. Requests made in one turn of the event loop are sent in one message. Waiting requests are limited by
- * number and by size; when they reach a limit, users who have little get more than others.
+ * Client of a writer thread. Requests made in one tick are sent in one message. Waiting requests are limited by number and by size; when
+ * they reach a limit, users who have little get more than others.
  */
 export class WriterClient implements Writer {
   readonly #port: WriterPort;
   readonly #database: string;
   readonly #waiting = new Map<number, Waiting>();
   readonly #shares: QueueShares;
-  /** Large transactions. Requests inside a transaction must not wait: the others wait for its end. */
+  /** Applies backpressure to large `transact` requests. Those of an open transaction are exempt, because all others wait for its end. */
   readonly #large = new LargeRequests();
   #outgoing: WriterRequest[] = [];
   #nextId = 1;
-  /** The last requests without an answer that stay valid, by what they set. */
+  /** The latest one-way message of each kind that sets lasting state. They are sent again when the writer moves to another thread. */
   readonly #stickyRequests = new Map<string, WriterRequest>();
   #closed: QuorateError | undefined;
   #lease: AnswerLease | undefined;
@@ -141,7 +141,7 @@ export class WriterClient implements Writer {
     return this.#shares.total.bytes;
   }
 
-  /** Whether everything that another thread needs to continue can be sent again. */
+  /** Whether all unanswered requests can be sent to another thread. One whose buffer or port was transferred cannot. */
   get canResend(): boolean {
     return ![...this.#waiting.values()].some(({ request }) => transferableOf(request) !== undefined);
   }
@@ -239,7 +239,8 @@ export class WriterClient implements Writer {
   send<K extends WriterCall>(name: K, ...parameters: Parameters<WriterCalls[K]>): void {
     const request = ['call', noReply, name, ...parameters] as const;
     const [value] = parameters;
-    // Positions are repeated when they matter. Old ones may be from another history, in which they would count as committed.
+    // Messages with positions are not kept for resending. They are repeated anyway, and old ones may be from another history, in which they
+    // would count as committed.
     if (typeof value !== 'object' || 'connected' in value) {
       this.#stickyRequests.set(name, request);
     }
@@ -247,7 +248,7 @@ export class WriterClient implements Writer {
   }
 
   /**
-   * What another thread needs that takes over the database: everything that was sent and is not answered. Nothing of it was begun.
+   * The requests to resend after the writer was fenced: lasting state, and all that were sent but not answered. None of those was begun.
    */
   get unfinished(): readonly WriterRequest[] {
     const outgoing = new Set(this.#outgoing);
@@ -259,7 +260,7 @@ export class WriterClient implements Writer {
     const id = this.#nextId;
     this.#nextId += 1;
     const request = make(id);
-    // The others wait for the end of a transaction.
+    // A commit or rollback is never refused for overload, because the queued requests wait for it.
     const endsTransaction = request[0] === 'commit' || request[0] === 'rollback';
     const refused = this.#closed ?? (endsTransaction ? undefined : this.#overload(user, sizeBytes));
     if (refused !== undefined) {
@@ -410,7 +411,7 @@ class QueueShares {
     share.bytes += bytes;
     this.#total.requests += requests;
     this.#total.bytes += bytes;
-    // Most databases have a single user, who keeps the same object.
+    // The only entry is kept for reuse, because most databases have a single user.
     if (share.requests === 0 && this.#shares.size > 1) {
       this.#shares.delete(user);
     }
@@ -420,7 +421,7 @@ class QueueShares {
   exceeded(user: string, bytes: number): string | undefined {
     const { requests: waiting, bytes: waitingBytes } = this.#total;
     const { writerQueueLimit, writerQueueBytes } = this.#limits;
-    // A single request may be larger.
+    // An empty queue accepts a request of any size.
     const isFull = waiting >= writerQueueLimit || (waitingBytes > 0 && waitingBytes + bytes > writerQueueBytes);
     if (!isFull) {
       return undefined;
@@ -446,7 +447,7 @@ interface DeferredRequest {
   readonly send: () => void;
 }
 
-/** Holds back large requests: each is copied for the writer's thread, so it needs less memory until the writer is free. */
+/** Backpressure for large requests. Sending copies a request to the writer's thread, so holding it back saves memory. */
 export class LargeRequests {
   readonly #deferred = new UserLanes<DeferredRequest>();
   #sentBytes = 0;

@@ -21,7 +21,7 @@ import { repairFile } from './recovery.ts';
 import { SharedPositions } from './shared-positions.ts';
 import { maxBlockedMs } from './thread-signals.ts';
 import { WalCheckpoints } from './wal-checkpoints.ts';
-import { createLog, Handover, publishLogState, openLog, requireSameDatabase } from './writer-log.ts';
+import { createLog, Handover, openLog, publishLogState, requireSameDatabase } from './writer-log.ts';
 import {
   type AppendRequest,
   type ClientRequest,
@@ -41,7 +41,7 @@ import { WriterOutbox } from './writer-outbox.ts';
 import { WriterLock } from './writer-pulse.ts';
 import { type Call, steppedDown, type WriterServices, wrongRole } from './writer-role.ts';
 
-/** How much of the next log segment is prepared in one turn, in bytes: small enough not to delay a commit. */
+/** How much of the next log segment is prepared in one round of work, in bytes: small enough not to delay a commit. */
 const preparationBytes = 1024 * 1024;
 
 /** How often the log of an idle database is checked for old segments, in milliseconds. */
@@ -70,7 +70,7 @@ export class WriterCore {
   #scheduled = false;
   /** Whether `#work` must run right after the current messages. */
   #isUrgent = false;
-  /** True during `#work`, which ends with a flush, so answers made there need no extra turn. */
+  /** True during `#work`, which ends with a flush, so answers made there need not schedule another round. */
   #working = false;
   readonly #outbox: WriterOutbox;
   readonly #direct: DirectReplicas;
@@ -116,7 +116,7 @@ export class WriterCore {
     close: () => (call) => this.#close(call),
 
     setAcks: (acks) => {
-      // Other replicas may count now.
+      // The new settings may count other replicas, so acknowledgements on the existing direct connections must no longer count.
       this.#direct.close();
       this.#requireRole(PrimaryRole).configureAcks(acks);
       this.#handover.acks = acks;
@@ -256,7 +256,7 @@ export class WriterCore {
     this.#idle.every(idleRetentionMs, () => this.#wake());
   }
 
-  /** Whether this writer can begin another turn. */
+  /** Whether this writer is neither closed nor fenced. */
   get isHere(): boolean {
     return !this.#stopped && !this.#lock.hasMoved;
   }
@@ -264,16 +264,18 @@ export class WriterCore {
   /** Whether it is a primary that has nothing to do until a client sends something. */
   get isAwaitingRequests(): boolean {
     return (
-      !(this.#scheduled || this.#stopped) && this.#role instanceof PrimaryRole && this.#outbox.awaitingAcksTxId === undefined
+      !(this.#scheduled || this.#stopped) &&
+      this.#role instanceof PrimaryRole &&
+      this.#outbox.awaitingAcksTxId === undefined
     );
   }
 
-  /** Takes the next requests of clients on other threads, if any have arrived. */
+  /** Handles the next requests of clients on other threads without waiting. Returns whether any had arrived. */
   pollRequests(): boolean {
     return [...this.#ports].some((port) => port !== this.#host && port.receive?.(0));
   }
 
-  /** Whether it runs something, such as a function of the program that is called by a statement. */
+  /** Whether the writer holds its lock, for example while a statement calls a function of the program. */
   get isBusy(): boolean {
     return this.#lock.isHeld;
   }
@@ -292,7 +294,7 @@ export class WriterCore {
     return result;
   }
 
-  /** Whether another thread may continue, after this turn. */
+  /** Publishes what a successor needs, before the lock is released. Returns whether the writer may move to another thread. */
   #prepareHandover(): boolean {
     const isIdle = this.#services.markers.isIdle && this.#freeze.isIdle && this.#outbox.isEmpty;
     return !this.#stopped && isIdle && this.#role?.mayMove === true && this.#handover.offer(this.#log);
@@ -364,7 +366,7 @@ export class WriterCore {
     }
   }
 
-  /** A WAL is not kept if it may be torn, or if the disk is nearly full and closing frees its space. */
+  /** Keeps SQLite's WAL across a change of the role, unless it may be torn, or the disk is nearly full and closing frees its space. */
   #keepWal(): void {
     if (this.#role !== undefined && this.#log !== undefined && !this.#floor.isNear && !this.#checkpoints.isWalTorn) {
       this.#keptWal ??= keepWal(this.#services.file());
@@ -390,7 +392,7 @@ export class WriterCore {
     return repairFile(file(), { files: runtime.files, clock: runtime.clock, directory, request });
   }
 
-  /** Answers another client. */
+  /** Serves the requests that arrive at a port. */
   listen(port: WriterPort): void {
     this.#ports.add(port);
     port.onClose(() => this.#ports.delete(port));
@@ -412,7 +414,7 @@ export class WriterCore {
     });
   }
 
-  /** Requests of one event are handled together, like those in a message. */
+  /** Queues a request of an inbound stream on this thread. Requests from one event are handled together, like those in one message. */
   #enqueueOwnRequest(request: WriterRequest, call: Call): void {
     this.#ownRequests.push([request, call]);
     if (this.#ownRequests.length === 1) {
@@ -429,7 +431,7 @@ export class WriterCore {
     }
   }
 
-  /** An error that is thrown is the answer. */
+  /** Dispatches a request. An error that its handler throws becomes the answer. */
   #handle(request: WriterRequest, call: Call): void {
     try {
       if (request[0] !== 'call') {
@@ -449,7 +451,7 @@ export class WriterCore {
     }
   }
 
-  /** Answers made outside of `#work`, for example by a timer, are sent in the next turn. */
+  /** Answers made outside of `#work`, for example by a timer, are sent in the next round of work. */
   #reply(port: WriterPort, reply: WriterReply): void {
     if (reply[0] !== noReply) {
       this.#outbox.reply(port, reply);
@@ -457,7 +459,7 @@ export class WriterCore {
     }
   }
 
-  /** Records that clients of the upstream wait for are logged before this thread does anything else. A program waits for its own writes. */
+  /** Works at once, instead of in the next tick, if clients of the upstream or the program on this thread are waiting. */
   #afterRequests(): void {
     if (this.#isUrgent || this.#host.isOfProgram === true) {
       this.#work();
@@ -590,8 +592,8 @@ export class WriterCore {
   }
 
   /**
-   * Blocks the thread for messages from the node while a group waits for replicas. Nothing else can run meanwhile, and waking a
-   * blocked thread is faster than waking its event loop. It blocks once per group; slow replicas are awaited in the event loop.
+   * Blocks the thread for messages from the node while a batch waits for replicas. Nothing else can run meanwhile, and waking a blocked
+   * thread is faster than waking its event loop. It blocks once per batch; slow replicas are awaited in the event loop.
    */
   #awaitAcknowledgements(): void {
     const txId = this.#outbox.awaitingAcksTxId;
@@ -620,7 +622,7 @@ export class WriterCore {
     }
   }
 
-  /** Sends the results of this turn. */
+  /** Notifies inbound streams of new positions, and lets the outbox send or defer its messages. */
   #flushOrDefer(): void {
     this.#feeds.moved();
     this.#outbox.flushOrDefer();

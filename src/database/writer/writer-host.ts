@@ -1,3 +1,7 @@
+/**
+ * The side of a data thread, or of a program's thread, that runs writers. It routes the node's messages to them, and confines an error to
+ * the writer that caused it. data-threads.ts is the node's side.
+ */
 import { AsyncLocalStorage } from 'node:async_hooks';
 import type { MessagePort, Transferable } from 'node:worker_threads';
 import { asQuorateError, QuorateError, type SerializedError } from '../../errors/interface.ts';
@@ -20,12 +24,12 @@ import type { WriterPort, WriterStart } from './writer-messages.ts';
 
 const { clock } = createNodeRuntime();
 
-/** A writer may block this thread when it was the only one that worked for this many turns. */
+/** A writer may block this thread when it was the only one that worked this many times in a row. */
 const runsBeforeBlocking = 16;
 
 /** A client on the thread of its writer. */
 export interface OwnClient {
-  /** Brings the writer here. @throws QuorateError when that fails */
+  /** Moves the writer to this thread. @throws QuorateError when that fails */
   readonly claim: () => void;
   /** The functions that its statements may call now. */
   readonly functions: () => readonly ProgramFunction[];
@@ -42,10 +46,10 @@ export class WriterHost {
   readonly #writers = new Map<number, HostedWriter>();
   /** Messages that arrived while a writer waited for one of its own. */
   readonly #postponed: ToDataThread[] = [];
-  /** The writer that worked last, and for how many turns it has been the only one. */
+  /** The writer that worked last, and how many times in a row it has. */
   #latest: HostedWriter | undefined;
   #consecutiveRuns = 0;
-  /** Number of the writer whose connections are running. */
+  /** Number of the writer whose sockets have caused the running callback, so that an uncaught error ends only that writer. */
   readonly #streaming = new AsyncLocalStorage<number>();
 
   constructor({ port, signals }: DataThreadStart, { isOfProgram = false } = {}) {
@@ -55,7 +59,7 @@ export class WriterHost {
     this.#isOfProgram = isOfProgram;
   }
 
-  /** Takes messages in the event loop. */
+  /** Starts to receive the node's messages through the event loop. */
   listen(): void {
     this.#port.on('message', (message: ToDataThread) => {
       this.#dispatchPostponed();
@@ -74,7 +78,7 @@ export class WriterHost {
     return new OwnChannel(this, client);
   }
 
-  /** Takes messages that have arrived. Blocks this thread until there is one, for at most `limitMs`. */
+  /** Handles the messages that have arrived. If there is none, blocks this thread for at most `limitMs`. */
   takeMessages(limitMs = 0): void {
     this.#dispatchPostponed();
     for (let next = this.#channel.receive(limitMs); next !== undefined; next = this.#channel.receive(0)) {
@@ -279,7 +283,7 @@ export class HostedWriter {
   /** What the writer does next. */
   #due: (() => void) | undefined;
   #immediate: NodeJS.Immediate | undefined;
-  /** Timers of a program's writer. */
+  /** Pending timers of a writer on a program's thread, for `runTimers`. */
   readonly #waiting = new Set<{ readonly atMs: number; readonly run: () => void }>();
 
   constructor(context: WriterContext) {
@@ -378,7 +382,7 @@ export class HostedWriter {
       onClose: () => {},
       close: () => {},
     };
-    // A program may compute for long, and read no connection meanwhile.
+    // A program may compute for long and read no socket meanwhile, so its writer offers no direct connections to replicas.
     return isOfProgram
       ? { ...port, isOfProgram }
       : { ...port, openPort: (...wanted) => runStreaming(() => openDirectPort(...wanted)) };
@@ -388,7 +392,7 @@ export class HostedWriter {
     this.#listener(requests);
   }
 
-  /** Takes requests of clients on other threads, if any have arrived. */
+  /** Handles requests of clients on other threads without waiting. Returns whether any had arrived. */
   pollRequests(): boolean {
     let hasReceived = false;
     this.run(() => {

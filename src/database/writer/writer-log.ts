@@ -1,3 +1,7 @@
+/**
+ * Opens the transaction log for a writer, and hands it over when the writer moves: the successor resumes at the published end of the log
+ * instead of reading and recovering it.
+ */
 import { QuorateError } from '../../errors/interface.ts';
 import { type LogTail, TransactionLog } from '../../log/interface.ts';
 import { logPath } from '../database-files.ts';
@@ -19,7 +23,11 @@ export function openLog(services: LogServices, directory: string): TransactionLo
   const { segments, logTail } = start;
   if (segments !== undefined && directory === start.directory) {
     const tail = new SharedLogTail(logTail).read();
-    return publishOpenedLog(services, directory, TransactionLog.resume(runtime.files, path, { segments, tail, segmentSizeBytes }));
+    return publishOpenedLog(
+      services,
+      directory,
+      TransactionLog.resume(runtime.files, path, { segments, tail, segmentSizeBytes }),
+    );
   }
   const { log, report } = TransactionLog.open(runtime.files, path, { segmentSizeBytes });
   const { cutBytes } = report;
@@ -33,7 +41,11 @@ export function openLog(services: LogServices, directory: string): TransactionLo
 export function createLog(services: LogServices, directory: string, databaseId: Uint8Array): TransactionLog {
   const { runtime, start } = services;
   const options = { segmentSizeBytes: start.limits.logSegmentBytes };
-  return publishOpenedLog(services, directory, TransactionLog.create(runtime.files, logPath(directory), databaseId, options));
+  return publishOpenedLog(
+    services,
+    directory,
+    TransactionLog.create(runtime.files, logPath(directory), databaseId, options),
+  );
 }
 
 /** Publishes the state of the log to other threads. */
@@ -72,7 +84,7 @@ const hashBytes = 32;
 const numbers = ['txId', 'term', 'offset', 'recordBytes'] as const;
 const numberBytes = numbers.length * Float64Array.BYTES_PER_ELEMENT;
 
-/** The end of a log in shared memory. It is written in a turn of the writer, and read when no turn can begin any more. */
+/** The end of a log in shared memory. It needs no atomics: it is written under the writer lock, and read only after fencing. */
 export class SharedLogTail {
   readonly buffer: SharedArrayBuffer;
   readonly #numbers: Float64Array;
@@ -85,7 +97,7 @@ export class SharedLogTail {
     this.#hash = new Uint8Array(buffer, numberBytes, hashBytes);
   }
 
-  /** The offset also changes alone, when a new segment was started and the write into it has failed. */
+  /** Stores the end if it has changed. The offset can change without the tip, when the first write into a new segment has failed. */
   write(tail: LogTail): void {
     const { tip, offset, recordBytes } = tail;
     if (tip !== this.#written?.tip || offset !== this.#written.offset) {
@@ -130,7 +142,7 @@ export class Handover {
     this.#latest = { ...this.#latest, role: { ...this.#latest.role, acks } };
   }
 
-  /** Call this at the end of a turn after which the database may move. Returns false if the log must be recovered. */
+  /** Publishes the state for a successor; call this before the writer lock is released. Returns false if the log would need recovery. */
   offer(log: TransactionLog | undefined): boolean {
     if (this.#tail === undefined || log?.isWhole === false) {
       return false;

@@ -1,3 +1,4 @@
+/** The protocol between a writer and other threads: requests of clients, calls of the node, replies, and events. */
 import { type MessagePort, receiveMessageOnPort, type Transferable } from 'node:worker_threads';
 import type { DatabaseLimits } from '../../config/interface.ts';
 import type { QuorateError, SerializedError } from '../../errors/interface.ts';
@@ -75,8 +76,7 @@ export type ClientRequest =
 
 /** All other requests by name, with their answers. A promise means that the answer comes later, when the work is done. */
 export interface WriterCalls {
-  /** Connects another client through this port. */
-  /** Returns memory of the `ThreadSignals` of this thread, if it may block while it waits for requests. */
+  /** Connects another client through this port. Returns the memory of this thread's `ThreadSignals`, if it may block for requests. */
   attach(port: MessagePort): SharedArrayBuffer | undefined;
   setRole(settings: RoleSettings): void;
   /** Switches to the content in another folder. */
@@ -123,7 +123,7 @@ export interface WriterCalls {
   resumeWrites(): void;
   /** Merges transactions of a member into this hub. */
   merge(request: MergeRequest): Promise<MergedTransaction>;
-  /** Takes the changes of the hub. */
+  /** Applies the changes of the hub to this member. */
   take(hub: HubLocation): Promise<TakeReport>;
   /** See `Merging.end`. */
   endMerging(): Promise<void>;
@@ -142,7 +142,7 @@ export interface WriterCalls {
   repair(request: RepairRequest): RepairReport;
   /** Starts, renews or ends a repair, during which wrong rows do not stop applying. */
   setRepairPhase(phase: RepairPhase): void;
-  /** Shows everything received, in one step; in two if a verification needs the state in between. */
+  /** Applies all committed records in one SQLite transaction; in two if a verification needs the state in between. */
   showAll(): Promise<void>;
 }
 
@@ -178,7 +178,7 @@ export interface PauseLimits {
   readonly until: PauseUntil;
 }
 
-/** Requests that end a transaction are accepted even if the disk is nearly full. */
+/** Whether a request is refused when the disk is nearly full. Those that end a transaction never are. */
 export function startsWrite([kind]: ClientRequest): boolean {
   return kind === 'transact' || kind === 'begin' || kind === 'run';
 }
@@ -230,7 +230,7 @@ export type TransactValue = readonly [
 
 /** Events from the writer to the node: a name and one value, or several in the tuples for each write. */
 export type WriterEvent =
-  /** Followed by `moved` at the end of the turn. */
+  /** Followed by `moved` in the same message. */
   | readonly [kind: 'appended', records: Uint8Array, lastTxId: number, traces?: readonly RecordTrace[]]
   | readonly [kind: 'moved', tipTxId: number, commitTxId: number, byProgram?: boolean]
   | readonly [kind: 'ack-status', status: AckStatus]
@@ -239,7 +239,7 @@ export type WriterEvent =
   /** SQLite is exactly at the awaited marker, and the writer has stopped. */
   | readonly [kind: 'at-marker', reached: { readonly marker: string; readonly txId: number }]
   | readonly [kind: 'failure', failure: DatabaseFailure | undefined]
-  /** Of a function that decides conflicts. */
+  /** The last failure of a function that resolves conflicts. */
   | readonly [kind: 'resolver-failure', failure: DatabaseFailure | undefined]
   /** Named consumers of change streams, when one has moved. */
   | readonly [kind: 'consumers', consumers: readonly ConsumerHold[]]
@@ -271,7 +271,7 @@ export interface WriterStart {
   readonly neededFrom: number;
   /** URL of the module for inbound streams. */
   readonly feedModule?: string | undefined;
-  /** See `WriterLock`. Default: 0. */
+  /** The sequence number at which the `WriterLock` starts. Default: 0. */
   readonly lockSequence?: number | undefined;
   /** Memory of a `SharedLogTail`, if another thread may continue. */
   readonly logTail?: SharedArrayBuffer | undefined;
@@ -299,7 +299,7 @@ export interface WriterPort {
   readonly isOfProgram?: boolean;
   /** The present functions of a client on the writer's thread. */
   functions?(): readonly ProgramFunction[];
-  /** Called when the writer begins a turn. Absent if nothing else runs on its thread. */
+  /** Called when the writer acquires its lock. Absent if nothing else runs on its thread. */
   onLock?(): void;
   onClose(listener: () => void): void;
   close(): void;

@@ -9,17 +9,17 @@ import type { WriterEvent, WriterPort, WriterReply } from './writer-messages.ts'
 /** Batching window: how long an update of positions waits for another message, in milliseconds. */
 const batchingWindowMs = 1;
 
-/** The same on a primary without connected replicas, where only backups and gauges read the positions. */
+/** The batching window of a primary without connected replicas, where only backups and gauges read the positions. */
 const idleBatchingWindowMs = 20;
 
 /**
- * A primary collects records and commit positions that no client waits for until nothing has followed for this long, in milliseconds, but
- * only so many times as long. The first ones after a pause do not wait.
+ * A primary coalesces records and commit positions that no client waits for. It sends them when nothing has followed for `pauseMs`
+ * milliseconds, and at the latest after `maxPauses` such intervals. The first ones after an idle time are sent at once.
  */
 const pauseMs = 2;
 const maxPauses = 5;
 
-/** Number of transactions, and size of their records in bytes, at which they are sent earlier: many clients write as much at once. */
+/** Coalesced records are sent early when they reach this number of transactions, or this size in bytes. */
 export const coalescedTransactions = 16;
 const coalescedBytes = 64 * 1024;
 
@@ -35,8 +35,8 @@ export interface WriterOutboxOptions {
 }
 
 /**
- * Messages from a writer: answers to its clients, and events for the node. Waking another thread costs more than a message, so
- * each turn sends one message, and updates that no client waits for are sent with other messages.
+ * Messages from a writer: answers to its clients, and events for the node. Waking another thread costs more than a message, so each round
+ * of work sends one message, and updates that no client waits for are sent with other messages.
  */
 export class WriterOutbox {
   readonly #options: WriterOutboxOptions;
@@ -77,10 +77,9 @@ export class WriterOutbox {
    * Copies appended records for the node's thread, because the writer reuses its buffer. If that thread has too many unread records, they
    * are omitted; replicas then get them from the log.
    *
-   * They are sent together with the commit position. Sent before the fsync, they would cost a second message per group for every
-   * thread and process on the way, and for the replica's acknowledgement. Only when clients wait for acknowledgements (`ackTarget`)
-   * are they sent at once, so that the replicas' fsync runs in parallel to this one. If a replica gets them directly, the node's thread
-   * is told later.
+   * They are sent together with the commit position. Sent before the fsync, they would cost a second message per batch for every thread and
+   * process on the way, and for the replica's acknowledgement. Only when clients wait for acknowledgements (`ackTarget`) are they sent at
+   * once, so that the replicas' fsync runs in parallel to this one. If a replica gets them directly, the node's thread is told later.
    */
   appended(records: Uint8Array, ackTarget?: AckTarget, traces: readonly RecordTrace[] = []): void {
     const { positions, streamLimitBytes, sendDirectly } = this.#options;
@@ -95,7 +94,7 @@ export class WriterOutbox {
       this.#recordsTxId = positions.get('tip');
       this.#traces.push(...traces);
     } else {
-      // The next ones do not continue those before.
+      // These records are omitted, and an event must have no gap, so the buffered ones become an event of their own.
       this.#emitRecords();
     }
     if (isSent) {
@@ -117,7 +116,7 @@ export class WriterOutbox {
     }
   }
 
-  /** Sends the acknowledgements that the writer waits for, if they have changed or with `again`. */
+  /** Tells the node which acknowledgements the writer waits for, if that has changed or `resend` is set. */
   requestAcks(ackTarget: AckTarget, { resend = false } = {}): void {
     if (resend || !isDeepStrictEqual(ackTarget, this.#ackTarget)) {
       this.#ackTarget = ackTarget;
@@ -131,7 +130,7 @@ export class WriterOutbox {
     return count > 0 && this.#options.positions.get('commit') < txId ? txId : undefined;
   }
 
-  /** Lets the node's thread look after all replicas: a direct connection does not do its part. */
+  /** Makes the node's thread send the records and collect the acknowledgements, after a direct connection has failed. */
   fallBackToNode(): void {
     if (this.#ackTarget !== undefined && this.awaitingAcksTxId !== undefined) {
       this.emit(['acks-wanted', this.#ackTarget]);
@@ -171,7 +170,7 @@ export class WriterOutbox {
     }
   }
 
-  /** Sends everything. What no client waits for is collected, because waking the node's thread costs a third of a write. */
+  /** Sends at once what clients wait for. Other updates are coalesced, because waking the node's thread costs a third of a write. */
   flushOrDefer(): void {
     if (this.#events.length > 0 || this.#replies.has(this.#options.host)) {
       this.flush();
@@ -187,21 +186,21 @@ export class WriterOutbox {
   }
 
   /**
-   * Whether the thread of a program may have no time for timers. The node and its replicas would slow down each write that the program waits
-   * for, so the node looks now and then for what was committed, and reads it from the log. See `DataThreads`.
+   * Whether this is a program's thread in a burst of writes, in which its timers may not run. Messages would slow down each write, so the
+   * node polls for commits instead and reads them from the log. See `DataThreads`.
    */
   get #isPolledByNode(): boolean {
     return this.#options.host.isOfProgram === true && this.isPrimary && this.#batchingTimer !== undefined;
   }
 
-  /** Whether no more records should be collected. On a replica, the upstream has collected them. */
+  /** Whether the buffered records must be sent now. A replica never buffers them, because its upstream has already coalesced them. */
   get #isBufferFull(): boolean {
     const transactions = this.#options.positions.get('tip') - (this.#sentPositions[0] ?? 0);
     const isFull = transactions >= coalescedTransactions || this.#recordsBytes >= coalescedBytes;
     return this.#records.length > 0 && (isFull || !this.isPrimary);
   }
 
-  /** Sends everything. On a primary, the next news waits for more. */
+  /** Sends everything. A primary with replicas then starts a window in which further updates are coalesced. */
   #flushUpdates(): void {
     this.#options.positions.set('watched', 1);
     this.flush();
@@ -253,7 +252,7 @@ export class WriterOutbox {
   }
 }
 
-/** In one buffer of its own, which can move to another thread. */
+/** Concatenates records into a buffer of their own, which can be transferred to another thread. */
 function joined(parts: readonly Uint8Array[], sizeBytes: number): Uint8Array {
   const [first] = parts;
   if (first !== undefined && parts.length === 1) {

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { SharedPositions } from './shared-positions.ts';
-import { duringLongWork, fenceWriter, WriterWatchdog, WriterLock } from './writer-pulse.ts';
+import { duringLongWork, fenceWriter, WriterLock, WriterWatchdog } from './writer-pulse.ts';
 
 test('a writer is silent from when it was first seen at a thing until it is done with it, also with what that began', () => {
   let nowMs = 1_000;

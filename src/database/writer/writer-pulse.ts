@@ -1,29 +1,33 @@
+/**
+ * The writer lock, and the fencing and the watchdog that are built on it. All use one counter in `SharedPositions`, which is odd while the
+ * writer is in a critical section. data-threads.ts explains how a writer moves between threads.
+ */
 import type { Clock, Timers } from '../../runtime/interface.ts';
 import type { SharedPositions } from './shared-positions.ts';
 
 /**
- * Counts the starts and ends of a writer's turns in shared memory: the number is odd while the writer is busy. It
- * writes to the database file only then, which short reads rely on. Nothing runs any more when another thread has taken over the
- * database.
+ * The reentrant lock under which a writer does all its work. It is acquired by compare-and-swap from the sequence number that this writer
+ * has left, so after `fenceWriter` it is never acquired again, and `run` skips its action. The SQLite file changes only under this lock,
+ * which short reads rely on.
  */
 export class WriterLock {
   readonly #positions: SharedPositions;
   readonly #mayMove: () => boolean;
-  readonly #onTurn: () => void;
+  readonly #onLock: () => void;
   #isHeld = false;
-  /** The number after the last turn. */
+  /** The value of the counter when this writer last released the lock. */
   #sequence: number;
 
   /**
    * @param sequence the number at which this writer starts
    * @param mayMove whether everything that was begun is finished, so that another thread could continue
-   * @param onLock called when a turn begins
+   * @param onLock called when the lock is acquired
    */
   constructor(positions: SharedPositions, sequence = 0, mayMove = () => false, onLock = () => {}) {
     this.#positions = positions;
     this.#sequence = sequence;
     this.#mayMove = mayMove;
-    this.#onTurn = onLock;
+    this.#onLock = onLock;
   }
 
   get isHeld(): boolean {
@@ -39,7 +43,7 @@ export class WriterLock {
       return;
     }
     this.#isHeld = true;
-    this.#onTurn();
+    this.#onLock();
     let mayMove = false;
     try {
       action();
@@ -56,7 +60,7 @@ export class WriterLock {
     return !this.#isHeld && this.#positions.lockSequence !== this.#sequence;
   }
 
-  /** Timers whose actions are counted, too. */
+  /** Wraps timers so that the actions of `after` run under the lock, and not at all after fencing. */
   guardTimers(timers: Timers): Timers {
     return {
       after: (delayMs, action) => timers.after(delayMs, () => this.run(action)),
@@ -66,8 +70,8 @@ export class WriterLock {
 }
 
 /**
- * Runs work on a whole database, such as a compaction, which may take minutes without being stalled. What follows counts as a new
- * turn.
+ * Runs work on a whole database, such as a compaction, which may take minutes and must not be reported as a stall. The watchdog starts
+ * again from zero afterwards.
  */
 export function duringLongWork(positions: SharedPositions, work: () => void): void {
   positions.set('longWork', 1);
@@ -80,19 +84,20 @@ export function duringLongWork(positions: SharedPositions, work: () => void): vo
 }
 
 /**
- * Takes a database from its writer, which cannot begin another turn afterwards. Fails during a turn, and while something that was
- * begun is not finished.
- * @returns the number of turns at which the next writer starts
+ * Fences a writer, which can never acquire its lock again. Fails while it holds the lock or has unfinished work.
+ * @returns the sequence number at which the next writer starts; undefined if fencing has failed
  */
 export function fenceWriter(positions: SharedPositions): number | undefined {
   const sequence = positions.lockSequence;
   const next = sequence + 2;
-  return sequence % 2 === 0 && positions.get('mayMove') === 1 && positions.swapLockSequence(sequence, next) ? next : undefined;
+  return sequence % 2 === 0 && positions.get('mayMove') === 1 && positions.swapLockSequence(sequence, next)
+    ? next
+    : undefined;
 }
 
 /**
- * Measures from another thread how long a writer has been busy with one turn. Its work in SQLite or on the disk cannot be
- * interrupted, and it answers no requests meanwhile. Threads have no common clock, so the time counts from the first observation.
+ * Measures from another thread how long a writer has been in one critical section. Its work in SQLite or on the disk cannot be interrupted,
+ * and it answers no requests meanwhile. Threads have no common clock, so the time counts from the first observation.
  */
 export class WriterWatchdog {
   readonly #positions: SharedPositions;
@@ -105,11 +110,9 @@ export class WriterWatchdog {
     this.#clock = clock;
   }
 
-  /**
-   * Milliseconds since the current turn was first observed; 0 if the writer is idle, and during long work unless that counts.
-   */
+  /** Milliseconds since the current critical section was first observed; 0 if the writer is idle. Long work counts only on request. */
   stalledMs({ countsLongWork = false } = {}): number {
-    // Read this before the turns: long work ends with a new turn.
+    // Read the flag before the counter. In the other order, long work that ends in between would be reported as one long stall.
     const isExempt = !countsLongWork && this.#positions.get('longWork') === 1;
     const count = this.#positions.watchdogCount;
     const nowMs = this.#clock.monotonicMs();

@@ -29,7 +29,10 @@ export type Queued = {
 /** Lane of requests without a user. */
 const ownLane = '';
 
-/** Waiting requests; users take turns. Those that need more replicas than are connected let the others pass. */
+/**
+ * The requests that wait for a primary, served round-robin by user. One that needs more replicas than are connected is parked, so that it
+ * does not block the others.
+ */
 export class WriterQueue {
   readonly #acks: Pick<AckMonitor, 'rule' | 'lacksReplicas' | 'refusal'>;
   readonly #lanes = new UserLanes<Queued>();
@@ -40,7 +43,7 @@ export class WriterQueue {
     this.#acks = acks;
   }
 
-  /** Whether a request must not start, because it needs more replicas than are connected. */
+  /** Whether any request is parked, because it needs more replicas than are connected. */
   get lacksReplicas(): boolean {
     this.#parkBlocked();
     return this.#parked.length > 0;
@@ -53,7 +56,7 @@ export class WriterQueue {
     }
   }
 
-  /** Takes back what was put aside. Call this when more replicas are connected, or fewer are needed. */
+  /** Returns parked requests to the queue. Call this when more replicas are connected, or fewer are needed. */
   unpark(): void {
     const entries = this.#parked;
     this.#parked = [];
@@ -205,11 +208,11 @@ class Lane<Entry> {
   }
 }
 
-/** A queue in which users take turns, so that many requests of one do not delay others. Those of one user keep their order. */
+/** A queue that serves users round-robin, so that many requests of one do not delay others. Those of one user keep their order. */
 export class UserLanes<Entry> {
-  /** By user. The only one stays when it is empty, because most databases have a single user. */
+  /** The lanes by user. A single lane is kept when it is empty, because most databases have only one user. */
   readonly #lanes = new Map<string, Lane<Entry>>();
-  /** The first of them. */
+  /** The lane that is served next. */
   #next: Lane<Entry> | undefined;
   #lastUser: string | undefined;
 
@@ -253,7 +256,7 @@ export class UserLanes<Entry> {
     [this.#next] = this.#lanes.values();
   }
 
-  /** Removes the first entry; then it is the next user's turn. */
+  /** Removes the first entry, and rotates to the next user. */
   shift(): void {
     const lane = this.#next;
     if (lane === undefined || lane.isEmpty) {
