@@ -43,7 +43,7 @@ import type { WriterChannel } from './writer/thread-signals.ts';
 import { WalLimit } from './writer/wal-checkpoints.ts';
 import type { WriterClient } from './writer/writer-client.ts';
 import type { WriterCall, WriterCalls, WriterEvent } from './writer/writer-messages.ts';
-import { WriterPulse } from './writer/writer-pulse.ts';
+import { WriterWatchdog } from './writer/writer-pulse.ts';
 
 /** How long a repair of a primary waits for running writes, in milliseconds. */
 const repairPauseMs = 10_000;
@@ -74,13 +74,13 @@ export class Database implements AsyncDisposable {
     () => this.#context.runtime.clock.monotonicMs(),
   );
   readonly #files: DatabaseFiles;
-  /** Undefined before it has opened the database, and after it has closed it. */
+  /** Undefined until the writer has opened the database, and after it has closed it. */
   #writer: StartedWriter | undefined;
-  /** Whether the writer takes requests. */
+  /** Whether the writer accepts requests. */
   #isOpen = false;
-  readonly #pulse: WriterPulse;
+  readonly #watchdog: WriterWatchdog;
   #failure: DatabaseFailure | undefined;
-  readonly #acks = new AckRelay((news) => this.#send('acksChanged', news));
+  readonly #acks = new AckRelay((update) => this.#send('acksChanged', update));
   #firstTxId = 0;
 
   /** Creates an empty database. @throws QuorateError DATABASE_EXISTS, IO_ERROR, DISK_FULL */
@@ -110,7 +110,7 @@ export class Database implements AsyncDisposable {
     this.#files = new DatabaseFiles(context);
     this.#positions = new SharedPositions();
     this.#positions.set('content', this.#files.content);
-    this.#pulse = new WriterPulse(this.#positions, context.runtime.clock);
+    this.#watchdog = new WriterWatchdog(this.#positions, context.runtime.clock);
     const client = () => this.#client;
     this.#waiters = new AppliedWaiters(context, this.#positions);
     const lease = new Lease(this.#positions, context.runtime.clock);
@@ -189,7 +189,7 @@ export class Database implements AsyncDisposable {
       positions: this.#positions,
       inbox: () => this.#inbox,
       databaseId: () => this.#source.databaseId,
-      onRole: () => this.#forget(),
+      onRole: () => this.#resetRoleState(),
       onChanged: () => {
         this.#source.moved();
         this.#sink.moved();
@@ -213,7 +213,7 @@ export class Database implements AsyncDisposable {
     this.#writer = await startWriter(start, runtime.logger, (event) => this.#onEvent(event), signal);
     this.#isOpen = true;
     this.leadership.opened(this.#writer.client);
-    this.#noteFirstTxId();
+    this.#checkLogStart();
     this.#holds.resume();
   }
 
@@ -238,10 +238,12 @@ export class Database implements AsyncDisposable {
 
   #onEvent(event: WriterEvent): void {
     switch (event[0]) {
-      case 'appended':
-        this.#positions.add('streamedBytes', -event[1].length);
-        this.#source.appended(event[1], event[2], event[3]);
+      case 'appended': {
+        const [, records, lastTxId, traces] = event;
+        this.#positions.add('streamedBytes', -records.length);
+        this.#source.appended(records, lastTxId, traces);
         return;
+      }
       case 'truncated':
         this.#source.forget();
         return this.#holds.truncated(event[1]);
@@ -267,12 +269,14 @@ export class Database implements AsyncDisposable {
         return this.#acks.wanted(event[1]);
       case 'ack-status':
         return this.#acks.changed(event[1]);
-      case 'moved':
-        this.#noteFirstTxId();
-        this.#source.moved({ tip: event[1], commit: event[2] });
+      case 'moved': {
+        const [, tip, commit, byProgram] = event;
+        this.#checkLogStart();
+        this.#source.moved({ tip, commit });
         this.#sink.moved();
         this.#waiters.moved();
-        return this.#walLimit.check(event[3]);
+        return this.#walLimit.check(byProgram);
+      }
     }
   }
 
@@ -286,7 +290,7 @@ export class Database implements AsyncDisposable {
     this.verifications.checkFailure();
   }
 
-  #noteFirstTxId(): void {
+  #checkLogStart(): void {
     const first = this.#positions.get('logFirst');
     if (first !== this.#firstTxId) {
       this.#firstTxId = first;
@@ -358,7 +362,7 @@ export class Database implements AsyncDisposable {
     if (mayHaveOwnRows && this.#positions.get('applied') > 0) {
       this.#files.keepContent();
     }
-    // Until the writer has opened the new file, nobody may take a part for a whole database.
+    // Mark the content as partial until the writer has opened the new file, so that nobody mistakes a publication for a whole database.
     this.#positions.set('partial', 1);
     this.#files.switchTo(content, txId);
     const { contentDirectory: directory, role } = this.#files;
@@ -366,14 +370,14 @@ export class Database implements AsyncDisposable {
     this.#source.reopen();
     this.#holds.truncated(this.#positions.get('tip'));
     this.#snapshots.discard();
-    this.#forget();
+    this.#resetRoleState();
     this.differences.clearOwn();
     this.#context.onFileReplaced?.(oldPath, this.filePath);
     this.#files.removeOldLater(() => this.#isOpen);
   }
 
   /** Clears state that belongs to the previous role or content. */
-  #forget(): void {
+  #resetRoleState(): void {
     this.#acks.forget();
     this.#failure = undefined;
     this.#sink.setFailure(undefined);
@@ -394,8 +398,8 @@ export class Database implements AsyncDisposable {
   }
 
   /** See `WatchedWriter`. */
-  get writerTurns(): number {
-    return this.#positions.get('turns');
+  get seqlockVersion(): number {
+    return this.#positions.seqlockVersion;
   }
 
   /**
@@ -414,10 +418,10 @@ export class Database implements AsyncDisposable {
 
   /**
    * How long the writer has been busy with one statement or fsync, or has waited for that of another database on its thread, in
-   * milliseconds; see `WriterPulse.silentMs`.
+   * milliseconds; see `WriterWatchdog.stalledMs`.
    */
   writerSilentMs(countsLongWork = false): number {
-    return Math.max(this.#pulse.silentMs(countsLongWork), this.#writer?.blockedMs?.() ?? 0);
+    return Math.max(this.#watchdog.stalledMs({ countsLongWork }), this.#writer?.blockedMs?.() ?? 0);
   }
 
   /** Treats the writer as hung, also while it is closing: pending requests fail, and closing does not wait for it. */
@@ -486,7 +490,7 @@ export class Database implements AsyncDisposable {
       this.#files.requireSnapshot(this.#positions.get('tip'));
     }
     if (this.settings.group === undefined && this.#files.promise !== undefined) {
-      // It was given to a group that this database has left, and could keep it from following an upstream.
+      // The promise was given to a group that this database has left, and could keep it from following an upstream.
       this.#files.forgetPromise();
       this.#positions.set('promised', 0);
     }

@@ -82,7 +82,7 @@ export interface LogRetentionOptions {
 export class LogRetention {
   readonly #options: LogRetentionOptions;
   #neededFrom: TxId;
-  /** The log must contain nothing that they cannot apply. */
+  /** Replicas that run an earlier version. The log must contain nothing that they cannot apply. */
   earlierReplicas: readonly RecordReader[] = [];
   #consumers: readonly ConsumerRow[] = [];
   #nextMs = 0;
@@ -115,7 +115,7 @@ export class LogRetention {
     try {
       const needs = role.logNeeds(log.databaseId);
       if (needs !== undefined) {
-        this.#noteConsumers(log, needs.consumers);
+        this.#updateConsumers(log, needs.consumers);
         this.#dropOld(log, needs, checkpoint);
       }
     } catch (error) {
@@ -128,7 +128,7 @@ export class LogRetention {
     return this.#consumers.length > 0 && this.#seenTxId !== log.tip.txId;
   }
 
-  #noteConsumers(log: TransactionLog, consumers: readonly ConsumerRow[]): void {
+  #updateConsumers(log: TransactionLog, consumers: readonly ConsumerRow[]): void {
     if (!isDeepStrictEqual(consumers, this.#consumers)) {
       this.#consumers = consumers;
       this.#options.onConsumers(consumers.map((row) => holdOf(log, row)));
@@ -149,7 +149,7 @@ export class LogRetention {
   #target(log: TransactionLog, segments: readonly SegmentInfo[]): TxId {
     const { clock, limits, isDiskShort } = this.#options;
     const beganAtMs = ({ firstTxId }: SegmentInfo) => timeOf(log, firstTxId);
-    // One that has already lost what it needs keeps nothing.
+    // A consumer whose next record is already deleted retains nothing.
     const next = this.#consumers.map(({ txId }) => txId + 1).filter((txId) => txId >= log.firstTxId);
     const neededFrom = Math.min(this.#neededFrom, ...next);
     const state = { segments, neededFrom, limits, isDiskShort: isDiskShort() };

@@ -1,3 +1,23 @@
+/**
+ * The commit pipeline of a primary: group commit across SQLite, the transaction log and the replicas.
+ *
+ * The obvious approach is to commit each transaction in SQLite, and then to log and replicate it. That fails in two ways. Readers would see
+ * a transaction that a crash or a failover can still lose (I2), and after a crash SQLite could have changes that the log lacks, so that no
+ * replica would ever get them (I4). It also costs one fsync for each transaction.
+ *
+ * Instead, SQLite commits last, and waiting transactions share the work as one batch:
+ * 1. Execute: all of them run in one SQLite transaction. A failed one is rolled back to its savepoint (I8). If it rolls back the whole
+ *    SQLite transaction, the others run again. The first has no savepoint: if it fails, the batch starts again without it.
+ * 2. Log: the new position is written into the open SQLite transaction, and all records are appended with one write and one fsync. If
+ *    clients need acknowledgements, the records are sent before that fsync, so that the replicas sync at the same time.
+ * 3. Await acknowledgements: the SQLite transaction stays open, and no other batch starts, until enough replicas have the records on disk
+ *    (I1). The lease is checked before logging, before the commit and before each answer, which fences a former primary.
+ * 4. Commit in SQLite, publish the position, and answer the clients. Those at the level `applied` wait longer, but block nobody.
+ *
+ * After a crash, SQLite can therefore be behind the log but never ahead, and opening replays the missing records (I10). The price is that
+ * this primary cannot take back a batch once it is logged. Its clients then get COMMIT_IN_DOUBT after a timeout, the end of the lease or a
+ * failed fsync, and the batch may still commit later.
+ */
 import { asQuorateError, assertInvariant, QuorateError } from '../../errors/interface.ts';
 import { decodeRecords, type LogRecord, RecordEncoder, type TransactionLog } from '../../log/interface.ts';
 import type { ShownHistory } from '../../position/interface.ts';
@@ -21,7 +41,7 @@ import type { Call, WriterServices } from '../writer/writer-role.ts';
 import type { AckMonitor } from './ack-monitor.ts';
 import { type AckRule, type AckTarget, lowerOf, noGoal } from './acks.ts';
 import { type PendingTransaction, resultsOf, runTransaction } from './pending-transaction.ts';
-import { inDoubt, leaseEnded, notAcknowledged, notShown } from './write-errors.ts';
+import { inDoubt, leaseEnded, notAcknowledged, notApplied } from './write-errors.ts';
 
 /** How often a failed database tries to reopen, in milliseconds. */
 const reopenIntervalMs = 1000;
@@ -34,32 +54,24 @@ export interface PrimaryPipelineOptions {
   readonly lease: Lease;
 }
 
-interface HeldGroup {
+interface CommitBatch {
   readonly executed: readonly ExecutedTransaction[];
-  /** Whether it is in the log; if not, it changed nothing. */
+  /** Whether the batch has written records. If not, it has changed nothing. */
   readonly logged: boolean;
-  /** Its last transaction. */
+  /** The end of the log after this batch. */
   readonly txId: number;
-  /** Replicas that must have it on disk. */
+  /** Number of replicas that must have the batch on disk before it commits. */
   readonly durable: number;
   readonly sinceMs: number;
 }
 
 /** A committed transaction whose client waits until replicas have applied it. */
-interface UnshownTransaction {
+interface AwaitingApply {
   readonly transaction: ExecutedTransaction;
   readonly sinceMs: number;
 }
 
-/**
- * The write path of a primary: many client transactions in one SQLite transaction and one fsync.
- *
- * The order makes it safe (invariants I2 and I4). Every transaction runs in its own savepoint, so a failed one does not affect
- * the others. Then all records are written to the log with one write and one fsync. Only then does SQLite commit: readers never
- * see changes that a crash could undo, and after a crash SQLite may be behind its log, never ahead.
- *
- * The SQLite file matches the end of the log, and is opened again after a failure.
- */
+/** Commits batches, and owns the writing SQLite connection, which it opens again after a failure. */
 export class PrimaryPipeline {
   readonly #services: WriterServices;
   readonly #log: TransactionLog;
@@ -69,14 +81,14 @@ export class PrimaryPipeline {
   readonly #encoder: RecordEncoder;
   readonly history: RecordHistory;
   #connection: PrimaryConnection | undefined;
-  /** A group that is in the log but still in an open SQLite transaction. */
-  #held: HeldGroup | undefined;
-  /** Oldest first. */
-  #unshown: UnshownTransaction[] = [];
-  /** Traced transactions of the current group. */
+  /** The batch that is in the log while its SQLite transaction is still open. It waits for replicas, or for a renewal of the lease. */
+  #awaitingAcks: CommitBatch | undefined;
+  /** Committed transactions whose answer waits until replicas have applied them or the lease is renewed, oldest first. */
+  #awaitingApply: AwaitingApply[] = [];
+  /** Traced transactions of the current batch. */
   #traced: { readonly txId: number; readonly trace: WriteTrace }[] = [];
   /** The end of the log has not been acknowledged since this role started: reads do not see it, and writes wait. */
-  #tailWaits = false;
+  #tailAwaitsAcks = false;
   #failure: QuorateError | undefined;
   #isFatal = false;
   #nextReopenMs = 0;
@@ -90,22 +102,22 @@ export class PrimaryPipeline {
     this.#acks = acks;
     this.#lease = lease;
     this.#encoder = new RecordEncoder(log.tip);
-    this.history = new GroupHistory(log, this.#encoder);
-    this.#open(this.#isTailCommitted);
+    this.history = new BatchHistory(log, this.#encoder);
+    this.#open({ isTailCommitted: this.#isTailCommitted });
   }
 
   /**
-   * Commits one group of the transactions from `next`, and answers their clients.
-   * @returns transactions that were taken for the group but did not run, because a rerun reached a limit; they come next
+   * Commits one batch of the transactions from `next`, and answers their clients.
+   * @returns transactions that were rolled back with another one and no longer fit into the batch; the caller must queue them again
    */
-  runGroup(next: () => PendingTransaction | undefined, options?: BeginOptions): readonly PendingTransaction[] {
+  runBatch(next: () => PendingTransaction | undefined, options?: BeginOptions): readonly PendingTransaction[] {
     let rerun: PendingTransaction[] = [];
-    let group = this.#runAll(next, options);
-    while (group.lost !== undefined) {
-      rerun = [...group.lost, ...rerun];
-      group = this.#runAll(() => rerun.shift(), options);
+    let batch = this.#executeBatch(next, options);
+    while (batch.rolledBack !== undefined) {
+      rerun = [...batch.rolledBack, ...rerun];
+      batch = this.#executeBatch(() => rerun.shift(), options);
     }
-    this.#persist(group.executed);
+    this.#persist(batch.executed);
     return rerun;
   }
 
@@ -117,21 +129,21 @@ export class PrimaryPipeline {
     }
   }
 
-  /** Commits a transaction that ran in its own SQLite transaction, outside any group. */
+  /** Commits a transaction that ran in its own SQLite transaction, outside any batch. */
   commitAlone(captured: CapturedTransaction, pending: ExecutedTransaction['pending']): void {
-    this.#beginGroup();
+    this.#beginBatch();
     this.#persist([{ pending, results: [], txId: this.#encode(captured, pending.trace) }]);
   }
 
   /** Writes a record that contains only a marker. If a verification waits for it, nothing else commits until that is done. */
   commitMarker(marker: Uint8Array, call: Call): void {
     const { markers } = this.#services;
-    const connection = this.#opened;
+    const connection = this.#openConnection;
     const captured = connection.marker(marker);
     const awaited = markers.awaitedIn(captured.operations);
     connection.begin();
     this.commitAlone(captured, {
-      // Answered when it is committed, even if clients wait until replicas have applied their transactions.
+      // A marker is answered when it is committed, even if clients wait until replicas have applied their transactions.
       acks: { ...this.#acks.rule(undefined), applied: 0 },
       succeed: (_term, txId) => {
         if (awaited !== undefined) {
@@ -144,21 +156,21 @@ export class PrimaryPipeline {
   }
 
   /**
-   * Runs transactions until the group reaches a limit. A statement with `OR ROLLBACK` or `RAISE(ROLLBACK)` rolls back the whole
-   * SQLite transaction: then only its own client gets an error, and the others are returned as `lost`.
+   * Runs transactions until the batch reaches a limit. A statement with `OR ROLLBACK` or `RAISE(ROLLBACK)` rolls back the whole SQLite
+   * transaction: then only its own client gets an error, and the others are returned as `rolledBack`.
    */
-  #runAll(
+  #executeBatch(
     next: () => PendingTransaction | undefined,
     options: BeginOptions | undefined,
-  ): { executed: ExecutedTransaction[]; lost: PendingTransaction[] | undefined } {
-    const connection = this.#opened;
+  ): { executed: ExecutedTransaction[]; rolledBack: PendingTransaction[] | undefined } {
+    const connection = this.#openConnection;
     const { runtime, start } = this.#services;
     const { clock } = runtime;
     const { limits } = start;
     const ran: PendingTransaction[] = [];
     const executed: ExecutedTransaction[] = [];
     const endMs = clock.monotonicMs() + limits.maxGroupMs;
-    this.#beginGroup();
+    this.#beginBatch();
     connection.begin(options);
     let full = false;
     for (let pending = next(); pending !== undefined; pending = full ? undefined : next()) {
@@ -168,7 +180,7 @@ export class PrimaryPipeline {
       } catch (error) {
         pending.fail(asQuorateError(error));
         if (!connection.inTransaction) {
-          return { executed: [], lost: ran };
+          return { executed: [], rolledBack: ran };
         }
       }
       full =
@@ -177,10 +189,10 @@ export class PrimaryPipeline {
         this.#encoder.bytes.length >= limits.maxGroupBytes;
     }
     this.#services.positions.set('request', 0);
-    return { executed, lost: undefined };
+    return { executed, rolledBack: undefined };
   }
 
-  #beginGroup(): void {
+  #beginBatch(): void {
     this.#encoder.reset(this.#log.tip);
     this.#traced = [];
   }
@@ -194,26 +206,26 @@ export class PrimaryPipeline {
     const { trace } = pending;
     trace?.done('queue');
     this.#services.positions.set('request', pending.request ?? 0);
-    const connection = this.#opened;
+    const connection = this.#openConnection;
     const { clock } = this.#services.runtime;
     const readers = this.#services.earlierReplicas();
     const run = runTransaction(connection, pending, this.recordAfter(this.#lastTxId()), { clock, isFirst, readers });
     trace?.done('execute');
     if ('repeats' in run) {
       const { txId, term } = run.repeats;
-      return { pending, results: pending.keepsResults === true ? this.#logged(txId) : [], txId, term };
+      return { pending, results: pending.keepsResults === true ? this.#loggedResults(txId) : [], txId, term };
     }
     try {
       return { pending, results: run.results, txId: this.#encode(run.captured, trace) };
     } catch (error) {
-      // Its changes are already in the group and must not stay without a record: roll back, and rerun the others.
+      // The changes of this transaction must not commit without a record, so roll back the batch; the others run again.
       connection.rollback();
       throw error;
     }
   }
 
   /** The results that were logged with an earlier transaction; none if its record is gone. */
-  #logged(txId: number): readonly CompactResult[] {
+  #loggedResults(txId: number): readonly CompactResult[] {
     const [record] = txId < this.history.firstTxId ? [] : this.history.records(txId);
     return resultsOf(record);
   }
@@ -242,8 +254,8 @@ export class PrimaryPipeline {
     return last + 1;
   }
 
-  /** Ends a trace step for the whole group. */
-  #done(step: WriteStep): void {
+  /** Ends a trace step for the whole batch. */
+  #endTraceStep(step: WriteStep): void {
     for (const { trace } of this.#traced) {
       trace.done(step);
     }
@@ -256,7 +268,7 @@ export class PrimaryPipeline {
   /** Logs and fsyncs the open SQLite transaction, and commits it once enough replicas have it. */
   #persist(executed: readonly ExecutedTransaction[]): void {
     if (!this.#lease.isValid) {
-      this.#opened.rollback();
+      this.#openConnection.rollback();
       return failAll(executed, leaseLost());
     }
     const logged = this.#encoder.count > 0;
@@ -265,7 +277,7 @@ export class PrimaryPipeline {
       return;
     }
     const sinceMs = this.#services.runtime.clock.monotonicMs();
-    this.#held = { executed, logged, txId: this.#log.tip.txId, durable, sinceMs };
+    this.#awaitingAcks = { executed, logged, txId: this.#log.tip.txId, durable, sinceMs };
     this.acknowledged();
   }
 
@@ -274,10 +286,10 @@ export class PrimaryPipeline {
     const log = this.#log;
     try {
       const { end } = this.#encoder;
-      this.#opened.writePosition(end);
+      this.#openConnection.writePosition(end);
       log.append(this.#encoder.bytes, this.#encoder.count, end);
     } catch (error) {
-      this.#opened.rollback(error);
+      this.#openConnection.rollback(error);
       failAll(executed, asQuorateError(error));
       return false;
     }
@@ -295,62 +307,65 @@ export class PrimaryPipeline {
   #makeDurable(executed: readonly ExecutedTransaction[]): boolean {
     const { positions, runtime } = this.#services;
     const { tip } = this.#log;
-    this.#done('group');
+    this.#endTraceStep('group');
     const sinceMs = runtime.clock.monotonicMs();
     try {
       this.#log.sync();
     } catch (error) {
-      this.#opened.rollback();
+      this.#openConnection.rollback();
       failAll(executed, inDoubt(tip, error));
-      this.#fail(error, true);
+      this.#fail(error, { isFatal: true });
       return false;
     }
     positions.set('durable', tip.txId);
     positions.timings.observeMs('fsync', sinceMs, runtime.clock.monotonicMs());
     positions.timings.observe('groupSize', executed.length);
-    this.#done('fsync');
+    this.#endTraceStep('fsync');
     return true;
   }
 
-  /** Call this when acknowledgements arrive or the settings change: continues as far as they allow. */
+  /** Commits and answers whatever has enough acknowledgements now. Call this when they arrive or the settings change. */
   acknowledged(): void {
-    if (this.#tailWaits && this.#isTailCommitted) {
-      this.#tailWaits = false;
+    if (this.#tailAwaitsAcks && this.#isTailCommitted) {
+      this.#tailAwaitsAcks = false;
       this.#acks.released();
       this.#openTail();
     }
-    const held = this.#held;
-    if (held !== undefined) {
-      if (held.logged && !this.#lease.isValid) {
-        return this.#awaitRenewal(held);
+    const batch = this.#awaitingAcks;
+    if (batch !== undefined) {
+      if (batch.logged && !this.#lease.isValid) {
+        return this.#awaitRenewal(batch);
       }
-      if (!this.#acks.isDurable(held.txId, held.durable)) {
+      if (!this.#acks.isDurable(batch.txId, batch.durable)) {
         return this.#acks.waiting();
       }
-      this.#held = undefined;
+      this.#awaitingAcks = undefined;
       this.#acks.released();
-      this.#timeAckWait(held);
-      if (this.#commit(held.executed)) {
-        this.#answerCommitted(held.executed, held.logged);
+      this.#timeAckWait(batch);
+      if (this.#commit(batch.executed)) {
+        this.#answerCommitted(batch.executed, batch.logged);
       }
     }
     this.#answerApplied();
   }
 
-  /** The lease has ended: the logged group waits until it is renewed or this node steps down, its clients only for the grace period. */
-  #awaitRenewal(held: HeldGroup): void {
+  /**
+   * Keeps a logged batch uncommitted after the lease has expired, until it is renewed or this node steps down. The clients of the batch get
+   * COMMIT_IN_DOUBT when the grace period is over.
+   */
+  #awaitRenewal(batch: CommitBatch): void {
     if (this.#lease.graceLeftMs === 0 && !this.#lease.isValid) {
-      failAll(held.executed, leaseEnded({ txId: held.txId, term: this.#term }));
-      this.#held = { ...held, executed: [] };
+      failAll(batch.executed, leaseEnded({ txId: batch.txId, term: this.#term }));
+      this.#awaitingAcks = { ...batch, executed: [] };
     }
     this.#acks.waiting();
   }
 
-  #timeAckWait({ durable, sinceMs }: HeldGroup): void {
+  #timeAckWait({ durable, sinceMs }: CommitBatch): void {
     if (durable > 0) {
       const { positions, runtime } = this.#services;
       positions.timings.observeMs('ackWait', sinceMs, runtime.clock.monotonicMs());
-      this.#done('acks');
+      this.#endTraceStep('acks');
     }
   }
 
@@ -358,7 +373,7 @@ export class PrimaryPipeline {
     const { positions } = this.#services;
     const { tip } = this.#log;
     try {
-      this.#opened.commit();
+      this.#openConnection.commit();
     } catch (error) {
       try {
         this.#reopenAfter(asQuorateError(error));
@@ -369,9 +384,9 @@ export class PrimaryPipeline {
     }
     positions.set('term', this.#term);
     positions.set('commit', tip.txId);
-    positions.show(tip, this.#opened);
+    positions.publishApplied(tip, this.#openConnection);
     countKeys(executed, positions);
-    this.#done('commit');
+    this.#endTraceStep('commit');
     return true;
   }
 
@@ -384,7 +399,7 @@ export class PrimaryPipeline {
     const awaitsRenewal = logged && this.#lease.graceLeftMs > 0;
     for (const transaction of executed) {
       if (awaitsRenewal || transaction.pending.acks.applied > 0) {
-        this.#unshown.push({ transaction, sinceMs });
+        this.#awaitingApply.push({ transaction, sinceMs });
       } else {
         this.#answer(transaction, sinceMs, logged);
       }
@@ -392,12 +407,12 @@ export class PrimaryPipeline {
   }
 
   #answerApplied(): void {
-    for (let [first] = this.#unshown; first !== undefined; [first] = this.#unshown) {
+    for (let [first] = this.#awaitingApply; first !== undefined; [first] = this.#awaitingApply) {
       const { transaction } = first;
       if (!this.#acks.isApplied(transaction.txId, transaction.pending.acks.applied) || this.#lease.graceLeftMs > 0) {
         return;
       }
-      this.#unshown.shift();
+      this.#awaitingApply.shift();
       transaction.pending.trace?.done('applied');
       this.#answer(transaction, this.#services.runtime.clock.monotonicMs(), true);
     }
@@ -425,56 +440,62 @@ export class PrimaryPipeline {
       const { pending } = transaction;
       return { ...transaction, pending: { ...pending, acks: lowerOf(pending.acks, rule) } };
     };
-    if (this.#held !== undefined) {
-      const { executed, durable } = this.#held;
+    if (this.#awaitingAcks !== undefined) {
+      const { executed, durable } = this.#awaitingAcks;
       const lower = Math.min(durable, rule.durable);
-      this.#held = { ...this.#held, executed: executed.map(relaxed), durable: lower };
+      this.#awaitingAcks = { ...this.#awaitingAcks, executed: executed.map(relaxed), durable: lower };
     }
-    this.#unshown = this.#unshown.map(({ transaction, sinceMs }) => ({ transaction: relaxed(transaction), sinceMs }));
+    this.#awaitingApply = this.#awaitingApply.map(({ transaction, sinceMs }) => ({
+      transaction: relaxed(transaction),
+      sinceMs,
+    }));
   }
 
-  /** Reports an unknown outcome to clients that have waited longer than `limitMs`. A group in the log stays held. */
+  /** Reports an unknown outcome to clients that have waited longer than `limitMs`. A logged batch keeps waiting, and may still commit. */
   expire(limitMs: number): void {
     const endMs = this.#services.runtime.clock.monotonicMs() - limitMs;
-    if (this.#held !== undefined && this.#held.sinceMs <= endMs) {
-      failAll(this.#held.executed, notAcknowledged({ txId: this.#held.txId, term: this.#term }, limitMs));
-      this.#held = { ...this.#held, executed: [] };
+    if (this.#awaitingAcks !== undefined && this.#awaitingAcks.sinceMs <= endMs) {
+      failAll(
+        this.#awaitingAcks.executed,
+        notAcknowledged({ txId: this.#awaitingAcks.txId, term: this.#term }, limitMs),
+      );
+      this.#awaitingAcks = { ...this.#awaitingAcks, executed: [] };
     }
-    const late = this.#unshown.filter(({ sinceMs }) => sinceMs <= endMs);
-    this.#unshown = this.#unshown.filter(({ sinceMs }) => sinceMs > endMs);
+    const late = this.#awaitingApply.filter(({ sinceMs }) => sinceMs <= endMs);
+    this.#awaitingApply = this.#awaitingApply.filter(({ sinceMs }) => sinceMs > endMs);
     for (const { transaction } of late) {
       const { pending, txId, term = this.#term } = transaction;
-      pending.fail(notShown({ txId, term }, limitMs));
+      pending.fail(notApplied({ txId, term }, limitMs));
     }
   }
 
   /** What replicas must have before writes can continue. */
   get ackTarget(): AckTarget {
-    if (this.#tailWaits) {
+    if (this.#tailAwaitsAcks) {
       return { durable: { count: this.#acks.rule(undefined).durable, txId: this.#log.tip.txId }, applied: noGoal };
     }
-    const held = this.#held;
-    const durable = held === undefined ? noGoal : { count: held.durable, txId: held.txId };
+    const batch = this.#awaitingAcks;
+    const durable = batch === undefined ? noGoal : { count: batch.durable, txId: batch.txId };
     return { durable, applied: this.#appliedGoal };
   }
 
   /** What replicas must have applied for the first waiting client. */
   get #appliedGoal(): AckTarget['applied'] {
-    const first = this.#unshown[0]?.transaction;
+    const first = this.#awaitingApply[0]?.transaction;
     return first === undefined ? noGoal : { count: first.pending.acks.applied, txId: first.txId };
   }
 
   get waitsForReplicas(): boolean {
-    return this.isBlocked || this.#unshown.length > 0;
+    return this.isBlocked || this.#awaitingApply.length > 0;
   }
 
   /** Whether nothing can run until replicas acknowledge. */
   get isBlocked(): boolean {
-    return this.#tailWaits || this.#held !== undefined;
+    return this.#tailAwaitsAcks || this.#awaitingAcks !== undefined;
   }
 
   /** Whether SQLite is open and has not failed. */
-  get isWell(): boolean {
+  get isHealthy(): boolean {
     return this.#connection !== undefined && this.#failure === undefined;
   }
 
@@ -482,12 +503,12 @@ export class PrimaryPipeline {
     return this.#connection;
   }
 
-  get #opened(): PrimaryConnection {
+  get #openConnection(): PrimaryConnection {
     assertInvariant(this.#connection !== undefined, 'transactions run while SQLite is open');
     return this.#connection;
   }
 
-  #open(isTailCommitted: boolean): void {
+  #open({ isTailCommitted }: { readonly isTailCommitted: boolean }): void {
     const { start, positions, runtime, file, earlierReplicas: readers } = this.#services;
     const log = this.#log;
     const options = {
@@ -512,7 +533,7 @@ export class PrimaryPipeline {
     this.#connection = connection;
     positions.set('term', this.#term);
     positions.set('commit', log.tip.txId);
-    positions.showOpened(log.tip.txId, connection);
+    positions.publishOpened(log.tip.txId, connection);
   }
 
   /**
@@ -525,24 +546,24 @@ export class PrimaryPipeline {
 
   #awaitTail({ appliedTxId, termStarts }: ShownHistory): void {
     const { positions } = this.#services;
-    this.#tailWaits = true;
+    this.#tailAwaitsAcks = true;
     positions.set('term', this.#term);
     // As a replica, it may have known that more was committed than it had applied.
     positions.set('commit', Math.max(appliedTxId, Math.min(positions.get('commit'), this.#log.tip.txId)));
-    positions.showOpened(appliedTxId, { termStarts: () => termStarts });
+    positions.publishOpened(appliedTxId, { termStarts: () => termStarts });
     this.#acks.waiting();
   }
 
-  /** No client waits for this, so only the status reports an error; the next write retries. */
+  /** Replays the end of the log, now that it is committed. No client waits for this, so an error is only reported in the status. */
   #openTail(): void {
     try {
-      this.#open(true);
+      this.#open({ isTailCommitted: true });
     } catch (error) {
-      this.#fail(error, false);
+      this.#fail(error, { isFatal: false });
     }
   }
 
-  /** SQLite refused a group that is in the log: reopening replays it from there. Throws if that fails, too. */
+  /** SQLite refused to commit a batch that is in the log: reopening replays it from there. Throws if that fails, too. */
   #reopenAfter({ message }: QuorateError): void {
     const { runtime, start } = this.#services;
     runtime.logger.error({ database: start.name, error: message }, 'SQLite refused a commit; recovering from the log');
@@ -552,14 +573,14 @@ export class PrimaryPipeline {
   #reopen(): void {
     try {
       this.close();
-      this.#open(true);
+      this.#open({ isTailCommitted: true });
     } catch (error) {
-      this.#fail(error, false);
+      this.#fail(error, { isFatal: false });
       throw error;
     }
   }
 
-  #fail(cause: unknown, isFatal: boolean): void {
+  #fail(cause: unknown, { isFatal }: { readonly isFatal: boolean }): void {
     const { runtime, onFailure, wake } = this.#services;
     this.#failure = asQuorateError(cause);
     this.#isFatal = isFatal;
@@ -594,9 +615,9 @@ export class PrimaryPipeline {
         throw this.#failure;
       }
       try {
-        this.#open(this.#isTailCommitted);
+        this.#open({ isTailCommitted: this.#isTailCommitted });
       } catch (error) {
-        this.#fail(error, false);
+        this.#fail(error, { isFatal: false });
         throw error;
       }
       this.#failure = undefined;
@@ -608,22 +629,28 @@ export class PrimaryPipeline {
     return this.#connection;
   }
 
-  /** The same for a client with these functions. Call it between two batches: removing those of another client can need a new connection. */
+  /**
+   * Like `ensureOpen`, and defines the SQL functions of a client. Call it between two batches, because removing the functions of another
+   * client can need a new connection.
+   */
   ensureOpenWith(functions: readonly ProgramFunction[]): PrimaryConnection {
     if (!this.ensureOpen().canUseFunctions(functions)) {
       this.#services.beforeClose();
       this.#reopen();
     }
-    const connection = this.#opened;
+    const connection = this.#openConnection;
     connection.useFunctions(functions);
     return connection;
   }
 
   /** Fails transactions that wait for acknowledgements with an unknown outcome, because the database is closing. */
   abandon(cause: QuorateError): void {
-    const waiting = [...(this.#held?.executed ?? []), ...this.#unshown.map(({ transaction }) => transaction)];
-    this.#held = undefined;
-    this.#unshown = [];
+    const waiting = [
+      ...(this.#awaitingAcks?.executed ?? []),
+      ...this.#awaitingApply.map(({ transaction }) => transaction),
+    ];
+    this.#awaitingAcks = undefined;
+    this.#awaitingApply = [];
     for (const { pending, txId, term = this.#term } of waiting) {
       pending.fail(inDoubt({ txId, term }, cause));
     }
@@ -637,7 +664,7 @@ export class PrimaryPipeline {
   }
 }
 
-/** A transaction that has run inside the open group and waits for the log. */
+/** A transaction that has run inside the open batch and waits for the log. */
 interface ExecutedTransaction {
   readonly pending: Pick<PendingTransaction, 'succeed' | 'fail' | 'acks' | 'key' | 'sinceMs' | 'trace'>;
   readonly results: readonly CompactResult[];
@@ -662,14 +689,14 @@ function countKeys(executed: readonly ExecutedTransaction[], positions: Pick<Sha
   }
 }
 
-/** The log of a primary, followed by the transactions of the open group. */
-class GroupHistory implements RecordHistory {
+/** The log of a primary, followed by the transactions of the open batch. */
+class BatchHistory implements RecordHistory {
   readonly #log: TransactionLog;
-  readonly #group: RecordEncoder;
+  readonly #batch: RecordEncoder;
 
-  constructor(log: TransactionLog, group: RecordEncoder) {
+  constructor(log: TransactionLog, batch: RecordEncoder) {
     this.#log = log;
-    this.#group = group;
+    this.#batch = batch;
   }
 
   get firstTxId(): number {
@@ -677,13 +704,13 @@ class GroupHistory implements RecordHistory {
   }
 
   get lastTxId(): number {
-    return this.#log.tip.txId + this.#group.count;
+    return this.#log.tip.txId + this.#batch.count;
   }
 
   *records(fromTxId: number): Generator<LogRecord, void, undefined> {
     if (fromTxId <= this.#log.tip.txId) {
       yield* this.#log.records(fromTxId);
     }
-    yield* decodeRecords(this.#group.bytesFrom(fromTxId));
+    yield* decodeRecords(this.#batch.bytesFrom(fromTxId));
   }
 }

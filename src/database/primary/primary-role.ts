@@ -1,3 +1,7 @@
+/**
+ * What the writer does while its database is primary. It queues requests and decides what runs next: a batch of transactions, an
+ * interactive transaction, an import, a marker or a compaction. All of them commit through `PrimaryPipeline`.
+ */
 import { isDeepStrictEqual } from 'node:util';
 import { asQuorateError, QuorateError } from '../../errors/interface.ts';
 import { type LogPosition, RecordEncoder, type TransactionLog } from '../../log/interface.ts';
@@ -43,7 +47,7 @@ import { closing, lockTimedOut, notBegun } from './write-errors.ts';
 /** How often time limits are checked while something waits for replicas, in milliseconds. */
 const waitTickMs = 50;
 
-/** The primary role: runs client requests, in groups or one interactive transaction at a time. */
+/** The primary role: runs client requests, in batches or one interactive transaction at a time. */
 export class PrimaryRole implements WriterRole {
   readonly #services: WriterServices;
   readonly #log: TransactionLog;
@@ -101,13 +105,13 @@ export class PrimaryRole implements WriterRole {
     }
   }
 
-  /** Takes the positions of the counted replicas, or which of them are connected. Writes may have waited for either. */
-  acksChanged(news: AckUpdate): void {
-    if ('connected' in news) {
-      this.#acks.connected(news.connected);
-      this.#queue.reopen();
+  /** Updates the positions of the replicas that count, or which of them are connected. Writes may have waited for either. */
+  acksChanged(update: AckUpdate): void {
+    if ('connected' in update) {
+      this.#acks.connected(update.connected);
+      this.#queue.unpark();
     } else {
-      this.#acks.update(news, this.#log.tip.txId);
+      this.#acks.update(update, this.#log.tip.txId);
     }
     this.acknowledged();
   }
@@ -122,30 +126,30 @@ export class PrimaryRole implements WriterRole {
     this.acknowledged();
   }
 
-  /** Continues as far as the acknowledgements allow. */
+  /** Commits whatever has enough acknowledgements now, and schedules the next work. */
   acknowledged(): void {
     this.#pipeline.acknowledged();
     this.#services.wake();
   }
 
-  /** Runs clients' time limits, and degrades the database if allowed, while something waits for replicas. */
-  #startTick(again = false): void {
-    this.#services.outbox.wantAcks(this.#pipeline.ackTarget, again);
+  /** Starts a periodic timer that enforces time limits, and degrades the database if allowed, while something waits for replicas. */
+  #startTick({ resend = false } = {}): void {
+    this.#services.outbox.requestAcks(this.#pipeline.ackTarget, { resend });
     this.#tick ??= this.#services.runtime.timers.after(waitTickMs, () => {
       this.#tick = undefined;
-      if (this.#waits) {
+      if (this.#hasWaiters) {
         this.#acks.tick(this.#log.tip.txId);
         this.acknowledged();
         this.#pipeline.expire(this.#acks.settings.timeoutMs);
         this.#expireQueued(this.#acks.settings.timeoutMs);
-        this.#startTick(true);
+        this.#startTick({ resend: true });
       }
     });
   }
 
-  /** Whether time limits must be checked. */
-  get #waits(): boolean {
-    return this.#pipeline.waitsForReplicas || this.#pause.isOn || this.#queue.isShut;
+  /** Whether anything waits for replicas or for the end of a pause, so that time limits must be checked. */
+  get #hasWaiters(): boolean {
+    return this.#pipeline.waitsForReplicas || this.#pause.isOn || this.#queue.lacksReplicas;
   }
 
   /** Fails queued requests that have waited too long for replicas; they were not started. */
@@ -153,7 +157,7 @@ export class PrimaryRole implements WriterRole {
     if (!this.#lease.isValid) {
       this.#queue.failAll(leaseLost());
     }
-    this.#queue.refuseShut();
+    this.#queue.expireParked();
     const latestMs = this.#services.runtime.clock.monotonicMs() - limitMs;
     this.#queue.failOlderThan(latestMs, notBegun(limitMs, this.#pipeline.waitsForReplicas));
     this.#services.wake();
@@ -161,29 +165,40 @@ export class PrimaryRole implements WriterRole {
 
   accept(request: ClientRequest, call: Call): void {
     switch (request[0]) {
-      case 'transact':
-        return this.#withLockTimeout(call, request[4]?.lockTimeoutMs, (timed, lockDeadlineMs) => {
-          const pending = this.#pendingOf(timed, request[2], request[3], request[4], request[5]);
-          pending.request = request[1];
+      case 'transact': {
+        const [, id, statements, bigint, extras, user] = request;
+        return this.#withLockTimeout(call, extras?.lockTimeoutMs, (timed, lockDeadlineMs) => {
+          const pending = this.#createPending(timed, statements, bigint, extras, user);
+          pending.request = id;
           pending.lockDeadlineMs = lockDeadlineMs;
           const kind = isCompaction(pending.statements) ? 'compact' : 'transact';
           this.#enqueue({ kind, pending, sinceMs: pending.sinceMs });
         });
-      case 'begin':
-        return this.#withLockTimeout(call, request[2]?.lockTimeoutMs, (timed, lockDeadlineMs) => {
+      }
+      case 'begin': {
+        const [, , options, user] = request;
+        return this.#withLockTimeout(call, options?.lockTimeoutMs, (timed, lockDeadlineMs) => {
           const sinceMs = this.#services.runtime.clock.monotonicMs();
-          const user = request[3] ?? '';
-          this.#enqueue({ kind: 'begin', call: timed, options: request[2], user, sinceMs, lockDeadlineMs });
+          this.#enqueue({ kind: 'begin', call: timed, options, user: user ?? '', sinceMs, lockDeadlineMs });
         });
-      case 'run':
-        return call.succeed(compactResult(this.run(request[2], request[3], request[4], call.functions)));
-      case 'describe':
-        return call.succeed(this.#sessionWith(request[2], call.functions).describe(request[3]));
-      case 'commit':
-        return this.#sessionOf(request[2]).commit(this.#pendingOf(call, [], false, request[3]));
-      case 'rollback':
-        this.#sessionOf(request[2]).abort(undefined);
+      }
+      case 'run': {
+        const [, , transaction, statement, bigint] = request;
+        return call.succeed(compactResult(this.run(transaction, statement, bigint, call.functions)));
+      }
+      case 'describe': {
+        const [, , transaction, sql] = request;
+        return call.succeed(this.#sessionWith(transaction, call.functions).describe(sql));
+      }
+      case 'commit': {
+        const [, , transaction, extras] = request;
+        return this.#sessionOf(transaction).commit(this.#createPending(call, [], false, extras));
+      }
+      case 'rollback': {
+        const [, , transaction] = request;
+        this.#sessionOf(transaction).abort(undefined);
         return call.succeed(undefined);
+      }
     }
   }
 
@@ -216,7 +231,7 @@ export class PrimaryRole implements WriterRole {
     return this.#sessionWith(transaction, functions).run(statement, bigint);
   }
 
-  /** A program can define further functions while its transaction is open. */
+  /** Returns an open transaction, after defining the client's SQL functions again: it may have added some since the last statement. */
   #sessionWith(id: number, functions = noFunctions): InteractiveSession {
     const session = this.#sessionOf(id);
     this.#pipeline.connection?.useFunctions(functions);
@@ -232,7 +247,7 @@ export class PrimaryRole implements WriterRole {
     if (this.#session?.id === id) {
       return this.#session;
     }
-    throw this.#endReasons.take(id);
+    throw this.#endReasons.consume(id);
   }
 
   /** Whether nothing can run until replicas acknowledge or a verification releases its marker. */
@@ -241,7 +256,7 @@ export class PrimaryRole implements WriterRole {
   }
 
   work(): boolean {
-    if (this.#waits) {
+    if (this.#hasWaiters) {
       this.#startTick();
     }
     if (this.#pipeline.isBlocked && this.#session === undefined) {
@@ -266,7 +281,7 @@ export class PrimaryRole implements WriterRole {
     if (first !== undefined) {
       this.#run(first);
     }
-    if (this.#waits) {
+    if (this.#hasWaiters) {
       this.#startTick();
     }
     return this.#session === undefined && !this.#isBlocked && this.#queue.first !== undefined;
@@ -281,7 +296,7 @@ export class PrimaryRole implements WriterRole {
         case 'transact': {
           const { foreignKeys } = first.pending;
           const next = () => this.#queue.shiftTransaction(first.pending);
-          this.#queue.putBack(this.#pipeline.runGroup(next, { foreignKeys }));
+          this.#queue.putBack(this.#pipeline.runBatch(next, { foreignKeys }));
           break;
         }
         case 'begin':
@@ -295,8 +310,8 @@ export class PrimaryRole implements WriterRole {
         case 'import':
           this.#queue.shift();
           this.#import = new ImportRun(connection, first.spec, first.call, () => {
-            // An import is one long turn, so count its progress, or the writer would look stalled. An even number leaves it busy.
-            this.#services.positions.add('turns', 2);
+            // A large import runs in one critical section, and would look like a stall unless it reported its progress.
+            this.#services.positions.resetWatchdog();
           });
           this.#services.wake();
           break;
@@ -319,13 +334,13 @@ export class PrimaryRole implements WriterRole {
     } catch (error) {
       return pending.fail(asQuorateError(error));
     }
-    const group = [pending];
-    this.#pipeline.runGroup(() => group.shift());
+    const batch = [pending];
+    this.#pipeline.runBatch(() => batch.shift());
   }
 
   #begin(connection: PrimaryConnection, { call, options }: Extract<Queued, { kind: 'begin' }>): void {
-    // Clients may still use the numbers of ended transactions, also after a change of the role or the thread.
-    this.#lastTransaction = Math.max(this.#lastTransaction + 1, this.#services.positions.get('turns'));
+    // Ids must not repeat after a change of the role or the thread: a late request for an ended transaction would run in a new one.
+    this.#lastTransaction = Math.max(this.#lastTransaction + 1, this.#services.positions.logicalClock);
     const id = this.#lastTransaction;
     this.#session = new InteractiveSession({
       id,
@@ -345,7 +360,7 @@ export class PrimaryRole implements WriterRole {
   #endSession(id: number, reason: QuorateError | undefined): void {
     this.#session = undefined;
     if (reason !== undefined) {
-      this.#endReasons.note(id, reason);
+      this.#endReasons.add(id, reason);
     }
     this.#services.wake();
   }
@@ -373,18 +388,18 @@ export class PrimaryRole implements WriterRole {
   }
 
   /**
-   * Starts nothing new; answers the call when everything that was started is committed, or logged. An open interactive
-   * transaction may finish within the time limit; then it is rolled back.
+   * Pauses new writes, and answers the call when all started ones are committed or logged, as `limits.until` says. An open interactive
+   * transaction is rolled back if it does not finish within the time limit.
    */
   pauseWrites(limits: PauseLimits, call: Call): void {
     if (this.#import !== undefined) {
       throw new QuorateError('OVERLOADED', 'an import is running', { hint: 'Retry when it has finished.' });
     }
-    this.#pause.begin(limits, call, () => this.#limitPause(limits.limitMs));
+    this.#pause.begin(limits, call, () => this.#onPauseTimeout(limits.limitMs));
     this.#services.wake();
   }
 
-  #limitPause(limitMs: number): void {
+  #onPauseTimeout(limitMs: number): void {
     this.#session?.abort(
       new QuorateError('STEPPED_DOWN', 'the transaction was rolled back: another node is becoming primary', {
         hint: 'Retry the whole transaction.',
@@ -410,12 +425,12 @@ export class PrimaryRole implements WriterRole {
   }
 
   get mayMove(): boolean {
-    const isIdle = this.#session === undefined && this.#import === undefined && !this.#waits;
-    return isIdle && this.#pipeline.isWell && this.#acks.status === 'reached';
+    const isIdle = this.#session === undefined && this.#import === undefined && !this.#hasWaiters;
+    return isIdle && this.#pipeline.isHealthy && this.#acks.status === 'reached';
   }
 
   get idleConnection(): PrimaryConnection | undefined {
-    return this.#pipeline.isWell && this.#pipeline.connection?.inTransaction === false
+    return this.#pipeline.isHealthy && this.#pipeline.connection?.inTransaction === false
       ? this.#pipeline.connection
       : undefined;
   }
@@ -436,7 +451,7 @@ export class PrimaryRole implements WriterRole {
     this.#pipeline.close();
   }
 
-  #pendingOf(
+  #createPending(
     call: Call,
     statements: PendingTransaction['statements'],
     bigint: boolean,
@@ -473,7 +488,7 @@ export class PrimaryRole implements WriterRole {
   }
 }
 
-/** VACUUM builds indexes again, which must not depend on the functions of its client. */
+/** The SQL functions that a request may call. VACUUM gets none, because the indexes that it rebuilds must not depend on its client. */
 function functionsOf(entry: Queued): readonly ProgramFunction[] {
   const client = 'pending' in entry ? entry.pending : entry.call;
   return entry.kind === 'compact' ? noFunctions : (client.functions ?? noFunctions);
@@ -528,7 +543,7 @@ class WritePause {
   }
 }
 
-/** Imports everything in one transaction. */
+/** Chunk limits with which a whole file is imported in one transaction. */
 const whole = { chunkBytes: Number.POSITIVE_INFINITY, chunkSteps: Number.POSITIVE_INFINITY };
 
 /** Imports a SQLite file, in one transaction or chunk by chunk. */
@@ -562,7 +577,7 @@ class ImportRun {
     }
   }
 
-  /** Answers the client. The next step ends the import, because its last chunk may still wait for replicas. */
+  /** Fails the client's call. Only the next step ends the import, because its last chunk may still wait for replicas. */
   fail(reason: QuorateError): void {
     if (!this.#hasFailed) {
       this.#hasFailed = true;

@@ -1,4 +1,4 @@
-import { QuorateError, type SerializedError } from '../../errors/interface.ts';
+import { QuorateError } from '../../errors/interface.ts';
 import type { Clock } from '../../runtime/interface.ts';
 import type { Statement, StatementDescription, StatementResult } from '../../sqlite/interface.ts';
 import type { BeginOptions, Position, TransactOptions } from '../types.ts';
@@ -16,11 +16,11 @@ import {
 /** How often it is checked whether the writer is at work, in milliseconds. */
 const checkMs = 50;
 
-/** How long a request may go without an answer at least, whatever its lock timeout, in milliseconds. */
-const minPatienceMs = 5_000;
+/** Minimum time to wait for a reply, in milliseconds, even if the lock timeout is shorter. */
+const minTimeoutMs = 5_000;
 
 /** How long the answer of a writer that has withdrawn a request may take to arrive, in milliseconds. */
-const answerMs = 1_000;
+const replyGraceMs = 1_000;
 
 export interface BlockingWriterOptions {
   readonly port: BlockingChannel;
@@ -63,10 +63,10 @@ export class BlockingWriter {
     if (result !== undefined && 'code' in result) {
       throw QuorateError.deserialize(result);
     }
-    return result ?? this.#runThere(transaction, statement);
+    return result ?? this.#runByMessage(transaction, statement);
   }
 
-  #runThere(transaction: number, statement: Statement): StatementResult {
+  #runByMessage(transaction: number, statement: Statement): StatementResult {
     return expandResult(this.#request<CompactResult>((id) => ['run', id, transaction, statement, true], rolledBack));
   }
 
@@ -87,8 +87,8 @@ export class BlockingWriter {
     this.#options.port.close();
   }
 
-  get #patienceMs(): number {
-    return Math.max(this.#options.timeoutMs(), minPatienceMs) + answerMs;
+  get #replyTimeoutMs(): number {
+    return Math.max(this.#options.timeoutMs(), minTimeoutMs) + replyGraceMs;
   }
 
   #request<T>(make: (id: number) => WriterRequest, expired: (timeoutMs: number) => QuorateError): T {
@@ -99,12 +99,13 @@ export class BlockingWriter {
     const reply = this.#await(id);
     if (reply === undefined) {
       this.#abandon(request);
-      throw expired(this.#patienceMs);
+      throw expired(this.#replyTimeoutMs);
     }
-    if (reply[1] !== null) {
-      throw QuorateError.deserialize(reply[1] as SerializedError);
+    const [, error, value] = reply;
+    if (error !== null) {
+      throw QuorateError.deserialize(error);
     }
-    return reply[2] as T;
+    return value as T;
   }
 
   /** A statement that was reported as failed may still run, so its transaction must not commit. */
@@ -121,32 +122,35 @@ export class BlockingWriter {
     this.#options.port.post([['rollback', this.#lastId, transaction]]);
   }
 
-  /** A statement may take any time. What counts is how long the writer does nothing: others hold it, replicas are missing, or it has ended. */
+  /**
+   * Blocks until the reply arrives. A statement may take any time, so only the time in which the writer is idle counts toward the limit:
+   * then another client has a transaction open, replicas are missing, or the writer has ended.
+   */
   #await(id: number): WriterReply | undefined {
     const { port, positions, clock } = this.#options;
     let idleMs = 0;
     let sinceMs = clock.monotonicMs();
-    while (idleMs <= this.#patienceMs) {
+    while (idleMs <= this.#replyTimeoutMs) {
       const replies = port.receive(checkMs) as readonly WriterReply[] | undefined;
-      const reply = replies && this.#take(id, replies);
+      const reply = replies && this.#findReply(id, replies);
       if (reply !== undefined) {
         return reply;
       }
       const nowMs = clock.monotonicMs();
-      idleMs += positions.get('turns') % 2 === 0 ? nowMs - sinceMs : 0;
+      idleMs += positions.isWriterBusy ? 0 : nowMs - sinceMs;
       sinceMs = nowMs;
     }
     return undefined;
   }
 
-  #take(id: number, replies: readonly WriterReply[]): WriterReply | undefined {
-    for (const reply of replies) {
-      if (this.#abandoned.delete(reply[0]) && reply[1] === null) {
-        const [transaction] = reply[2] as BegunValue;
+  #findReply(id: number, replies: readonly WriterReply[]): WriterReply | undefined {
+    for (const [repliedId, error, value] of replies) {
+      if (this.#abandoned.delete(repliedId) && error === null) {
+        const [transaction] = value as BegunValue;
         this.#rollBackWithoutAnswer(transaction);
       }
     }
-    return replies.find((reply) => reply[0] === id);
+    return replies.find(([repliedId]) => repliedId === id);
   }
 }
 

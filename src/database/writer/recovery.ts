@@ -1,3 +1,7 @@
+/**
+ * Keeps the SQLite file consistent with the log (I4): checks its position, replays missing records, and syncs it before the log drops
+ * records. Repair and compaction of the file are here, too.
+ */
 import path from 'node:path';
 import type { DatabaseLimits } from '../../config/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
@@ -57,7 +61,11 @@ export function applyRecords(
       } else if (last.term !== record.term) {
         connection.writePosition(last);
       }
-      connection.apply(record.operations, record.schemaHash, tolerance && ((row) => tolerance.note(record.txId, row)));
+      connection.apply(
+        record.operations,
+        record.schemaHash,
+        tolerance && ((row) => tolerance.record(record.txId, row)),
+      );
       last = record;
     }
     if (last !== undefined) {
@@ -169,7 +177,7 @@ export function syncContent(files: FileSystem, sqliteFile: string): void {
   }
   const file = files.openSync(wal, 'readwrite');
   try {
-    writeAgain(file);
+    rewriteFile(file);
     file.syncSync();
   } finally {
     file.closeSync();
@@ -178,10 +186,10 @@ export function syncContent(files: FileSystem, sqliteFile: string): void {
 }
 
 /**
- * After a failed fsync, the kernel considers the pages clean although they are not on disk, and later fsyncs succeed. SQLite may have got
- * that error and ignored it.
+ * Rewrites every byte to make its page dirty again. After a failed fsync, the kernel considers the pages clean although they are not on
+ * disk, and later fsyncs succeed. SQLite may have got that error and ignored it.
  */
-function writeAgain(file: FileHandle): void {
+function rewriteFile(file: FileHandle): void {
   const chunk = new Uint8Array(chunkBytes);
   for (let position = 0, length = 0; ; position += length) {
     length = file.readSync(chunk, position);

@@ -55,16 +55,21 @@ export class ServedWriter {
       }
       case 'begin':
         return await this.#begin(request);
-      case 'run':
-        return compactResult(await this.#find(request[2]).run(request[3], { bigint: request[4] }));
-      case 'describe':
-        return await this.#find(request[2]).describe(request[3]);
+      case 'run': {
+        const [, , transaction, statement, bigint] = request;
+        return compactResult(await this.#find(transaction).run(statement, { bigint }));
+      }
+      case 'describe': {
+        const [, , transaction, sql] = request;
+        return await this.#find(transaction).describe(sql);
+      }
       case 'commit': {
-        const { term, txId } = await this.#commit(request[2], request[3]?.key);
+        const [, , transaction, extras] = request;
+        const { term, txId } = await this.#commit(transaction, extras?.key);
         return [term, txId, [], 0] satisfies TransactValue;
       }
       case 'rollback':
-        return await this.#take(request[2]).rollback();
+        return await this.#remove(request[2]).rollback();
       default:
         return undefined;
     }
@@ -82,7 +87,7 @@ export class ServedWriter {
 
   /** A transaction that stays open is rolled back if its client has left meanwhile. */
   async #commit(number: number, key: string | undefined): Promise<Position> {
-    const transaction = this.#take(number);
+    const transaction = this.#remove(number);
     try {
       return await transaction.commit(key);
     } catch (error) {
@@ -104,7 +109,7 @@ export class ServedWriter {
     return transaction;
   }
 
-  #take(number: number): InteractiveTransaction {
+  #remove(number: number): InteractiveTransaction {
     const transaction = this.#find(number);
     this.#transactions.delete(number);
     return transaction;

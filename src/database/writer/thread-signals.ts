@@ -3,7 +3,7 @@ import type { MessagePort } from 'node:worker_threads';
 /** Maximum time that a data thread waits for a message outside its event loop, in milliseconds. */
 export const maxBlockedMs = 2;
 
-/** Memory that a thread which blocks while it waits shares with the one that posts to it. */
+/** Shared memory with which one thread wakes another that blocks for messages outside its event loop. */
 export class ThreadSignals {
   readonly buffer: SharedArrayBuffer;
   readonly #posted: Int32Array;
@@ -15,7 +15,7 @@ export class ThreadSignals {
     this.#working = new Int32Array(buffer, Int32Array.BYTES_PER_ELEMENT, 1);
   }
 
-  /** Number of the writer that has worked last. Of a client: 1 while it waits for its writer. */
+  /** For a data thread, the number of the writer that has worked last. For a client's thread, 1 while it waits for its writer. */
   get working(): number {
     return Atomics.load(this.#working, 0);
   }
@@ -30,7 +30,7 @@ export class ThreadSignals {
   }
 
   /** Notifies the thread, which may block in `waitForPost`, of a message. */
-  notePost(): void {
+  notifyPosted(): void {
     Atomics.add(this.#posted, 0, 1);
     Atomics.notify(this.#posted, 0);
   }
@@ -51,5 +51,5 @@ export interface WriterChannel {
 /** Returns a function that notifies the thread with this memory of a message. */
 export function notifier(signals: SharedArrayBuffer): () => void {
   const thread = new ThreadSignals(signals);
-  return () => thread.notePost();
+  return () => thread.notifyPosted();
 }

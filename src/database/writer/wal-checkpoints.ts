@@ -1,3 +1,7 @@
+/**
+ * Manages SQLite's WAL. `WalCheckpoints` runs checkpoints on the writer's thread. On the node's thread, `WalLimit` pauses readers that keep
+ * the WAL from being reset, and `WalFlush` syncs it in the background.
+ */
 import type { FileSystem } from '../../runtime/interface.ts';
 import type { DatabaseContext } from '../database-context.ts';
 import type { GaugedParts } from '../database-gauges.ts';
@@ -10,13 +14,13 @@ const bytesBetweenSteps = 64 * 1024;
 const nothingSeen = { txId: Number.NEGATIVE_INFINITY, bytes: 0 };
 
 /**
- * Moves committed pages from SQLite's WAL into the database file. The checkpoints of commits would ignore a failed fsync of the WAL. The
- * next fsync succeeds although the WAL is not on disk, so a power failure during that checkpoint would damage the database.
+ * Moves committed pages from SQLite's WAL into the database file. SQLite's automatic checkpoints would ignore a failed fsync of the WAL.
+ * The next fsync succeeds although the WAL is not on disk, so a power failure during that checkpoint would damage the database.
  */
 export class WalCheckpoints {
   readonly #services: WriterServices;
   readonly #role: () => WriterRole | undefined;
-  #isHeld = false;
+  #isSuspended = false;
   /** The end of the log when the WAL was last looked at. */
   #seen = nothingSeen;
   /** Whether the last attempt has failed, which is logged once. */
@@ -27,13 +31,17 @@ export class WalCheckpoints {
     this.#role = role;
   }
 
-  get isHeld(): boolean {
-    return this.#isHeld;
+  get isSuspended(): boolean {
+    return this.#isSuspended;
   }
 
-  /** While held, the database file stays as it is. */
-  hold(isHeld: boolean): void {
-    this.#isHeld = isHeld;
+  /** Suspends checkpoints, so that the database file stays unchanged until `resume`. */
+  suspend(): void {
+    this.#isSuspended = true;
+  }
+
+  resume(): void {
+    this.#isSuspended = false;
   }
 
   get isWalTorn(): boolean {
@@ -44,9 +52,9 @@ export class WalCheckpoints {
   step(): void {
     const { positions } = this.#services;
     const seen = { txId: positions.get('applied'), bytes: positions.get('tipBytes') };
-    const isFar = Math.abs(seen.txId - this.#seen.txId) >= transactionsBetweenSteps;
+    const isDue = Math.abs(seen.txId - this.#seen.txId) >= transactionsBetweenSteps;
     const connection =
-      isFar || seen.bytes - this.#seen.bytes >= bytesBetweenSteps ? this.#role()?.idleConnection : undefined;
+      isDue || seen.bytes - this.#seen.bytes >= bytesBetweenSteps ? this.#role()?.idleConnection : undefined;
     if (connection === undefined) {
       return;
     }
@@ -85,12 +93,12 @@ export class WalCheckpoints {
    */
   run(): number | undefined {
     const { runtime, file, positions } = this.#services;
-    const connection = this.#isHeld ? undefined : this.#role()?.idleConnection;
+    const connection = this.#isSuspended ? undefined : this.#role()?.idleConnection;
     if (connection === undefined) {
       return undefined;
     }
     const { isWalTorn } = this;
-    // First, because the background flush may report a failure meanwhile.
+    // Clear the flag before the checkpoint, so that a failure which the background flush reports meanwhile is not overwritten.
     positions.set('walIsTorn', 0);
     try {
       if (isWalTorn) {
@@ -105,18 +113,18 @@ export class WalCheckpoints {
 }
 
 /**
- * The WAL is not looked at before so many transactions or bytes of records have followed. Flushes compete with the fsyncs of the log: ten
- * times as many of them take a twelfth of the writes of one client.
+ * The WAL is flushed and measured only after this many transactions or bytes of records. Flushes compete with the fsyncs of the log: ten
+ * times as many would cost a single client a twelfth of its writes.
  */
-const transactionsBetween = 1000;
-const bytesBetween = 1024 * 1024;
+const transactionsBetweenChecks = 1000;
+const bytesBetweenChecks = 1024 * 1024;
 
 /** How often the size is checked during writes, and the pause after an attempt that did not help, in milliseconds. */
 const intervalMs = 100;
 const retryMs = 5_000;
 
 /** Fraction of the limit at which reads are interrupted. */
-const share = 0.5;
+const limitFraction = 0.5;
 
 /** Normal size of the WAL, in bytes: the writer checkpoints it at 16 MB. */
 const usualBytes = 32 * 1024 * 1024;
@@ -143,16 +151,15 @@ export class WalLimit {
   }
 
   /**
-   * Call this after a commit.
-   * @param byProgram whether the thread of a program has written, which waits for each fsync of the log. It is faster when only its
-   * checkpoints write the WAL, as with SQLite
+   * Flushes the WAL and checks its size when that is due. Call this after a commit.
+   * @param byProgram whether a program's thread has committed. It waits for each fsync of the log, so background flushes would slow it down
    */
   check(byProgram = false): void {
     const { clock } = this.#context.runtime;
     const { positions, files } = this.#parts;
     const seen = { txId: positions.get('applied'), bytes: positions.get('tipBytes') };
     const isNew = (name: keyof typeof seen, least: number) => Math.abs(seen[name] - this.#seen[name]) >= least;
-    if (!isNew('txId', transactionsBetween) && !isNew('bytes', bytesBetween)) {
+    if (!isNew('txId', transactionsBetweenChecks) && !isNew('bytes', bytesBetweenChecks)) {
       return;
     }
     this.#seen = seen;
@@ -167,23 +174,25 @@ export class WalLimit {
     // The file does not shrink when the WAL is reset, so only growth shows that the WAL fills the file.
     const isGrowing = bytes > this.#lastBytes;
     this.#lastBytes = bytes;
-    if (isGrowing && bytes >= Math.max(this.#context.limits.snapshotWalBytes * share, usualBytes)) {
+    if (isGrowing && bytes >= Math.max(this.#context.limits.snapshotWalBytes * limitFraction, usualBytes)) {
       this.#shorten(bytes);
     }
   }
 
-  /** Snapshots for replicas and verifications may need the WAL; the former enforce its limit themselves. */
+  /**
+   * Resets the WAL unless snapshots or verifications need it. Snapshots enforce the limit themselves; verifications are cancelled at it.
+   */
   #shorten(walBytes: number): void {
     const { snapshots, verifications } = this.#parts;
     if (!snapshots.isFreezing && verifications.size === 0) {
       this.#nextMs = Number.POSITIVE_INFINITY;
-      void this.#beginAgain(walBytes);
+      void this.#resetWal(walBytes);
     } else if (walBytes >= this.#context.limits.snapshotWalBytes) {
       verifications.expireAll();
     }
   }
 
-  async #beginAgain(walBytes: number): Promise<void> {
+  async #resetWal(walBytes: number): Promise<void> {
     const { name, runtime, withoutReaders = (_file, action) => action() } = this.#context;
     const { clock, logger } = runtime;
     try {

@@ -1,6 +1,6 @@
 import type { MessagePort, Transferable } from 'node:worker_threads';
 import type { DatabaseLimits } from '../../config/interface.ts';
-import { assertInvariant, QuorateError, type SerializedError } from '../../errors/interface.ts';
+import { assertInvariant, QuorateError } from '../../errors/interface.ts';
 import { exceedsShare } from '../../runtime/interface.ts';
 import type { SqlValue, Statement, StatementResult } from '../../sqlite/interface.ts';
 import { inSpan, type Span } from '../../tracing/interface.ts';
@@ -62,7 +62,7 @@ function statementBytes(statement: Statement): number {
   return size;
 }
 
-/** Such a request is answered when the stream has ended. */
+/** Whether a request opens an inbound stream. It stays unanswered until the stream ends, so it does not count as waiting work. */
 function opensFeed(request: WriterRequest): boolean {
   return request[0] === 'call' && request[2] === 'openFeed';
 }
@@ -73,7 +73,7 @@ function mayCommit([kind]: WriterRequest): boolean {
 }
 
 /** The part of a request that moves to the writer's thread instead of being copied. */
-function movedPart([kind, , name, parameter]: WriterRequest): Transferable | undefined {
+function transferableOf([kind, , name, parameter]: WriterRequest): Transferable | undefined {
   if (kind === 'call' && name === 'append') {
     return (parameter as AppendRequest).records.buffer as ArrayBuffer;
   }
@@ -92,20 +92,20 @@ function inDoubt(cause: QuorateError): QuorateError {
 }
 
 /**
- * Client of a writer thread. Requests made in one turn of the event loop are sent in one message. Waiting requests are limited by
- * number and by size; when they reach a limit, users who have little get more than others.
+ * Client of a writer thread. Requests made in one tick are sent in one message. Waiting requests are limited by number and by size; when
+ * they reach a limit, users who have little get more than others.
  */
 export class WriterClient implements Writer {
   readonly #port: WriterPort;
   readonly #database: string;
   readonly #waiting = new Map<number, Waiting>();
   readonly #shares: QueueShares;
-  /** Large transactions. Requests inside a transaction must not wait: the others wait for its end. */
+  /** Applies backpressure to large `transact` requests. Those of an open transaction are exempt, because all others wait for its end. */
   readonly #large = new LargeRequests();
   #outgoing: WriterRequest[] = [];
   #nextId = 1;
-  /** The last requests without an answer that stay valid, by what they set. */
-  readonly #lasting = new Map<string, WriterRequest>();
+  /** The latest one-way message of each kind that sets lasting state. They are sent again when the writer moves to another thread. */
+  readonly #stickyRequests = new Map<string, WriterRequest>();
   #closed: QuorateError | undefined;
   #lease: AnswerLease | undefined;
 
@@ -141,9 +141,9 @@ export class WriterClient implements Writer {
     return this.#shares.total.bytes;
   }
 
-  /** Whether everything that another thread needs to continue can be sent again. */
+  /** Whether all unanswered requests can be sent to another thread. One whose buffer or port was transferred cannot. */
   get canResend(): boolean {
-    return ![...this.#waiting.values()].some(({ request }) => movedPart(request) !== undefined);
+    return ![...this.#waiting.values()].some(({ request }) => transferableOf(request) !== undefined);
   }
 
   /** Whether a request waits that can be answered soon. */
@@ -239,27 +239,28 @@ export class WriterClient implements Writer {
   send<K extends WriterCall>(name: K, ...parameters: Parameters<WriterCalls[K]>): void {
     const request = ['call', noReply, name, ...parameters] as const;
     const [value] = parameters;
-    // Positions are repeated when they matter. Old ones may be from another history, in which they would count as committed.
+    // Messages with positions are not kept for resending. They are repeated anyway, and old ones may be from another history, in which they
+    // would count as committed.
     if (typeof value !== 'object' || 'connected' in value) {
-      this.#lasting.set(name, request);
+      this.#stickyRequests.set(name, request);
     }
     this.#enqueue(request);
   }
 
   /**
-   * What another thread needs that takes over the database: everything that was sent and is not answered. Nothing of it was begun.
+   * The requests to resend after the writer was fenced: lasting state, and all that were sent but not answered. None of those was begun.
    */
   get unfinished(): readonly WriterRequest[] {
     const outgoing = new Set(this.#outgoing);
     const unanswered = [...this.#waiting.values()].filter(({ isSent, request }) => isSent && !outgoing.has(request));
-    return [...this.#lasting.values(), ...unanswered.map(({ request }) => request)];
+    return [...this.#stickyRequests.values(), ...unanswered.map(({ request }) => request)];
   }
 
   #request<T>(make: (id: number) => WriterRequest, { sizeBytes = 0, user = '' }: RequestOptions = {}): Promise<T> {
     const id = this.#nextId;
     this.#nextId += 1;
     const request = make(id);
-    // The others wait for the end of a transaction.
+    // A commit or rollback is never refused for overload, because the queued requests wait for it.
     const endsTransaction = request[0] === 'commit' || request[0] === 'rollback';
     const refused = this.#closed ?? (endsTransaction ? undefined : this.#overload(user, sizeBytes));
     if (refused !== undefined) {
@@ -311,7 +312,7 @@ export class WriterClient implements Writer {
     const requests = this.#outgoing;
     this.#outgoing = [];
     if (this.#closed === undefined) {
-      const moved = requests.map(movedPart).filter((part) => part !== undefined);
+      const moved = requests.map(transferableOf).filter((part) => part !== undefined);
       this.#port.post(requests, moved);
     }
   }
@@ -321,24 +322,24 @@ export class WriterClient implements Writer {
     if (this.#closed !== undefined) {
       return;
     }
-    for (const reply of replies) {
-      const waiting = this.#waiting.get(reply[0]);
-      assertInvariant(waiting !== undefined, `the writer answered unknown request ${reply[0]}`);
-      this.#waiting.delete(reply[0]);
+    for (const [id, error, result] of replies) {
+      const waiting = this.#waiting.get(id);
+      assertInvariant(waiting !== undefined, `the writer answered unknown request ${id}`);
+      this.#waiting.delete(id);
       this.#shares.remove(waiting.user, waiting.sizeBytes);
       if (waiting.isLarge) {
         this.#large.answered(waiting.sizeBytes);
       }
-      if (reply[1] === null && mayCommit(waiting.request) && this.#lease?.isValid === false) {
-        const value = reply[2] as TransactValue;
+      if (error === null && mayCommit(waiting.request) && this.#lease?.isValid === false) {
+        const value = result as TransactValue;
         const [term, txId] = value;
         this.#lease.afterRenewal((isRenewed) =>
           isRenewed ? waiting.resolve(value as never) : waiting.reject(leaseEnded({ txId, term })),
         );
-      } else if (reply[1] === null) {
-        waiting.resolve(reply[2] as never);
+      } else if (error === null) {
+        waiting.resolve(result as never);
       } else {
-        waiting.reject(QuorateError.deserialize(reply[1] as SerializedError));
+        waiting.reject(QuorateError.deserialize(error));
       }
     }
   }
@@ -410,7 +411,7 @@ class QueueShares {
     share.bytes += bytes;
     this.#total.requests += requests;
     this.#total.bytes += bytes;
-    // Most databases have a single user, who keeps the same object.
+    // The only entry is kept for reuse, because most databases have a single user.
     if (share.requests === 0 && this.#shares.size > 1) {
       this.#shares.delete(user);
     }
@@ -420,7 +421,7 @@ class QueueShares {
   exceeded(user: string, bytes: number): string | undefined {
     const { requests: waiting, bytes: waitingBytes } = this.#total;
     const { writerQueueLimit, writerQueueBytes } = this.#limits;
-    // A single request may be larger.
+    // An empty queue accepts a request of any size.
     const isFull = waiting >= writerQueueLimit || (waitingBytes > 0 && waitingBytes + bytes > writerQueueBytes);
     if (!isFull) {
       return undefined;
@@ -441,19 +442,19 @@ const largeRequestBytes = 64 * 1024;
 /** Maximum size of the large requests that the writer has at the same time, in bytes. */
 const maxSentBytes = 32 * 1024 * 1024;
 
-interface Held {
+interface DeferredRequest {
   readonly sizeBytes: number;
   readonly send: () => void;
 }
 
-/** Holds back large requests: each is copied for the writer's thread, so it needs less memory until the writer is free. */
+/** Backpressure for large requests. Sending copies a request to the writer's thread, so holding it back saves memory. */
 export class LargeRequests {
-  readonly #held = new UserLanes<Held>();
+  readonly #deferred = new UserLanes<DeferredRequest>();
   #sentBytes = 0;
 
   /** Sends a request now or later. */
-  add(user: string, held: Held): void {
-    this.#held.push(user, held);
+  add(user: string, request: DeferredRequest): void {
+    this.#deferred.push(user, request);
     this.#sendMore();
   }
 
@@ -464,11 +465,11 @@ export class LargeRequests {
   }
 
   #sendMore(): void {
-    for (let next = this.#held.first; next !== undefined; next = this.#held.first) {
+    for (let next = this.#deferred.first; next !== undefined; next = this.#deferred.first) {
       if (this.#sentBytes > 0 && this.#sentBytes + next.sizeBytes > maxSentBytes) {
         return;
       }
-      this.#held.shift();
+      this.#deferred.shift();
       this.#sentBytes += next.sizeBytes;
       next.send();
     }

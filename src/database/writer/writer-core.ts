@@ -21,7 +21,7 @@ import { repairFile } from './recovery.ts';
 import { SharedPositions } from './shared-positions.ts';
 import { maxBlockedMs } from './thread-signals.ts';
 import { WalCheckpoints } from './wal-checkpoints.ts';
-import { createLog, Handover, noteLog, openLog, requireSameDatabase } from './writer-log.ts';
+import { createLog, Handover, openLog, publishLogState, requireSameDatabase } from './writer-log.ts';
 import {
   type AppendRequest,
   type ClientRequest,
@@ -38,10 +38,10 @@ import {
   type WriterStart,
 } from './writer-messages.ts';
 import { WriterOutbox } from './writer-outbox.ts';
-import { WriterTurns } from './writer-pulse.ts';
+import { WriterLock } from './writer-pulse.ts';
 import { type Call, steppedDown, type WriterServices, wrongRole } from './writer-role.ts';
 
-/** How much of the next log segment is prepared in one turn, in bytes: small enough not to delay a commit. */
+/** How much of the next log segment is prepared in one round of work, in bytes: small enough not to delay a commit. */
 const preparationBytes = 1024 * 1024;
 
 /** How often the log of an idle database is checked for old segments, in milliseconds. */
@@ -70,7 +70,7 @@ export class WriterCore {
   #scheduled = false;
   /** Whether `#work` must run right after the current messages. */
   #isUrgent = false;
-  /** True during `#work`, which ends with a flush, so answers made there need no extra turn. */
+  /** True during `#work`, which ends with a flush, so answers made there need not schedule another round. */
   #working = false;
   readonly #outbox: WriterOutbox;
   readonly #direct: DirectReplicas;
@@ -90,7 +90,7 @@ export class WriterCore {
   readonly #freeze: FileFreeze;
   readonly #checkpoints: WalCheckpoints;
   readonly #storage: StorageWait;
-  readonly #turns: WriterTurns;
+  readonly #lock: WriterLock;
   readonly #calls: CallHandlers = {
     attach: (port) => {
       this.listen(portChannel(port));
@@ -110,54 +110,54 @@ export class WriterCore {
     freeze: () => (call) => this.#freeze.freeze(call),
     thaw: () => this.#freeze.thaw(),
     checkpoint: () => this.#checkpoints.run(),
-    resumeCheckpoints: () => this.#checkpoints.hold(false),
+    resumeCheckpoints: () => this.#checkpoints.resume(),
     openFeed: (request) => (call) => this.#feeds.open(request, call),
     closeFeed: (feed) => this.#feeds.close(feed),
     close: () => (call) => this.#close(call),
 
     setAcks: (acks) => {
-      // Other replicas may count now.
+      // The new settings may count other replicas, so acknowledgements on the existing direct connections must no longer count.
       this.#direct.close();
-      this.#as(PrimaryRole).configureAcks(acks);
+      this.#requireRole(PrimaryRole).configureAcks(acks);
       this.#handover.acks = acks;
     },
-    acksChanged: (news) => (this.#role instanceof PrimaryRole ? this.#role.acksChanged(news) : undefined),
-    import: (spec) => (call) => this.#as(PrimaryRole).importFrom(spec, call),
-    writeMarker: (marker) => (call) => this.#as(PrimaryRole).writeMarker(marker, call),
+    acksChanged: (update) => (this.#role instanceof PrimaryRole ? this.#role.acksChanged(update) : undefined),
+    import: (spec) => (call) => this.#requireRole(PrimaryRole).importFrom(spec, call),
+    writeMarker: (marker) => (call) => this.#requireRole(PrimaryRole).writeMarker(marker, call),
     offerDirect: (request) => (call) => {
-      this.#as(PrimaryRole);
+      this.#requireRole(PrimaryRole);
       this.#direct.offer(request).then(
         (invitation) => call.succeed(invitation),
         (error: unknown) => call.fail(asQuorateError(error)),
       );
     },
-    pauseWrites: (limits) => (call) => this.#as(PrimaryRole).pauseWrites(limits, call),
+    pauseWrites: (limits) => (call) => this.#requireRole(PrimaryRole).pauseWrites(limits, call),
     repairPrimary: (request) => this.#repairPrimary(request),
-    resumeWrites: () => this.#as(PrimaryRole).resumeWrites(),
-    merge: (request) => (call) => this.#as(PrimaryRole).merging.merge(request, call),
-    take: (hub) => (call) => this.#as(PrimaryRole).merging.take(hub, call),
-    endMerging: () => (call) => this.#as(PrimaryRole).merging.end(call),
-    noteHubKey: (key, mayCommit) => (call) => this.#as(PrimaryRole).merging.noteHubKey(key, mayCommit, call),
+    resumeWrites: () => this.#requireRole(PrimaryRole).resumeWrites(),
+    merge: (request) => (call) => this.#requireRole(PrimaryRole).merging.merge(request, call),
+    take: (hub) => (call) => this.#requireRole(PrimaryRole).merging.take(hub, call),
+    endMerging: () => (call) => this.#requireRole(PrimaryRole).merging.end(call),
+    noteHubKey: (key, mayCommit) => (call) => this.#requireRole(PrimaryRole).merging.noteHubKey(key, mayCommit, call),
 
     append: (request) => (call) => this.#append(request, call),
-    commitTo: (position) => this.#as(ReplicaRole).commitTo(position),
-    truncate: ({ txId, term }) => this.#as(ReplicaRole).truncate(txId, term),
-    ends: () => this.#as(ReplicaRole).ends(),
-    rejoin: (request) => this.#as(ReplicaRole).rejoin(request),
-    saveRecords: ({ commonTxId }) => this.#as(ReplicaRole).saveRecords(commonTxId),
-    repair: (request) => this.#as(ReplicaRole).repair(request),
-    setRepairPhase: (phase) => this.#as(ReplicaRole).setRepairPhase(phase),
-    showAll: () => (call) => this.#as(ReplicaRole).showAll(call),
+    commitTo: (position) => this.#requireRole(ReplicaRole).commitTo(position),
+    truncate: ({ txId, term }) => this.#requireRole(ReplicaRole).truncate(txId, term),
+    ends: () => this.#requireRole(ReplicaRole).ends(),
+    rejoin: (request) => this.#requireRole(ReplicaRole).rejoin(request),
+    saveRecords: ({ commonTxId }) => this.#requireRole(ReplicaRole).saveRecords(commonTxId),
+    repair: (request) => this.#requireRole(ReplicaRole).repair(request),
+    setRepairPhase: (phase) => this.#requireRole(ReplicaRole).setRepairPhase(phase),
+    showAll: () => (call) => this.#requireRole(ReplicaRole).showAll(call),
   };
 
   /** For the inbound streams on this thread, which need no messages. */
   readonly #ownClient: SinkClient = {
     call: (name, ...parameters) =>
       new Promise((succeed, fail) => {
-        this.#ask(['call', noReply, name, ...parameters], { succeed: succeed as Call['succeed'], fail });
+        this.#enqueueOwnRequest(['call', noReply, name, ...parameters], { succeed: succeed as Call['succeed'], fail });
       }),
     send: (name, ...parameters) => {
-      this.#ask(['call', noReply, name, ...parameters], { succeed: () => {}, fail: () => {} });
+      this.#enqueueOwnRequest(['call', noReply, name, ...parameters], { succeed: () => {}, fail: () => {} });
     },
   };
 
@@ -175,8 +175,8 @@ export class WriterCore {
     const { clock, files, logger } = runtime;
     const { limits } = start;
     const positions = new SharedPositions(start.positions);
-    this.#turns = new WriterTurns(positions, start.turns, () => this.#offer(), host.onTurn);
-    const timers = this.#turns.counting(runtime.timers);
+    this.#lock = new WriterLock(positions, start.lockSequence, () => this.#prepareHandover(), host.onLock);
+    const timers = this.#lock.guardTimers(runtime.timers);
     this.#idle = new Schedule(timers);
     this.#direct = this.#directReplicas({ ...runtime, timers }, positions);
     this.#outbox = new WriterOutbox({
@@ -206,7 +206,7 @@ export class WriterCore {
       client: () => this.#ownClient,
       positions,
       databaseId: () => this.#log?.databaseId,
-      hasMoved: () => this.#turns.hasMoved,
+      hasMoved: () => this.#lock.hasMoved,
     });
     this.#feeds = new WriterFeeds(sink, feedRunner, (feed, event) => this.#emit(['feed', { feed, event }]));
     this.#services = {
@@ -226,8 +226,8 @@ export class WriterCore {
       earlierReplicas: () => this.#retention.earlierReplicas,
       wake: () => this.#wake(),
       beforeClose: () => this.#checkpoints.end(),
-      onDurable: () => this.#endTurn(),
-      onFailure: (failure) => this.#failed(failure),
+      onDurable: () => this.#flushOrDefer(),
+      onFailure: (failure) => this.#reportFailure(failure),
       onResolverFailure: (failure) => this.#emit(['resolver-failure', this.#describe(failure)]),
     };
     this.#storage = new StorageWait(this.#services);
@@ -241,13 +241,13 @@ export class WriterCore {
       positions,
       openPort: this.#host.openPort,
       onAcknowledged: () => this.#acknowledged(),
-      onTrouble: () => this.#turns.run(() => this.#outbox.callNode()),
+      onLinkLost: () => this.#lock.run(() => this.#outbox.fallBackToNode()),
     });
   }
 
   /** Opens log and SQLite and recovers. @throws QuorateError LOG_CORRUPT, DATABASE_CORRUPT, IO_ERROR, DISK_FULL */
   open(): void {
-    this.#turns.run(() => {
+    this.#lock.run(() => {
       this.#openContent(this.#services.start.role);
       // The node needs the database id first, or no replica could follow the database.
       this.#outbox.flush();
@@ -256,26 +256,28 @@ export class WriterCore {
     this.#idle.every(idleRetentionMs, () => this.#wake());
   }
 
-  /** Whether this writer can begin another turn. */
+  /** Whether this writer is neither closed nor fenced. */
   get isHere(): boolean {
-    return !this.#stopped && !this.#turns.hasMoved;
+    return !this.#stopped && !this.#lock.hasMoved;
   }
 
   /** Whether it is a primary that has nothing to do until a client sends something. */
   get isAwaitingRequests(): boolean {
     return (
-      !(this.#scheduled || this.#stopped) && this.#role instanceof PrimaryRole && this.#outbox.heldTxId === undefined
+      !(this.#scheduled || this.#stopped) &&
+      this.#role instanceof PrimaryRole &&
+      this.#outbox.awaitingAcksTxId === undefined
     );
   }
 
-  /** Takes the next requests of clients on other threads, if any have arrived. */
-  takeRequests(): boolean {
+  /** Handles the next requests of clients on other threads without waiting. Returns whether any had arrived. */
+  pollRequests(): boolean {
     return [...this.#ports].some((port) => port !== this.#host && port.receive?.(0));
   }
 
-  /** Whether it runs something, such as a function of the program that is called by a statement. */
+  /** Whether the writer holds its lock, for example while a statement calls a function of the program. */
   get isBusy(): boolean {
-    return this.#turns.isRunning;
+    return this.#lock.isHeld;
   }
 
   /** Runs a statement of an open transaction for the program on this thread. Returns undefined if the writer has moved. */
@@ -285,15 +287,15 @@ export class WriterCore {
     functions: readonly ProgramFunction[],
   ): StatementResult | undefined {
     let result: StatementResult | undefined;
-    this.#turns.run(() => {
+    this.#lock.run(() => {
       this.#floor.check();
-      result = this.#as(PrimaryRole).run(transaction, statement, true, functions);
+      result = this.#requireRole(PrimaryRole).run(transaction, statement, true, functions);
     });
     return result;
   }
 
-  /** Whether another thread may continue, after this turn. */
-  #offer(): boolean {
+  /** Publishes what a successor needs, before the lock is released. Returns whether the writer may move to another thread. */
+  #prepareHandover(): boolean {
     const isIdle = this.#services.markers.isIdle && this.#freeze.isIdle && this.#outbox.isEmpty;
     return !this.#stopped && isIdle && this.#role?.mayMove === true && this.#handover.offer(this.#log);
   }
@@ -305,7 +307,7 @@ export class WriterCore {
       if (log !== undefined) {
         this.#useLog(log);
       }
-      this.#takeRole(role);
+      this.#switchRole(role);
     });
   }
 
@@ -324,12 +326,12 @@ export class WriterCore {
     this.#openContent(role);
   }
 
-  #retain(): void {
+  #enforceRetention(): void {
     const log = this.#log;
     const role = this.#role;
     if (log !== undefined && role !== undefined) {
       this.#retention.step(log, role, () => this.#checkpoints.run());
-      noteLog(this.#services.positions, log);
+      publishLogState(this.#services.positions, log);
       if (this.#retention.hasOutdatedConsumers(log)) {
         this.#idle.within(retentionIntervalMs, () => this.#wake(), 'consumers');
       }
@@ -346,7 +348,7 @@ export class WriterCore {
     return log;
   }
 
-  #takeRole(settings: RoleSettings): void {
+  #switchRole(settings: RoleSettings): void {
     this.#checkpoints.end();
     this.#direct.close();
     this.#keepWal();
@@ -364,7 +366,7 @@ export class WriterCore {
     }
   }
 
-  /** A WAL is not kept if it may be torn, or if the disk is nearly full and closing frees its space. */
+  /** Keeps SQLite's WAL across a change of the role, unless it may be torn, or the disk is nearly full and closing frees its space. */
   #keepWal(): void {
     if (this.#role !== undefined && this.#log !== undefined && !this.#floor.isNear && !this.#checkpoints.isWalTorn) {
       this.#keptWal ??= keepWal(this.#services.file());
@@ -380,7 +382,7 @@ export class WriterCore {
   /** Leaves the database without a role; `setRole` opens it again, which also restores its triggers. */
   #repairPrimary(request: RepairRequest): RepairReport {
     const { runtime, start, file } = this.#services;
-    const role = this.#as(PrimaryRole);
+    const role = this.#requireRole(PrimaryRole);
     this.#checkpoints.end();
     this.#direct.close();
     this.#releaseWal();
@@ -390,12 +392,12 @@ export class WriterCore {
     return repairFile(file(), { files: runtime.files, clock: runtime.clock, directory, request });
   }
 
-  /** Answers another client. */
+  /** Serves the requests that arrive at a port. */
   listen(port: WriterPort): void {
     this.#ports.add(port);
     port.onClose(() => this.#ports.delete(port));
     port.onMessage((message) =>
-      this.#turns.run(() => {
+      this.#lock.run(() => {
         for (const request of message as WriterRequest[]) {
           this.#receive(request, port);
         }
@@ -412,14 +414,14 @@ export class WriterCore {
     });
   }
 
-  /** Requests of one event are handled together, like those in a message. */
-  #ask(request: WriterRequest, call: Call): void {
+  /** Queues a request of an inbound stream on this thread. Requests from one event are handled together, like those in one message. */
+  #enqueueOwnRequest(request: WriterRequest, call: Call): void {
     this.#ownRequests.push([request, call]);
     if (this.#ownRequests.length === 1) {
       queueMicrotask(() => {
         const requests = this.#ownRequests;
         this.#ownRequests = [];
-        this.#turns.run(() => {
+        this.#lock.run(() => {
           for (const own of requests) {
             this.#handle(...own);
           }
@@ -429,7 +431,7 @@ export class WriterCore {
     }
   }
 
-  /** An error that is thrown is the answer. */
+  /** Dispatches a request. An error that its handler throws becomes the answer. */
   #handle(request: WriterRequest, call: Call): void {
     try {
       if (request[0] !== 'call') {
@@ -449,7 +451,7 @@ export class WriterCore {
     }
   }
 
-  /** Answers made outside of `#work`, for example by a timer, are sent in the next turn. */
+  /** Answers made outside of `#work`, for example by a timer, are sent in the next round of work. */
   #reply(port: WriterPort, reply: WriterReply): void {
     if (reply[0] !== noReply) {
       this.#outbox.reply(port, reply);
@@ -457,12 +459,12 @@ export class WriterCore {
     }
   }
 
-  /** Records that clients of the upstream wait for are logged before this thread does anything else. A program waits for its own writes. */
+  /** Works at once, instead of in the next tick, if clients of the upstream or the program on this thread are waiting. */
   #afterRequests(): void {
     if (this.#isUrgent || this.#host.isOfProgram === true) {
       this.#work();
     } else {
-      this.#outbox.endTurn();
+      this.#outbox.flushOrDefer();
     }
   }
 
@@ -478,7 +480,7 @@ export class WriterCore {
 
   #append(request: AppendRequest, call: Call): void {
     this.#floor.check();
-    this.#as(ReplicaRole).append(request, call);
+    this.#requireRole(ReplicaRole).append(request, call);
     if (request.awaited?.durable) {
       this.#isUrgent = true;
     } else {
@@ -486,7 +488,7 @@ export class WriterCore {
     }
   }
 
-  #as<T extends PrimaryRole | ReplicaRole>(kind: abstract new (...parameters: never[]) => T): T {
+  #requireRole<T extends PrimaryRole | ReplicaRole>(kind: abstract new (...parameters: never[]) => T): T {
     const role = this.#role;
     if (!(role instanceof kind)) {
       this.#storage.check();
@@ -512,7 +514,7 @@ export class WriterCore {
   #initialize(databaseId: Uint8Array): void {
     this.#storage.check();
     if (this.#log === undefined) {
-      this.#as(ReplicaRole).useLog(this.#createLog(databaseId));
+      this.#requireRole(ReplicaRole).useLog(this.#createLog(databaseId));
     } else {
       requireSameDatabase(this.#log, databaseId);
     }
@@ -520,7 +522,7 @@ export class WriterCore {
 
   #close(call: Call): void {
     this.#checkpoints.end();
-    this.#closeFiles(false);
+    this.#closeFiles({ isFenced: false });
     call.succeed(undefined);
     this.#outbox.close();
     this.#closePorts();
@@ -530,7 +532,7 @@ export class WriterCore {
   discard(): void {
     if (!this.#stopped) {
       this.#services.positions.detach();
-      this.#closeFiles(true);
+      this.#closeFiles({ isFenced: true });
       this.#closePorts();
     }
   }
@@ -542,7 +544,7 @@ export class WriterCore {
     }
   }
 
-  #closeFiles(isTaken: boolean): void {
+  #closeFiles({ isFenced }: { readonly isFenced: boolean }): void {
     this.#stopped = true;
     this.#idle[Symbol.dispose]();
     this.#storage.end();
@@ -551,14 +553,14 @@ export class WriterCore {
     this.#releaseWal();
     this.#freeze.close();
     this.#role?.close();
-    this.#log?.close(isTaken);
+    this.#log?.close(isFenced);
   }
 
   #wake(): void {
     if (!this.#scheduled && !this.#stopped) {
       this.#scheduled = true;
       // It may be done earlier, with the requests of a program.
-      this.#schedule(() => this.#scheduled && this.#turns.run(() => this.#work()));
+      this.#schedule(() => this.#scheduled && this.#lock.run(() => this.#work()));
     }
   }
 
@@ -571,11 +573,11 @@ export class WriterCore {
     this.#working = true;
     this.#checkpoints.step();
     const more = this.#role?.work() ?? false;
-    this.#outbox.flushToOthers();
+    this.#outbox.flushClientReplies();
     this.#freeze.step();
     this.#working = false;
-    this.#retain();
-    this.#endTurn();
+    this.#enforceRetention();
+    this.#flushOrDefer();
     if (more) {
       this.#wake();
     }
@@ -590,11 +592,11 @@ export class WriterCore {
   }
 
   /**
-   * Blocks the thread for messages from the node while a group waits for replicas. Nothing else can run meanwhile, and waking a
-   * blocked thread is faster than waking its event loop. It blocks once per group; slow replicas are awaited in the event loop.
+   * Blocks the thread for messages from the node while a batch waits for replicas. Nothing else can run meanwhile, and waking a blocked
+   * thread is faster than waking its event loop. It blocks once per batch; slow replicas are awaited in the event loop.
    */
   #awaitAcknowledgements(): void {
-    const txId = this.#outbox.heldTxId;
+    const txId = this.#outbox.awaitingAcksTxId;
     if (txId === undefined || txId === this.#awaitedTxId || this.#direct.awaits(txId)) {
       return;
     }
@@ -602,7 +604,7 @@ export class WriterCore {
     const { clock } = this.#services.runtime;
     const endMs = clock.monotonicMs() + maxBlockedMs;
     let remainingMs = maxBlockedMs;
-    while (remainingMs > 0 && this.#outbox.heldTxId === txId && this.#host.receive?.(remainingMs)) {
+    while (remainingMs > 0 && this.#outbox.awaitingAcksTxId === txId && this.#host.receive?.(remainingMs)) {
       remainingMs = endMs - clock.monotonicMs();
     }
   }
@@ -610,20 +612,20 @@ export class WriterCore {
   /** Continues when a replica has acknowledged records on this thread. */
   #acknowledged(): void {
     const role = this.#role;
-    if (role instanceof PrimaryRole && this.#outbox.heldTxId !== undefined) {
-      this.#turns.run(() => {
+    if (role instanceof PrimaryRole && this.#outbox.awaitingAcksTxId !== undefined) {
+      this.#lock.run(() => {
         this.#working = true;
         role.acknowledged();
         this.#working = false;
-        this.#endTurn();
+        this.#flushOrDefer();
       });
     }
   }
 
-  /** Sends the results of this turn. */
-  #endTurn(): void {
+  /** Notifies inbound streams of new positions, and lets the outbox send or defer its messages. */
+  #flushOrDefer(): void {
     this.#feeds.moved();
-    this.#outbox.endTurn();
+    this.#outbox.flushOrDefer();
   }
 
   #wakeToFlush(): void {
@@ -636,7 +638,7 @@ export class WriterCore {
     return failure && failureOf(failure, this.#services.runtime.clock.nowMs());
   }
 
-  #failed(error: QuorateError | undefined): void {
+  #reportFailure(error: QuorateError | undefined): void {
     const failure = this.#describe(error);
     this.#feeds.setFailure(failure);
     this.#emit(['failure', failure]);

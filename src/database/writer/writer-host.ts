@@ -1,3 +1,7 @@
+/**
+ * The side of a data thread, or of a program's thread, that runs writers. It routes the node's messages to them, and confines an error to
+ * the writer that caused it. data-threads.ts is the node's side.
+ */
 import { AsyncLocalStorage } from 'node:async_hooks';
 import type { MessagePort, Transferable } from 'node:worker_threads';
 import { asQuorateError, QuorateError, type SerializedError } from '../../errors/interface.ts';
@@ -20,12 +24,12 @@ import type { WriterPort, WriterStart } from './writer-messages.ts';
 
 const { clock } = createNodeRuntime();
 
-/** A writer may block this thread when it was the only one that worked for this many turns. */
-const turnsAlone = 16;
+/** A writer may block this thread when it was the only one that worked this many times in a row. */
+const runsBeforeBlocking = 16;
 
 /** A client on the thread of its writer. */
 export interface OwnClient {
-  /** Brings the writer here. @throws QuorateError when that fails */
+  /** Moves the writer to this thread. @throws QuorateError when that fails */
   readonly claim: () => void;
   /** The functions that its statements may call now. */
   readonly functions: () => readonly ProgramFunction[];
@@ -42,10 +46,10 @@ export class WriterHost {
   readonly #writers = new Map<number, HostedWriter>();
   /** Messages that arrived while a writer waited for one of its own. */
   readonly #postponed: ToDataThread[] = [];
-  /** The writer that worked last, and for how many turns it has been the only one. */
+  /** The writer that worked last, and how many times in a row it has. */
   #latest: HostedWriter | undefined;
-  #turns = 0;
-  /** Number of the writer whose connections are running. */
+  #consecutiveRuns = 0;
+  /** Number of the writer whose sockets have caused the running callback, so that an uncaught error ends only that writer. */
   readonly #streaming = new AsyncLocalStorage<number>();
 
   constructor({ port, signals }: DataThreadStart, { isOfProgram = false } = {}) {
@@ -55,11 +59,11 @@ export class WriterHost {
     this.#isOfProgram = isOfProgram;
   }
 
-  /** Takes messages in the event loop. */
+  /** Starts to receive the node's messages through the event loop. */
   listen(): void {
     this.#port.on('message', (message: ToDataThread) => {
-      this.#takePostponed();
-      this.#take(message);
+      this.#dispatchPostponed();
+      this.#dispatch(message);
     });
   }
 
@@ -74,11 +78,11 @@ export class WriterHost {
     return new OwnChannel(this, client);
   }
 
-  /** Takes messages that have arrived. Blocks this thread until there is one, for at most `limitMs`. */
+  /** Handles the messages that have arrived. If there is none, blocks this thread for at most `limitMs`. */
   takeMessages(limitMs = 0): void {
-    this.#takePostponed();
+    this.#dispatchPostponed();
     for (let next = this.#channel.receive(limitMs); next !== undefined; next = this.#channel.receive(0)) {
-      this.#take(next as ToDataThread);
+      this.#dispatch(next as ToDataThread);
     }
   }
 
@@ -89,13 +93,13 @@ export class WriterHost {
     return id !== undefined;
   }
 
-  #takePostponed(): void {
+  #dispatchPostponed(): void {
     for (const message of this.#postponed.splice(0)) {
-      this.#take(message);
+      this.#dispatch(message);
     }
   }
 
-  #take([id, kind, content]: ToDataThread): void {
+  #dispatch([id, kind, content]: ToDataThread): void {
     if (kind === 'open') {
       const opening = new HostedWriter(this.#contextOf(id));
       this.#writers.set(id, opening);
@@ -104,7 +108,7 @@ export class WriterHost {
     }
     const writer = this.#writers.get(id);
     if (kind === 'requests') {
-      writer?.run(() => writer.take(content));
+      writer?.run(() => writer.deliver(content));
       return;
     }
     this.#writers.delete(id);
@@ -122,14 +126,14 @@ export class WriterHost {
       isOfProgram: this.#isOfProgram,
       post: (message, transfer) => this.#post(id, message, transfer),
       receive: (limitMs) => this.#receive(id, limitMs),
-      during: (work) => this.#streaming.run(id, work),
-      onTurn: () => {
+      runStreaming: (work) => this.#streaming.run(id, work),
+      onLock: () => {
         this.#signals.working = id;
       },
       signals: this.#signals.buffer,
       awaitRequests: () => this.#awaitRequests(id),
       onRun: (writer) => {
-        this.#turns = this.#latest === writer ? this.#turns + 1 : 0;
+        this.#consecutiveRuns = this.#latest === writer ? this.#consecutiveRuns + 1 : 0;
         this.#latest = writer;
       },
       onEnd: () => this.#writers.delete(id),
@@ -138,7 +142,7 @@ export class WriterHost {
 
   /** Whether only one writer has had work for a while, which may therefore block this thread. */
   get #isAlone(): boolean {
-    return this.#turns >= turnsAlone && this.#postponed.length === 0;
+    return this.#consecutiveRuns >= runsBeforeBlocking && this.#postponed.length === 0;
   }
 
   /**
@@ -151,11 +155,11 @@ export class WriterHost {
     let remainingMs = maxBlockedMs;
     while (this.#isAlone && writer?.core?.isAwaitingRequests === true && remainingMs > 0) {
       const seen = this.#signals.posted;
-      if (writer.takeRequests() || this.#receive(id, 0)) {
+      if (writer.pollRequests() || this.#receive(id, 0)) {
         writer.continue();
       } else if (this.#isAlone && !this.#signals.waitForPost(seen, remainingMs)) {
         // The clients of this writer do not send one request after another.
-        this.#turns = 0;
+        this.#consecutiveRuns = 0;
       }
       remainingMs = endMs - clock.monotonicMs();
     }
@@ -168,12 +172,12 @@ export class WriterHost {
     }
     const message = this.#channel.receive(limitMs) as ToDataThread | undefined;
     if (message?.[0] === id && message[1] === 'requests') {
-      this.#writers.get(id)?.take(message[2]);
+      this.#writers.get(id)?.deliver(message[2]);
       return true;
     }
     if (message !== undefined) {
       this.#postponed.push(message);
-      setImmediate(() => this.#takePostponed());
+      setImmediate(() => this.#dispatchPostponed());
     }
     return false;
   }
@@ -185,7 +189,7 @@ class OwnChannel implements BlockingChannel {
   readonly #client: OwnClient;
   #writer: HostedWriter | undefined;
   #requests: unknown;
-  #take: (requests: unknown) => void = () => {};
+  #listener: (requests: unknown) => void = () => {};
   #onClose = () => {};
   readonly #replies: unknown[] = [];
 
@@ -208,7 +212,7 @@ class OwnChannel implements BlockingChannel {
     if (this.#writer === undefined || this.#host.present !== this.#writer) {
       this.#connect();
     }
-    this.#writer?.run(() => this.#take(this.#requests));
+    this.#writer?.run(() => this.#listener(this.#requests));
   }
 
   #connect(): void {
@@ -220,7 +224,7 @@ class OwnChannel implements BlockingChannel {
       functions: this.#client.functions,
       post: (replies) => this.#replies.push(replies),
       onMessage: (listener) => {
-        this.#take = listener;
+        this.#listener = listener;
       },
       onClose: (listener) => {
         this.#onClose = listener;
@@ -263,8 +267,8 @@ interface WriterContext {
   readonly post: (message: FromWriter, transfer?: Parameters<WriterPort['post']>[1]) => void;
   readonly receive: (limitMs: number) => boolean;
   /** Runs connections of this writer, whose errors end only this one. */
-  readonly during: <Result>(work: () => Result) => Result;
-  readonly onTurn: () => void;
+  readonly runStreaming: <Result>(work: () => Result) => Result;
+  readonly onLock: () => void;
   readonly signals: SharedArrayBuffer;
   readonly awaitRequests: () => void;
   readonly onRun: (writer: HostedWriter) => void;
@@ -279,7 +283,7 @@ export class HostedWriter {
   /** What the writer does next. */
   #due: (() => void) | undefined;
   #immediate: NodeJS.Immediate | undefined;
-  /** Timers of a program's writer. */
+  /** Pending timers of a writer on a program's thread, for `runTimers`. */
   readonly #waiting = new Set<{ readonly atMs: number; readonly run: () => void }>();
 
   constructor(context: WriterContext) {
@@ -301,7 +305,7 @@ export class HostedWriter {
     this.#core.open();
     this.#context.post({ opened: true });
     if (requests.length > 0) {
-      this.take(requests);
+      this.deliver(requests);
     }
   }
 
@@ -326,7 +330,7 @@ export class HostedWriter {
 
   #feeds({ feedModule }: WriterStart): FeedRunner | undefined {
     const feeds = feedModule === undefined ? undefined : new LazyFeeds(feedModule);
-    return feeds && { open: (...stream) => this.#context.during(() => feeds.open(...stream)) };
+    return feeds && { open: (...stream) => this.#context.runStreaming(() => feeds.open(...stream)) };
   }
 
   #runtime(): Runtime {
@@ -366,7 +370,7 @@ export class HostedWriter {
   }
 
   #host(): WriterPort {
-    const { post, receive, during, onTurn, isOfProgram, signals } = this.#context;
+    const { post, receive, runStreaming, onLock, isOfProgram, signals } = this.#context;
     const port: WriterPort = {
       post: (message, transfer) => post(message as FromWriter, transfer),
       onMessage: (listener) => {
@@ -374,27 +378,27 @@ export class HostedWriter {
       },
       receive,
       signals,
-      onTurn,
+      onLock,
       onClose: () => {},
       close: () => {},
     };
-    // A program may compute for long, and read no connection meanwhile.
+    // A program may compute for long and read no socket meanwhile, so its writer offers no direct connections to replicas.
     return isOfProgram
       ? { ...port, isOfProgram }
-      : { ...port, openPort: (...wanted) => during(() => openDirectPort(...wanted)) };
+      : { ...port, openPort: (...wanted) => runStreaming(() => openDirectPort(...wanted)) };
   }
 
-  take(requests: unknown): void {
+  deliver(requests: unknown): void {
     this.#listener(requests);
   }
 
-  /** Takes requests of clients on other threads, if any have arrived. */
-  takeRequests(): boolean {
-    let hasTaken = false;
+  /** Handles requests of clients on other threads without waiting. Returns whether any had arrived. */
+  pollRequests(): boolean {
+    let hasReceived = false;
     this.run(() => {
-      hasTaken = this.#core?.takeRequests() === true;
+      hasReceived = this.#core?.pollRequests() === true;
     });
-    return hasTaken;
+    return hasReceived;
   }
 
   /** Runs a part of the writer's work. An error ends only this writer. */

@@ -29,34 +29,37 @@ export type Queued = {
 /** Lane of requests without a user. */
 const ownLane = '';
 
-/** Waiting requests; users take turns. Those that need more replicas than are connected let the others pass. */
+/**
+ * The requests that wait for a primary, served round-robin by user. One that needs more replicas than are connected is parked, so that it
+ * does not block the others.
+ */
 export class WriterQueue {
-  readonly #acks: Pick<AckMonitor, 'rule' | 'isShut' | 'refusal'>;
+  readonly #acks: Pick<AckMonitor, 'rule' | 'lacksReplicas' | 'refusal'>;
   readonly #lanes = new UserLanes<Queued>();
   /** Requests that wait for replicas to connect, in order of arrival. */
-  #shut: Queued[] = [];
+  #parked: Queued[] = [];
 
-  constructor(acks: Pick<AckMonitor, 'rule' | 'isShut' | 'refusal'>) {
+  constructor(acks: Pick<AckMonitor, 'rule' | 'lacksReplicas' | 'refusal'>) {
     this.#acks = acks;
   }
 
-  /** Whether a request must not start, because it needs more replicas than are connected. */
-  get isShut(): boolean {
-    this.#putShutAside();
-    return this.#shut.length > 0;
+  /** Whether any request is parked, because it needs more replicas than are connected. */
+  get lacksReplicas(): boolean {
+    this.#parkBlocked();
+    return this.#parked.length > 0;
   }
 
-  #putShutAside(): void {
-    for (let next = this.#lanes.first; next && this.#acks.isShut(this.#ruleOf(next)); next = this.#lanes.first) {
+  #parkBlocked(): void {
+    for (let next = this.#lanes.first; next && this.#acks.lacksReplicas(this.#ruleOf(next)); next = this.#lanes.first) {
       this.#lanes.shift();
-      this.#shut.push(next);
+      this.#parked.push(next);
     }
   }
 
-  /** Takes back what was put aside. Call this when more replicas are connected, or fewer are needed. */
-  reopen(): void {
-    const entries = this.#shut;
-    this.#shut = [];
+  /** Returns parked requests to the queue. Call this when more replicas are connected, or fewer are needed. */
+  unpark(): void {
+    const entries = this.#parked;
+    this.#parked = [];
     for (const entry of entries.toReversed()) {
       this.#lanes.putBack(userOf(entry), entry);
     }
@@ -77,7 +80,7 @@ export class WriterQueue {
 
   /** The next request that may start. */
   get first(): Queued | undefined {
-    this.#putShutAside();
+    this.#parkBlocked();
     return this.#lanes.first;
   }
 
@@ -110,13 +113,13 @@ export class WriterQueue {
 
   /** Lowers the requirements of waiting transactions to this rule. */
   relax(rule: AckRule): void {
-    this.reopen();
+    this.unpark();
     const relaxed = (pending: PendingTransaction) => ({ ...pending, acks: lowerOf(pending.acks, rule) });
     this.#lanes.revise((entry) => ('pending' in entry ? { ...entry, pending: relaxed(entry.pending) } : entry));
   }
 
   /** Fails all requests that have waited too long for replicas to connect. */
-  refuseShut(): void {
+  expireParked(): void {
     this.#failWhere((entry) => this.#acks.refusal(this.#ruleOf(entry), entry.sinceMs));
   }
 
@@ -144,7 +147,7 @@ export class WriterQueue {
       return undefined;
     };
     this.#lanes.revise(keep);
-    this.#shut = this.#shut.map(keep).filter((entry) => entry !== undefined);
+    this.#parked = this.#parked.map(keep).filter((entry) => entry !== undefined);
   }
 }
 
@@ -205,11 +208,11 @@ class Lane<Entry> {
   }
 }
 
-/** A queue in which users take turns, so that many requests of one do not delay others. Those of one user keep their order. */
+/** A queue that serves users round-robin, so that many requests of one do not delay others. Those of one user keep their order. */
 export class UserLanes<Entry> {
-  /** By user. The only one stays when it is empty, because most databases have a single user. */
+  /** The lanes by user. A single lane is kept when it is empty, because most databases have only one user. */
   readonly #lanes = new Map<string, Lane<Entry>>();
-  /** The first of them. */
+  /** The lane that is served next. */
   #next: Lane<Entry> | undefined;
   #lastUser: string | undefined;
 
@@ -238,13 +241,13 @@ export class UserLanes<Entry> {
       }
       lane = new Lane(user);
       this.#lanes.set(user, lane);
-      this.#endTurn();
+      this.#rotate();
     }
     return lane;
   }
 
   /** Moves the user who was served last to the end. */
-  #endTurn(): void {
+  #rotate(): void {
     const [first] = this.#lanes.values();
     if (first !== undefined && first.user === this.#lastUser) {
       this.#lanes.delete(first.user);
@@ -253,7 +256,7 @@ export class UserLanes<Entry> {
     [this.#next] = this.#lanes.values();
   }
 
-  /** Removes the first entry; then it is the next user's turn. */
+  /** Removes the first entry, and rotates to the next user. */
   shift(): void {
     const lane = this.#next;
     if (lane === undefined || lane.isEmpty) {
@@ -265,7 +268,7 @@ export class UserLanes<Entry> {
       if (lane.isEmpty) {
         this.#lanes.delete(lane.user);
       }
-      this.#endTurn();
+      this.#rotate();
     }
   }
 
