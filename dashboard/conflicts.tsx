@@ -5,7 +5,7 @@ import {
   type Conflict,
   conflictOf,
   conflictsSql,
-  isOvertaken,
+  isConcurrentChangeError,
   type Obstacle,
   restorationOf,
   type Writer,
@@ -168,7 +168,7 @@ function Application({ database, conflicts, onWrite, onEnd }: ApplicationProps) 
       onWrite();
       onEnd();
     } catch (thrown) {
-      await (isOvertaken(thrown as ServerError) ? prepare(false) : setError(thrown as ServerError));
+      await (isConcurrentChangeError(thrown as ServerError) ? prepare(false) : setError(thrown as ServerError));
     }
   };
   if (plan === undefined) {

@@ -45,7 +45,7 @@ interface FinishedSnapshot {
   readonly snapshot: Omit<StoredSnapshot, 'seq'>;
   /** The newest one when it was begun; its parts may be used again. */
   readonly previousId: string | undefined;
-  readonly cutCount: number;
+  readonly truncationCount: number;
 }
 
 /** Snapshots, manifests and deletions of a backup: everything that happens beside the uploads of the log. */
@@ -67,7 +67,7 @@ export class BackupUpkeep implements AsyncDisposable {
 
   /** Starts what is due. */
   check(log: UploadedLog): void {
-    if (this.#isAhead(log) && this.#finished?.cutCount !== this.#options.source.cutCount()) {
+    if (this.#isAhead(log) && this.#finished?.truncationCount !== this.#options.source.truncationCount()) {
       // The log may have lost its transactions, and would never reach it.
       this.#finished = undefined;
     }
@@ -127,7 +127,7 @@ export class BackupUpkeep implements AsyncDisposable {
     const { snapshots, source, runtime, store, schedule, onFailure } = this.#options;
     using _turn = await limitsOf(store).snapshots.take(1, schedule.signal);
     const beganMs = runtime.clock.monotonicMs();
-    const cutCount = source.cutCount();
+    const truncationCount = source.truncationCount();
     // After a gap, only a snapshot of what follows it is of use.
     using lease = await snapshots.acquire('', newest === undefined ? end.txId : newest.position.txId + 1);
     const { position } = lease.header;
@@ -137,7 +137,7 @@ export class BackupUpkeep implements AsyncDisposable {
     const stored = await uploadSnapshot({ folder, lease, id, previous, runtime, signal: schedule.signal, onFailure });
     const endedMs = runtime.clock.monotonicMs();
     this.#restsUntilMs = endedMs + (endedMs - beganMs) * restFactor;
-    this.#finished = { snapshot: { id, position, atMs, ...stored }, previousId: previous?.id, cutCount };
+    this.#finished = { snapshot: { id, position, atMs, ...stored }, previousId: previous?.id, truncationCount };
   }
 
   /** Whether the finished snapshot has transactions that are not uploaded yet. */
@@ -172,10 +172,10 @@ export class BackupUpkeep implements AsyncDisposable {
   }
 
   /** Not after a failover that has dropped its content, nor if another node has added a snapshot meanwhile. */
-  async #isUsable({ snapshot, previousId, cutCount }: FinishedSnapshot, chain: BackupChain): Promise<boolean> {
+  async #isUsable({ snapshot, previousId, truncationCount }: FinishedSnapshot, chain: BackupChain): Promise<boolean> {
     const { source } = this.#options;
     const isOlder = snapshot.position.txId + 1 < source.firstTxId();
-    const isCommon = isOlder ? source.cutCount() === cutCount : await contains(source, snapshot.position);
+    const isCommon = isOlder ? source.truncationCount() === truncationCount : await contains(source, snapshot.position);
     return isCommon && chain.snapshots.at(-1)?.id === previousId;
   }
 

@@ -36,9 +36,9 @@ export interface UploadedLog {
 interface NextUpload {
   readonly after: LogPosition;
   readonly followsGap: boolean;
-  /** The chain, and `cutCount` of the log, for which this is true. */
+  /** The chain, and `truncationCount` of the log, for which this is true. */
   readonly chain: BackupChain;
-  readonly cutCount: number;
+  readonly truncationCount: number;
 }
 
 /** Why this node cannot upload: the backup has more transactions than this replica, or another history. */
@@ -71,7 +71,9 @@ export class LogUploader {
 
   get #next(): NextUpload | undefined {
     const next = this.#located;
-    return next?.chain === this.#chain && next?.cutCount === this.#options.source.cutCount() ? next : undefined;
+    return next?.chain === this.#chain && next?.truncationCount === this.#options.source.truncationCount()
+      ? next
+      : undefined;
   }
 
   /** The position up to which the backup has this node's log; undefined while that is unknown. */
@@ -105,7 +107,7 @@ export class LogUploader {
   /** Changes whenever an obstacle may be gone. */
   #logState(): string {
     const { source } = this.#options;
-    return [source.role, source.positions().term, source.cutCount(), committedTxId(source)].join();
+    return [source.role, source.positions().term, source.truncationCount(), committedTxId(source)].join();
   }
 
   /** Call this when another node has changed the backup. */
@@ -151,7 +153,7 @@ export class LogUploader {
     if (this.#next !== undefined) {
       return this.#next;
     }
-    const cutCount = source.cutCount();
+    const truncationCount = source.truncationCount();
     const logState = this.#logState();
     const found = await continuationOf(source, this.#folder as BackupFolder, chain);
     if (found.kind === 'behind' || found.kind === 'conflict') {
@@ -160,10 +162,10 @@ export class LogUploader {
     }
     this.#obstacle = undefined;
     if (found.kind === 'continues') {
-      this.#located = { ...found, chain, cutCount };
+      this.#located = { ...found, chain, truncationCount };
     } else {
       const after = await this.#endOfGap();
-      this.#located = after && { after, followsGap: true, chain, cutCount };
+      this.#located = after && { after, followsGap: true, chain, truncationCount };
     }
     return this.#located;
   }

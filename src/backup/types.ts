@@ -69,7 +69,7 @@ export type BackupSource = Pick<
   | 'positionOf'
   | 'read'
   | 'subscribe'
-  | 'cutCount'
+  | 'truncationCount'
   | 'firstTxId'
   | 'tipBytes'
   | 'databaseBytes'

@@ -112,7 +112,7 @@ test('a large transaction continues where it was after its memory was freed', as
     { sql: 'CREATE TABLE t (id INTEGER PRIMARY KEY, n, v)' },
     { sql: `INSERT INTO t VALUES ${rows}` },
   ]);
-  const token = encodePosition(database.shownPosition());
+  const token = encodePosition(database.visiblePosition());
   await database.writer.transact([{ sql: 'UPDATE t SET n = n + 1' }, { sql: 'UPDATE t SET n = n + 1, v = n' }]);
   const read = async (releases: boolean) => {
     using cursor = newCursor(database, { after: token }, { ...smallLimits, unreadBytes: 1 });

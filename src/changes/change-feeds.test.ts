@@ -36,7 +36,7 @@ class Consumers {
 
   start(back: number): void {
     const { name, directory, sharedPositions: positions } = this.#database;
-    const { txId, term } = this.#database.shownPosition();
+    const { txId, term } = this.#database.visiblePosition();
     const after = { txId: Math.max(1, txId - back), term };
     this.#count += 1;
     this.#next.set(this.#count, after.txId + 1);
@@ -98,7 +98,7 @@ test('streams that join and leave others get each transaction exactly once', asy
       await timers.sleep(1);
     }
   }
-  const end = database.shownPosition().txId + 1;
+  const end = database.visiblePosition().txId + 1;
   while (consumers.problems.length === 0 && consumers.positions.some((next) => next !== end)) {
     consumers.read(random, 1);
     await timers.sleep(1);
@@ -115,7 +115,7 @@ test('a stream joins others only at a transaction that this node has: another on
   feeds.receive({ open: 1, database: filesOf(database), request: {} });
   await until('the stream is open', () => reports.includes('opened 1'));
   const key = feedKey(filesOf(database), {});
-  const { txId, term } = database.shownPosition();
+  const { txId, term } = database.visiblePosition();
   assert.ok(feeds.feedAt(key, { txId, term }));
   assert.equal(feeds.feedAt(key, { txId: txId + 1, term }), undefined);
   feeds.receive({ close: 1 });
@@ -191,7 +191,7 @@ test('streams at the same position end or continue at a dropped table, each as i
   await using database = await openOnThisThread(folder.context('shop'), primarySettings);
   const run = (...statements: string[]) => database.writer.transact(statements.map((sql) => ({ sql })));
   await run('CREATE TABLE t (id INTEGER PRIMARY KEY)', 'CREATE TABLE gone (id INTEGER PRIMARY KEY)');
-  const after = encodePosition(database.shownPosition());
+  const after = encodePosition(database.visiblePosition());
   const copy = withCopyMark(after);
   const requests = [{ after }, { after: copy }, { after, ignoreDrops: false }, { after: copy, ignoreDrops: true }];
   const { feeds, reports } = newFeeds();

@@ -91,7 +91,7 @@ export class ChangeFeeds {
   /** Where a stream without existing rows starts. @throws QuorateError INVALID_ARGUMENT */
   #sharedPosition({ positions }: DatabaseFiles, { after, rows }: ChangeRequest): Position | undefined {
     if (after === undefined) {
-      return rows === true ? undefined : new SharedPositions(positions).shownPosition();
+      return rows === true ? undefined : new SharedPositions(positions).visiblePosition();
     }
     const token = decodeToken(after);
     return token.rows === undefined ? token.log : undefined;

@@ -91,7 +91,7 @@ test('streams with the same filter share their messages, and a slow consumer del
   for (const id of expected) {
     await write(database, `INSERT INTO t VALUES (${id}, 'some text')`);
     if (id === 50) {
-      const after = encodePosition(database.shownPosition());
+      const after = encodePosition(database.visiblePosition());
       late = streams.open(database, { tables: ['t'], after }).then((stream) => ids(stream, 50));
     }
   }

@@ -166,7 +166,7 @@ test('a request has the names of today, also if its token is older than a table,
   await using database = await openOnThisThread(folder.context('shop'), primarySettings);
   const run = (...statements: string[]) => database.writer.transact(statements.map((sql) => ({ sql })));
   await run('CREATE TABLE a (id INTEGER PRIMARY KEY, region)', 'CREATE TABLE other (id INTEGER PRIMARY KEY)');
-  const token = encodePosition(database.shownPosition());
+  const token = encodePosition(database.visiblePosition());
   const changes = (request: ChangeRequest) => changesAfter(database, token, { ...request, ignoreDrops: false });
   await run("INSERT INTO a VALUES (1, 'eu')", 'INSERT INTO other VALUES (1)');
   await run('CREATE TABLE invoice (id INTEGER PRIMARY KEY)', 'INSERT INTO invoice VALUES (1)');
@@ -200,7 +200,7 @@ test('consumers without a copy continue when tables are rebuilt, renamed and dro
     'CREATE TABLE b (id INTEGER PRIMARY KEY)',
     'INSERT INTO a VALUES (1)',
   );
-  const token = encodePosition(database.shownPosition());
+  const token = encodePosition(database.visiblePosition());
   const changes = (request: ChangeRequest) => changesAfter(database, token, request);
   await run('CREATE TABLE new_a (id INTEGER PRIMARY KEY, v)', 'INSERT INTO new_a SELECT id, 0 FROM a');
   await run('DROP TABLE a', 'ALTER TABLE new_a RENAME TO a');
@@ -219,7 +219,7 @@ test('the messages of a copy have other tokens than those of other consumers, bu
   using folder = new TestFolder();
   await using database = await openOnThisThread(folder.context('shop'), primarySettings);
   await database.writer.transact([{ sql: 'CREATE TABLE a (id INTEGER PRIMARY KEY)' }]);
-  const after = encodePosition(database.shownPosition());
+  const after = encodePosition(database.visiblePosition());
   await database.writer.transact([{ sql: 'INSERT INTO a VALUES (1)' }]);
   using plainCursor = newCursor(database, { after });
   using copyCursor = newCursor(database, { after, rows: true });

@@ -388,8 +388,8 @@ export class Database implements AsyncDisposable {
   }
 
   /** Position of an applied transaction, by default the last one, with its term. */
-  shownPosition(txId?: number): Position {
-    return this.#positions.shownPosition(txId);
+  visiblePosition(txId?: number): Position {
+    return this.#positions.visiblePosition(txId);
   }
 
   /** Positions in shared memory, for threads that must not wait for an answer. */
@@ -412,7 +412,7 @@ export class Database implements AsyncDisposable {
   }
 
   /** Replicas that have followed, also disconnected ones. */
-  get knownReplicas(): Pick<ReplicaHolds, 'forget' | 'handOver' | 'noteVersions' | 'watch'> {
+  get knownReplicas(): Pick<ReplicaHolds, 'forget' | 'handOver' | 'updateVersions' | 'watch'> {
     return this.#holds;
   }
 
@@ -420,7 +420,7 @@ export class Database implements AsyncDisposable {
    * How long the writer has been busy with one statement or fsync, or has waited for that of another database on its thread, in
    * milliseconds; see `WriterWatchdog.stalledMs`.
    */
-  writerSilentMs(countsLongWork = false): number {
+  writerStalledMs(countsLongWork = false): number {
     return Math.max(this.#watchdog.stalledMs({ countsLongWork }), this.#writer?.blockedMs?.() ?? 0);
   }
 
@@ -565,7 +565,7 @@ export class Database implements AsyncDisposable {
   /** Exports the content at one position to a plain SQLite file. */
   async exportTo(targetPath: string): Promise<Position> {
     const txId = await workOnFile(this, (file) => runMaintenance<number>({ task: 'export', file, target: targetPath }));
-    return this.shownPosition(txId);
+    return this.visiblePosition(txId);
   }
 
   /** SHA-256 of the logical content, and its position. */

@@ -282,7 +282,7 @@ export interface ReplicationSource {
   /** How many replicas must have the newest records on disk before waiting clients are answered. */
   awaitedCount(): number;
   /** How often the end of the log was truncated: records sent before that may no longer be part of it. */
-  cutCount(): number;
+  truncationCount(): number;
   /** Oldest record in the log. */
   firstTxId(): TxId;
   /** Bytes of the log on disk. */

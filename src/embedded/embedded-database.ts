@@ -258,7 +258,7 @@ export class EmbeddedDatabase extends EarlierDatabase implements QuorateDatabase
    * there.
    */
   position(): string {
-    return encodePosition(this.#isJoined ? this.#reader.position() : this.#positions.shownPosition());
+    return encodePosition(this.#isJoined ? this.#reader.position() : this.#positions.visiblePosition());
   }
 
   /**

@@ -98,7 +98,7 @@ export class LocalReader extends EarlierReader implements Snapshot {
 
   /** The position of the state that reads see. */
   position(): Position {
-    return this.#connection.shownPosition();
+    return this.#connection.visiblePosition();
   }
 
   /** Runs `read` in one read transaction. Nested snapshots share it. */

@@ -322,7 +322,7 @@ export class NodeHost {
   async #digest(name: string): Promise<HostCalls['digest']['answer']> {
     const database = await this.#require(name);
     const { txId, digest } = await database.digest();
-    const position = encodePosition(database.shownPosition(txId));
+    const position = encodePosition(database.visiblePosition(txId));
     return { position, digest: Buffer.from(digest).toString('hex') };
   }
 

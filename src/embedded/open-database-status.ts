@@ -16,7 +16,7 @@ export function openDatabaseStatus(followers: Followers, database: Database): Op
   const { replicatorStatus } = followers;
   return {
     role: database.settings.role,
-    position: encodePosition(database.shownPosition()),
+    position: encodePosition(database.visiblePosition()),
     tipTxId: tip,
     durableTxId: durable,
     appliedTxId: applied,

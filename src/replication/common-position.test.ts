@@ -28,7 +28,7 @@ function upstream(
     read: () => Promise.reject(new Error('not used')),
     subscribe: () => () => {},
     acknowledge: () => {},
-    cutCount: () => 0,
+    truncationCount: () => 0,
     firstTxId: () => firstTxId,
     hold: () => {},
     keep: () => {},

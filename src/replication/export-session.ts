@@ -74,7 +74,7 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
   readonly #options: ExportSessionOptions;
   #start: ExportStart | undefined;
   /** How often the source's log had been truncated when this session started. */
-  #cutCount = 0;
+  #truncationCount = 0;
   #sentTxId = 0;
   /** Position of this stream in terms of `source.tipBytes()`. */
   #sentBytes = 0;
@@ -220,7 +220,7 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
    * session has ended, for any reason.
    */
   #endIfTruncated(): boolean {
-    if (!this.#ended && this.#options.source.cutCount() !== this.#cutCount) {
+    if (!this.#ended && this.#options.source.truncationCount() !== this.#truncationCount) {
       this.close(
         new QuorateError('UNAVAILABLE', 'this upstream has truncated its log', {
           hint: 'The replica reconnects automatically.',
@@ -272,7 +272,7 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
   }
 
   async #run(start: ExportStart): Promise<void> {
-    this.#cutCount = this.#options.source.cutCount();
+    this.#truncationCount = this.#options.source.truncationCount();
     const from = await this.#negotiateStart(start);
     this.#sentBytes = await this.#options.source.bytesAt(from.txId);
     this.#compressionRatio = this.refreshes ? await estimateLogRatio(this.#options.source, from.txId) : 1;
@@ -386,7 +386,7 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
   #quietTxId(): number | undefined {
     const { source } = this.#options;
     const { tip, commit, term } = source.positions();
-    const hasAll = this.#appliedTxId === tip && commit === tip && source.cutCount() === this.#cutCount;
+    const hasAll = this.#appliedTxId === tip && commit === tip && source.truncationCount() === this.#truncationCount;
     const isKnown = hasAll && this.#lastHeartbeat.term === term && this.#lastHeartbeat.counts === this.#counts();
     return isKnown && !source.isLeaseExpired?.() ? tip : undefined;
   }

@@ -58,8 +58,8 @@ export class Exporter {
   /** The snapshots that are being sent, with the ids of their replicas. */
   readonly #sending = new Map<AbortController, string>();
   #acknowledgements = new Acknowledgements();
-  /** `cutCount` of the source when `#acknowledgements` was created. */
-  #cutCount = 0;
+  /** `truncationCount` of the source when `#acknowledgements` was created. */
+  #truncationCount = 0;
   readonly #fastest = new FastestReplicas<ExportSession>();
   #snapshotBytes = 0;
   /** Whether the rules for counting replicas are being changed. */
@@ -183,9 +183,9 @@ export class Exporter {
 
   /** After a truncation, acknowledgements may refer to removed records, so they are reset. */
   #currentAcknowledgements(): Acknowledgements {
-    const cutCount = this.#options.source.cutCount();
-    if (cutCount !== this.#cutCount) {
-      this.#cutCount = cutCount;
+    const truncationCount = this.#options.source.truncationCount();
+    if (truncationCount !== this.#truncationCount) {
+      this.#truncationCount = truncationCount;
       this.#acknowledgements = new Acknowledgements();
     }
     return this.#acknowledgements;

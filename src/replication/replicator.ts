@@ -50,7 +50,7 @@ export interface ReplicatorOptions {
    * Whether no other replica has reported the same failure lately. All replicas of an upstream lose their connections together, and only
    * the first should log a warning. Default: always true.
    */
-  readonly isNews?: ((reason: string) => boolean) | undefined;
+  readonly isNewReason?: ((reason: string) => boolean) | undefined;
   /** Whether the replica had everything when it was closed, so that it begins with `changes`. Default: false */
   readonly isCurrent?: boolean | undefined;
   /** Whether the replica's acknowledgements counted when it was closed. Default: false */
@@ -360,7 +360,7 @@ export class Replicator implements AsyncDisposable {
 
   #onStreaming(): void {
     this.#releaseReconnectSlot();
-    this.#options.sharing?.noteStreaming();
+    this.#options.sharing?.reportStreaming();
     this.#settled.resolve();
     this.#backoff.reset();
     this.#snapshotBackoff.reset();
@@ -430,9 +430,9 @@ export class Replicator implements AsyncDisposable {
     }
     this.#state = state;
     this.#reason = reason;
-    const { upstream, identity, runtime, isNews } = this.#options;
+    const { upstream, identity, runtime, isNewReason } = this.#options;
     const isExpected = reason === '' || expectedStates.has(state);
-    const isRepeated = state === 'backing-off' && isNews?.(reason) === false;
+    const isRepeated = state === 'backing-off' && isNewReason?.(reason) === false;
     const fields = {
       database: upstream.database,
       replica: identity.replicaName,

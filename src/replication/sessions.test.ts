@@ -35,7 +35,7 @@ const source: ReplicationSource = {
   countsNodesOnly: () => false,
   traces: () => [],
   asksForAcks: () => false,
-  cutCount: () => 0,
+  truncationCount: () => 0,
   firstTxId: () => 1,
   logBytes: () => 0,
   tipBytes: () => 0,
@@ -104,7 +104,7 @@ test('an upstream learns from a replica that another node has a higher term', as
 
 test('an upstream ends a stream when records were cut from its log', async () => {
   let cuts = 0;
-  const cut = { ...source, cutCount: () => cuts, bytesAt: () => Promise.resolve(0) };
+  const cut = { ...source, truncationCount: () => cuts, bytesAt: () => Promise.resolve(0) };
   const session = refuses(cut, [start(), acknowledgement(7), acknowledgement(7)]);
   await settled();
   cuts = 1;

@@ -60,7 +60,7 @@ export interface StreamSharing {
   /** Resolves when a replica may reconnect, or the signal aborts. Call the result when it streams or has failed. */
   awaitTurn(signal: AbortSignal): Promise<() => void>;
   /** Call this when a session has started, which shows that the node is reachable. */
-  noteStreaming(): void;
+  reportStreaming(): void;
 }
 
 /** The network interface of replication: gRPC in production, a seeded simulation in tests. */

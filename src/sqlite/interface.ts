@@ -62,7 +62,7 @@ export {
   importDatabase,
 } from './import/import.ts';
 export type { ConsumerRow, LogNeeds } from './log-needs.ts';
-export type { ComparedRows, TakeRest } from './merge/apply-round.ts';
+export type { ApplyContinuation, ComparedRows } from './merge/apply-round.ts';
 export { ownersTableSql } from './merge/client-rules.ts';
 export { certainOffsetMs, onHubClock } from './merge/clock-offset.ts';
 export { addWritersSql, conflictsTableSql, membersTableSql } from './merge/conflict-log.ts';
@@ -71,14 +71,14 @@ export {
   type Conflict,
   conflictOf,
   conflictsSql,
-  isOvertaken,
+  isConcurrentChangeError,
   restorationOf,
   valuesText,
   type Writer,
 } from './merge/conflicts.ts';
 export type { CopyProgress } from './merge/hub-change-applier.ts';
-export { HubChangeApplier, maxUnstored, type TakenRows } from './merge/hub-change-applier.ts';
-export { type TakenPositions, takenPositions } from './merge/hub-changes.ts';
+export { type AppliedRows, HubChangeApplier, maxUnstoredTransactions } from './merge/hub-change-applier.ts';
+export { type AppliedHubPositions, appliedHubPositions } from './merge/hub-changes.ts';
 export type { HubReplica } from './merge/hub-file.ts';
 export {
   continuesMerged,
@@ -96,20 +96,20 @@ export {
   noTransaction,
 } from './merge/merge-positions.ts';
 export {
+  appliedHubPosition,
+  clearIdempotencyKeys,
   endPart,
-  forgetKeys,
+  initializeMemberFile,
   type LastKey,
   mergedTransaction,
   partOfFile,
-  startTaking,
-  takenPosition,
 } from './merge/part.ts';
 export {
   isRefusal,
   type MemberRecord,
-  mergedTogether,
   mergeRecords,
   RecordMerger,
+  splitIntoMergeRuns,
 } from './merge/record-merger.ts';
 export type { PlainRow, RowConflict, RowFunction } from './merge/row-resolver.ts';
 export { resolversTableSql, tablesWithRules } from './merge/row-resolver.ts';
@@ -120,7 +120,7 @@ export {
   latestOperation,
   type MissingUpgrade,
   missingUpgrade,
-  type RecordReader,
+  type ReplicaCapabilities,
   requireReaders,
 } from './operations/later-features.ts';
 export { decodeResults, encodeResults } from './operations/logged-results.ts';
@@ -151,7 +151,7 @@ export {
 } from './publications/subscribers.ts';
 export { type QueryOptions, ReadConnection, type ReadOptions } from './read-connection.ts';
 export { describeRecord } from './recovery/described-record.ts';
-export { type PresentNames, takePresentNames } from './recovery/present-names.ts';
+export { type PresentNames, renameToPresentNames } from './recovery/present-names.ts';
 export {
   type DifferentRow,
   type RowChoice,
@@ -172,7 +172,7 @@ export { sqlWithoutValues } from './sql/sql-without-values.ts';
 export {
   classify,
   type SplitScript,
-  splitInTurns,
+  splitCooperatively,
   splitScript,
   splitStatements,
   type TurnOptions,

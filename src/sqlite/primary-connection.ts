@@ -161,7 +161,7 @@ export class PrimaryConnection extends WritingConnection {
       write: (writes, statement) => this.#handlingAbort(() => this.#executor.write(writes, statement)),
       run: (statement) => this.#run(this.#mergingClient(), statement, false),
       asReplication: (action) => this.#mergingClient() && this.asReplication(action),
-      noteSequence: (table) => this.#requireClient().sequences.add(table),
+      markSequenceChanged: (table) => this.#requireClient().sequences.add(table),
     };
   }
 

@@ -1,7 +1,7 @@
 import { getHeapStatistics } from 'node:v8';
 import type { QuorateError } from '../errors/interface.ts';
 import type { MultiPart } from './multi-part.ts';
-import type { RecordReader } from './operations/later-features.ts';
+import type { ReplicaCapabilities } from './operations/later-features.ts';
 
 export interface DatabaseIdentity {
   /** Name on this node. */
@@ -17,7 +17,7 @@ export interface PrimaryOptions {
   /** The multi-primary role. Default: the one that the content has. */
   readonly multi?: MultiPart | undefined;
   /** Returns the known replicas. A statement that one of them could not apply is refused. */
-  readonly readers?: (() => readonly RecordReader[]) | undefined;
+  readonly readers?: (() => readonly ReplicaCapabilities[]) | undefined;
   /** Maximum size of the changes of one client transaction, in bytes. Default 64 MiB. */
   readonly maxTransactionBytes?: number | undefined;
   /**

@@ -4,7 +4,7 @@ import { QuorateError } from '../errors/interface.ts';
 import type { Position, TermStart } from '../position/interface.ts';
 import {
   closeAuthorized,
-  type MakeshiftAccess,
+  type FallbackAccess,
   openDatabaseFile,
   opened,
   openReadable,
@@ -82,7 +82,7 @@ export class ReadConnection implements Disposable {
   readonly #rollback: StatementSync;
   readonly #state: StateTable;
   readonly #settings: ConnectionSettings | undefined;
-  readonly #makeshift: MakeshiftAccess | undefined;
+  readonly #makeshift: FallbackAccess | undefined;
   #readSchemaVersion: StatementSync | undefined;
   #refusal: QuorateError | undefined;
   #preparing = false;
@@ -91,7 +91,7 @@ export class ReadConnection implements Disposable {
   /** Filled by the authorizer while `#usageOf` prepares a statement. */
   #usage: StatementUsage | undefined;
 
-  private constructor(db: DatabaseSync, options: ReadOptions, makeshift: MakeshiftAccess | undefined) {
+  private constructor(db: DatabaseSync, options: ReadOptions, makeshift: FallbackAccess | undefined) {
     this.#db = db;
     this.#makeshift = makeshift;
     this.#statements = new StatementCache(options.maxCachedStatements ?? defaultMaxCachedStatements);
@@ -107,7 +107,7 @@ export class ReadConnection implements Disposable {
   static open(path: string, options: ReadOptions = {}): ReadConnection {
     const timeout = options.busyTimeoutMs ?? defaultBusyTimeoutMs;
     const settings = { readOnly: true, defensive: true, timeout, ...valueLimit(options.maxValueBytes) };
-    const open = (location: string, makeshift?: MakeshiftAccess) =>
+    const open = (location: string, makeshift?: FallbackAccess) =>
       opened(openDatabaseFile(location, settings), (db) => new ReadConnection(db, options, makeshift));
     return translated(() => openReadable(path, open));
   }
@@ -208,7 +208,7 @@ export class ReadConnection implements Disposable {
   }
 
   /** The position that this connection sees. Unlike `readPosition`, it omits the hash, which makes it faster. */
-  shownPosition(): Position {
+  visiblePosition(): Position {
     return translated(() => this.#state.position());
   }
 

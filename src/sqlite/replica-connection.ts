@@ -129,8 +129,8 @@ export class ReplicaConnection extends WritingConnection {
   }
 
   /** Whether an applied record says that the primary has compacted its file, so that this replica should, too. Resets the flag. */
-  takeCompaction(): boolean {
-    return this.#applier.takeCompaction();
+  consumeCompactionRequest(): boolean {
+    return this.#applier.consumeCompactionRequest();
   }
 
   /** Compacts the file; call this outside a transaction. */

@@ -139,7 +139,7 @@ export abstract class WritingConnection implements Disposable {
   }
 
   /** Switches off SQLite's automatic checkpoints at commits. The caller must then call `checkpoint` when `hasLongWal` is true. */
-  takeCheckpoints(): void {
+  disableAutoCheckpoints(): void {
     translated(() => this.#db.exec('PRAGMA wal_autocheckpoint = 0'));
   }
 

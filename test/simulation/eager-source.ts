@@ -36,8 +36,8 @@ export class EagerSource implements ReplicationSource {
     return this.#source.positionOf(txId);
   }
 
-  cutCount(): number {
-    return this.#source.cutCount();
+  truncationCount(): number {
+    return this.#source.truncationCount();
   }
 
   firstTxId(): number {

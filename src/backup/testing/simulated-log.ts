@@ -138,7 +138,7 @@ export class SimulatedLog implements BackupSource, SnapshotSource {
     return () => this.#listeners.delete(listener);
   }
 
-  cutCount(): number {
+  truncationCount(): number {
     return this.#cuts;
   }
 

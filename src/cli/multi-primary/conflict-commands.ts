@@ -7,7 +7,7 @@ import {
   type Conflict,
   conflictOf,
   conflictsSql,
-  isOvertaken,
+  isConcurrentChangeError,
   type ReadableRow,
   restorationOf,
   type SqlValue,
@@ -206,7 +206,7 @@ export async function applyConflicts(
       )
     ).txId;
   } catch (error) {
-    const isChanged = error instanceof QuorateError && isOvertaken(error);
+    const isChanged = error instanceof QuorateError && isConcurrentChangeError(error);
     throw isChanged
       ? new QuorateError('INVALID_ARGUMENT', 'a row has changed at the same time, so nothing was applied', {
           cause: error,

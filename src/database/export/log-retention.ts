@@ -2,7 +2,12 @@ import { isDeepStrictEqual } from 'node:util';
 import type { DatabaseLimits } from '../../config/interface.ts';
 import type { SegmentInfo, TransactionLog, TxId } from '../../log/interface.ts';
 import type { Clock, Logger } from '../../runtime/interface.ts';
-import { type ConsumerRow, hasStreamedChanges, type LogNeeds, type RecordReader } from '../../sqlite/interface.ts';
+import {
+  type ConsumerRow,
+  hasStreamedChanges,
+  type LogNeeds,
+  type ReplicaCapabilities,
+} from '../../sqlite/interface.ts';
 import type { ConsumerHold } from '../types.ts';
 import type { WriterRole } from '../writer/writer-role.ts';
 
@@ -83,7 +88,7 @@ export class LogRetention {
   readonly #options: LogRetentionOptions;
   #neededFrom: TxId;
   /** Replicas that run an earlier version. The log must contain nothing that they cannot apply. */
-  earlierReplicas: readonly RecordReader[] = [];
+  earlierReplicas: readonly ReplicaCapabilities[] = [];
   #consumers: readonly ConsumerRow[] = [];
   #nextMs = 0;
   /** The end of the log at the last step. */
@@ -95,7 +100,7 @@ export class LogRetention {
   }
 
   /** Sets the oldest record that a known replica has not acknowledged, and the replicas that run an earlier version. */
-  hold(neededFrom: TxId, earlier: readonly RecordReader[] = []): void {
+  hold(neededFrom: TxId, earlier: readonly ReplicaCapabilities[] = []): void {
     this.#neededFrom = neededFrom;
     this.earlierReplicas = earlier;
   }

@@ -5,7 +5,7 @@ import { QuorateError } from '../../errors/interface.ts';
 import type { TxId } from '../../log/interface.ts';
 import type { NodeVersions } from '../../proto/interface.ts';
 import { OptionalFile, type Runtime, type Timer } from '../../runtime/interface.ts';
-import type { RecordReader } from '../../sqlite/interface.ts';
+import type { ReplicaCapabilities } from '../../sqlite/interface.ts';
 import type { KnownReplica, ReplicaHold, ReplicationSource, ReplicaUser } from '../types.ts';
 import { restrictingReaders, versionsSchema } from './replica-versions.ts';
 
@@ -63,7 +63,7 @@ export interface ReplicaHoldsOptions {
   /** Whether to keep everything until a reader has said what it needs. */
   readonly awaitsReader?: boolean | undefined;
   /** Called with the oldest record that a known replica still needs, and with the replicas that may restrict what is logged. */
-  readonly onNeeded: (neededFrom: TxId, earlier: readonly RecordReader[]) => void;
+  readonly onNeeded: (neededFrom: TxId, earlier: readonly ReplicaCapabilities[]) => void;
 }
 
 /**
@@ -178,7 +178,7 @@ export class ReplicaHolds {
   }
 
   /** Updates the versions of a known replica that waits for changes without a stream. It may have been upgraded since its last one. */
-  noteVersions(replicaId: string, versions: NodeVersions | undefined): void {
+  updateVersions(replicaId: string, versions: NodeVersions | undefined): void {
     const known = this.#replicas.get(replicaId);
     if (known !== undefined && !isEqual(known.versions, versions)) {
       this.#replicas.set(replicaId, { ...known, versions });

@@ -1,7 +1,7 @@
 /** Tracks which versions direct and indirect replicas run, so that a primary logs nothing that one of them cannot apply. */
 import * as v from 'valibot';
 import type { IndirectReplica, NodeVersions } from '../../proto/interface.ts';
-import { latestOperation, type RecordReader, sqliteVersion } from '../../sqlite/interface.ts';
+import { latestOperation, type ReplicaCapabilities, sqliteVersion } from '../../sqlite/interface.ts';
 import type { KnownReplica } from '../types.ts';
 
 /** Maximum number of indirect replicas that one replica reports. */
@@ -29,7 +29,7 @@ export function checkedIndirectReplicas(replicas: readonly IndirectReplica[]): I
 }
 
 /** The replicas, direct or not, that may restrict what this database logs. */
-export function restrictingReaders(known: readonly KnownReplica[]): RecordReader[] {
+export function restrictingReaders(known: readonly KnownReplica[]): ReplicaCapabilities[] {
   const direct = known.map(({ replicaName, latestOperation, versions }) => ({
     replicaName,
     latestOperation,
@@ -39,7 +39,7 @@ export function restrictingReaders(known: readonly KnownReplica[]): RecordReader
     replicaName: `${replicaName} (a replica of ${upstreamName})`,
     versions,
   }));
-  const readers: RecordReader[] = [...direct, ...indirect];
+  const readers: ReplicaCapabilities[] = [...direct, ...indirect];
   return readers.filter(
     (reader) => hasOtherSqlite(reader) || (reader.latestOperation ?? latestOperation) < latestOperation,
   );
@@ -56,7 +56,7 @@ export function reportedReplicas(known: readonly KnownReplica[]): IndirectReplic
     .slice(0, maxIndirectReplicas);
 }
 
-function hasOtherSqlite({ versions }: Pick<RecordReader, 'versions'>): boolean {
+function hasOtherSqlite({ versions }: Pick<ReplicaCapabilities, 'versions'>): boolean {
   return versions?.sqlite !== sqliteVersion;
 }
 

@@ -50,7 +50,7 @@ export class DatabaseSource implements ReplicationSource {
    */
   #reported: LogEnd | undefined;
   databaseId: Uint8Array | undefined;
-  #cutCount = 0;
+  #truncationCount = 0;
 
   constructor(options: DatabaseSourceOptions) {
     this.#options = options;
@@ -209,13 +209,13 @@ export class DatabaseSource implements ReplicationSource {
     this.#reader?.forget();
   }
 
-  cutCount(): number {
-    return this.#cutCount;
+  truncationCount(): number {
+    return this.#truncationCount;
   }
 
   /** Clears all caches after the end of the log was truncated. */
   forget(): void {
-    this.#cutCount += 1;
+    this.#truncationCount += 1;
     this.#reported = undefined;
     this.#tail.clear();
     this.#traces.clear();
@@ -224,7 +224,7 @@ export class DatabaseSource implements ReplicationSource {
 
   /** Switches to the log in another folder. */
   reopen(): void {
-    this.#cutCount += 1;
+    this.#truncationCount += 1;
     this.#tail.clear();
     this.close();
   }

@@ -64,7 +64,7 @@ test('a log that nobody needs stays near its size, and its database opens again 
 test('the log is kept for a consumer of change streams up to its maximum size, and status says what it has lost', async () => {
   using folder = new TestFolder();
   await using database = await open(folder);
-  const { txId } = database.shownPosition();
+  const { txId } = database.visiblePosition();
   const insert = 'INSERT INTO quorate_consumers VALUES (?, ?, ?, ?, ?, ?)';
   const parameters = [database.databaseId as Uint8Array, 'search', '', txId, '', 'today'];
   await database.writer.transact([{ sql: consumersTableSql }, { sql: insert, parameters }]);

@@ -2,6 +2,8 @@ import path from 'node:path';
 import { asQuorateError, QuorateError } from '../../errors/interface.ts';
 import { decodeRecords, readRange } from '../../log/interface.ts';
 import {
+  type AppliedRows,
+  type ApplyContinuation,
   continuesMerged,
   endPart,
   HubChangeApplier,
@@ -9,15 +11,13 @@ import {
   isRefusal,
   type MemberRecord,
   MergePositions,
-  mergedTogether,
   mergeRecords,
   noTransaction,
   onHubClock,
   type PrimaryConnection,
   type RecordHistory,
   RecordMerger,
-  type TakenRows,
-  type TakeRest,
+  splitIntoMergeRuns,
   transactionOf,
 } from '../../sqlite/interface.ts';
 import type { AckRule } from '../primary/acks.ts';
@@ -87,7 +87,7 @@ export class MergeWork {
     floor.check();
     const all =
       isTogether && scope === undefined
-        ? mergedTogether(memberRecords(request))
+        ? splitIntoMergeRuns(memberRecords(request))
         : Array.from(memberRecords(request), (one) => [one]);
     const last = transactionOf(all.at(-1)?.at(-1) ?? noTransaction);
     let waiting = all.length;
@@ -128,7 +128,7 @@ export class MergeWork {
           scope,
           now,
           next,
-          undoesGroup: !this.#hasRefused,
+          undoesBatch: !this.#hasRefused,
           // The records are written to both SQLite and the log. Without room for both, each failed attempt would fill the disk for a while.
           checkRoom: () => floor.check(2 * request.records.length),
         });
@@ -170,12 +170,12 @@ export class MergeWork {
    * Applies the changes of the hub to this database.
    * @param rest what remains of a round that needs several transactions
    */
-  take(hub: HubLocation, call: Call, rest?: TakeRest): void {
+  take(hub: HubLocation, call: Call, rest?: ApplyContinuation): void {
     if (this.#hasEnded) {
       return call.fail(steppedDown());
     }
     const { positions, floor, runtime } = this.#options.services;
-    let report: TakenRows | undefined;
+    let report: AppliedRows | undefined;
     const run: PendingTransaction['run'] = (connection, _next, isFirst) => {
       floor.check();
       connection.beginClient(undefined, isFirst);
@@ -188,7 +188,7 @@ export class MergeWork {
       return connection.endClient();
     };
     const succeed = () => {
-      const { rest, ...done } = report as TakenRows;
+      const { rest, ...done } = report as AppliedRows;
       if (rest !== undefined && !(hub.isPart && done.progress !== undefined)) {
         return this.take(hub, call, rest);
       }

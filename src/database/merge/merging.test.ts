@@ -18,12 +18,12 @@ import { decodeRecords } from '../../log/interface.ts';
 import { encodeRecord } from '../../log/testing/sample-log.ts';
 import {
   conflictsTableSql,
+  initializeMemberFile,
   membersTableSql,
   noTransaction,
   publicationStatements,
   resolversTableSql,
   type SqlValue,
-  startTaking,
 } from '../../sqlite/interface.ts';
 import { copyDatabase, Database, type DatabaseContext, type Position, type TakeOptions } from '../interface.ts';
 
@@ -31,7 +31,7 @@ import { copyDatabase, Database, type DatabaseContext, type Position, type TakeO
 async function join(context: DatabaseContext, hub: Database): Promise<Database> {
   const settings = { role: 'primary', replication: { enabled: false } } as const;
   const { file, position } = await copyDatabase(context, { source: hub, databaseId: randomBytes(16), settings });
-  startTaking(file, { source: hub.databaseId as Uint8Array, position });
+  initializeMemberFile(file, { source: hub.databaseId as Uint8Array, position });
   return await Database.open(context);
 }
 
@@ -135,7 +135,7 @@ test('a function that never decides a conflict does not stop the hub', async () 
   mkdirSync(directory);
   writeFileSync(path.join(directory, 'endless.ts'), 'export default () => { for (;;); };');
 
-  const before = member.shownPosition();
+  const before = member.visiblePosition();
   await run(hub, "UPDATE item SET name = 'Mug'");
   await run(member, "UPDATE item SET name = 'Glass'");
   const local = await member.merging.localRecords(before, 1024 * 1024);
@@ -238,7 +238,7 @@ test('transactions of the same millisecond are merged together, or one by one if
 
   /** Returns the number of transactions on the hub, besides one of a client, which a refused one must not undo. */
   const merge = async (...customers: number[]) => {
-    const before = member.shownPosition();
+    const before = member.visiblePosition();
     const tip = hub.positions().tip;
     for (const customer of customers) {
       await run(member, 'INSERT INTO sale VALUES (?)', [customer]);
@@ -277,7 +277,7 @@ test('of two copies of a member that send at the same time, the hub merges one, 
   await hub.leadership.reopen();
   const sql = "INSERT INTO quorate_members VALUES (1, 'berlin', ?, '', NULL)";
   await hub.writer.transact([{ sql, parameters: [databaseId] }]);
-  const before = member.shownPosition();
+  const before = member.visiblePosition();
   await member.writer.transact([{ sql: "INSERT INTO item VALUES ('Cup')" }]);
   const { records = new Uint8Array(), last } = (await member.merging.localRecords(before, 1024)) ?? {};
   const others = Array.from(decodeRecords(records), (record) => encodeRecord(record, randomBytes(32)).bytes);

@@ -2,6 +2,8 @@ import path from 'node:path';
 import { databaseIdBytes, decodeRecords, type LogRecord } from '../../log/interface.ts';
 import type { Position } from '../../position/interface.ts';
 import {
+  appliedHubPosition,
+  appliedHubPositions,
   type BrokenRule,
   brokenRuleIn,
   hasLocalChanges,
@@ -14,8 +16,6 @@ import {
   requireOwnTransaction,
   type SubscriberScope,
   subscriberScope,
-  takenPosition,
-  takenPositions,
   transactionOf,
 } from '../../sqlite/interface.ts';
 import { logPath } from '../database-files.ts';
@@ -93,7 +93,7 @@ export class DatabaseMerging implements Merging {
     return diverged.length > 0 ? divergenceFailure(diverged) : (this.#failure ?? this.#ruleFailure());
   }
 
-  noteDiverged(member: string): void {
+  reportDiverged(member: string): void {
     this.#diverged.set(member, this.#monotonicMs());
   }
 
@@ -123,7 +123,7 @@ export class DatabaseMerging implements Merging {
   }
 
   async taken(sourceId: Uint8Array): Promise<MergePosition> {
-    return takenPosition(this.#database.filePath, sourceId);
+    return appliedHubPosition(this.#database.filePath, sourceId);
   }
 
   async requireOwn(merged: MergedTransaction): Promise<void> {
@@ -173,7 +173,7 @@ export class DatabaseMerging implements Merging {
           kept.push(bytes.subarray(offset, offset + sizeBytes));
           last = record;
         }
-        const positions = takenPositions(operations);
+        const positions = appliedHubPositions(operations);
         taken.push(...(positions === undefined ? [] : [{ txId, ...positions }]));
       }
       offset += sizeBytes;

@@ -1,5 +1,6 @@
 import type { Position } from '../../position/interface.ts';
 import type {
+  AppliedHubPositions,
   CollectedSource,
   ComparedRows,
   CopyProgress,
@@ -8,7 +9,6 @@ import type {
   MultiPart,
   Publication,
   SubscriberScope,
-  TakenPositions,
 } from '../../sqlite/interface.ts';
 import type { DatabaseFailure } from '../types.ts';
 
@@ -22,7 +22,7 @@ export interface Merging {
    */
   readonly failure: DatabaseFailure | undefined;
   /** On the hub: a copy of this member has reported that it has diverged. It is a failure for as long as the copy repeats that. */
-  noteDiverged(member: string): void;
+  reportDiverged(member: string): void;
   /**
    * On the hub: merges complete records of a member's log. Resolves with the last one when all are committed. Duplicates are skipped.
    * @param databaseId id of the member's own database, 16 bytes
@@ -122,7 +122,7 @@ export interface LocalRecords {
   /** The last transaction that was read, whether it is among the records or not. */
   readonly end: Position;
   /** Where rows of the hub were taken between these transactions, and up to which one of the hub before and after that. */
-  readonly taken: readonly (TakenPositions & { readonly txId: number })[];
+  readonly taken: readonly (AppliedHubPositions & { readonly txId: number })[];
 }
 
 /** The result of taking the hub's rows. */

@@ -9,7 +9,7 @@ import {
   loggedOutcome,
   type PrimaryConnection,
   type ProgramFunction,
-  type RecordReader,
+  type ReplicaCapabilities,
   refuseLoneSavepoint,
   type Statement,
   type StatementResult,
@@ -69,7 +69,7 @@ interface RunOptions {
   /** Whether it is the first transaction of its batch. */
   readonly isFirst: boolean;
   /** The replicas of other versions, which may be unable to decode newer record formats. */
-  readonly readers: readonly RecordReader[];
+  readonly readers: readonly ReplicaCapabilities[];
 }
 
 /**

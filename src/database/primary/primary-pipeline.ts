@@ -529,7 +529,7 @@ export class PrimaryPipeline {
     if (multi?.kind === 'member') {
       connection.logFullRows(tablesWithRules(connection.merging));
     }
-    connection.takeCheckpoints();
+    connection.disableAutoCheckpoints();
     this.#connection = connection;
     positions.set('term', this.#term);
     positions.set('commit', log.tip.txId);

@@ -323,7 +323,7 @@ class ShortReadFile {
     this.#knownReads = 0;
     const version = writer?.seqlockVersion ?? 1;
     return connection.snapshot(() => {
-      const position = connection.shownPosition();
+      const position = connection.visiblePosition();
       this.#checkSchema(connection, position);
       const isUnchanged = writer !== undefined && version % 2 === 0 && writer.seqlockVersion === version;
       this.#known = isUnchanged ? { writer, version, position } : undefined;

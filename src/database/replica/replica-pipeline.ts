@@ -177,7 +177,7 @@ export class ReplicaPipeline {
         traces.clear();
       }
     });
-    if (connection.takeCompaction()) {
+    if (connection.consumeCompactionRequest()) {
       onCompacted();
     }
     if (end.marker !== undefined) {
@@ -314,7 +314,7 @@ export class ReplicaPipeline {
       if (marker !== undefined) {
         markers.reached(marker, positions.get('applied'));
       }
-      if (connection.takeCompaction()) {
+      if (connection.consumeCompactionRequest()) {
         this.#options.onCompacted();
       }
     });

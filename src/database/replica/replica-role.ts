@@ -67,7 +67,7 @@ export class ReplicaRole implements WriterRole {
     );
     this.#connection = ReplicaConnection.open(services.file());
     try {
-      this.#connection.takeCheckpoints();
+      this.#connection.disableAutoCheckpoints();
       if (log !== undefined) {
         this.useLog(log, { isCommitted: settings.hasCommittedAll === true });
       }

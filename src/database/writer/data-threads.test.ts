@@ -82,7 +82,7 @@ test('other databases go on during a long statement, and each of their writes ha
     }
     // An open transaction cannot move.
     unfinished.push(open?.commit() as Promise<unknown>);
-    await until('its database counts as silent', () => (others[0]?.writerSilentMs() ?? 0) > 0);
+    await until('its database counts as silent', () => (others[0]?.writerStalledMs() ?? 0) > 0);
   }
   await Promise.all(unfinished);
   // By now, the first thread has closed the files of those that have moved.

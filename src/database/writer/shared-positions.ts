@@ -283,7 +283,7 @@ export class SharedPositions {
   }
 
   /** Position of an applied transaction, by default the last one, with its term. */
-  shownPosition(txId = this.get('applied')): Position {
+  visiblePosition(txId = this.get('applied')): Position {
     return { txId, term: termAt(txId, this.#terms.read()) };
   }
 

@@ -79,7 +79,7 @@ export class WriterHost {
   }
 
   /** Handles the messages that have arrived. If there is none, blocks this thread for at most `limitMs`. */
-  takeMessages(limitMs = 0): void {
+  receiveMessages(limitMs = 0): void {
     this.#dispatchPostponed();
     for (let next = this.#channel.receive(limitMs); next !== undefined; next = this.#channel.receive(0)) {
       this.#dispatch(next as ToDataThread);
@@ -246,7 +246,7 @@ class OwnChannel implements BlockingChannel {
   receive(limitMs: number): unknown {
     const writer = this.#writer;
     if (this.#replies.length === 0 && writer?.continue() !== true) {
-      this.#host.takeMessages(limitMs);
+      this.#host.receiveMessages(limitMs);
       writer?.runTimers();
     }
     if (this.#replies.length === 0 && writer?.isHere !== true) {

@@ -8,7 +8,7 @@ import type {
   ConnectionCounters,
   MergedTransaction,
   ProgramFunction,
-  RecordReader,
+  ReplicaCapabilities,
   SqlValue,
   Statement,
   StatementResult,
@@ -90,7 +90,7 @@ export interface WriterCalls {
   /** Promises to acknowledge nothing of a lower term; answers with the position of this database. */
   promise(term: number): WriterPosition;
   /** The oldest record that a known replica still needs, and the replicas that run an earlier version. */
-  hold(neededFrom: number, earlier?: readonly RecordReader[]): void;
+  hold(neededFrom: number, earlier?: readonly ReplicaCapabilities[]): void;
   /** Makes the writer stop briefly when SQLite reaches this marker (hexadecimal). */
   awaitMarker(marker: string): void;
   releaseMarker(marker: string): void;

@@ -1,6 +1,6 @@
 import { QuorateError } from '../../errors/interface.ts';
 import type { Runtime } from '../../runtime/interface.ts';
-import type { LogNeeds, ProgramFunction, RecordReader, WritingConnection } from '../../sqlite/interface.ts';
+import type { LogNeeds, ProgramFunction, ReplicaCapabilities, WritingConnection } from '../../sqlite/interface.ts';
 import type { DiskFloor } from '../disk-floor.ts';
 import type { DirectReplicas } from '../primary/direct-replicas.ts';
 import type { Role } from '../types.ts';
@@ -20,7 +20,7 @@ export interface WriterServices {
   readonly hybridClock: HybridClock;
   readonly markers: MarkerWatch;
   /** The known replicas that run an earlier version. */
-  readonly earlierReplicas: () => readonly RecordReader[];
+  readonly earlierReplicas: () => readonly ReplicaCapabilities[];
   /** Makes the core call the role's `work` soon. */
   readonly wake: () => void;
   /** Call this before an idle connection is closed; see `WalCheckpoints.end`. */

@@ -51,7 +51,7 @@ export class OwnWriter {
       return 'here';
     }
     const place = this.#node.request('lend', { name: this.#database, limitMs: Math.max(timeoutMs, patienceMs) });
-    host.takeMessages();
+    host.receiveMessages();
     if (this.isHere) {
       return 'here';
     }
@@ -84,8 +84,8 @@ export class OwnWriter {
     host.listen();
     // Listening alone must not keep the process alive.
     port1.unref();
-    this.#node.meanwhile = () => host.takeMessages();
-    host.takeMessages();
+    this.#node.meanwhile = () => host.receiveMessages();
+    host.receiveMessages();
     return host;
   }
 }

@@ -126,7 +126,7 @@ export class TrackedTransaction {
   }
 
   /** Runs the action that acquires the write lock, and tracks the state of the lock. */
-  async takeLock<Result>(action: () => Promise<Result>): Promise<Result> {
+  async acquireWriteLock<Result>(action: () => Promise<Result>): Promise<Result> {
     this.lock = 'awaited';
     try {
       const result = await action();

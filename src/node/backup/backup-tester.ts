@@ -181,13 +181,13 @@ export class BackupTester implements AsyncDisposable {
     const { runtime, nodeId } = this.#options;
     const { backup } = managed;
     const database = managed.require();
-    const cutCount = database.source.cutCount();
+    const truncationCount = database.source.truncationCount();
     // Wait for the first upload before choosing a transaction: one that precedes the backup's first snapshot cannot be restored.
     await backup.awaitUpload(target, signal);
     const { txId, digest } = await database.verifications.digest();
     await backup.awaitUpload(target, signal);
     const restored = await this.#restore(database, { target, txId }, signal).catch(asQuorateError);
-    if (database.source.cutCount() !== cutCount) {
+    if (database.source.truncationCount() !== truncationCount) {
       throw new QuorateError('UNAVAILABLE', `${managed.name} has lost transactions in a failover during the test`);
     }
     // A temporary error, such as a full disk or a lost connection, says nothing about the backup, so no result is recorded.

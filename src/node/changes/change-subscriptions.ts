@@ -137,7 +137,7 @@ export class ChangeSubscriptions implements AsyncDisposable {
   }
 
   async #subscribe({ database, request, position }: Subscriber, onClose: () => void): Promise<ChangeSubscription> {
-    const visible = database.shownPosition();
+    const visible = database.visiblePosition();
     const now = encodePosition(visible);
     if (request.after === '' && request.rows !== true && position === undefined) {
       throw new QuorateError('INVALID_ARGUMENT', 'the token is empty', {

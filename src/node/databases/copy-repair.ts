@@ -71,7 +71,7 @@ export class CopyRepair {
    * Records a difference for a node or a command line of an earlier version, which sends no reports but asks for the rows of a table only
    * if they differ. Hubs and members are exempt: they always differ by the rows in transit.
    */
-  noteEarlierCaller(caller: string, table: string): void {
+  recordLegacyCaller(caller: string, table: string): void {
     const { opened, specification } = this.#managed;
     const differences = opened?.differences;
     const isKnown = differences?.received.some(({ replicaId }) => replicaId === caller);

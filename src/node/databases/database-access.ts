@@ -250,7 +250,7 @@ export class DatabaseAccess {
     const { node } = this.#endpoint;
     const found = this.#find('write');
     node.waiting.wakeAll(this.name);
-    const locked = await tracked.takeLock(() =>
+    const locked = await tracked.acquireWriteLock(() =>
       found.use(async (database) => {
         const begun = writerOf(node, database, isNode).begin({ ...options, user });
         return await this.#limitLockWait(begun, signal, tracked);

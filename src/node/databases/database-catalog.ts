@@ -12,7 +12,7 @@ import {
 import { asQuorateError, QuorateError } from '../../errors/interface.ts';
 import type { UpdateDatabaseRequest } from '../../proto/interface.ts';
 import type { Runtime } from '../../runtime/interface.ts';
-import { contentSizeSql, emptinessSql, forgetKeys, hubNameOf } from '../../sqlite/interface.ts';
+import { clearIdempotencyKeys, contentSizeSql, emptinessSql, hubNameOf } from '../../sqlite/interface.ts';
 import { systemDatabaseName } from '../auth/permissions.ts';
 import { backupSetting } from '../backup/node-backups.ts';
 import {
@@ -26,7 +26,7 @@ import { readIdleFile } from '../idle/idle-database.ts';
 import type { CreationMarks } from '../node-directory.ts';
 import type { FollowRequest } from '../node-options.ts';
 import { databaseContext, type NodeServices } from '../node-services.ts';
-import { hasPart, onlyAPart } from '../publications/source-check.ts';
+import { exchangesRows, partialCopyCannotLead } from '../publications/source-check.ts';
 import { fillDatabase, replaceDatabase, UnfinishedRestores } from './database-filling.ts';
 import { builtInDatabases, refuseBuiltIn, refuseSystemDatabase } from './database-names.ts';
 import { ManagedDatabase } from './managed-database.ts';
@@ -317,10 +317,10 @@ export class DatabaseCatalog {
     const { kind, isPartial } = this.get(name).specification;
     if (request.role === 'primary' && kind === 'replica' && isPartial) {
       // A replica of a publication has only a part of the data, so unlike a replica of a hub it cannot replace its upstream.
-      refuseIfNeeded(name, this.list());
+      refuseIfDependedOn(name, this.list());
       await this.wake(name);
       if (this.get(name).lacksSource) {
-        throw onlyAPart(name);
+        throw partialCopyCannotLead(name);
       }
     }
     return await this.change(name, (_name, current) =>
@@ -371,7 +371,7 @@ export class DatabaseCatalog {
   /** @throws QuorateError INVALID_ARGUMENT for a built-in database, or one that others need */
   checkDeletion(name: string): void {
     refuseBuiltIn(name);
-    refuseIfNeeded(name, this.list());
+    refuseIfDependedOn(name, this.list());
   }
 
   /** @param check throws to prevent the deletion; called while nothing else can change the database */
@@ -434,7 +434,7 @@ function existingDatabase(
  * Refuses to delete or change a database that others on this node take their rows from.
  * @throws QuorateError WRONG_ROLE
  */
-export function refuseIfNeeded(name: string, databases: readonly ManagedDatabase[]): void {
+export function refuseIfDependedOn(name: string, databases: readonly ManagedDatabase[]): void {
   const other = databases.find((one) => one.name !== name && one.specification.sources.includes(name));
   if (other === undefined) {
     return;
@@ -537,12 +537,12 @@ export async function createFromTemplate(
   await databases.get(template).use(async (source) => {
     source.requireContent();
     // A copy would inherit the role that is stored in the content, and act as a publication or multi-primary database under another name.
-    if (hasPart(source)) {
+    if (exchangesRows(source)) {
       throw new QuorateError('WRONG_ROLE', `the template ${template} is a multi-primary database or a publication`, {
         hint: `Use an ordinary database. To make one: quorate database export ${template} FILE, then quorate database import`,
       });
     }
     const copy = { source, databaseId: runtime.random.bytes(16), settings };
-    await addCopy(databases, name, copy, ({ file }) => forgetKeys(file));
+    await addCopy(databases, name, copy, ({ file }) => clearIdempotencyKeys(file));
   });
 }

@@ -1,7 +1,7 @@
 import type { Position } from '../../database/interface.ts';
 import { isQuorateError, QuorateError } from '../../errors/interface.ts';
 import type { Timers } from '../../runtime/interface.ts';
-import { type Statement, splitInTurns } from '../../sqlite/interface.ts';
+import { type Statement, splitCooperatively } from '../../sqlite/interface.ts';
 import type { DatabaseAccess, SqlResults, SqlWriteOptions } from './database-access.ts';
 
 /** Maximum number of statements per request, after splitting scripts. */
@@ -50,7 +50,7 @@ async function splitAll(statements: readonly Statement[], longWork: LongWork): P
   const reading = longWork.reading();
   for (const statement of statements) {
     await reading(statement.sql);
-    const texts = await splitInTurns(statement.sql, { maxStatements, turn: () => longWork.turn() });
+    const texts = await splitCooperatively(statement.sql, { maxStatements, turn: () => longWork.turn() });
     if (texts.length > 1 && statement.parameters !== undefined) {
       throw new QuorateError('INVALID_ARGUMENT', 'parameters cannot be used with several statements in one text', {
         hint: 'Send each statement with its own parameters.',

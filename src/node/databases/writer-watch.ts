@@ -47,7 +47,7 @@ export class WriterWatch implements Disposable {
     const { databases, threads, timeoutMs } = this.#options;
     const recovered = new Set(this.#stalled.keys());
     for (const database of threads.hasBusyWriter ? databases : []) {
-      const silentMs = database.writerSilentMs();
+      const silentMs = database.writerStalledMs();
       if (timeoutMs > 0 && silentMs >= timeoutMs) {
         recovered.delete(database.name);
         this.#reportStall(database.name, silentMs);
@@ -124,7 +124,7 @@ export class HungWriters implements Disposable {
   #check(): void {
     const { databases, patienceMs } = this.#options;
     for (const database of databases) {
-      if (!this.#hung.has(database) && database.writerSilentMs(true) >= Math.max(patienceMs, minHangMs)) {
+      if (!this.#hung.has(database) && database.writerStalledMs(true) >= Math.max(patienceMs, minHangMs)) {
         this.#hung.add(database);
         database.abandonWriter();
       }

@@ -128,7 +128,7 @@ export class Following {
   }
 
   /** Call this when the replica ids of the upstream and its upstreams are known. */
-  learnPath(path: readonly string[], upstreamVersions?: NodeVersions): void {
+  setUpstreamPath(path: readonly string[], upstreamVersions?: NodeVersions): void {
     this.#upstreamVersions = upstreamVersions;
     if (path.join() !== this.#upstreamPath.join()) {
       this.#upstreamPath = path;
@@ -304,7 +304,7 @@ export class Following {
     const current = () => ({
       database: upstream.database,
       databaseId: database.databaseId,
-      shown: database.shownPosition(),
+      shown: database.visiblePosition(),
       identity,
     });
     const { seedFrom } = backups;
@@ -330,10 +330,10 @@ export class Following {
       identity,
       changes: {
         wait: (signal) => changes.wait(current(), signal),
-        status: () => changes.status(database.shownPosition()),
+        status: () => changes.status(database.visiblePosition()),
       },
       sharing: changes.streams,
-      isNews: (reason) => changes.isNews(reason),
+      isNewReason: (reason) => changes.isNewReason(reason),
       ...before,
       repairs: this.#repairOptions(database),
       latestOperation: () => {
@@ -344,7 +344,7 @@ export class Following {
       // In a group, only members of the latest term may be followed.
       mayLowerTerm: !isInGroup,
       explainDivergence: (error) => explainDivergence({ database, isInGroup, upstreams }, error),
-      onUpstreamPath: (path, upstreamVersions) => this.learnPath(path, upstreamVersions),
+      onUpstreamPath: (path, upstreamVersions) => this.setUpstreamPath(path, upstreamVersions),
     };
     const { snapshotSchedule } = database.settings.replication;
     if (snapshotSchedule === undefined) {
@@ -436,7 +436,7 @@ export class Following {
     const publications = this.#publications;
     this.#publications = [];
     await Promise.all([replicator, scrubber, member, ...publications].map((one) => one?.[Symbol.asyncDispose]()));
-    this.learnPath(upstreamPath);
+    this.setUpstreamPath(upstreamPath);
   }
 
   /**

@@ -72,7 +72,7 @@ export class SharedStreams implements StreamSharing {
     }
   }
 
-  noteStreaming(): void {
+  reportStreaming(): void {
     if (this.#blocked !== undefined) {
       this.markReachable();
       this.#options.connectNow();

@@ -129,7 +129,7 @@ export class LocalMember implements MemberDatabase {
   }
 
   silentMs(): number {
-    return this.#managed.opened?.writerSilentMs() ?? 0;
+    return this.#managed.opened?.writerStalledMs() ?? 0;
   }
 
   unusedMs(): number | undefined {

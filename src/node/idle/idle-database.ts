@@ -46,7 +46,7 @@ export function idleDatabase(database: Database, remembered: Remembered): IdleDa
     databaseId,
     ...remembered,
     positions: database.positions(),
-    shown: database.shownPosition(),
+    shown: database.visiblePosition(),
     firstTxId: source.firstTxId(),
     logBytes: gauges.logBytes,
     databaseBytes: source.databaseBytes(),

@@ -25,7 +25,7 @@ const batchMs = 5;
 /** Maximum number of replicas in one message. */
 const maxReplicasPerMessage = 500;
 
-/** Milliseconds for which a repeated reason for a lost connection does not count as new; see `isNews`. */
+/** Milliseconds for which a repeated reason for a lost connection does not count as new; see `isNewReason`. */
 const repeatedReasonMs = 60_000;
 
 /** Maximum number of outdated idle replicas that are opened to catch up at the same time. Requests need the other slots for opening. */
@@ -145,7 +145,7 @@ export class UpstreamChanges implements ChannelListener<AwaitChangesResponse>, D
   }
 
   /** Whether no replica here has lost its connection to this upstream for the same reason in the last minute. */
-  isNews(reason: string): boolean {
+  isNewReason(reason: string): boolean {
     const nowMs = this.#options.runtime.clock.monotonicMs();
     for (const [known, atMs] of this.#reasons) {
       if (nowMs - atMs >= repeatedReasonMs) {

@@ -212,14 +212,14 @@ export class WaitingReplicas {
 }
 
 function recordVersions({ replicaId, versions }: WaitingReplica, database: FollowedDatabase | undefined): void {
-  database?.opened?.knownReplicas.noteVersions(replicaId, checkedVersions(versions));
+  database?.opened?.knownReplicas.updateVersions(replicaId, checkedVersions(versions));
 }
 
 /** The end of the log; undefined if the database is neither open nor idle. */
 function lastPosition(database: FollowedDatabase | undefined): Position | undefined {
   const { opened, idle } = database ?? {};
   // Use the end of the log, not the applied position: a delayed replica has logged more than it has applied.
-  return opened?.shownPosition(opened.positions().tip) ?? idle?.shown;
+  return opened?.visiblePosition(opened.positions().tip) ?? idle?.shown;
 }
 
 function isCopy({ databaseId }: WaitingReplica, database: FollowedDatabase | undefined): boolean {

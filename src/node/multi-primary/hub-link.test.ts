@@ -119,7 +119,7 @@ class Hub {
 /** The replica of the hub on the node of a member. */
 const replicaFor = (member: Member) =>
   ({
-    shownPosition: () => at(1),
+    visiblePosition: () => at(1),
     sink: {
       subscribe: (listener: () => void) => {
         member.hubChanged = listener;

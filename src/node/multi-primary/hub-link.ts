@@ -285,7 +285,7 @@ export class HubLink implements AsyncDisposable {
     this.#subscribeTo(hub);
     const { rejoins = 0 } = this.#options.hub() ?? {};
     const isRewound = rejoins !== this.#rejoins;
-    const { txId, term } = hub.shownPosition();
+    const { txId, term } = hub.visiblePosition();
     // Until a replica that rejoins follows the hub again, it may still show the transactions that it discards.
     if (isRewound ? !this.#isHubReachable : txId === this.#lastPull?.hub.txId && term === this.#lastPull.hub.term) {
       return;

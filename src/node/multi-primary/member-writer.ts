@@ -125,7 +125,7 @@ export class MemberWriter implements Writer {
         },
       );
     }
-    return database.shownPosition();
+    return database.visiblePosition();
   }
 }
 

@@ -26,7 +26,7 @@ export async function mergeInto(
   const merged = await merging.merged(databaseId);
   const diverged = isDiverged ? await memberName({ databaseId, writer }) : undefined;
   if (diverged !== undefined) {
-    merging.noteDiverged(diverged);
+    merging.reportDiverged(diverged);
   }
   if (records.length === 0) {
     return merged;

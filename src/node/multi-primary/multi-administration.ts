@@ -8,17 +8,17 @@ import {
   addWritersSql,
   conflictsTableSql,
   hubNameOf,
+  initializeMemberFile,
   isOtherCopy,
   membersTableSql,
   noTransaction,
   requireReaders,
   resolversTableSql,
-  startTaking,
 } from '../../sqlite/interface.ts';
-import { addCopy, refuseIfNeeded } from '../databases/database-catalog.ts';
+import { addCopy, refuseIfDependedOn } from '../databases/database-catalog.ts';
 import type { NodeAddress } from '../following/follow-settings.ts';
 import type { Node } from '../node.ts';
-import { hasPart } from '../publications/source-check.ts';
+import { exchangesRows } from '../publications/source-check.ts';
 import { HubConnection } from './hub-connection.ts';
 import { hubNodesFile } from './hub-nodes.ts';
 import { endSharing } from './hub-sharing.ts';
@@ -184,7 +184,7 @@ export class MultiAdministration {
   async #copy(name: string, hub: Database, { databaseId, lastKeys }: CopiedMember): Promise<void> {
     const settings = { role: 'primary', replication: { enabled: false } } as const;
     await addCopy(this.#node.databases, name, { source: hub, databaseId, settings }, ({ file, position }) =>
-      startTaking(file, { source: hub.databaseId ?? new Uint8Array(), position, lastKeys }),
+      initializeMemberFile(file, { source: hub.databaseId ?? new Uint8Array(), position, lastKeys }),
     );
   }
 
@@ -199,7 +199,7 @@ export class MultiAdministration {
     const { kind, isPartial } = managed.specification;
     const isSubscriber = kind === 'replica' && isPartial;
     if (isSubscriber) {
-      refuseIfNeeded(name, databases.list());
+      refuseIfDependedOn(name, databases.list());
       // Although it is a primary now, the subscriber refuses writes until its definition is removed below.
       await databases.change(name, (_name, current) => ({
         ...current,
@@ -241,7 +241,7 @@ export class MultiAdministration {
   /** Whether a primary was a member until an interrupted `leave`, which has not deleted the replica of the hub. */
   async #hasLeft(name: string): Promise<boolean> {
     const replica = this.#node.databases.find(hubNameOf(name));
-    return replica?.specification.kind === 'replica' && hasPart(await replica.wake());
+    return replica?.specification.kind === 'replica' && exchangesRows(await replica.wake());
   }
 
   /** Deletes the replica of the hub on all nodes of a former member. */

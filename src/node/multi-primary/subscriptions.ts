@@ -75,7 +75,7 @@ export async function subscribe(
     });
   });
   const lastKeys = member === '' ? [] : await findLastKeys(publication, writer);
-  return { ...publication.shownPosition(), lastKeys };
+  return { ...publication.visiblePosition(), lastKeys };
 }
 
 /** Refuses an invalid id, and the id of the hub or the publication: that database would mistake itself for the member. */

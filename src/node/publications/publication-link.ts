@@ -3,7 +3,7 @@ import type { Database } from '../../database/interface.ts';
 import { isQuorateError, QuorateError } from '../../errors/interface.ts';
 import { hasContact } from '../../replication/interface.ts';
 import type { Runtime } from '../../runtime/interface.ts';
-import { type CopyProgress, maxUnstored } from '../../sqlite/interface.ts';
+import { type CopyProgress, maxUnstoredTransactions } from '../../sqlite/interface.ts';
 import { WokenTask } from '../multi-primary/woken-task.ts';
 import type { OtherDatabase } from '../node-services.ts';
 
@@ -67,7 +67,7 @@ export class PublicationLink implements AsyncDisposable {
     const progress = this.#progress;
     const error = this.#pullTask.error ?? this.#upstreamError;
     const { sourceName: source } = this.#options;
-    const lagTransactions = Math.max(0, (this.#options.source()?.opened?.shownPosition().txId ?? 0) - takenTxId);
+    const lagTransactions = Math.max(0, (this.#options.source()?.opened?.visiblePosition().txId ?? 0) - takenTxId);
     return { source, takenTxId, lagTransactions, progress, error, retry: () => this.#pullTask.retry() };
   }
 
@@ -91,7 +91,7 @@ export class PublicationLink implements AsyncDisposable {
   #check(): void {
     this.#checkTask.wake();
     const source = this.#options.source()?.opened;
-    if (source !== this.#subscription?.source || source?.shownPosition().txId !== this.#takenTxId) {
+    if (source !== this.#subscription?.source || source?.visiblePosition().txId !== this.#takenTxId) {
       this.#pullTask.wake();
     }
   }
@@ -129,8 +129,8 @@ export class PublicationLink implements AsyncDisposable {
     if (progress !== undefined) {
       this.#pullTask.wake();
     }
-    // The stored position can be up to `maxUnstored` transactions behind, and a pull after a restart reads the source's log from there.
-    source.source.keep(this.#readerName, Math.max(source.source.firstTxId(), hub.txId - maxUnstored));
+    // The stored position can be up to `maxUnstoredTransactions` transactions behind, and a pull after a restart reads the source's log from there.
+    source.source.keep(this.#readerName, Math.max(source.source.firstTxId(), hub.txId - maxUnstoredTransactions));
   }
 
   /** The error for a source whose schema no longer fits the definition of the publication. */

@@ -4,7 +4,7 @@ import { mergedTransaction, sourceOf } from '../../sqlite/interface.ts';
 import type { OtherDatabase } from '../node-services.ts';
 
 /** Whether a database is a hub, member, publication or collection, or a replica of one, which would exchange rows once it is primary. */
-export function hasPart({ merging, gauges }: Database): boolean {
+export function exchangesRows({ merging, gauges }: Database): boolean {
   return merging.part() !== undefined || gauges.isPartial;
 }
 
@@ -24,7 +24,7 @@ export function lacksSource(replica: Database, find: (name: string) => OtherData
   return databaseId === undefined || mergedTransaction(filePath, databaseId).txId === 0;
 }
 
-export function onlyAPart(name: string): QuorateError {
+export function partialCopyCannotLead(name: string): QuorateError {
   return new QuorateError(
     'WRONG_ROLE',
     `${name} contains only a part of another database, so it cannot become primary`,

@@ -9,7 +9,7 @@ import {
   inverseOperations,
   ReplicaConnection,
   removeDatabaseFile,
-  takePresentNames,
+  renameToPresentNames,
 } from '../../sqlite/interface.ts';
 import { openPastBackup, PastLog } from './past-log.ts';
 import type { CopyRequest, CopyStep, PastCopy } from './types.ts';
@@ -162,7 +162,10 @@ async function* copyFromBackup(
   }
   const { end } = await restored;
   const file = await fileOf(context);
-  yield { kind: 'done', copy: { file, txId: end.txId, hash: undefined, names: takePresentNames(source.file, file) } };
+  yield {
+    kind: 'done',
+    copy: { file, txId: end.txId, hash: undefined, names: renameToPresentNames(source.file, file) },
+  };
 }
 
 async function fileOf(context: DatabaseContext): Promise<string> {

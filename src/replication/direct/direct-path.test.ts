@@ -43,7 +43,7 @@ class Upstream {
       },
       tipBytes: () => this.#tip,
       bytesAt: async (txId) => txId,
-      cutCount: () => 0,
+      truncationCount: () => 0,
       firstTxId: () => 1,
       acknowledge: () => {},
       connected: () => {},

@@ -91,7 +91,7 @@ function startSession(
     runtime: node.runtime,
     limits: node.options.replicationLimits,
     indirectReplicas: reportedReplicas(managed.require().gauges.knownReplicas()),
-    onUpstreamPath: (path, versions) => managed.following.learnPath(path, versions),
+    onUpstreamPath: (path, versions) => managed.following.setUpstreamPath(path, versions),
     onStreaming: () => {
       state = 'streaming';
       const isLeft = (error: unknown) =>
@@ -100,7 +100,7 @@ function startSession(
     },
     onEnd: () => {
       releaseStream();
-      managed.following.learnPath([]);
+      managed.following.setUpstreamPath([]);
     },
   });
   session.start(channel).catch((error: unknown) => session.end(asQuorateError(error)));

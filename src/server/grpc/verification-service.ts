@@ -95,7 +95,7 @@ function comparisonMethods(node: Node): ComparisonMethods {
         const wanted = { table, range: rangeOf(range), limits: { ...pageLimits, content } };
         const { rows, done } = await (await local(request)).ask(markerOf(request), 'rows', wanted);
         if (callerReports !== true) {
-          databases.get(database).copyRepair.noteEarlierCaller(`${identity.user}@${address}`, table);
+          databases.get(database).copyRepair.recordLegacyCaller(`${identity.user}@${address}`, table);
         }
         return { rows: rows.map(wireRow), done };
       },

@@ -6,7 +6,7 @@ import {
   type SqlValue,
   type Statement,
   type StatementText,
-  splitInTurns,
+  splitCooperatively,
   splitStatements,
 } from '../../sqlite/interface.ts';
 import type { WireStatement } from './request-decoder.ts';
@@ -65,7 +65,7 @@ export class SqlTexts {
   /** Analyses a text with several statements. @throws QuorateError MESSAGE_TOO_LARGE */
   async all(sql: string, maxStatements: number): Promise<readonly StatementText[]> {
     refuseNul(sql);
-    const statements = await splitInTurns(sql, { maxStatements, turn: () => this.#longWork.turn() });
+    const statements = await splitCooperatively(sql, { maxStatements, turn: () => this.#longWork.turn() });
     if (statements.length > maxStatements) {
       throw new QuorateError('MESSAGE_TOO_LARGE', `the text exceeds the limit of ${maxStatements} statements`, {
         hint: 'Split it into several requests, or raise hrana-max-batch-steps.',

@@ -268,7 +268,7 @@ function writerMetrics(metrics: MetricsText, { node }: HttpContext, database: st
   countMetrics(metrics, opened, labels);
   const { writerStallTimeoutMs } = node.options.limits;
   const silent = 'Time that the writer has spent in the current statement or fsync.';
-  metrics.gauge('quorate_writer_silent_seconds', silent, opened.writerSilentMs() / millisecondsPerSecond, labels);
+  metrics.gauge('quorate_writer_silent_seconds', silent, opened.writerStalledMs() / millisecondsPerSecond, labels);
   const stallLimit = writerStallTimeoutMs / millisecondsPerSecond;
   metrics.gauge('quorate_writer_silent_seconds_limit', 'Option writer-stall-timeout.', stallLimit, labels);
   const stalls = 'Times that the writer exceeded writer-stall-timeout.';

@@ -104,7 +104,7 @@ export class OperationApplier {
   }
 
   /** Whether a record since the last call says that the primary has compacted its file. */
-  takeCompaction(): boolean {
+  consumeCompactionRequest(): boolean {
     const due = this.#compactionDue;
     this.#compactionDue = false;
     return due;

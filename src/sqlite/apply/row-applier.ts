@@ -234,7 +234,7 @@ function insertReplacing(db: DatabaseSync, table: TableShape, writer: TableWrite
       writer.apply(wholeRow(rowItems.insert, row));
       return removed;
     } catch (error) {
-      const clashing = clashingRow(db, table, row, mapSqliteError(error).message);
+      const clashing = conflictingRow(db, table, row, mapSqliteError(error).message);
       if (clashing === undefined) {
         throw error;
       }
@@ -247,7 +247,7 @@ function insertReplacing(db: DatabaseSync, table: TableShape, writer: TableWrite
 /**
  * The row with the conflicting unique values, based on the columns that SQLite reports: `UNIQUE constraint failed: t.a, t.b`.
  */
-export function clashingRow(
+export function conflictingRow(
   db: DatabaseSync,
   table: TableShape,
   row: StoredRow,

@@ -67,7 +67,7 @@ export function valueLimit(maxValueBytes: number | undefined): Pick<DatabaseSync
  * Access to a file for reading when SQLite cannot write next to it. It is for a single use: afterwards the disk may have space
  * again.
  */
-export interface MakeshiftAccess {
+export interface FallbackAccess {
   /** @throws QuorateError UNAVAILABLE when the file may have been changed since it was opened */
   check(): void;
 }
@@ -78,7 +78,7 @@ export interface MakeshiftAccess {
  * own index of the WAL (`readonly_shm`), and it needs neither if there is no WAL and no writer (`immutable`,
  * https://sqlite.org/wal.html#read_only_databases).
  */
-export function openReadable<T>(path: string, open: (location: string, access?: MakeshiftAccess) => T): T {
+export function openReadable<T>(path: string, open: (location: string, access?: FallbackAccess) => T): T {
   try {
     // On a read-only disk, SQLite might open the file normally, but then conflict with a later writer.
     return isReadOnlyStorage(path) ? openWithoutSharedMemory(path, open) : open(path);
@@ -90,7 +90,7 @@ export function openReadable<T>(path: string, open: (location: string, access?: 
   }
 }
 
-function openWithoutSharedMemory<T>(path: string, open: (location: string, access: MakeshiftAccess) => T): T {
+function openWithoutSharedMemory<T>(path: string, open: (location: string, access: FallbackAccess) => T): T {
   const url = pathToFileURL(path).href;
   try {
     return open(`${url}?readonly_shm=1`, { check: () => {} });

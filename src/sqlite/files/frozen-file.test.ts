@@ -62,7 +62,7 @@ test('commits checkpoint a long WAL until the caller does so', () => {
   write(primary, 11, manyPages);
   const checkpointed = readFileSync(file);
   assert.ok(!before.equals(checkpointed));
-  primary.takeCheckpoints();
+  primary.disableAutoCheckpoints();
   write(primary, 12, manyPages);
   assert.ok(checkpointed.equals(readFileSync(file)));
   assert.ok(primary.hasLongWal);

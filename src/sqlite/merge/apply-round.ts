@@ -5,7 +5,7 @@
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { assertInvariant, type QuorateError } from '../../errors/interface.ts';
 import { laterPosition, type Position } from '../../position/interface.ts';
-import { clashingRow } from '../apply/row-applier.ts';
+import { conflictingRow } from '../apply/row-applier.ts';
 import { wholeRow } from '../apply/table-writer.ts';
 import { orphanSql } from '../capture/foreign-keys.ts';
 import {
@@ -240,7 +240,7 @@ export class ApplyRound {
     const rows = [...pending].filter((row) => tableOf(row) === name || !tables.has(tableOf(row)));
     for (const key of rows.map((row) => new ByteReader(keyBytesOf(row)).value())) {
       if (table !== undefined && typeof key === 'bigint' && connection.capture.keys?.retire(table, key)) {
-        connection.noteSequence(name);
+        connection.markSequenceChanged(name);
       }
     }
   }
@@ -410,7 +410,7 @@ export class ApplyRound {
   }
 
   #displace(table: TableShape, row: StoredRow, cause: QuorateError): void {
-    const clashing = clashingRow(this.#parts.connection.db, table, row, cause.message);
+    const clashing = conflictingRow(this.#parts.connection.db, table, row, cause.message);
     const before = this.#applied.size;
     // SQLite does not say which row clashes in an index of an expression.
     const rows = clashing === undefined ? this.#differentRows(table) : [rowId(table.name, clashing.key)];
@@ -500,7 +500,7 @@ export interface ComparedRows {
  * Where a round that needs several transactions continues. After an interruption, a publication resumes its comparison, and a member starts
  * it again.
  */
-export interface TakeRest {
+export interface ApplyContinuation {
   /** Position of the hub whose later changes must still be applied. */
   readonly reached: Position;
   readonly comparison: Comparison | undefined;
@@ -508,12 +508,12 @@ export interface TakeRest {
 }
 
 /** Resumes a round, from the stored position if another round has advanced that further in between. */
-export function continued(rest: TakeRest, stored: MergePosition | undefined): TakeRest {
+export function continued(rest: ApplyContinuation, stored: MergePosition | undefined): ApplyContinuation {
   return stored === undefined ? rest : { ...rest, reached: laterPosition(rest.reached, stored.merged) };
 }
 
 /** Whether nothing is left to apply from a snapshot. */
-export function isCaughtUp({ reached, comparison }: TakeRest, snapshot: HubSnapshot): boolean {
+export function isCaughtUp({ reached, comparison }: ApplyContinuation, snapshot: HubSnapshot): boolean {
   return comparison === undefined && reached.txId === snapshot.position.txId;
 }
 

@@ -41,7 +41,7 @@ export interface MergeConnection {
   /** Runs an action without the triggers of the schema. */
   asReplication<Result>(action: () => Result): Result;
   /** Logs the value of an AUTOINCREMENT table at the end of the client transaction. */
-  noteSequence(table: string): unknown;
+  markSequenceChanged(table: string): unknown;
 }
 
 interface ApplyContext {
@@ -58,7 +58,7 @@ export function retireKey(
 ): void {
   const isSubscriber = connection.catalogue.current.tables.has(publicationTable) && snapshot.published === undefined;
   if (isSubscriber && connection.capture.keys?.retire(table, key)) {
-    connection.noteSequence(table.name);
+    connection.markSequenceChanged(table.name);
   }
 }
 
@@ -160,7 +160,7 @@ export class CapturedRows {
     const { writer, writes } = this.#open(table);
     connection.capture.triggers.install(writes.tables);
     if (table.autoincrement) {
-      connection.noteSequence(table.name);
+      connection.markSequenceChanged(table.name);
     }
     const apply = () => ({ changes: Number(writer.apply(change)), lastInsertRowid: 0n });
     try {

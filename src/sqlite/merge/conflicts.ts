@@ -90,7 +90,7 @@ type Read = (sql: string) => Promise<readonly (readonly unknown[])[]>;
 
 /**
  * The statements that write the lost values of conflicts again, for one transaction: they change the rows, or insert them if they are
- * deleted. If a row has changed since it was read, `isOvertaken` is true for their error.
+ * deleted. If a row has changed since it was read, `isConcurrentChangeError` is true for their error.
  * @param isForced overwrite later changes, or apply conflicts again
  */
 export async function restorationOf(
@@ -130,7 +130,7 @@ function withConfirmation({ id }: Conflict, change: string | undefined): string[
 }
 
 /** Whether the statements of `restorationOf` have failed because a row changed after it was read. See `withConfirmation`. */
-export function isOvertaken({ message }: { readonly message: string }): boolean {
+export function isConcurrentChangeError({ message }: { readonly message: string }): boolean {
   return message.includes('quorate_conflicts.at');
 }
 

@@ -17,6 +17,7 @@ import { PublishedContent } from '../publications/published-content.ts';
 import { StateTable } from '../schema/internal-schema.ts';
 import { quoteIdentifier } from '../sql/tokenizer.ts';
 import {
+  type ApplyContinuation,
   ApplyRound,
   type ComparedRows,
   type Comparison,
@@ -27,7 +28,6 @@ import {
   isCaughtUp,
   type Released,
   rowCostFraction,
-  type TakeRest,
 } from './apply-round.ts';
 import { CapturedRows, type MergeConnection } from './captured-rows.ts';
 import { HubChanges, PendingRows } from './hub-changes.ts';
@@ -50,7 +50,7 @@ import { tablesWithRules } from './row-resolver.ts';
 import { SourceSchemas } from './source-schemas.ts';
 
 /** The result of one transaction of a round. */
-export interface TakenRows {
+export interface AppliedRows {
   /** Transaction of the hub up to which this database has its content. */
   readonly hub: Position;
   /** Transaction of this database up to which the hub has all changes of clients. */
@@ -62,13 +62,13 @@ export interface TakenRows {
   /** Rows with changes that the hub has not merged yet. */
   readonly pendingRows: number;
   /** What the next transaction must continue with, because this one has become large. */
-  readonly rest?: TakeRest | undefined;
+  readonly rest?: ApplyContinuation | undefined;
   /** Only set if a publication has stored its progress, so that any later round can resume from it. */
   readonly progress?: CopyProgress | undefined;
 }
 
 /** Number of transactions of a source after which a publication stores its position, even if nothing in it has changed. */
-export const maxUnstored = 1000;
+export const maxUnstoredTransactions = 1000;
 
 /** Size of the changes after which a transaction ends, because clients wait while it runs. */
 const defaultMaxBytes = 16 * 1024 * 1024;
@@ -117,7 +117,7 @@ export class HubChangeApplier implements Disposable {
   }
 
   /** Runs one transaction of a round. @param rest where the previous transaction has stopped, if it has not applied everything */
-  apply(hub: HubReplica, rest?: TakeRest): TakenRows {
+  apply(hub: HubReplica, rest?: ApplyContinuation): AppliedRows {
     const content = this.#content.find(hub);
     assertInvariant(content !== undefined || !hub.isPublished, 'a publication has a definition');
     if (hub.isRewound && rest === undefined) {
@@ -134,7 +134,7 @@ export class HubChangeApplier implements Disposable {
     }
   }
 
-  #applySnapshot(hub: HubReplica, snapshot: HubSnapshot, rest: TakeRest | undefined): TakenRows {
+  #applySnapshot(hub: HubReplica, snapshot: HubSnapshot, rest: ApplyContinuation | undefined): AppliedRows {
     const before = this.#positions.find(positionId(hub));
     const termStarts = this.#state.termStarts();
     this.#requireOwnHistory(hub, snapshot, before);
@@ -180,13 +180,21 @@ export class HubChangeApplier implements Disposable {
   }
 
   /** Stores in a publication how far its comparison has got. Returns undefined if the comparison has ended, or cannot be resumed. */
-  #storeProgress(before: MergePosition | undefined, next: TakeRest, snapshot: HubSnapshot): CopyProgress | undefined {
+  #storeProgress(
+    before: MergePosition | undefined,
+    next: ApplyContinuation,
+    snapshot: HubSnapshot,
+  ): CopyProgress | undefined {
     const mayChange = next.comparison !== undefined || before?.merged.txId === unknownPosition.txId;
     const { source = '' } = snapshot.published ?? {};
     return mayChange && storeCopyProgress(this.#connection, source, next) ? copyProgress(snapshot, next) : undefined;
   }
 
-  #startOf(before: MergePosition | undefined, snapshot: HubSnapshot, isCompared: boolean | undefined): TakeRest {
+  #startOf(
+    before: MergePosition | undefined,
+    snapshot: HubSnapshot,
+    isCompared: boolean | undefined,
+  ): ApplyContinuation {
     const isInterrupted = before?.merged.txId === unknownPosition.txId && !isCompared;
     const { source } = snapshot.published ?? {};
     const interrupted =
@@ -207,9 +215,9 @@ export class HubChangeApplier implements Disposable {
    * Whether a publication need not store its new position, because nothing in it has changed. Otherwise each write to the source would
    * be a transaction in all of its publications.
    */
-  #isUnchanged(before: MergePosition | undefined, next: TakeRest, snapshot: HubSnapshot): boolean {
+  #isUnchanged(before: MergePosition | undefined, next: ApplyContinuation, snapshot: HubSnapshot): boolean {
     const since = before?.merged.txId ?? unknownPosition.txId;
-    const isWithinLimit = since <= next.reached.txId && next.reached.txId - since < maxUnstored;
+    const isWithinLimit = since <= next.reached.txId && next.reached.txId - since < maxUnstoredTransactions;
     const hasChanges = snapshot.published === undefined || this.#connection.capture.buffer.length > 0;
     const isUnchanged = !hasChanges && isCaughtUp(next, snapshot) && isWithinLimit;
     this.#unchanged = isUnchanged ? { since, through: next.reached } : undefined;
@@ -418,7 +426,7 @@ function compareRows(
   round: ApplyRound,
   wanted: Comparison | undefined,
   { lacksLog, start: { compared: before } }: RoundStart,
-): Pick<TakeRest, 'comparison' | 'compared'> {
+): Pick<ApplyContinuation, 'comparison' | 'compared'> {
   const { changes: taken } = round;
   const comparison = wanted && round.compare(wanted);
   const different = round.changes - taken;
@@ -441,7 +449,7 @@ interface ReadChanges {
 interface RoundStart {
   readonly hub: HubReplica;
   readonly snapshot: HubSnapshot;
-  readonly start: TakeRest;
+  readonly start: ApplyContinuation;
   /** See `isAtomic`. */
   readonly isAtomic: boolean;
   /** Whether the log begins after changes that the hub may lack. */
@@ -458,7 +466,7 @@ interface RoundEnd {
   readonly rows: number;
   /** Whether this transaction has applied all released and changed rows, and not only some of them. */
   readonly isAllApplied: boolean;
-  readonly next: TakeRest;
+  readonly next: ApplyContinuation;
   /** The last transaction of this database whose result on the hub is known. */
   readonly merged: Position;
 }
@@ -555,7 +563,7 @@ export interface CopyProgress {
 function storeCopyProgress(
   { db, run }: Pick<MergeConnection, 'db' | 'run'>,
   source: string,
-  { reached, comparison, compared }: TakeRest,
+  { reached, comparison, compared }: ApplyContinuation,
 ): boolean {
   const isStored = comparison !== undefined && !comparison.tables.includes(publicationTable);
   const after = comparison?.after && encodeValues(comparison.after).toString('hex');
@@ -576,7 +584,7 @@ export function copyingStatement(db: DatabaseSync): StatementSync | undefined {
 }
 
 /** Where an interrupted copy continues; undefined if it must start again. */
-function storedCopyProgress({ db }: Pick<MergeConnection, 'db'>, source: string): TakeRest | undefined {
+function storedCopyProgress({ db }: Pick<MergeConnection, 'db'>, source: string): ApplyContinuation | undefined {
   const sql = `SELECT progress FROM main.${publicationTable} WHERE source = ? AND progress IS NOT NULL`;
   const row = db.prepare(sql).get(source);
   if (row === undefined) {
@@ -587,7 +595,7 @@ function storedCopyProgress({ db }: Pick<MergeConnection, 'db'>, source: string)
 }
 
 /** Estimates the progress from the rowid ranges of the source, because counting its rows would take long. */
-function copyProgress({ db, catalogue }: HubSnapshot, { comparison, compared }: TakeRest): CopyProgress {
+function copyProgress({ db, catalogue }: HubSnapshot, { comparison, compared }: ApplyContinuation): CopyProgress {
   let all = 0;
   let done = 0;
   for (const { name, keyColumns, keyedByPrimaryKey } of catalogue.current.tables.values()) {

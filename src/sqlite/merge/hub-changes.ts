@@ -185,13 +185,13 @@ export function mergeOf(operations: Uint8Array, databaseId: Uint8Array): MergeOp
 }
 
 /** The hub's position that a member had applied before and after one of its records. */
-export interface TakenPositions {
+export interface AppliedHubPositions {
   readonly before: Position;
   readonly after: Position;
 }
 
 /** Reads these positions from a member's record; undefined if the record has applied no changes of the hub. */
-export function takenPositions(operations: Uint8Array): TakenPositions | undefined {
+export function appliedHubPositions(operations: Uint8Array): AppliedHubPositions | undefined {
   const merges = mergePayload(operations) === undefined ? [] : [...listOperations(operations)];
   // The last `merge` operation counts, because the earlier ones remove the positions of former hubs.
   const last = merges.findLast(({ kind }) => kind === operationKinds.merge);

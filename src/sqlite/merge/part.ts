@@ -4,7 +4,7 @@
  */
 import type { DatabaseSync } from 'node:sqlite';
 import type { Position } from '../../position/interface.ts';
-import { type MakeshiftAccess, openDatabaseFile, openReadable } from '../files/database-file.ts';
+import { type FallbackAccess, openDatabaseFile, openReadable } from '../files/database-file.ts';
 import { hubNameOf, type MultiPart } from '../multi-part.ts';
 import { operationKinds } from '../operations/operation-format.ts';
 import type { DatabaseIdentity } from '../primary-options.ts';
@@ -69,7 +69,7 @@ export function partIn(db: DatabaseSync, { name, databaseId } = unidentified): M
 
 /** Like `partIn`, for a file that may be in use, or on a full or read-only disk. */
 export function partOfFile(file: string, identity: DatabaseIdentity): MultiPart | undefined {
-  const read = (location: string, access?: MakeshiftAccess) => {
+  const read = (location: string, access?: FallbackAccess) => {
     using db = openDatabaseFile(location, { readOnly: true });
     const part = partIn(db, identity);
     access?.check();
@@ -104,7 +104,7 @@ interface CopiedHub {
 }
 
 /** Removes the idempotency keys from the closed file of a copy: nobody has written to the new database yet. */
-export function forgetKeys(file: string): void {
+export function clearIdempotencyKeys(file: string): void {
   translated(() => {
     using db = openDatabaseFile(file);
     createInternalTables(db);
@@ -115,7 +115,7 @@ export function forgetKeys(file: string): void {
 /**
  * Marks the closed file of a new member as a copy of the hub's content at a position, so that its first round applies only later changes.
  */
-export function startTaking(file: string, { source, position, lastKeys = [] }: CopiedHub): void {
+export function initializeMemberFile(file: string, { source, position, lastKeys = [] }: CopiedHub): void {
   translated(() => {
     using db = openDatabaseFile(file);
     createInternalTables(db);
@@ -135,7 +135,7 @@ export function mergedTransaction(file: string, databaseId: Uint8Array): MergedT
 }
 
 /** How far the file of a member or publication, which may be in use, has applied the changes of another database. */
-export function takenPosition(file: string, sourceId: Uint8Array): MergePosition {
+export function appliedHubPosition(file: string, sourceId: Uint8Array): MergePosition {
   return readPositions(file, (positions) => positions.find(sourceId) ?? never);
 }
 

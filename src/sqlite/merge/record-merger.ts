@@ -70,7 +70,7 @@ interface MergedRecords {
   /** Describes the record that the hub will write. */
   readonly next: Omit<KeyedTransaction, 'key'>;
   /** Whether an error with several records may roll back the whole batch; see `PrimaryConnection.beginClient`. */
-  readonly undoesGroup?: boolean | undefined;
+  readonly undoesBatch?: boolean | undefined;
   /** Called unless all records are merged already. Throws if there is no room for them. */
   readonly checkRoom?: () => void;
 }
@@ -84,7 +84,7 @@ export function isRefusal({ code }: QuorateError): boolean {
  * Splits a member's records into runs that the hub merges as one transaction, which takes half as long. A run has a single timestamp in
  * milliseconds, by which conflicts are decided. A record with an idempotency key needs a transaction of its own.
  */
-export function mergedTogether(records: Iterable<MemberRecord>): MemberRecord[][] {
+export function splitIntoMergeRuns(records: Iterable<MemberRecord>): MemberRecord[][] {
   const batches: MemberRecord[][] = [];
   let timeMs: number | undefined;
   for (const record of records) {
@@ -106,7 +106,7 @@ export function mergedTogether(records: Iterable<MemberRecord>): MemberRecord[][
 export function mergeRecords(
   connection: PrimaryConnection,
   merger: RecordMerger,
-  { databaseId, records: received, scope, now, next, undoesGroup, checkRoom }: MergedRecords,
+  { databaseId, records: received, scope, now, next, undoesBatch, checkRoom }: MergedRecords,
 ): CapturedTransaction {
   merger.setScope(scope);
   const first = received.findIndex((record) => !merger.isKnown(databaseId, record));
@@ -117,7 +117,7 @@ export function mergeRecords(
   }
   checkRoom?.();
   if (records.length > 1) {
-    connection.beginClient(undefined, undoesGroup);
+    connection.beginClient(undefined, undoesBatch);
     merger.merge(databaseId, records, now);
     return connection.endClient();
   }

@@ -1,7 +1,7 @@
 /** A row is its primary key, whatever its hidden rowid is. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { conflictOf, conflictsSql, isOvertaken, restorationOf } from './conflicts.ts';
+import { conflictOf, conflictsSql, isConcurrentChangeError, restorationOf } from './conflicts.ts';
 import { Trio } from './testing/merge-trio.ts';
 
 const conflicts = 'SELECT key, rule, kept, lost FROM quorate_conflicts';
@@ -207,7 +207,7 @@ for (const [way, transactions] of Object.entries(replacements)) {
     const { obstacles } = await forcedRestoration(group);
     assert.match(obstacles[0]?.message ?? '', /conflict 1 no longer identifies its row/);
     assert.equal(obstacles[0]?.yieldsToForce, false);
-    assert.throws(() => group.write(group.hub, ...prepared.statements), isOvertaken);
+    assert.throws(() => group.write(group.hub, ...prepared.statements), isConcurrentChangeError);
   });
 }
 

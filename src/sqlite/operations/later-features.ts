@@ -14,7 +14,7 @@ const laterFeatures = [
 export type LaterFeature = (typeof laterFeatures)[number]['name'];
 
 /** A replica of this database, with what is known about the records that it can apply. */
-export interface RecordReader {
+export interface ReplicaCapabilities {
   readonly replicaName: string;
   /** Highest kind of operation that it can apply, if that is known. */
   readonly latestOperation?: number | undefined;
@@ -30,7 +30,7 @@ export interface MissingUpgrade {
 }
 
 /** Undefined if all known replicas can follow everything. */
-export function missingUpgrade(readers: readonly RecordReader[]): MissingUpgrade | undefined {
+export function missingUpgrade(readers: readonly ReplicaCapabilities[]): MissingUpgrade | undefined {
   const refused = laterFeatures.filter(({ since }) => earlierThan(since, readers).length > 0);
   const latest = Math.max(...refused.map(({ since }) => since));
   return refused.length === 0
@@ -44,7 +44,7 @@ export function missingUpgrade(readers: readonly RecordReader[]): MissingUpgrade
  */
 export function requireReaders(
   feature: LaterFeature,
-  readers: readonly RecordReader[],
+  readers: readonly ReplicaCapabilities[],
   isUsed: () => boolean = () => true,
 ): void {
   const since = laterFeatures.find(({ name }) => name === feature)?.since ?? latestOperation;
@@ -60,7 +60,7 @@ export function requireReaders(
   }
 }
 
-function earlierThan(since: number, readers: readonly RecordReader[]): string[] {
+function earlierThan(since: number, readers: readonly ReplicaCapabilities[]): string[] {
   const earlier = readers.filter((reader) => (reader.latestOperation ?? latestOperation) < since);
   return earlier.map(({ replicaName }) => replicaName);
 }

@@ -3,7 +3,7 @@ import { deserialize, serialize } from 'node:v8';
 import type { SqlValue, StatementResult } from '../types.ts';
 import { ByteReader, RawText } from './byte-reader.ts';
 import { ByteWriter } from './byte-writer.ts';
-import type { RecordReader } from './later-features.ts';
+import type { ReplicaCapabilities } from './later-features.ts';
 
 /**
  * An empty array in the format of `v8.serialize`, which ignores the bytes after it. Earlier versions of Quorate that get such a record
@@ -29,7 +29,10 @@ type V8Result =
  * Encodes results in Quorate's own format, or with `v8.serialize` while a known replica may not read that. Every replica that reports its
  * versions reads Quorate's format.
  */
-export function encodeResults(results: readonly StatementResult[], readers: readonly RecordReader[]): Uint8Array {
+export function encodeResults(
+  results: readonly StatementResult[],
+  readers: readonly ReplicaCapabilities[],
+): Uint8Array {
   if (readers.some(({ versions }) => versions === undefined)) {
     return serialize(results.map(toV8));
   }

@@ -4,8 +4,8 @@ import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { test } from 'node:test';
 import { RandomSource } from '../../../test/random-source.ts';
-import type { TakeRest } from '../merge/apply-round.ts';
-import { HubChangeApplier, type TakenRows } from '../merge/hub-change-applier.ts';
+import type { ApplyContinuation } from '../merge/apply-round.ts';
+import { type AppliedRows, HubChangeApplier } from '../merge/hub-change-applier.ts';
 import { MergeNode } from '../merge/testing/merge-node.ts';
 import { collectionStatements } from './collection.ts';
 import type { CollectedSource } from './publication.ts';
@@ -38,7 +38,7 @@ class Collection implements Disposable {
   }
 
   /** One transaction. */
-  takeSome(source: CollectedSource, rest?: TakeRest): TakenRows {
+  takeSome(source: CollectedSource, rest?: ApplyContinuation): AppliedRows {
     const { node } = this;
     const hub = source.change === undefined ? (this.sources.get(source.name) as MergeNode) : node;
     const { connection, databaseId } = node;
@@ -46,13 +46,13 @@ class Collection implements Disposable {
       this.#appliers.get(source.name) ?? new HubChangeApplier(connection.merging, node, databaseId, this.#maxBytes);
     this.#appliers.set(source.name, applier);
     const records = (fromTxId: number) => hub.records(fromTxId);
-    let taken: TakenRows | undefined;
+    let taken: AppliedRows | undefined;
     node.transact(() => {
       connection.beginClient();
       taken = applier.apply({ databaseId: hub.databaseId, file: hub.file, records, source }, rest);
       return connection.endClient();
     }, false);
-    return taken as TakenRows;
+    return taken as AppliedRows;
   }
 
   /** Returns the number of changed rows. */

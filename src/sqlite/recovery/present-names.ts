@@ -18,7 +18,7 @@ export type PresentNames = readonly (readonly [before: string, now: string])[];
  * @param copyPath a file that nobody else uses
  * @returns nothing if no table was renamed, or if that is not known
  */
-export function takePresentNames(livePath: string, copyPath: string): PresentNames {
+export function renameToPresentNames(livePath: string, copyPath: string): PresentNames {
   using live = openDatabaseFile(livePath, { readOnly: true, readBigInts: true });
   using copy = openDatabaseFile(copyPath);
   const history = new SchemaHistory(live);

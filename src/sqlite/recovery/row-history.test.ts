@@ -6,7 +6,7 @@ import { test } from 'node:test';
 import { fc } from '../../../test/fast-check.ts';
 import { checkpointFile } from '../files/database-file.ts';
 import { ReplicatedPair } from '../testing/replicated-pair.ts';
-import { type PresentNames, takePresentNames } from './present-names.ts';
+import { type PresentNames, renameToPresentNames } from './present-names.ts';
 import { type RowChoice, RowComparison, rowKinds } from './row-comparison.ts';
 import { rowWrites, triggerPause } from './row-writes.ts';
 
@@ -24,7 +24,7 @@ class CopiedPair extends ReplicatedPair {
     checkpointFile(this.primaryFile);
     copyFileSync(this.primaryFile, this.copyFile);
     this.#runAll(since);
-    this.#names = takePresentNames(this.primaryFile, this.copyFile);
+    this.#names = renameToPresentNames(this.primaryFile, this.copyFile);
   }
 
   /** Transactions that fail have no effect. */

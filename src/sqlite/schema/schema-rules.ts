@@ -1,7 +1,7 @@
 /** Checks of a schema change on the primary. They run after the statement, inside its savepoint, so that a refusal undoes it. */
 import { QuorateError } from '../../errors/interface.ts';
 import { openDatabaseFile } from '../files/database-file.ts';
-import { type RecordReader, requireReaders } from '../operations/later-features.ts';
+import { type ReplicaCapabilities, requireReaders } from '../operations/later-features.ts';
 import type { SchemaRow } from './schema-hash.ts';
 import { requireCompatibleSqlite } from './sqlite-differences.ts';
 import type { SchemaSnapshot } from './table-catalogue.ts';
@@ -39,7 +39,11 @@ export function miscountedRefusal(table: string): QuorateError {
 }
 
 /** @throws QuorateError UNSUPPORTED_STATEMENT for a schema statement that a known replica could not follow */
-export function requireSchemaReaders(before: SchemaSnapshot, sql: string, readers: readonly RecordReader[] = []): void {
+export function requireSchemaReaders(
+  before: SchemaSnapshot,
+  sql: string,
+  readers: readonly ReplicaCapabilities[] = [],
+): void {
   requireReaders('strings in double quotes in a schema', readers, () => hasDoubleQuotedStrings(before.rows.all, sql));
   requireCompatibleSqlite({ sql, tables: before.tables }, readers);
 }

@@ -3,7 +3,7 @@
  * has a version that would fail on it or compute other values (invariant I7).
  */
 import { QuorateError } from '../../errors/interface.ts';
-import type { RecordReader } from '../operations/later-features.ts';
+import type { ReplicaCapabilities } from '../operations/later-features.ts';
 import { foldCase, identifierOf, type Token, tokenize } from '../sql/tokenizer.ts';
 import { addedColumn, alterTokens, droppedColumn, renameIn } from './schema-statements.ts';
 import { realConversions } from './stored-expressions.ts';
@@ -84,7 +84,7 @@ const differences: readonly Difference[] = [
  */
 export function requireCompatibleSqlite(
   statement: SchemaStatement,
-  readers: readonly RecordReader[],
+  readers: readonly ReplicaCapabilities[],
   own = sqliteVersion,
 ): void {
   for (const difference of differences) {
@@ -107,7 +107,7 @@ function isBefore(version: string, other: string): boolean {
 function refusal(
   { name, since, alternative }: Difference,
   own: string,
-  affected: readonly RecordReader[],
+  affected: readonly ReplicaCapabilities[],
 ): QuorateError {
   const names = affected.map(({ replicaName }) => replicaName).join(', ');
   const described = affected.map(({ replicaName, versions }) => `${replicaName} has ${versions?.sqlite}`).join(', ');

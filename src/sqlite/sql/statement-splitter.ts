@@ -74,7 +74,7 @@ export interface TurnOptions {
 }
 
 /** Like `splitStatements`, but lets other work run meanwhile. Returns one statement more than the maximum if there are more. */
-export async function splitInTurns(sql: string, { maxStatements, turn }: TurnOptions): Promise<string[]> {
+export async function splitCooperatively(sql: string, { maxStatements, turn }: TurnOptions): Promise<string[]> {
   const parts = scanInParts(sql, maxStatements);
   let part = parts.next();
   while (part.done !== true) {

@@ -126,8 +126,8 @@ export class ReplicatedPair implements Disposable {
   compact(): void {
     this.primary.compact();
     this.run('VACUUM');
-    assert.equal(this.replica.takeCompaction(), true);
-    assert.equal(this.replica.takeCompaction(), false);
+    assert.equal(this.replica.consumeCompactionRequest(), true);
+    assert.equal(this.replica.consumeCompactionRequest(), false);
     this.replica.compact();
   }
 

@@ -99,7 +99,7 @@ export class PublishedPart {
     const tip = this.#publisher.database?.positions().tip;
     return (
       this.nodes.every((node) => node.isHealthy && node.database?.positions().applied === tip) &&
-      (takenTxId === this.#source.database?.shownPosition().txId || !this.#hasTables) &&
+      (takenTxId === this.#source.database?.visiblePosition().txId || !this.#hasTables) &&
       progress === undefined &&
       (error === undefined || !this.#hasTables)
     );

@@ -15,14 +15,14 @@ import type { PrimaryOptions } from '../../primary-options.ts';
 import type { Publication } from '../../publications/publication.ts';
 import type { TableShape } from '../../schema/table-shape.ts';
 import type { CapturedTransaction } from '../../types.ts';
-import type { TakeRest } from '../apply-round.ts';
+import type { ApplyContinuation } from '../apply-round.ts';
 import { CapturedRows } from '../captured-rows.ts';
 import { certainOffsetMs, type OffsetBounds, onHubClock } from '../clock-offset.ts';
-import { HubChangeApplier, type TakenRows } from '../hub-change-applier.ts';
-import { takenPositions } from '../hub-changes.ts';
+import { type AppliedRows, HubChangeApplier } from '../hub-change-applier.ts';
+import { appliedHubPositions } from '../hub-changes.ts';
 import { requireInLog } from '../member-history.ts';
 import { type ChangeTime, isLater, lastMerged, MergePositions } from '../merge-positions.ts';
-import { type LastKey, startTaking } from '../part.ts';
+import { initializeMemberFile, type LastKey } from '../part.ts';
 import { type MemberRecord, mergeRecords, RecordMerger } from '../record-merger.ts';
 import { type RowFunction, tablesWithRules } from '../row-resolver.ts';
 
@@ -100,7 +100,7 @@ export class MergeNode implements RecordHistory, NodeCopy, Disposable {
   copyForMembers([first = '', ...others]: readonly string[], lastKeys: readonly LastKey[] = []): void {
     this.connection.checkpoint('truncate');
     copyFileSync(this.file, first);
-    startTaking(first, { source: this.databaseId, position: this.connection.readPosition(), lastKeys });
+    initializeMemberFile(first, { source: this.databaseId, position: this.connection.readPosition(), lastKeys });
     for (const file of others) {
       copyFileSync(first, file);
     }
@@ -150,7 +150,7 @@ export class MergeNode implements RecordHistory, NodeCopy, Disposable {
       return undefined;
     }
     for (const { operations } of this.records(record.txId)) {
-      const taken = takenPositions(operations);
+      const taken = appliedHubPositions(operations);
       if (taken !== undefined) {
         return taken.before.txId === 0 ? undefined : taken.before;
       }
@@ -182,8 +182,8 @@ export class MergeNode implements RecordHistory, NodeCopy, Disposable {
     const next = { txId: lastTxId + 1, term: this.term, timeMs: now.timeMs };
     this.#merger ??= new RecordMerger(this.connection.merging, this, (...conflict) => this.rowFunction?.(...conflict));
     const merger = this.#merger;
-    const undoesGroup = lastTxId % 2 === 0;
-    this.transact(() => mergeRecords(this.connection, merger, { databaseId, records, scope, now, next, undoesGroup }));
+    const undoesBatch = lastTxId % 2 === 0;
+    this.transact(() => mergeRecords(this.connection, merger, { databaseId, records, scope, now, next, undoesBatch }));
     const own = this.log.at(-1);
     const last = records.at(-1);
     if (own !== undefined && last !== undefined && this.lastTxId > lastTxId) {
@@ -227,7 +227,7 @@ export class MergeNode implements RecordHistory, NodeCopy, Disposable {
   }
 
   /** Takes the content of the hub from this node of its group, as a member or a publication. */
-  take(hub: NodeCopy, publication?: Publication): TakenRows {
+  take(hub: NodeCopy, publication?: Publication): AppliedRows {
     let taken = this.takeSome(hub, publication);
     while (taken.rest !== undefined) {
       taken = this.takeSome(hub, publication, taken.rest);
@@ -236,7 +236,7 @@ export class MergeNode implements RecordHistory, NodeCopy, Disposable {
   }
 
   /** One transaction of `take`. */
-  takeSome(hub: NodeCopy, publication?: Publication, rest?: TakeRest): TakenRows {
+  takeSome(hub: NodeCopy, publication?: Publication, rest?: ApplyContinuation): AppliedRows {
     const records = (fromTxId: number) => {
       if (fromTxId < hub.firstTxId) {
         throw new Error('the log no longer has these records');
@@ -249,13 +249,13 @@ export class MergeNode implements RecordHistory, NodeCopy, Disposable {
     const applier = this.#applier;
     this.#isPublication ||= publication !== undefined;
     const options = { publication, isPublished: this.#isPublication };
-    let taken: TakenRows | undefined;
+    let taken: AppliedRows | undefined;
     this.transact(() => {
       this.connection.beginClient();
       taken = applier.apply({ databaseId: hub.databaseId, file: hub.file, ...options, records }, rest);
       return this.connection.endClient();
     }, false);
-    return taken as TakenRows;
+    return taken as AppliedRows;
   }
 
   /** Forgets everything that is only in memory. */
