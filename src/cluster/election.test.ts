@@ -97,3 +97,35 @@ test('an attempt after a failed one still tells whom it replaces, and what may b
   const second = await anna.run('failover', { ...heartbeat, nodeId: 'anna', term: 2, resigned: true });
   assert.deepEqual([second.previousLeader, second.mayLose], ['bert', 2]);
 });
+
+test('max-lag also holds if the member with the newest records answers, but then gives no promise', async () => {
+  const at = (txId: number) => ({ promisedTerm: 1, durable: { term: 1, txId } });
+  const unreachable = () => Promise.reject(new QuorateError('UNAVAILABLE', 'nobody is there'));
+  const ask = async ({ nodeId }: GroupMember) => (nodeId === 'cleo' ? { position: at(100) } : await unreachable());
+  const decision = await new Candidacy(createNodeRuntime(nullLogger), () => {}).run({
+    kind: 'failover',
+    dryRun: false,
+    state: {
+      config: {
+        ...config,
+        acks: { ...config.acks, level: { kind: 'async' } },
+        failover: { ...config.failover, maxLag: 5 },
+      },
+      leader: { nodeId: 'bert', term: 1, tipTxId: 100, startTxId: 0, atMs: 0, count: 1, resigned: false },
+      planned: undefined,
+      revisions: { config: 1, leader: 1, term: 1, planned: 0 },
+    },
+    self: members[0] as GroupMember,
+    local: { position: () => at(1), promise: async () => at(1) } as unknown as MemberDatabase,
+    store: { acquire: async () => 2, resign: async () => {} } as unknown as GroupStore,
+    peers: { ask, promise: unreachable } as unknown as GroupPeers,
+    silentMs: 1_500,
+    endorses: false,
+    isAway: () => false,
+    askPurpose: undefined,
+    slackMs: 0,
+    lease: () => undefined,
+    onAcquired: () => {},
+  });
+  assert.deepEqual([decision.refusal?.rule, decision.mayLose], ['max-lag', 99]);
+});

@@ -392,7 +392,7 @@ class Election {
       ...positions.map(({ promisedTerm, durable }) => Math.max(promisedTerm, durable.term)),
     );
     const withData = answered.filter(hasData);
-    this.#mayLose = this.#lossOf(mine, withData);
+    this.#mayLose = this.#lossOf([mine, ...withData.flatMap(({ view }) => view?.position ?? [])]);
     this.#answered = withData.length + 1;
     if (this.#answered < needed && this.#context.kind !== 'forced') {
       this.#requireBoundedLoss(
@@ -430,10 +430,10 @@ class Election {
     }
   }
 
-  /** Number of transactions in the last heartbeat of the old primary that no answering member has. */
-  #lossOf(mine: MemberPosition, answers: readonly Answer[]): number {
+  /** Number of transactions in the last heartbeat of the old primary that none of these logs has. */
+  #lossOf(positions: readonly MemberPosition[]): number {
     const { leader } = this.#context.state;
-    const held = [mine, ...answers.flatMap(({ view }) => view?.position ?? [])].map(({ durable }) => durable);
+    const held = positions.map(({ durable }) => durable);
     return leader === undefined || leader.resigned ? 0 : missingFrom(held, leader);
   }
 
@@ -512,7 +512,19 @@ class Election {
     if (count < needed && this.#context.kind !== 'forced' && !this.#mayLoseSome) {
       throw new Refused('promises', `${count} of ${dataMembers} members promised term ${term}, ${needed} are needed`);
     }
+    if (count < needed) {
+      this.#checkLossAgain(promised);
+    }
     return promised;
+  }
+
+  /** Records are fetched only from members that have promised. One that answered, but gave no promise, may be the one that had them. */
+  #checkLossAgain(promised: readonly Candidate[]): void {
+    const positions = promised.filter(({ member }) => countsForAcks(member)).map(({ position }) => position);
+    this.#mayLose = this.#lossOf([this.#ownPosition(), ...positions]);
+    if (this.#context.kind !== 'forced') {
+      this.#requireBoundedLoss(`${positions.length} of ${this.#numbers.dataMembers} members with data have promised`);
+    }
   }
 
   /** This member, and those that reported a position when they were asked. The election does not wait for promises of the others. */

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { LoginLimiter } from './login-limiter.ts';
+import { LoginLimiter, networkOf } from './login-limiter.ts';
 
 function fixture() {
   const time = { nowMs: 1_000 };
@@ -68,4 +68,9 @@ test('of a user name no more is kept than the longest that a user can have', () 
     limiter.failed(`${'x'.repeat(100)}${index}`, '10.0.0.1', `guess ${index}`);
   }
   assert.equal(isRefused('x'.repeat(200), '10.0.0.1'), true);
+});
+
+test('addresses count as one if they are in the same /64, however they are abbreviated', () => {
+  assert.equal(networkOf('2001:db8::1'), networkOf('2001:db8:0:0:1:2:3:4'));
+  assert.notEqual(networkOf('2001:db8::1'), networkOf('2001:db8::1:2:3:4:5'));
 });

@@ -107,8 +107,9 @@ export function networkOf(address: string): string {
   if (!bare.includes(':')) {
     return bare;
   }
-  const [head = ''] = bare.split('::');
-  return head.split(':').slice(0, 4).join(':');
+  const [head = [], tail = []] = bare.split('::').map((part) => (part === '' ? [] : part.split(':')));
+  const zeros = Array<string>(Math.max(0, 8 - head.length - tail.length)).fill('0');
+  return [...head, ...zeros, ...tail].slice(0, 4).join(':');
 }
 
 function putAndEvict<T>(map: Map<string, T>, key: string, value: T): void {

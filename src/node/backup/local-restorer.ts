@@ -117,7 +117,8 @@ export class LocalRestorer implements BackupRestorer {
     const database = this.#options.node.databases.find(name);
     try {
       await database?.openIfPending();
-      return await database?.use(async ({ databaseId }) => Buffer.from(databaseId).toString('hex'));
+      const id = await database?.use(async ({ databaseId }) => databaseId);
+      return id && Buffer.from(id).toString('hex');
     } catch {
       return undefined;
     }
