@@ -1,5 +1,5 @@
 import { assertInvariant, QuorateError } from '../errors/interface.ts';
-import type { FileHandle, FileSystem } from '../runtime/interface.ts';
+import { BoundedCache, type FileHandle, type FileSystem } from '../runtime/interface.ts';
 import { decodeRecord, offsetAfter, recordSizeAt, viewOf } from './record.ts';
 import {
   checksumSeed,
@@ -34,8 +34,8 @@ export class LogReader {
   readonly #files: FileSystem;
   readonly #directory: string;
   #entries: ReturnType<typeof existingSegments> | undefined;
-  /** By first txId, least recently used first. */
-  readonly #open = new Map<TxId, SegmentReader>();
+  /** An LRU cache of open segments, by their first txId. */
+  readonly #open = new BoundedCache<TxId, SegmentReader>(openSegmentLimit, (reader) => reader.retire());
   #closed = false;
 
   private constructor(files: FileSystem, directory: string) {
@@ -150,19 +150,8 @@ export class LogReader {
     }
     const entry = this.#entryFor(txId);
     const reader = this.#open.get(entry.firstTxId) ?? new SegmentReader(this.#files, entry);
-    this.#open.delete(entry.firstTxId);
-    this.#open.set(entry.firstTxId, reader);
-    this.#closeLeastRecentlyUsed();
+    this.#open.setNewest(entry.firstTxId, reader);
     return reader;
-  }
-
-  #closeLeastRecentlyUsed(): void {
-    const [oldest] = this.#open;
-    if (this.#open.size > openSegmentLimit && oldest !== undefined) {
-      const [firstTxId, reader] = oldest;
-      this.#open.delete(firstTxId);
-      reader.retire();
-    }
   }
 
   #entryFor(txId: TxId): SegmentEntry {

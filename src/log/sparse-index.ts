@@ -1,3 +1,4 @@
+import { BoundedCache } from '../runtime/interface.ts';
 import type { TxId } from './types.ts';
 
 /** Distance between two entries, which limits how much a seek must read. */
@@ -10,8 +11,7 @@ const rememberedLimit = 64;
 export class SparseIndex {
   /** In ascending order. */
   readonly #frames: { readonly txId: TxId; readonly offset: number }[] = [];
-  /** Oldest first. */
-  readonly #remembered = new Map<TxId, number>();
+  readonly #remembered = new BoundedCache<TxId, number>(rememberedLimit);
 
   /** Records that the frame at `offset` starts with `txId`. */
   add(txId: TxId, offset: number): void {
@@ -22,12 +22,7 @@ export class SparseIndex {
 
   /** Records that `txId` will start at `offset` once it is written. */
   remember(txId: TxId, offset: number): void {
-    this.#remembered.delete(txId);
-    this.#remembered.set(txId, offset);
-    if (this.#remembered.size > rememberedLimit) {
-      const [oldest] = this.#remembered.keys();
-      this.#remembered.delete(oldest as TxId);
-    }
+    this.#remembered.setNewest(txId, offset);
   }
 
   /** The best known offset to start searching for `txId`. */

@@ -1,4 +1,5 @@
 import type { ConnectedReplicas, ReplicationSource } from '../database/interface.ts';
+import { BoundedCache } from '../runtime/interface.ts';
 import type { AttachedReplica } from './types.ts';
 
 /** Maximum number of stored replicas, including disconnected ones; the one that was silent the longest is dropped first. */
@@ -46,15 +47,10 @@ export function connectedReplicas(
  * counts. A replica that returns with less, for example with a new disk, counts with its new position.
  */
 export class Acknowledgements {
-  readonly #replicas = new Map<string, ReplicaProgress>();
+  readonly #replicas = new BoundedCache<string, ReplicaProgress>(maxRemembered);
 
   update({ replicaId, replicaName, durableTxId, appliedTxId, isNode }: ReplicaProgress): void {
-    this.#replicas.delete(replicaId);
-    this.#replicas.set(replicaId, { replicaId, replicaName, durableTxId, appliedTxId, isNode });
-    if (this.#replicas.size > maxRemembered) {
-      const [oldest = ''] = this.#replicas.keys();
-      this.#replicas.delete(oldest);
-    }
+    this.#replicas.setNewest(replicaId, { replicaId, replicaName, durableTxId, appliedTxId, isNode });
   }
 
   /** Positions of the counted replicas, highest first. Each member counts once, even if two replicas have the same name. */

@@ -1,4 +1,5 @@
 import { asQuorateError, type QuorateError } from '../errors/interface.ts';
+import { BoundedCache } from './bounded-cache.ts';
 import type { Clock } from './types.ts';
 
 /** Fraction of its lifetime after which a token is renewed, so that it does not expire during a request. */
@@ -27,7 +28,7 @@ interface Kept {
 export class SharedTokens {
   readonly #clock: Clock;
   readonly #refusedRetryMs: number;
-  readonly #kept = new Map<string, Kept>();
+  readonly #kept = new BoundedCache<string, Kept>(maxLogins);
 
   /** @param refusedRetryMs delay after a refused login, in milliseconds */
   constructor(clock: Clock, refusedRetryMs: number) {
@@ -46,7 +47,7 @@ export class SharedTokens {
     }
     const { promise: outcome, resolve, reject } = Promise.withResolvers<string>();
     const kept: Kept = { outcome, token: undefined, untilMs: Infinity };
-    this.#keep(key, kept);
+    this.#kept.setNewest(key, kept);
     this.#logIn(logIn, kept).then(resolve, reject);
     return outcome;
   }
@@ -82,14 +83,5 @@ export class SharedTokens {
     }
     const retryAfterMs = code === 'OVERLOADED' ? Number(details?.retryAfterMs ?? 0) : 0;
     return Math.min(retryAfterMs, this.#refusedRetryMs);
-  }
-
-  #keep(key: string, kept: Kept): void {
-    this.#kept.delete(key);
-    this.#kept.set(key, kept);
-    const [oldest] = this.#kept.keys();
-    if (this.#kept.size > maxLogins && oldest !== undefined) {
-      this.#kept.delete(oldest);
-    }
   }
 }

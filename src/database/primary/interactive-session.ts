@@ -1,6 +1,6 @@
 import type { DatabaseLimits } from '../../config/interface.ts';
 import { asQuorateError, QuorateError } from '../../errors/interface.ts';
-import type { Clock, Timer, Timers } from '../../runtime/interface.ts';
+import { BoundedCache, type Clock, type Timer, type Timers } from '../../runtime/interface.ts';
 import {
   type KeyedTransaction,
   leavesTransactionOpen,
@@ -165,14 +165,10 @@ const maxReasons = 100;
 
 /** Why interactive transactions ended, for clients that have not noticed yet. */
 export class EndReasons {
-  readonly #reasons = new Map<number, QuorateError>();
+  readonly #reasons = new BoundedCache<number, QuorateError>(maxReasons);
 
   add(transaction: number, reason: QuorateError): void {
     this.#reasons.set(transaction, reason);
-    const [oldest] = this.#reasons.keys();
-    if (this.#reasons.size > maxReasons && oldest !== undefined) {
-      this.#reasons.delete(oldest);
-    }
   }
 
   /** Returns the reason once; after that, only that the transaction has ended. */

@@ -4,7 +4,7 @@
  */
 import process from 'node:process';
 import { asQuorateError } from '../../errors/interface.ts';
-import { createNodeRuntime } from '../../runtime/interface.ts';
+import { BoundedCache, createNodeRuntime } from '../../runtime/interface.ts';
 import { type AppliedPosition, ReadConnection, rowBytes, type StatementResult } from '../../sqlite/interface.ts';
 import {
   type QueryOutcome,
@@ -41,12 +41,20 @@ const snapshots = new Map<number, Pinned>();
 const spare: Pick<Pinned, 'filePath' | 'connection'>[] = [];
 const maxSpare = 16;
 
-/** Connections by file, the most recently used last. */
-const connections = new Map<string, ReadConnection>();
+/** An LRU cache of connections, by file. */
+const connections = new BoundedCache<string, ReadConnection>(maxConnections, (connection, filePath) => {
+  connection.close();
+  closeSnapshotConnections(filePath);
+});
 
 function release(filePath: string): void {
   connections.get(filePath)?.close();
   connections.delete(filePath);
+  closeSnapshotConnections(filePath);
+}
+
+/** Closes the pinned and the spare connections to a file. */
+function closeSnapshotConnections(filePath: string): void {
   for (const [snapshot, pinned] of snapshots) {
     if (pinned.filePath === filePath) {
       unpin(snapshot);
@@ -94,14 +102,7 @@ function unpin(snapshot: number): void {
 
 function connectionTo({ filePath, maxValueBytes }: ReaderQuery): ReadConnection {
   const connection = connections.get(filePath) ?? ReadConnection.open(filePath, { maxValueBytes });
-  connections.delete(filePath);
-  connections.set(filePath, connection);
-  if (connections.size > maxConnections) {
-    const [oldest] = connections.keys();
-    if (oldest !== undefined) {
-      release(oldest);
-    }
-  }
+  connections.setNewest(filePath, connection);
   return connection;
 }
 

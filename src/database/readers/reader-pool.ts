@@ -1,5 +1,12 @@
 import { assertInvariant, QuorateError } from '../../errors/interface.ts';
-import { durationBounds, Histogram, type HistogramCounts, type Runtime, type Timer } from '../../runtime/interface.ts';
+import {
+  BoundedCache,
+  durationBounds,
+  Histogram,
+  type HistogramCounts,
+  type Runtime,
+  type Timer,
+} from '../../runtime/interface.ts';
 import type { Statement, StatementDescription } from '../../sqlite/interface.ts';
 import { type ReadLoad, type ReadOptions, ReadQueue, ReadRequest } from './read-queue.ts';
 import { queryTimeout, type ReadAnswer, readerEnded, stopping } from './reader-messages.ts';
@@ -448,7 +455,7 @@ const maxTexts = 1_000;
  * Remembers which queries are very quick. Sent in a batch they cost a fraction of single requests, and none delays the others.
  */
 class QuickQueries {
-  readonly #texts = new Set<string>();
+  readonly #texts = new BoundedCache<string, true>(maxTexts);
 
   has({ statements, mustRunAlone }: ReadRequest): boolean {
     const [first] = statements;
@@ -465,16 +472,8 @@ class QuickQueries {
       if (!wasQuick) {
         this.#texts.delete(first.sql);
       } else if (!this.#texts.has(first.sql)) {
-        this.#add(first.sql);
+        this.#texts.set(first.sql, true);
       }
-    }
-  }
-
-  #add(sql: string): void {
-    this.#texts.add(sql);
-    const [oldest] = this.#texts;
-    if (this.#texts.size > maxTexts && oldest !== undefined) {
-      this.#texts.delete(oldest);
     }
   }
 }

@@ -1,5 +1,5 @@
 import type { Position } from '../../position/interface.ts';
-import { isFastPathOn, type Runtime, type Timer, type Timers } from '../../runtime/interface.ts';
+import { BoundedCache, isFastPathOn, type Runtime, type Timer, type Timers } from '../../runtime/interface.ts';
 import { ReadConnection, rowBytes, type Statement, type StatementResult } from '../../sqlite/interface.ts';
 import type { ReadOptions, ReadRequest, WatchedWriter } from './read-queue.ts';
 import type { QueryOutcome, ReadAnswer } from './reader-messages.ts';
@@ -20,8 +20,8 @@ const maxTickMs = 5;
  */
 export class ShortReads implements Disposable {
   readonly #runtime: Pick<Runtime, 'clock' | 'timers'>;
-  /** By path, the most recently used last. */
-  readonly #files = new Map<string, ShortReadFile>();
+  /** An LRU cache of the open files, by path. */
+  readonly #files = new BoundedCache<string, ShortReadFile>(maxFiles, (file) => file.close());
   #last: ShortReadFile | undefined;
   readonly #pausedFiles: ReadonlySet<string>;
   /** Resolves when the event loop has continued. */
@@ -115,12 +115,7 @@ export class ShortReads implements Disposable {
       return;
     }
     this.#last = file;
-    this.#files.delete(filePath);
-    this.#files.set(filePath, file);
-    const [oldest] = this.#files.keys();
-    if (this.#files.size > maxFiles && oldest !== undefined) {
-      this.release(oldest);
-    }
+    this.#files.setNewest(filePath, file);
   }
 
   /** Closes the connection to a file. */
@@ -189,7 +184,7 @@ function answerOf(
 /** The short reads of one file, over a connection of their own. */
 class ShortReadFile {
   readonly #filePath: string;
-  readonly #verdicts = new Map<string, StatementVerdict>();
+  readonly #verdicts = new BoundedCache<string, StatementVerdict>(maxVerdicts);
   #connection: ReadConnection | undefined;
   /** The first position at which this connection saw the current schema. */
   #schemaSince: Position | undefined;
@@ -215,10 +210,6 @@ class ShortReadFile {
       return;
     }
     this.#verdicts.set(sql, { txId, term });
-    const [oldest] = this.#verdicts.keys();
-    if (this.#verdicts.size > maxVerdicts && oldest !== undefined) {
-      this.#verdicts.delete(oldest);
-    }
   }
 
   mayAnswer(statements: readonly Statement[], nowMs: number): boolean {

@@ -1,4 +1,4 @@
-import type { Timer, Timers } from '../../runtime/interface.ts';
+import { BoundedCache, type Timer, type Timers } from '../../runtime/interface.ts';
 import { markerOf } from '../../sqlite/interface.ts';
 
 /** How long the writer waits at a marker for a snapshot to be pinned, in milliseconds. */
@@ -21,7 +21,7 @@ export interface MarkerWatchOptions {
  */
 export class MarkerWatch {
   readonly #options: MarkerWatchOptions;
-  readonly #awaited = new Set<string>();
+  readonly #awaited = new BoundedCache<string, true>(maxAwaited);
   #held: string | undefined;
   #timer: Timer | undefined;
 
@@ -40,11 +40,7 @@ export class MarkerWatch {
   }
 
   await(marker: string): void {
-    const [oldest] = this.#awaited;
-    if (this.#awaited.size >= maxAwaited && oldest !== undefined) {
-      this.#awaited.delete(oldest);
-    }
-    this.#awaited.add(marker);
+    this.#awaited.set(marker, true);
   }
 
   /** The marker in these operations, if a verification waits for it. */

@@ -1,5 +1,5 @@
 import type { LogRecord, TxId } from '../../log/interface.ts';
-import type { Clock } from '../../runtime/interface.ts';
+import { BoundedCache, type Clock } from '../../runtime/interface.ts';
 import type { MeasuredSpan, Span, SpanStart } from '../../tracing/interface.ts';
 
 /** The trace context of a written transaction, in the format of `traceparent`. */
@@ -82,7 +82,7 @@ const maxTraces = 1024;
 
 /** The traces of the newest records. */
 export class RecentTraces {
-  readonly #traceparents = new Map<TxId, string>();
+  readonly #traceparents = new BoundedCache<TxId, string>(maxTraces);
   #newestTxId = 0;
   #unreported = 0;
 
@@ -95,12 +95,6 @@ export class RecentTraces {
     for (const [txId, traceparent] of traces) {
       this.#traceparents.set(txId, traceparent);
       this.#newestTxId = txId;
-    }
-    for (const txId of this.#traceparents.keys()) {
-      if (this.#traceparents.size <= maxTraces) {
-        break;
-      }
-      this.#traceparents.delete(txId);
     }
   }
 

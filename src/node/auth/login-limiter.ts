@@ -1,5 +1,5 @@
 import { QuorateError } from '../../errors/interface.ts';
-import type { Clock } from '../../runtime/interface.ts';
+import { BoundedCache, type Clock } from '../../runtime/interface.ts';
 
 /** Period in which failed logins are counted, and how many are allowed in it. */
 const windowMs = 60_000;
@@ -30,9 +30,9 @@ interface Failures {
  */
 export class LoginLimiter {
   readonly #clock: Clock;
-  readonly #failures = new Map<string, Failures>();
+  readonly #failures = new BoundedCache<string, Failures>(maxLimiterKeys);
   /** Time of the last successful login, per user and address. */
-  readonly #lastSuccessMs = new Map<string, number>();
+  readonly #lastSuccessMs = new BoundedCache<string, number>(maxLimiterKeys);
 
   constructor(clock: Clock) {
     this.#clock = clock;
@@ -62,7 +62,7 @@ export class LoginLimiter {
     for (const [key] of this.#limitsOf(user, address)) {
       const failures = this.#current(key) ?? { guesses: new Set(), sinceMs: this.#clock.monotonicMs() };
       failures.guesses.add(guess);
-      putAndEvict(this.#failures, key, failures);
+      this.#failures.setNewest(key, failures);
     }
   }
 
@@ -75,7 +75,7 @@ export class LoginLimiter {
     const { both, place } = keysOf(user, address);
     this.#failures.delete(both);
     this.#failures.delete(place);
-    putAndEvict(this.#lastSuccessMs, both, this.#clock.monotonicMs());
+    this.#lastSuccessMs.setNewest(both, this.#clock.monotonicMs());
   }
 
   #current(key: string): Failures | undefined {
@@ -110,15 +110,4 @@ export function networkOf(address: string): string {
   const [head = [], tail = []] = bare.split('::').map((part) => (part === '' ? [] : part.split(':')));
   const zeros = Array<string>(Math.max(0, 8 - head.length - tail.length)).fill('0');
   return [...head, ...zeros, ...tail].slice(0, 4).join(':');
-}
-
-function putAndEvict<T>(map: Map<string, T>, key: string, value: T): void {
-  map.delete(key);
-  map.set(key, value);
-  for (const oldest of map.keys()) {
-    if (map.size <= maxLimiterKeys) {
-      break;
-    }
-    map.delete(oldest);
-  }
 }

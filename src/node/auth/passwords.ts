@@ -1,5 +1,5 @@
 import { createHmac, scrypt, timingSafeEqual } from 'node:crypto';
-import type { FileSystem, Random } from '../../runtime/interface.ts';
+import { BoundedCache, type FileSystem, type Random } from '../../runtime/interface.ts';
 
 /**
  * Cost of new hashes: 32 MiB and about 60 ms each (OWASP Password Storage Cheat Sheet, scrypt). Argon2 in node:crypto is
@@ -102,8 +102,8 @@ const maxKnown = 10_000;
 export class PasswordCache {
   readonly #random: Random;
   readonly #key: Uint8Array;
-  /** A keyed digest of the password, by its hash; the oldest first. */
-  readonly #digests = new Map<string, string>();
+  /** A keyed digest of the password, by its hash. */
+  readonly #digests = new BoundedCache<string, string>(maxKnown);
 
   constructor(random: Random) {
     this.#random = random;
@@ -132,11 +132,6 @@ export class PasswordCache {
   }
 
   #remember(password: string, hash: string): void {
-    this.#digests.delete(hash);
-    this.#digests.set(hash, this.#digestOf(password));
-    const [oldest = ''] = this.#digests.keys();
-    if (this.#digests.size > maxKnown) {
-      this.#digests.delete(oldest);
-    }
+    this.#digests.setNewest(hash, this.#digestOf(password));
   }
 }

@@ -1,6 +1,6 @@
 import { type KeyObject, randomUUID } from 'node:crypto';
 import { isQuorateError, QuorateError } from '../../errors/interface.ts';
-import type { Clock } from '../../runtime/interface.ts';
+import { BoundedCache, type Clock } from '../../runtime/interface.ts';
 import type { Identity, Login, RequestOrigin } from './authenticator.ts';
 import { allows, everyDatabase, type Grant, type Permission } from './permissions.ts';
 import { invalidToken, readToken, signToken, type TokenClaims, type TokenKeys } from './token-keys.ts';
@@ -132,7 +132,7 @@ interface KnownToken {
  */
 export class TokenRegistry {
   readonly #options: TokenRegistryOptions;
-  readonly #verified = new Map<string, KnownToken>();
+  readonly #verified = new BoundedCache<string, KnownToken>(maxVerifiedTokens);
 
   constructor(options: TokenRegistryOptions) {
     this.#options = options;
@@ -152,7 +152,7 @@ export class TokenRegistry {
       name,
     };
     const token = signToken(claims, keys.signing);
-    this.#cache(token, { claims, keyId: keys.signing.id, usedAtMs: 0 });
+    this.#verified.set(token, { claims, keyId: keys.signing.id, usedAtMs: 0 });
     return { token, id: claims.id, expiresAtMs: claims.expiresAtMs };
   }
 
@@ -224,18 +224,8 @@ export class TokenRegistry {
       return key;
     });
     const signed = { ...read, usedAtMs: 0 };
-    this.#cache(token, signed);
+    this.#verified.set(token, signed);
     return signed;
-  }
-
-  #cache(token: string, known: KnownToken): void {
-    this.#verified.set(token, known);
-    for (const oldest of this.#verified.keys()) {
-      if (this.#verified.size <= maxVerifiedTokens) {
-        break;
-      }
-      this.#verified.delete(oldest);
-    }
   }
 
   #publicKey(id: string): KeyObject | undefined {

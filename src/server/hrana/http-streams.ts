@@ -2,7 +2,7 @@ import { createHash } from 'node:crypto';
 import type { ServerResponse } from 'node:http';
 import { QuorateError } from '../../errors/interface.ts';
 import type { DatabaseAccess } from '../../node/interface.ts';
-import { countUsers, exceedsShare, type Timer } from '../../runtime/interface.ts';
+import { BoundedCache, countUsers, exceedsShare, type Timer } from '../../runtime/interface.ts';
 import type { HranaContext } from './hrana-context.ts';
 import { SqlStore, SqlStream } from './sql-stream.ts';
 
@@ -196,26 +196,18 @@ interface Past {
  * breaks, so the same request gets the same answer.
  */
 class PastRequests {
-  readonly #past = new Map<string, Past>();
+  readonly #past = new BoundedCache<string, Past>(maxPastRequests);
 
   /** Remembers a request that begins. Returns a function that takes its answer; undefined if it was not sent. */
   begin(baton: string, { access, body }: BatonRequest): (answer: string | undefined) => void {
     const { promise, resolve } = Promise.withResolvers<string | undefined>();
-    this.#add(baton, { access, digest: digestOf(body), answer: promise });
+    this.#past.set(baton, { access, digest: digestOf(body), answer: promise });
     return (answer) => resolve(answer !== undefined && answer.length <= maxAnswerLength ? answer : undefined);
   }
 
   /** Remembers that a stream has expired, so no request with this baton has run. */
   expire(baton: string, access: DatabaseAccess): void {
-    this.#add(baton, { access, digest: undefined, answer: Promise.resolve(undefined) });
-  }
-
-  #add(baton: string, past: Past): void {
-    this.#past.set(baton, past);
-    const [oldest] = this.#past.keys();
-    if (this.#past.size > maxPastRequests && oldest !== undefined) {
-      this.#past.delete(oldest);
-    }
+    this.#past.set(baton, { access, digest: undefined, answer: Promise.resolve(undefined) });
   }
 
   /**

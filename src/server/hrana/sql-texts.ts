@@ -1,5 +1,6 @@
 import { QuorateError } from '../../errors/interface.ts';
 import type { LongWork } from '../../node/interface.ts';
+import { BoundedCache } from '../../runtime/interface.ts';
 import {
   acceptsValues,
   readStatement,
@@ -21,7 +22,9 @@ const maxKnownLength = 8 * 1024 * 1024;
 export class SqlTexts {
   readonly #maxSqlBytes: number;
   readonly #longWork: LongWork;
-  readonly #known = new Map<string, StatementText>();
+  readonly #known = new BoundedCache<string, StatementText>(maxKnownTexts, (_statement, sql) => {
+    this.#knownLength -= sql.length;
+  });
   #knownLength = 0;
 
   constructor(maxSqlBytes: number, longWork: LongWork) {
@@ -85,12 +88,8 @@ export class SqlTexts {
   #remember(sql: string, statement: StatementText): void {
     this.#known.set(sql, statement);
     this.#knownLength += sql.length;
-    for (const oldest of this.#known.keys()) {
-      if (this.#known.size <= maxKnownTexts && this.#knownLength <= maxKnownLength) {
-        break;
-      }
-      this.#known.delete(oldest);
-      this.#knownLength -= oldest.length;
+    while (this.#knownLength > maxKnownLength) {
+      this.#known.evictOldest();
     }
   }
 

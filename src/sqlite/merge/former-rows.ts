@@ -2,6 +2,7 @@
  * Finds in the log of the hub what rows contained before a rebuild renumbered them. An update has only the rowid and the changed values, which
  * do not let a person recognize the row of its conflict.
  */
+import { BoundedCache } from '../../runtime/interface.ts';
 import type { StoredValue } from '../operations/byte-reader.ts';
 import { rowItems } from '../operations/operation-format.ts';
 import {
@@ -33,8 +34,7 @@ type Rows = Map<StoredValue | undefined, Map<number, StoredValue>>;
 /** Reconstructs and caches the rows of a table as a member has seen them. */
 export class FormerRows {
   readonly #history: RecordHistory;
-  /** In LRU order: the table that was used last is at the end. */
-  readonly #tables = new Map<string, { readonly rows: Rows; readonly usedTxId: number }>();
+  readonly #tables = new BoundedCache<string, { readonly rows: Rows; readonly usedTxId: number }>(maxTables);
 
   constructor(history: RecordHistory) {
     this.#history = history;
@@ -49,18 +49,17 @@ export class FormerRows {
   valuesOf(table: TableShape, { key, changed, before }: RowChange, seenTxId: number): ReadableRow {
     const id = `${seenTxId} ${table.name}`;
     const rows = this.#tables.get(id)?.rows ?? rowsAfter(this.#recordsOf(table, seenTxId), table.name);
-    this.#tables.delete(id);
-    this.#tables.set(id, { rows, usedTxId: this.#history.lastTxId });
+    this.#tables.setNewest(id, { rows, usedTxId: this.#history.lastTxId });
     this.release();
     const values = rows.get(key[0]) ?? new Map<number, StoredValue>();
     const fits = changed.every((column, i) => !values.has(column) || isSame(values.get(column), before[i]));
     return fits ? readableColumns(table, [...values.keys()], [...values.values()]) : {};
   }
 
-  /** Evicts tables that are idle, or exceed `maxTables`. */
+  /** Evicts tables that are idle. */
   release(): void {
     for (const [id, { usedTxId }] of this.#tables) {
-      if (this.#tables.size > maxTables || this.#history.lastTxId - usedTxId > maxIdleTransactions) {
+      if (this.#history.lastTxId - usedTxId > maxIdleTransactions) {
         this.#tables.delete(id);
       }
     }

@@ -5,6 +5,7 @@
 import type { DatabaseSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
 import { type Affinity, affinityOf } from '../../formats/interface.ts';
+import { BoundedCache } from '../../runtime/interface.ts';
 import { foldCase, quoteIdentifier, rowidNames, tokenize } from '../sql/tokenizer.ts';
 
 export interface ColumnShape {
@@ -160,9 +161,10 @@ function readForeignKeys(db: DatabaseSync, table: string): ForeignKeyShape[] {
   });
 }
 
-/** A cache of shapes by their declarations, because a failover opens the same database several times. The oldest entry is evicted first. */
-const shapeCache = new Map<string, TableShape>();
 const maxCachedShapes = 1000;
+
+/** A cache of shapes by their declarations, because a failover opens the same database several times. The oldest entry is evicted first. */
+const shapeCache = new BoundedCache<string, TableShape>(maxCachedShapes);
 
 /** Longer declarations are read each time, so that clients cannot fill the memory with them. */
 const maxCacheKeyLength = 4096;
@@ -177,9 +179,6 @@ export function readTableShape(db: DatabaseSync, declaration: TableDeclaration, 
   const shape = deriveTableShape(db, declaration, number);
   if (key.length <= maxCacheKeyLength) {
     shapeCache.set(key, shape);
-  }
-  if (shapeCache.size > maxCachedShapes) {
-    shapeCache.delete(shapeCache.keys().next().value as string);
   }
   return shape;
 }

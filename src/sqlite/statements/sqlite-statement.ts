@@ -1,6 +1,7 @@
 /** Helpers for the prepared statements of node:sqlite: an LRU cache, and reading rows within limits. */
 import type { StatementSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
+import { BoundedCache } from '../../runtime/interface.ts';
 import { firstKeyword } from '../sql/tokenizer.ts';
 import type { SqlValue, StatementDescription } from '../types.ts';
 import type { BoundParameters } from './value-binding.ts';
@@ -22,24 +23,21 @@ export function descriptionOf(statement: StatementSync): StatementDescription {
 
 /** An LRU cache of prepared statements by their SQL. An evicted statement is closed. */
 export class StatementCache<Entry extends Closable> {
-  readonly #entries = new Map<string, Entry>();
-  readonly #limit: number;
+  readonly #entries: BoundedCache<string, Entry>;
   /** The last statement, so that running the same text again needs no lookup. */
   #lastSql = '';
   #last: Entry | undefined;
 
   constructor(limit: number) {
-    this.#limit = limit;
+    this.#entries = new BoundedCache(limit, (entry, sql) => this.#close(sql, entry));
   }
 
   get(sql: string): Entry | undefined {
     if (this.#last !== undefined && this.#lastSql === sql) {
       return this.#last;
     }
-    const entry = this.#entries.get(sql);
+    const entry = this.#entries.use(sql);
     if (entry !== undefined) {
-      this.#entries.delete(sql);
-      this.#entries.set(sql, entry);
       this.#lastSql = sql;
       this.#last = entry;
     }
@@ -61,19 +59,9 @@ export class StatementCache<Entry extends Closable> {
     }
     const previous = this.#entries.get(sql);
     if (previous !== undefined) {
-      closeStatement(previous.statement);
-      this.#invalidateLast(sql);
+      this.#close(sql, previous);
     }
     this.#entries.set(sql, entry);
-    if (this.#entries.size <= this.#limit) {
-      return;
-    }
-    for (const [oldest, { statement }] of this.#entries) {
-      this.#entries.delete(oldest);
-      this.#invalidateLast(oldest);
-      closeStatement(statement);
-      return;
-    }
   }
 
   clear(): void {
@@ -82,6 +70,11 @@ export class StatementCache<Entry extends Closable> {
     }
     this.#entries.clear();
     this.#last = undefined;
+  }
+
+  #close(sql: string, { statement }: Entry): void {
+    this.#invalidateLast(sql);
+    closeStatement(statement);
   }
 
   #invalidateLast(sql: string): void {
