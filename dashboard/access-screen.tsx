@@ -1,5 +1,6 @@
 import { useState } from 'preact/hooks';
-import type { DatabasePermission, ListDatabasesResponse, NodeSummary } from '../src/proto/interface.ts';
+import type { UserJson } from '../src/admin/interface.ts';
+import type { NodeSummary } from '../src/proto/interface.ts';
 import { fieldText, takeFocus } from './forms.ts';
 import { useAnswer, usePolled } from './hooks.ts';
 import { ConfirmedButton, Failure, Level, List } from './parts.tsx';
@@ -12,19 +13,10 @@ import { endsSoon, useVitals } from './vitals.ts';
 /** Milliseconds between two looks. */
 const lookMs = 5_000;
 
-/** As `quorate user list --json` has it. */
-interface ListedUser {
-  readonly user: string;
-  readonly sysadmin: boolean;
-  readonly active: boolean;
-  readonly createdAt: string;
-  readonly permissions: readonly DatabasePermission[];
-}
-
 /** Who may do what, and with which tokens and certificates. Only for super-admins. */
 export function AccessScreen({ nodes, self }: { readonly nodes: readonly NodeSummary[]; readonly self: string }) {
-  const { answer, error, refresh } = usePolled<{ users: readonly ListedUser[] }>('users/listUsers', {}, lookMs);
-  const listed = useAnswer(() => call<ListDatabasesResponse>('admin/listDatabases'), []);
+  const { answer, error, refresh } = usePolled('users/listUsers', {}, lookMs);
+  const listed = useAnswer(() => call('admin/listDatabases', {}), []);
   const databases = listed.answer?.databases.map(({ database }) => database);
   const [adding, setAdding] = useState<'user' | 'token'>();
   const toggle = (what: 'user' | 'token') => setAdding(adding === what ? undefined : what);
@@ -62,7 +54,7 @@ export function AccessScreen({ nodes, self }: { readonly nodes: readonly NodeSum
 }
 
 interface UserRowProps {
-  readonly user: ListedUser;
+  readonly user: UserJson;
   readonly isSelf: boolean;
   /** Names of all databases; undefined while they are unknown. */
   readonly databases: readonly string[] | undefined;

@@ -7,7 +7,6 @@ import type {
   RunningStatement,
   RunningTransaction,
   StatementsRequest,
-  StatementsResponse,
 } from '../src/proto/interface.ts';
 import { type AskedNode, askable, type NodeAnswer, usePolledNodes } from './hooks.ts';
 import { ConfirmedButton, DatabaseName, Failure, Level, List, OtherNodes } from './parts.tsx';
@@ -24,7 +23,7 @@ type On<Kind> = Kind & { readonly node: AskedNode };
 /** What runs on all nodes now, who waits for whom, and what can be ended. */
 export function ActivityScreen({ nodes }: { readonly nodes: readonly NodeSummary[] }) {
   const asked = askable(nodes);
-  const { answer, refresh } = usePolledNodes<ListActivityResponse>(asked, 'activity/list', {}, lookMs);
+  const { answer, refresh } = usePolledNodes(asked, 'activity/list', {}, lookMs);
   if (answer === undefined) {
     return <p class="hint">Loading …</p>;
   }
@@ -263,7 +262,7 @@ const listedCosts = 30;
 function Costs({ nodes }: { readonly nodes: readonly AskedNode[] }) {
   const [withoutDashboard, setWithoutDashboard] = useState(true);
   const request: StatementsRequest = { database: '', limit: listedCosts, withoutDashboard };
-  const { answer } = usePolledNodes<StatementsResponse>(nodes, 'activity/statements', request, costsMs);
+  const { answer } = usePolledNodes(nodes, 'activity/statements', request, costsMs);
   if (answer === undefined) {
     return null;
   }

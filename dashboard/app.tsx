@@ -91,7 +91,7 @@ function DataScreen({
 
 function Shell() {
   const route = useRoute();
-  const polled = usePolled<SummaryResponse>('admin/summary', {}, lookMs);
+  const polled = usePolled('admin/summary', {}, lookMs);
   const { answer, error } = polled;
   const screen = screens.find(({ name }) => name === route[0]) ?? screens[0];
   const [, database = ''] = ofDatabase.includes(screen.name) ? route : [];

@@ -47,7 +47,7 @@ interface NodeSeries {
 
 /** The last hour of all nodes that this one can ask. Only for those who can read all databases. */
 export function LastHour({ nodes }: { readonly nodes: readonly NodeSummary[] }) {
-  const { answer } = usePolledNodes<SeriesResponse>(askable(nodes), 'activity/series', {}, lookMs);
+  const { answer } = usePolledNodes(askable(nodes), 'activity/series', {}, lookMs);
   if (answer === undefined) {
     return null;
   }

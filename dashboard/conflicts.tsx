@@ -9,7 +9,7 @@ import {
   type Obstacle,
   restorationOf,
   type Writer,
-} from '../src/sqlite/merge/conflicts.ts';
+} from '../src/admin/interface.ts';
 import { useAnswer } from './hooks.ts';
 import { Command, Failure, Hint, List, Notice } from './parts.tsx';
 import { rowText, Version } from './past-rows.tsx';

@@ -1,5 +1,5 @@
 import { useState } from 'preact/hooks';
-import type { DatabaseSummary, SummaryResponse } from '../src/proto/interface.ts';
+import type { DatabaseSummary } from '../src/proto/interface.ts';
 import { routeTo, usePolled } from './hooks.ts';
 import { DatabaseName, Failure, Hint, Level, List } from './parts.tsx';
 import { countText, durationText, numberText, sentence, sizeText } from './texts.ts';
@@ -25,7 +25,7 @@ const heading = [
 export function DatabasesScreen({ mayCreate }: { readonly mayCreate: boolean }) {
   const [search, setSearch] = useState('');
   const [sort, setSort] = useState('condition');
-  const { answer, error } = usePolled<SummaryResponse>('admin/summary', { search, sort, limit: listed }, lookMs);
+  const { answer, error } = usePolled('admin/summary', { search, sort, limit: listed }, lookMs);
   return (
     <section>
       <div class="toolbar">

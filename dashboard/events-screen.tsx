@@ -1,4 +1,4 @@
-import type { Event, EventsResponse, NodeSummary } from '../src/proto/interface.ts';
+import type { Event, NodeSummary } from '../src/proto/interface.ts';
 import { usePolled } from './hooks.ts';
 import { Command, Concerned, Failure, Hint, Level, Notice, OtherNodes } from './parts.tsx';
 import { countText, momentText, numberText } from './texts.ts';
@@ -14,7 +14,7 @@ interface Entry {
 
 /** What happened on all nodes, newest first. */
 export function EventsScreen({ nodes }: { readonly nodes: readonly NodeSummary[] }) {
-  const { answer, error } = usePolled<EventsResponse>('activity/events', { everywhere: true }, lookMs);
+  const { answer, error } = usePolled('activity/events', { everywhere: true }, lookMs);
   if (answer === undefined) {
     return error === undefined ? <p class="hint">Loading …</p> : <Failure error={error} />;
   }

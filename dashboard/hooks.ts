@@ -1,4 +1,5 @@
 import { useCallback, useEffect, useRef, useState } from 'preact/hooks';
+import type { AdminMethod, AnswerOf, ExactRequest } from '../src/admin/interface.ts';
 import type { DatabaseSummary, NodeSummary, SummaryResponse } from '../src/proto/interface.ts';
 import { call, type ServerError } from './server.ts';
 import { byName } from './texts.ts';
@@ -31,8 +32,12 @@ export interface Polled<Answer> {
 }
 
 /** Asks the server again and again while the page is visible, one request at a time. */
-export function usePolled<Answer>(method: string, fields: object, intervalMs: number): Polled<Answer> {
-  return usePolling<Answer>((signal) => call<Answer>(method, fields, { signal }), [method, fields], intervalMs);
+export function usePolled<Method extends AdminMethod, Fields extends object>(
+  method: Method,
+  fields: ExactRequest<Method, Fields>,
+  intervalMs: number,
+): Polled<AnswerOf<Method>> {
+  return usePolling((signal) => call<Method, Fields>(method, fields, { signal }), [method, fields], intervalMs);
 }
 
 /** A node that can be asked. */
@@ -51,18 +56,18 @@ export function askable(nodes: readonly NodeSummary[]): readonly NodeSummary[] {
 }
 
 /** Asks several nodes the same. */
-export function usePolledNodes<Answer>(
+export function usePolledNodes<Method extends AdminMethod, Fields extends object>(
   nodes: readonly AskedNode[],
-  method: string,
-  fields: object,
+  method: Method,
+  fields: ExactRequest<Method, Fields>,
   intervalMs: number,
-): Polled<readonly NodeAnswer<Answer>[]> {
+): Polled<readonly NodeAnswer<AnswerOf<Method>>[]> {
   const asked = nodes.map(({ nodeId, name }) => ({ nodeId, name }));
   const ask = (signal: AbortSignal) =>
     Promise.all(
-      asked.map(async (node): Promise<NodeAnswer<Answer>> => {
+      asked.map(async (node): Promise<NodeAnswer<AnswerOf<Method>>> => {
         try {
-          return { node, answer: await call<Answer>(method, fields, { signal, node: node.nodeId }) };
+          return { node, answer: await call<Method, Fields>(method, fields, { signal, node: node.nodeId }) };
         } catch (error) {
           return { node, error: error as ServerError };
         }
@@ -84,7 +89,7 @@ export function useAnswer<Answer>(question: () => Promise<Answer>, about: readon
 
 /** Some answers say when there is a newer one. */
 function freshMsOf(answer: unknown): number {
-  return (answer as { readonly freshMs?: number }).freshMs ?? 0;
+  return answer instanceof Object && 'freshMs' in answer ? Number(answer.freshMs) : 0;
 }
 
 /**
@@ -143,7 +148,7 @@ const listed = 200;
 export function useDatabases(): readonly DatabaseSummary[] | undefined {
   const [found, setFound] = useState<readonly DatabaseSummary[]>();
   useEffect(() => {
-    call<SummaryResponse>('admin/summary', { sort: 'name', limit: listed }).then(
+    call('admin/summary', { sort: 'name', limit: listed }).then(
       ({ databases }) => setFound(databases.filter(({ database }) => database !== 'systemdb')),
       () => setFound([]),
     );
@@ -163,7 +168,7 @@ const missingMs = 500;
 export function useDatabaseSummary(database: string): DatabaseSummary | undefined {
   const find = (summary: SummaryResponse | undefined) => summary?.databases.find((one) => one.database === database);
   const { answer } = usePolling(
-    (signal) => call<SummaryResponse>('admin/summary', { search: database, sort: 'name', limit: 1_000 }, { signal }),
+    (signal) => call('admin/summary', { search: database, sort: 'name', limit: 1_000 }, { signal }),
     [database],
     retryMs,
     (summary) => (find(summary) === undefined ? Math.max(missingMs, summary.freshMs) : Number.POSITIVE_INFINITY),

@@ -1,5 +1,5 @@
 import { useEffect, useRef, useState } from 'preact/hooks';
-import type { StatusResponse, SummaryResponse } from '../src/proto/interface.ts';
+import type { SummaryResponse } from '../src/proto/interface.ts';
 import { fieldText, takeFocus, useForm } from './forms.ts';
 import { routeTo, useAnswer, useDatabases } from './hooks.ts';
 import { Command, DatabaseInput, Failure, Notice } from './parts.tsx';
@@ -140,7 +140,7 @@ function UploadProgress({ fraction }: { readonly fraction: number }) {
 
 /** A replica of a whole server can have databases of its own, but few who create one there mean that. */
 function FollowerNotice() {
-  const { answer } = useAnswer(() => call<StatusResponse>('admin/status', { database: 'systemdb' }), []);
+  const { answer } = useAnswer(() => call('admin/status', { database: 'systemdb' }), []);
   const upstream = answer?.following?.upstream ?? '';
   return upstream === '' || answer?.databases[0]?.inGroup ? null : (
     <Notice level="at-risk">

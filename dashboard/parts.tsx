@@ -1,6 +1,6 @@
 import type { ComponentChildren } from 'preact';
 import { useId, useState } from 'preact/hooks';
-import type { CreateLoginCodeResponse, Finding, NodeSummary } from '../src/proto/interface.ts';
+import type { Finding, NodeSummary } from '../src/proto/interface.ts';
 import { routeTo } from './hooks.ts';
 import { call, type ServerError } from './server.ts';
 import { byName, numberText, sentence } from './texts.ts';
@@ -122,7 +122,7 @@ export function NodeLink({ node: { nodeId, name, httpUrl, sharesUsers } }: { rea
       return;
     }
     event.preventDefault();
-    const code = await call<CreateLoginCodeResponse>('users/createLoginCode', {}, { node: nodeId }).then(
+    const code = await call('users/createLoginCode', {}, { node: nodeId }).then(
       (answer) => `#code=${answer.code}`,
       () => '',
     );

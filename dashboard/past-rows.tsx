@@ -1,32 +1,11 @@
 import type { ComponentChildren } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
-import { readableLiteral } from '../src/sqlite/merge/conflicts.ts';
-import type { ReadableRow, ReadableValue } from '../src/sqlite/operations/row-image.ts';
+import { type ChangeJson, readableLiteral } from '../src/admin/interface.ts';
+import type { ReadableRow, ReadableValue } from '../src/formats/interface.ts';
 import { Failure, List } from './parts.tsx';
 import { call, type ServerError } from './server.ts';
 import { quoted } from './sql.ts';
 import { countText } from './texts.ts';
-
-export type RowKind = 'changed' | 'missing' | 'new';
-
-/** A row that differs from an earlier state; `copy` is how it was. */
-export interface DifferentRow {
-  readonly table: string;
-  readonly kind: RowKind;
-  readonly key: ReadableRow;
-  readonly live: ReadableRow | null;
-  readonly copy: ReadableRow | null;
-  /** A later transaction that has changed it again. */
-  readonly changedBy?: number;
-}
-
-interface Change {
-  readonly kind: 'insert' | 'update' | 'delete';
-  readonly table: string;
-  readonly key: ReadableRow;
-  readonly before?: ReadableRow;
-  readonly after?: ReadableRow;
-}
 
 const pageLength = 50;
 
@@ -35,12 +14,12 @@ const shownLength = 500;
 
 /** The rows that a transaction has changed, before and after it. */
 export function ChangedRows({ database, txId }: { readonly database: string; readonly txId: number }) {
-  const [changes, setChanges] = useState<readonly Change[]>([]);
+  const [changes, setChanges] = useState<readonly ChangeJson[]>([]);
   const [hasMore, setMore] = useState(true);
   const [error, setError] = useState<ServerError>();
   const ask = () => {
     const fields = { database, txId, skipRows: changes.length, maxRows: pageLength };
-    call<{ changes: readonly Change[]; more: boolean }>('recovery/changes', fields).then((answer) => {
+    call('recovery/changes', fields).then((answer) => {
       setChanges([...changes, ...answer.changes]);
       setMore(answer.more);
     }, setError);

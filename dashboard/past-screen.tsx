@@ -1,8 +1,9 @@
 import { useEffect, useLayoutEffect, useState } from 'preact/hooks';
-import type { PastRowsResponse, TableDifferences } from '../src/proto/interface.ts';
+import type { DifferentRow, ExactRequest, PastRowsJson, RequestOf } from '../src/admin/interface.ts';
+import type { TableDifferences } from '../src/proto/interface.ts';
 import { routeTo } from './hooks.ts';
 import { Command, Failure, List, Notice } from './parts.tsx';
-import { type DifferentRow, type RowKind, rowText, Version, whereOf } from './past-rows.tsx';
+import { rowText, Version, whereOf } from './past-rows.tsx';
 import { call, type ServerError } from './server.ts';
 import { countText, momentText, shellQuoted } from './texts.ts';
 
@@ -14,9 +15,9 @@ export interface PastState {
   readonly value: number;
 }
 
-interface Answer extends Omit<PastRowsResponse, 'rowsJson'> {
-  readonly rows: readonly DifferentRow[];
-}
+type RowKind = DifferentRow['kind'];
+
+type PastRequest = RequestOf<'recovery/compareRows'>;
 
 const kinds: Readonly<Record<RowKind, { readonly found: string; readonly effect: string }>> = {
   changed: { found: 'Changed', effect: 'Changed rows get their old values' },
@@ -26,7 +27,7 @@ const kinds: Readonly<Record<RowKind, { readonly found: string; readonly effect:
 
 const kindNames = Object.keys(kinds) as RowKind[];
 
-function fieldsOf({ kind, value }: PastState): object {
+function fieldsOf({ kind, value }: PastState): Pick<PastRequest, 'timeMs' | 'undoneTxId' | 'txId'> {
   return kind === 'time' ? { timeMs: value } : kind === 'undo' ? { undoneTxId: value } : { txId: value - 1 };
 }
 
@@ -53,7 +54,7 @@ interface PastProps {
 
 /** What differs from an earlier state, and bringing it back. */
 export function PastScreen({ database, state }: PastProps) {
-  const [restored, setRestored] = useState<Answer>();
+  const [restored, setRestored] = useState<PastRowsJson>();
   const { answer, error, progress } = usePast({ database, ...fieldsOf(state) }, String(restored?.restoredTxId));
   const [table, setTable] = useState<string>();
   // The result is at the top, and the button can be pressed anywhere on a long page.
@@ -92,18 +93,20 @@ function differs({ changed, missing, new: added, conflicts, isDropped }: TableDi
 }
 
 /** Compares, and asks again while the server prepares the earlier state. @param version asks anew when it changes */
-function usePast(fields: object, version = '') {
+function usePast<Fields extends PastRequest>(fields: ExactRequest<'recovery/compareRows', Fields>, version = '') {
   const [state, setState] = useState<{
-    readonly answer?: Answer;
+    readonly answer?: PastRowsJson;
     readonly error?: ServerError;
-    readonly progress?: Answer['progress'];
+    readonly progress?: PastRowsJson['progress'];
   }>({});
   const key = JSON.stringify(fields);
   useEffect(() => {
     const stop = new AbortController();
     const ask = async () => {
       while (!stop.signal.aborted) {
-        const answer = await call<Answer>('recovery/compareRows', JSON.parse(key) as object, { signal: stop.signal });
+        const answer = await call<'recovery/compareRows', Fields>('recovery/compareRows', fields, {
+          signal: stop.signal,
+        });
         setState(answer.progress === undefined ? { answer } : { progress: answer.progress });
         if (answer.progress === undefined) {
           return;
@@ -130,7 +133,7 @@ function Restored({
   answer: { restoredTxId, tables },
 }: {
   readonly database: string;
-  readonly answer: Answer;
+  readonly answer: PastRowsJson;
 }) {
   const conflicts = tables.reduce((sum, one) => sum + one.conflicts + one.kept, 0);
   return (
@@ -185,7 +188,7 @@ function Tables({ tables, chosen, onChoose }: TablesProps) {
 interface RowsProps extends PastProps {
   readonly table: string;
   readonly tables: readonly TableDifferences[];
-  readonly onRestored: (answer: Answer) => void;
+  readonly onRestored: (answer: PastRowsJson) => void;
 }
 
 /** The rows of one table on both sides, and what to bring back. */
@@ -323,13 +326,16 @@ function Confirmation({ database, state, choice, overwrites, liveTxId, onRestore
   const fields = { database, ...fieldsOf(state), ...choice, unchangedSince };
   const key = JSON.stringify(fields);
   useEffect(() => setPlan(undefined), [key]);
-  const run = async (method: string, onAnswer: (answer: Answer) => void) => {
+  const run = async (
+    method: 'recovery/compareRows' | 'recovery/restoreRows',
+    onAnswer: (answer: PastRowsJson) => void,
+  ) => {
     setBusy(true);
     setError(undefined);
     try {
-      let answer = await call<Answer>(method, fields);
+      let answer = await call(method, fields);
       while (answer.progress !== undefined) {
-        answer = await call<Answer>(method, fields);
+        answer = await call(method, fields);
       }
       onAnswer(answer);
     } catch (thrown) {

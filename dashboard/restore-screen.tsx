@@ -1,5 +1,5 @@
 import { useEffect, useRef, useState } from 'preact/hooks';
-import type { BackupLogEntry, TransactionsResponse } from '../src/proto/interface.ts';
+import type { BackupLogEntry } from '../src/proto/interface.ts';
 import { largest, routeTo, useDatabases } from './hooks.ts';
 import { Command, DatabaseChoice, Failure } from './parts.tsx';
 import { ChangedRows } from './past-rows.tsx';
@@ -129,7 +129,7 @@ function useTransactions(database: string, until: string, { table, deletions }: 
       do {
         const limit = before.length + pageLength - all.length;
         const request = { ...fields, beforeTxId, limit };
-        const answer = await call<TransactionsResponse>('recovery/transactions', request, { signal });
+        const answer = await call('recovery/transactions', request, { signal });
         all = [...all, ...answer.transactions];
         beforeTxId = answer.nextTxId;
         setFound(all);

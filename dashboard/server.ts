@@ -1,5 +1,6 @@
 /** Requests to the node that serves this page. Its token is sent in a header, because other pages could use a cookie. */
 
+import type { AdminMethod, AnswerOf, ExactRequest } from '../src/admin/interface.ts';
 import { forgetStatements } from './history.ts';
 
 /** An error that the server has answered, or that it has not answered at all. */
@@ -70,10 +71,14 @@ export interface CallPlace {
 }
 
 /** Calls a method for administrators; docs/http.md lists them. @throws ServerError */
-export async function call<Answer>(method: string, fields: object = {}, place: CallPlace = {}): Promise<Answer> {
+export async function call<Method extends AdminMethod, Fields extends object>(
+  method: Method,
+  fields: ExactRequest<Method, Fields>,
+  place: CallPlace = {},
+): Promise<AnswerOf<Method>> {
   const { node = '', signal } = place;
   const query = node === '' ? '' : `?node=${encodeURIComponent(node)}`;
-  return (await request(`v1/${method}${query}`, fields, signal)) as Answer;
+  return (await request(`v1/${method}${query}`, fields, signal)) as AnswerOf<Method>;
 }
 
 /** Sends a request with the token. @throws ServerError */

@@ -1,5 +1,5 @@
+import { withDashboardComment } from '../src/admin/interface.ts';
 import { base64Of, bytesOfBase64, type CellValue, hexOf as hexOfBytes } from '../src/formats/interface.ts';
-import { withDashboardComment } from '../src/sqlite/sql/dashboard-comment.ts';
 import { request, ServerError } from './server.ts';
 
 /** A value as Hrana sends it: integers have 64 bits, so they are texts. */

@@ -1,6 +1,7 @@
 import type { ComponentChildren } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
-import type { BackupStatus, DatabaseStatus, Group, GroupMember } from '../src/proto/interface.ts';
+import type { DatabaseStatusJson, DecisionJson, GroupJson } from '../src/admin/interface.ts';
+import type { BackupStatus, GroupMember } from '../src/proto/interface.ts';
 import { usePolled } from './hooks.ts';
 import { Command, ConfirmedButton, Failure, Hint, Level, List } from './parts.tsx';
 import { call } from './server.ts';
@@ -14,25 +15,6 @@ const lookMs = 2_000;
 /** Changes of the primary that are shown at first; more would push the buttons below them far down. */
 const shownElections = 3;
 
-/** An election, as in `quorate explain failover --json`. */
-interface Decision {
-  readonly kind: string;
-  readonly candidate: string;
-  readonly atMs: number;
-  readonly previousTerm: number;
-  readonly silentMs: number;
-  readonly votes: readonly {
-    readonly nodeId: string;
-    readonly name: string;
-    readonly answer: string;
-    readonly promised?: boolean;
-  }[];
-  readonly term?: number;
-  readonly refusal?: { readonly message: string };
-  readonly mayLose: number;
-  readonly timings: Readonly<Record<string, number>>;
-}
-
 interface StatusProps {
   readonly database: string;
   readonly hasGroup: boolean;
@@ -43,7 +25,7 @@ interface StatusProps {
 
 /** One database on this node: its size, its backup, the members of its group, and how these have elected primaries. */
 export function StatusScreen({ database, hasGroup, mayManage, children }: StatusProps) {
-  const { answer, error } = usePolled<{ databases: readonly DatabaseStatus[] }>('admin/status', { database }, lookMs);
+  const { answer, error } = usePolled('admin/status', { database }, lookMs);
   const status = answer?.databases[0];
   return (
     <>
@@ -111,11 +93,7 @@ function Maintenance({ database, hasBackup }: { readonly database: string; reado
 }
 
 function GroupPart({ database, mayManage }: Pick<StatusProps, 'database' | 'mayManage'>) {
-  const { answer, refresh } = usePolled<{ groups: readonly Group[] }>(
-    'groups/list',
-    { database, health: true },
-    lookMs,
-  );
+  const { answer, refresh } = usePolled('groups/list', { database, health: true }, lookMs);
   const group = answer?.groups[0];
   return group === undefined ? null : (
     <>
@@ -125,7 +103,7 @@ function GroupPart({ database, mayManage }: Pick<StatusProps, 'database' | 'mayM
   );
 }
 
-function Facts({ status }: { readonly status: DatabaseStatus }) {
+function Facts({ status }: { readonly status: DatabaseStatusJson }) {
   const { role, state, storage, logSizeBytes, tipTxId, loss, backups, replicator, lastError } = status;
   const range = `transactions ${numberText(storage?.firstTxId ?? 0)} to ${numberText(tipTxId)}`;
   const isAlone = role === 'primary' && !status.inGroup && status.replicas.length + (storage?.holds.length ?? 0) === 0;
@@ -169,7 +147,7 @@ function backupText({ state, exposureMs, restorable }: BackupStatus): string {
 }
 
 interface MembersProps {
-  readonly group: Group;
+  readonly group: GroupJson;
   readonly mayManage: boolean;
   readonly onChange: () => void;
 }
@@ -205,7 +183,7 @@ function Members({ group, mayManage, onChange }: MembersProps) {
 }
 
 interface MemberProps {
-  readonly group: Group;
+  readonly group: GroupJson;
   readonly member: GroupMember;
   readonly mayLead: boolean;
   readonly onChange: () => void;
@@ -244,14 +222,14 @@ function Member({ group, member: { nodeId, name, witness, learner }, mayLead, on
 
 /** @param term changes with each primary */
 function Elections({ database, term }: { readonly database: string; readonly term: number }) {
-  const [decisions, setDecisions] = useState<readonly Decision[]>([]);
+  const [decisions, setDecisions] = useState<readonly DecisionJson[]>([]);
   useEffect(() => {
-    call<{ decisions: readonly Decision[] }>('groups/explain', { database }).then(
+    call('groups/explain', { database }).then(
       (answer) => setDecisions(answer.decisions),
       () => {},
     );
   }, [database, term]);
-  const list = (some: readonly Decision[]) => (
+  const list = (some: readonly DecisionJson[]) => (
     <ul class="problems">
       {some.map((decision) => (
         <Election key={`${decision.atMs} ${decision.candidate}`} decision={decision} />
@@ -287,7 +265,7 @@ const reasons: Readonly<Record<string, string>> = {
   forced: 'Somebody forced it. Last heartbeat of the old primary:',
 };
 
-function Election({ decision }: { readonly decision: Decision }) {
+function Election({ decision }: { readonly decision: DecisionJson }) {
   const { atMs, candidate, term, refusal, kind, silentMs, previousTerm, mayLose, votes, timings } = decision;
   const tookMs = Object.values(timings).reduce((sum, ms) => sum + ms, 0);
   return (

@@ -1,5 +1,5 @@
-import type { ConsumerHold, DatabaseStatus } from '../src/proto/interface.ts';
-import { endedSession, forgetConsumerSql } from '../src/sqlite/consumers-table.ts';
+import { type DatabaseStatusJson, endedSession, forgetConsumerSql } from '../src/admin/interface.ts';
+import type { ConsumerHold } from '../src/proto/interface.ts';
 import { Conflicts, type PartProps } from './conflicts.tsx';
 import { largest, useAnswer, useDatabases, usePolled, useSummary } from './hooks.ts';
 import { Command, ConfirmedButton, DatabaseChoice, Failure, List } from './parts.tsx';
@@ -39,11 +39,7 @@ export function StreamsScreen({ route: [given = ''] }: { readonly route: readonl
 
 function Exchange({ database }: { readonly database: string }) {
   const mayWrite = useSummary(database).permission !== 'read';
-  const { answer, error, refresh } = usePolled<{ databases: readonly DatabaseStatus[] }>(
-    'admin/status',
-    { database },
-    lookMs,
-  );
+  const { answer, error, refresh } = usePolled('admin/status', { database }, lookMs);
   const status = answer?.databases[0];
   const part = { database, version: `${status?.term} ${status?.appliedTxId}`, mayWrite, onWrite: refresh };
   return (
@@ -67,7 +63,7 @@ function Consumers({
   mayWrite,
   onWrite,
   status: { databaseId, storage },
-}: PartProps & { readonly status: DatabaseStatus }) {
+}: PartProps & { readonly status: DatabaseStatusJson }) {
   const { answer: problems = [] } = useAnswer(async () => {
     // Other ids are from before a restore, or of other servers that write to this database.
     const ended = `SELECT name, 'nobody reads its changes now' FROM quorate_consumers

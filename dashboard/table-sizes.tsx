@@ -1,5 +1,5 @@
 import { useState } from 'preact/hooks';
-import { tableSizesSql } from '../src/sqlite/schema/table-sizes.ts';
+import { tableSizesSql } from '../src/admin/interface.ts';
 import { routeTo } from './hooks.ts';
 import { Command, Failure, List } from './parts.tsx';
 import type { ServerError } from './server.ts';

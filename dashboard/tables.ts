@@ -1,5 +1,5 @@
+import { withDashboardComment } from '../src/admin/interface.ts';
 import { affinityOf, type ColumnType } from '../src/formats/interface.ts';
-import { withDashboardComment } from '../src/sqlite/sql/dashboard-comment.ts';
 import { routeTo } from './hooks.ts';
 import {
   plainText,

@@ -1,12 +1,6 @@
 import { useState } from 'preact/hooks';
-import type {
-  CreateTokenRequest,
-  CreateTokenResponse,
-  DatabasePermission,
-  ListTokensResponse,
-  NodeSummary,
-  TokenUse,
-} from '../src/proto/interface.ts';
+import type { TokenJson } from '../src/admin/interface.ts';
+import type { CreateTokenRequest, DatabasePermission, NodeSummary, TokenUse } from '../src/proto/interface.ts';
 import { fieldText, takeFocus } from './forms.ts';
 import { askable, usePolledNodes } from './hooks.ts';
 import { CodeBlock, ConfirmedButton, List, OtherNodes } from './parts.tsx';
@@ -19,10 +13,7 @@ const lookMs = 5_000;
 
 const dayMs = 86_400_000;
 
-/** As `quorate token create --json` has it. */
-type CreatedToken = Omit<CreateTokenResponse, 'expiresAtMs'> & { readonly expiresAt: string };
-
-export type NewToken = CreatedToken & DatabasePermission;
+export type NewToken = TokenJson & DatabasePermission;
 
 /** Creates a token with one permission, from a form with a name, a `LifetimeField` and optionally a user. @throws ServerError */
 export async function createToken(fields: FormData, permission: DatabasePermission): Promise<NewToken> {
@@ -32,7 +23,7 @@ export async function createToken(fields: FormData, permission: DatabasePermissi
     scope: [permission],
     ttlMs: Number(fieldText(fields, 'days')) * dayMs,
   };
-  return { ...(await call<CreatedToken>('users/createToken', request)), ...permission };
+  return { ...(await call('users/createToken', request)), ...permission };
 }
 
 export function LifetimeField() {
@@ -140,7 +131,7 @@ function programText(userAgent: string): string {
 }
 
 export function TokenList({ nodes }: { readonly nodes: readonly NodeSummary[] }) {
-  const { answer = [], refresh } = usePolledNodes<ListTokensResponse>(askable(nodes), 'users/listTokens', {}, lookMs);
+  const { answer = [], refresh } = usePolledNodes(askable(nodes), 'users/listTokens', {}, lookMs);
   const tokens = merged(
     answer.flatMap(({ node, answer: one }) =>
       (one?.tokens ?? []).map((use) => ({ ...use, node: answer.length > 1 ? node.name : '' })),

@@ -1,4 +1,4 @@
-import type { NodeSummary, NodeVitals, SummaryResponse } from '../src/proto/interface.ts';
+import type { NodeSummary, NodeVitals } from '../src/proto/interface.ts';
 import { askable, usePolledNodes } from './hooks.ts';
 
 /** Milliseconds between two looks at the other nodes. */
@@ -15,7 +15,7 @@ export function endsSoon(expiresAtMs: number): boolean {
 /** Processor, memory, disk and certificate of each node that answers, by its id. */
 export function useVitals(nodes: readonly NodeSummary[]): ReadonlyMap<string, NodeVitals> {
   const others = askable(nodes).filter(({ vitals }) => vitals === undefined);
-  const { answer = [] } = usePolledNodes<SummaryResponse>(others, 'admin/summary', { limit: 1 }, lookMs);
+  const { answer = [] } = usePolledNodes(others, 'admin/summary', { limit: 1 }, lookMs);
   const all = [...nodes, ...answer.flatMap((one) => one.answer?.nodes ?? [])];
   return new Map(all.flatMap(({ nodeId, vitals }) => (vitals === undefined ? [] : [[nodeId, vitals] as const])));
 }

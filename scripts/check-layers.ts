@@ -1,8 +1,9 @@
-/** Checks the imports between the layers of src/: `node scripts/check-layers.ts`. The rules are in layer-rules.ts. */
-import path from 'node:path';
+/** Checks the imports between the layers of src/, and from dashboard/: `node scripts/check-layers.ts`. The rules are in layer-rules.ts. */
 import { fileURLToPath } from 'node:url';
 import {
   allowedNeighbours,
+  browserLayers,
+  browserTypeLayers,
   doorFile,
   guardedMembers,
   guardedMembersAllowed,
@@ -14,7 +15,7 @@ import { type Import, isTest, layerOf, readSourceTree, type SourceFile } from '.
 
 /** One message per violation, each beginning with the path of the file. */
 export function findViolations(root: string): string[] {
-  const files = readSourceTree(root);
+  const files = readSourceTree(root, 'src');
   const sources = files.filter((file) => !isTest(file.path));
   return [
     ...sources.flatMap((file) => [
@@ -22,6 +23,8 @@ export function findViolations(root: string): string[] {
       ...memberViolations(file),
       ...lengthViolations(file),
     ]),
+    ...sources.filter((file) => browserLayers.includes(file.layer)).flatMap(browserViolations),
+    ...readSourceTree(root, 'dashboard').flatMap((file) => [...browserViolations(file), ...dashboardViolations(file)]),
     ...findCycles(sources),
   ];
 }
@@ -57,10 +60,35 @@ function layerViolations(file: SourceFile, target: string): string[] {
   if (!mayUse(file.layer, layer)) {
     found.push(`${file.path}: the layer "${file.layer}" must not use "${layer}" (${target})`);
   }
-  if (path.posix.basename(target) !== doorFile || target.split('/').length !== 3) {
-    found.push(`${file.path}: imports ${target} instead of src/${layer}/${doorFile}`);
-  }
-  return found;
+  return [...found, ...doorViolations(file, target)];
+}
+
+function doorViolations(file: SourceFile, target: string): string[] {
+  const door = `src/${layerOf(target)}/${doorFile}`;
+  return target === door ? [] : [`${file.path}: imports ${target} instead of ${door}`];
+}
+
+/** The dashboard is outside of all layers, so it imports each of them through its interface. */
+function dashboardViolations(file: SourceFile): string[] {
+  return file.imports.flatMap(({ target }) => (target?.startsWith('src/') ? doorViolations(file, target) : []));
+}
+
+/** Checks a file that runs in browsers, where an import that leads to Node.js fails. */
+function browserViolations(file: SourceFile): string[] {
+  return file.imports.flatMap(({ specifier, target, typeOnly }) => {
+    if (target === undefined) {
+      const needsNode = specifier.startsWith('node:');
+      return needsNode ? [`${file.path}: runs in browsers, so it must not import ${specifier}`] : [];
+    }
+    const layer = layerOf(target);
+    if (!target.startsWith('src/') || browserLayers.includes(layer)) {
+      return [];
+    }
+    if (browserTypeLayers.includes(layer)) {
+      return typeOnly ? [] : [`${file.path}: runs in browsers, so it may use "${layer}" only with "import type"`];
+    }
+    return [`${file.path}: runs in browsers, so it must not use "${layer}" (${target})`];
+  });
 }
 
 function mayUse(from: string, to: string): boolean {

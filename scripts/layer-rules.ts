@@ -2,7 +2,7 @@
 export const layers: readonly (readonly string[])[] = [
   ['errors', 'proto'],
   ['runtime', 'position', 'formats'],
-  ['api'],
+  ['api', 'admin'],
   ['config'],
   ['log', 'sqlite', 'tls', 'tracing', 'client'],
   ['database'],
@@ -19,6 +19,12 @@ export const allowedNeighbours: ReadonlySet<string> = new Set(['embedded>server'
 
 /** The only file of a layer that other layers may import. */
 export const doorFile = 'interface.ts';
+
+/** The layers that use nothing of Node.js. Only these may run in browsers, as part of the dashboard. */
+export const browserLayers: readonly string[] = ['errors', 'formats', 'admin'];
+
+/** The layers of which code for browsers may import types only. Generated messages need `Buffer` and gRPC when they run. */
+export const browserTypeLayers: readonly string[] = ['proto'];
 
 /** Modules that only some folders may import, and what to do elsewhere. */
 export const guardedModules: readonly GuardedModule[] = [

@@ -1,7 +1,7 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 
-/** A file of src/ with its imports. Paths are relative to the root of the repository, with `/`. */
+/** A file of src/ or dashboard/ with its imports. Paths are relative to the root of the repository, with `/`. */
 export interface SourceFile {
   readonly path: string;
   readonly layer: string;
@@ -20,11 +20,11 @@ export interface Import {
 const staticImport = /^(?:import|export)\s+(type\s)?(?:[^'";]*?\sfrom\s+)?'([^']+)'/gm;
 const dynamicImport = /^(?!\s*(?:\/\/|\*)).*?\bimport\(\s*'([^']+)'\s*\)/gm;
 
-/** Reads all TypeScript files in `src`, sorted by path, without generated code. */
-export function readSourceTree(root: string): SourceFile[] {
-  return readdirSync(path.join(root, 'src'), { recursive: true, encoding: 'utf8' })
-    .map((name) => `src/${name.split(path.sep).join('/')}`)
-    .filter((name) => name.endsWith('.ts') && !name.includes('/generated/'))
+/** Reads all TypeScript files in a folder of the repository, sorted by path, without generated code. */
+export function readSourceTree(root: string, folder: 'src' | 'dashboard'): SourceFile[] {
+  return readdirSync(path.join(root, folder), { recursive: true, encoding: 'utf8' })
+    .map((name) => `${folder}/${name.split(path.sep).join('/')}`)
+    .filter((name) => /\.tsx?$/.test(name) && !name.includes('/generated/'))
     .sort()
     .map((name) => parseFile(name, readFileSync(path.join(root, name), 'utf8')));
 }

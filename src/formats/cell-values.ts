@@ -1,7 +1,13 @@
-/** Values of SQLite as text. */
+/** Values of SQLite as text and as JSON. */
 
 /** A value of SQLite. A bigint is an INTEGER, and a number a REAL. */
 export type CellValue = null | number | bigint | string | Uint8Array;
+
+/** A value as lossless JSON: what JSON cannot represent is an object whose only field names the type. */
+export type ReadableValue = null | number | string | Readonly<Record<string, string>>;
+
+/** Values as lossless JSON, by the names of their columns. */
+export type ReadableRow = Readonly<Record<string, ReadableValue>>;
 
 const blobLiteral = /^x'([\da-f]*)'$/i;
 

@@ -1,5 +1,14 @@
 /** Public interface of the `formats` layer: text files, and tables as CSV and JSON. It also runs in the dashboard, so it uses nothing of Node.js. */
-export { base64Of, bytesOfBase64, bytesOfHex, type CellValue, hexOf, valueText } from './cell-values.ts';
+export {
+  base64Of,
+  bytesOfBase64,
+  bytesOfHex,
+  type CellValue,
+  hexOf,
+  type ReadableRow,
+  type ReadableValue,
+  valueText,
+} from './cell-values.ts';
 export { type Conversion, convertField } from './field-conversion.ts';
 export {
   type ConflictRule,
@@ -13,7 +22,7 @@ export { type ImportPreview, previewImport } from './import-preview.ts';
 export { ImportReport } from './import-report.ts';
 export { type RowBatch, readBatches } from './row-batches.ts';
 export { isRefusal, RowCounts, RowStore, withPlaces } from './row-store.ts';
-export { type Affinity, affinityOf, quoteIdentifier } from './sqlite-rules.ts';
+export { type Affinity, affinityOf, quoteIdentifier, quoteString, rowidNames } from './sqlite-rules.ts';
 export type { ImportJob } from './table-file.ts';
 export { type TableFormat, TableWriter } from './table-writer.ts';
 export { type ColumnType, describeTarget, type RunStatements, type SqlResult } from './target-table.ts';

@@ -25,3 +25,11 @@ export function affinityOf(type: string, strict: boolean): Affinity {
 export function quoteIdentifier(name: string): string {
   return `"${name.replaceAll('"', '""')}"`;
 }
+
+/** A string literal. */
+export function quoteString(text: string): string {
+  return `'${text.replaceAll("'", "''")}'`;
+}
+
+/** The names of the rowid, unless a column has them. */
+export const rowidNames: readonly string[] = ['rowid', '_rowid_', 'oid'];

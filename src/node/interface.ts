@@ -51,6 +51,7 @@ export { visibleEvents } from './history/visible-events.ts';
 export { maxWaitingReplicas, type Waiter } from './idle/waiting-replicas.ts';
 export {
   databaseStatusJson,
+  decisionJson,
   groupJson,
   pastRowsJson,
   statusJson,

@@ -14,7 +14,6 @@ export { beforeAllRows, type RowsPosition } from './changes/existing-rows.ts';
 export type { RowEvent } from './changes/row-event.ts';
 export { rowJson, valueJson } from './changes/row-event.ts';
 export { hasStreamedChanges, type RecordChange, restartAdvice, type StreamedTable } from './changes/streamed-tables.ts';
-export { consumersTableSql, endedSession, forgetConsumerSql, sessionIdLength } from './consumers-table.ts';
 export { isCompaction } from './files/compaction.ts';
 export type { CheckpointMode, CheckpointResult } from './files/database-file.ts';
 export { checkpointFile, contentSizeSql, keepWal, requireNodeFeatures } from './files/database-file.ts';
@@ -66,16 +65,6 @@ export type { ApplyContinuation, ComparedRows } from './merge/apply-round.ts';
 export { ownersTableSql } from './merge/client-rules.ts';
 export { certainOffsetMs, onHubClock } from './merge/clock-offset.ts';
 export { addWritersSql, conflictsTableSql, membersTableSql } from './merge/conflict-log.ts';
-export {
-  byTransaction,
-  type Conflict,
-  conflictOf,
-  conflictsSql,
-  isConcurrentChangeError,
-  restorationOf,
-  valuesText,
-  type Writer,
-} from './merge/conflicts.ts';
 export type { CopyProgress } from './merge/hub-change-applier.ts';
 export { type AppliedRows, HubChangeApplier, maxUnstoredTransactions } from './merge/hub-change-applier.ts';
 export { type AppliedHubPositions, appliedHubPositions } from './merge/hub-changes.ts';
@@ -129,7 +118,6 @@ export type { ReadableChange, RecordDescriber } from './operations/readable-oper
 export { type RecordSummary, summarizeRecord } from './operations/readable-operations.ts';
 export type { RecordHistory } from './operations/row-changes.ts';
 export { hasLocalChanges, listOperations, type SourceRecord } from './operations/row-changes.ts';
-export type { ReadableRow, ReadableValue } from './operations/row-image.ts';
 export { PrimaryConnection } from './primary-connection.ts';
 export type { PrimaryOptions } from './primary-options.ts';
 export { collectionStatements } from './publications/collection.ts';
@@ -153,7 +141,6 @@ export { type QueryOptions, ReadConnection, type ReadOptions } from './read-conn
 export { describeRecord } from './recovery/described-record.ts';
 export { type PresentNames, renameToPresentNames } from './recovery/present-names.ts';
 export {
-  type DifferentRow,
   type RowChoice,
   RowComparison,
   type RowKind,
@@ -163,8 +150,6 @@ export { rowWrites, triggerPause } from './recovery/row-writes.ts';
 export { ReplicaConnection } from './replica-connection.ts';
 export { emptinessSql, suspendedTable } from './schema/internal-schema.ts';
 export { sqliteVersion } from './schema/sqlite-differences.ts';
-export { tableSizesSql } from './schema/table-sizes.ts';
-export { hasDashboardComment, withDashboardComment } from './sql/dashboard-comment.ts';
 export type { PragmaCall } from './sql/pragmas.ts';
 export { ConnectionSettings, enforcesForeignKeys, isLasting, isOn, pragmaOf } from './sql/pragmas.ts';
 export { sqlWithValues } from './sql/sql-with-values.ts';

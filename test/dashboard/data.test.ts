@@ -7,7 +7,7 @@ import type { AddressInfo } from 'node:net';
 import path from 'node:path';
 import { after, before, describe, test } from 'node:test';
 import type { Page } from 'playwright-core';
-import { endedSession } from '../../src/sqlite/interface.ts';
+import { endedSession } from '../../src/admin/interface.ts';
 import { loggedIn, quorate } from '../command-line.ts';
 import { loginToken } from '../hrana-server.ts';
 import { nodeFlags, program } from '../program.ts';

@@ -5,10 +5,11 @@ import path from 'node:path';
 import { test } from 'node:test';
 import { findViolations } from '../../scripts/check-layers.ts';
 
-/** Checks a tree that consists of the given files. */
+/** Checks a tree that consists of the given files, whose names are relative to src. */
 function violationsOf(files: Readonly<Record<string, string>>): string[] {
   const root = mkdtempSync(path.join(os.tmpdir(), 'quorate-layers-'));
   try {
+    mkdirSync(path.join(root, 'dashboard'));
     for (const [name, text] of Object.entries(files)) {
       const file = path.join(root, 'src', name);
       mkdirSync(path.dirname(file), { recursive: true });
@@ -36,6 +37,18 @@ test('a tree that keeps to the layers has no violations', () => {
     'database/part.ts': 'export const x = 1;\n',
     'embedded/node.ts': "import { server } from '../server/interface.ts';\n",
     'database/writer.test.ts': "import { DatabaseSync } from 'node:sqlite';\nimport '../log/segment.ts';\n",
+  };
+  assert.deepEqual(violationsOf(files), []);
+});
+
+test('the dashboard may import the interfaces of the layers without Node.js, and the types of messages', () => {
+  const files = {
+    'admin/interface.ts':
+      "import { hexOf } from '../formats/interface.ts';\nimport type { User } from '../proto/interface.ts';\n",
+    'admin/sizes.test.ts': "import { test } from 'node:test';\n",
+    '../dashboard/app.tsx': "import { render } from 'preact';\nimport { call } from './server.ts';\n",
+    '../dashboard/server.ts':
+      "import { sql } from '../src/admin/interface.ts';\nimport type { User } from '../src/proto/interface.ts';\n",
   };
   assert.deepEqual(violationsOf(files), []);
 });
@@ -112,6 +125,31 @@ const caught: readonly { name: string; files: Record<string, string>; message: R
     name: 'a folder that is no layer',
     files: { 'helpers/a.ts': "import { log } from '../log/interface.ts';\n" },
     message: /"helpers" is not a layer/,
+  },
+  {
+    name: 'an import of a layer with Node.js into the dashboard, also of types',
+    files: { '../dashboard/a.tsx': "import type { Row } from '../src/sqlite/interface.ts';\n" },
+    message: /dashboard\/a\.tsx: runs in browsers, so it must not use "sqlite"/,
+  },
+  {
+    name: 'an import into the dashboard past the interface of a layer',
+    files: { '../dashboard/a.ts': "import { hexOf } from '../src/formats/cell-values.ts';\n" },
+    message: /dashboard\/a\.ts: imports src\/formats\/cell-values\.ts instead of src\/formats\/interface\.ts/,
+  },
+  {
+    name: 'generated code in the dashboard, which an import with inline types also loads',
+    files: { '../dashboard/a.ts': "import { type User } from '../src/proto/interface.ts';\n" },
+    message: /dashboard\/a\.ts: runs in browsers, so it may use "proto" only with "import type"/,
+  },
+  {
+    name: 'a module of Node.js in a layer that the dashboard uses',
+    files: { 'formats/a.ts': "import { readFile } from 'node:fs';\n" },
+    message: /src\/formats\/a\.ts: runs in browsers, so it must not import node:fs/,
+  },
+  {
+    name: 'a lower layer with Node.js in a layer that the dashboard uses',
+    files: { 'admin/a.ts': "import { isoTime } from '../runtime/interface.ts';\n" },
+    message: /src\/admin\/a\.ts: runs in browsers, so it must not use "runtime"/,
   },
 ];
 

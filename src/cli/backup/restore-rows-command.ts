@@ -1,4 +1,5 @@
 import type { Command } from 'commander';
+import { type DifferentRow, valuesText } from '../../admin/interface.ts';
 import { defineOptions, type OptionValues, option } from '../../config/interface.ts';
 import { isQuorateError, QuorateError } from '../../errors/interface.ts';
 import { type NodeClient, type Receiver, RemoteTransaction } from '../../grpc-client/interface.ts';
@@ -10,7 +11,7 @@ import type {
   TableDifferences,
 } from '../../proto/interface.ts';
 import { isoTime } from '../../runtime/interface.ts';
-import { type DifferentRow, type RowKind, rowKinds, valuesText } from '../../sqlite/interface.ts';
+import { type RowKind, rowKinds } from '../../sqlite/interface.ts';
 import { type CommandContext, collect, onServer } from '../command-context.ts';
 import { parseMoment } from '../terminal/moment.ts';
 import { ProgressLine } from '../terminal/progress-line.ts';

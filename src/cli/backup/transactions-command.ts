@@ -1,8 +1,9 @@
 import type { Command } from 'commander';
+import { valuesText } from '../../admin/interface.ts';
 import { defineOptions, option } from '../../config/interface.ts';
 import type { NodeClient } from '../../grpc-client/interface.ts';
 import type { TransactionsRequest, TransactionsResponse } from '../../proto/interface.ts';
-import { type ReadableChange, valuesText } from '../../sqlite/interface.ts';
+import type { ReadableChange } from '../../sqlite/interface.ts';
 import { type CommandContext, onServer } from '../command-context.ts';
 import { parseTxId } from '../status/status-command.ts';
 import { parseMoment } from '../terminal/moment.ts';

@@ -1,10 +1,11 @@
 import type { Command } from 'commander';
+import { forgetConsumerSql } from '../../admin/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import type { NodeClient } from '../../grpc-client/interface.ts';
 import { bytesText } from '../../node/interface.ts';
 import type { ErrorInfo } from '../../proto/interface.ts';
 import { isoTime } from '../../runtime/interface.ts';
-import { forgetConsumerSql, type Statement } from '../../sqlite/interface.ts';
+import type { Statement } from '../../sqlite/interface.ts';
 import { type CommandContext, onServer } from '../command-context.ts';
 import { sqlCell } from '../terminal/sql-values.ts';
 import { renderTable } from '../terminal/text-table.ts';

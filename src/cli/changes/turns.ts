@@ -1,6 +1,6 @@
+import { endedSession } from '../../admin/interface.ts';
 import type { QuorateDatabase } from '../../api/interface.ts';
 import { isQuorateError, type QuorateError } from '../../errors/interface.ts';
-import { endedSession } from '../../sqlite/interface.ts';
 import { type DeliveryOptions, deliverChanges } from './delivery.ts';
 
 /** Milliseconds between two looks at the process that delivers instead of this one. */

@@ -2,12 +2,13 @@ import { createReadStream, createWriteStream, existsSync, rmSync, statSync } fro
 import path from 'node:path';
 import { pipeline } from 'node:stream/promises';
 import type { Command } from 'commander';
+import { tableSizesSql } from '../../admin/interface.ts';
 import { asQuorateError, QuorateError } from '../../errors/interface.ts';
 import type { NodeClient } from '../../grpc-client/interface.ts';
 import { bytesText, databaseStatusJson } from '../../node/interface.ts';
 import type { DatabaseStatus } from '../../proto/interface.ts';
 import { fileError } from '../../runtime/interface.ts';
-import { importContent, placeDatabaseFile, requireFreePath, tableSizesSql } from '../../sqlite/interface.ts';
+import { importContent, placeDatabaseFile, requireFreePath } from '../../sqlite/interface.ts';
 import { type CommandContext, describe, onServer } from '../command-context.ts';
 import { databasesText, printDatabase } from '../status/status-text.ts';
 import { confirmationOptions, confirmByName } from '../terminal/prompts.ts';

@@ -3,15 +3,10 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { type TestContext, test } from 'node:test';
+import type { Conflict } from '../../admin/interface.ts';
+import type { ReadableRow } from '../../formats/interface.ts';
 import type { NodeClient } from '../../grpc-client/interface.ts';
-import {
-  type Conflict,
-  conflictsTableSql,
-  membersTableSql,
-  PrimaryConnection,
-  type ReadableRow,
-  type Statement,
-} from '../../sqlite/interface.ts';
+import { conflictsTableSql, membersTableSql, PrimaryConnection, type Statement } from '../../sqlite/interface.ts';
 import { applyConflicts } from './conflict-commands.ts';
 
 /** A hub in this process, where each sale lowers the stock. */

@@ -1,19 +1,19 @@
 import type { Command } from 'commander';
-import { defineOptions, option } from '../../config/interface.ts';
-import { QuorateError } from '../../errors/interface.ts';
-import type { NodeClient } from '../../grpc-client/interface.ts';
 import {
   byTransaction,
   type Conflict,
   conflictOf,
   conflictsSql,
   isConcurrentChangeError,
-  type ReadableRow,
   restorationOf,
-  type SqlValue,
   valuesText,
   type Writer,
-} from '../../sqlite/interface.ts';
+} from '../../admin/interface.ts';
+import { defineOptions, option } from '../../config/interface.ts';
+import { QuorateError } from '../../errors/interface.ts';
+import type { ReadableRow } from '../../formats/interface.ts';
+import type { NodeClient } from '../../grpc-client/interface.ts';
+import type { SqlValue } from '../../sqlite/interface.ts';
 import { type CommandContext, onServer } from '../command-context.ts';
 import { shortCell } from '../terminal/sql-values.ts';
 import { type CellContent, renderTable } from '../terminal/text-table.ts';

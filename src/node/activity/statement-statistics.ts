@@ -1,12 +1,7 @@
+import { hasDashboardComment, withDashboardComment } from '../../admin/interface.ts';
 import type { StatementCost } from '../../proto/interface.ts';
 import type { Clock } from '../../runtime/interface.ts';
-import {
-  hasDashboardComment,
-  type Statement,
-  type StatementResult,
-  sqlWithoutValues,
-  withDashboardComment,
-} from '../../sqlite/interface.ts';
+import { type Statement, type StatementResult, sqlWithoutValues } from '../../sqlite/interface.ts';
 import type { RunningSql, SqlSource } from './running-sql.ts';
 
 /** Maximum number of entries. Beyond it, those with the least total time are evicted. */

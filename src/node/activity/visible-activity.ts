@@ -1,3 +1,4 @@
+import { hasDashboardComment } from '../../admin/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import type {
   ClientConnection,
@@ -8,7 +9,7 @@ import type {
   StatementsRequest,
   StatementsResponse,
 } from '../../proto/interface.ts';
-import { hasDashboardComment, sqlWithoutValues } from '../../sqlite/interface.ts';
+import { sqlWithoutValues } from '../../sqlite/interface.ts';
 import type { Identity } from '../auth/authenticator.ts';
 import { addressText, type Connection, type Connections } from '../connections.ts';
 import type { Node } from '../node.ts';

@@ -1,8 +1,8 @@
+import { consumersTableSql, endedSession, sessionIdLength } from '../../admin/interface.ts';
 import { type ChangeRequest, keepsCopy, lacksRows, positionOf, withoutRows } from '../../changes/interface.ts';
 import type { Writer } from '../../database/interface.ts';
 import { asQuorateError, type ErrorCode, isQuorateError, QuorateError } from '../../errors/interface.ts';
 import { inTime, isoTime, type Runtime, Schedule } from '../../runtime/interface.ts';
-import { consumersTableSql, endedSession, sessionIdLength } from '../../sqlite/interface.ts';
 import { addedTables, type ConsumerState, consumerStateOf } from './consumer-state.ts';
 
 /** Milliseconds between two writes of the position. */

@@ -1,7 +1,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import * as v from 'valibot';
+import { sessionIdLength } from '../../admin/interface.ts';
 import type { ChangeRequest } from '../../changes/interface.ts';
-import { sessionIdLength } from '../../sqlite/interface.ts';
 
 const stateSchema = v.object({
   tables: v.optional(v.pipe(v.array(v.string()), v.readonly())),

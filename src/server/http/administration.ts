@@ -1,7 +1,9 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
+import type { AdminServices, ConvertedAnswers } from '../../admin/interface.ts';
 import { isQuorateError, QuorateError } from '../../errors/interface.ts';
 import {
   databaseStatusJson,
+  decisionJson,
   groupJson,
   pastRowsJson,
   statusJson,
@@ -51,7 +53,7 @@ const definitions = {
   recovery: RecoveryDefinition,
   users: UsersDefinition,
   verification: VerificationDefinition,
-} as const;
+} as const satisfies AdminServices;
 
 /** A generated message. */
 interface MessageType {
@@ -115,20 +117,29 @@ export async function operationAnswer(
   }
 }
 
+type Conversions = {
+  readonly [Name in keyof ConvertedAnswers]: readonly [
+    type: { decode(bytes: Uint8Array): ConvertedAnswers[Name]['message'] },
+    convert: (message: ConvertedAnswers[Name]['message']) => ConvertedAnswers[Name]['json'],
+  ];
+};
+
 /** Messages that commands print in another form. */
-const shownAs: ReadonlyMap<object, (message: never) => unknown> = new Map<object, (message: never) => unknown>([
-  [StatusResponse, statusJson],
-  [DatabaseStatus, databaseStatusJson],
-  [User, userJson],
-  [ListUsersResponse, ({ users }: ListUsersResponse) => ({ users: users.map(userJson) })],
-  [CreateTokenResponse, tokenJson],
-  [Group, groupJson],
-  [ListGroupsResponse, ({ groups }: ListGroupsResponse) => ({ groups: groups.map(groupJson) })],
-  [PastRowsResponse, pastRowsJson],
-  [TransactionChangesResponse, transactionChangesJson],
-  [DecisionResponse, ({ decision }: DecisionResponse) => JSON.parse(decision) as unknown],
-  [ExplainResponse, ({ decisions }: ExplainResponse) => ({ decisions: decisions.map((one) => JSON.parse(one)) })],
-]);
+const conversions: Conversions = {
+  status: [StatusResponse, statusJson],
+  databaseStatus: [DatabaseStatus, databaseStatusJson],
+  user: [User, userJson],
+  users: [ListUsersResponse, ({ users }) => ({ users: users.map(userJson) })],
+  token: [CreateTokenResponse, tokenJson],
+  group: [Group, groupJson],
+  groups: [ListGroupsResponse, ({ groups }) => ({ groups: groups.map(groupJson) })],
+  pastRows: [PastRowsResponse, pastRowsJson],
+  changes: [TransactionChangesResponse, transactionChangesJson],
+  decision: [DecisionResponse, ({ decision }) => decisionJson(decision)],
+  decisions: [ExplainResponse, ({ decisions }) => ({ decisions: decisions.map(decisionJson) })],
+};
+
+const shownAs = new Map<object, (message: never) => unknown>(Object.values(conversions));
 
 function withHexBytes(value: unknown): unknown {
   if (value instanceof Uint8Array) {

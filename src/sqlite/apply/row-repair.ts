@@ -4,10 +4,11 @@
  */
 import type { DatabaseSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
+import type { ReadableValue } from '../../formats/interface.ts';
 import { isSameRow, RowReader, type StoredRow } from '../digest/stored-rows.ts';
 import type { StoredValue } from '../operations/byte-reader.ts';
 import { rowItems } from '../operations/operation-format.ts';
-import { decodeValues, isSame, type ReadableValue, readableValues } from '../operations/row-image.ts';
+import { decodeValues, isSame, readableValues } from '../operations/row-image.ts';
 import type { TableCatalogue } from '../schema/table-catalogue.ts';
 import type { TableShape } from '../schema/table-shape.ts';
 import { TableWriter, wholeRow } from './table-writer.ts';

@@ -5,10 +5,11 @@
 import { createHash } from 'node:crypto';
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
+import type { ReadableValue } from '../../formats/interface.ts';
 import { type KeyInterval, readRows, type StoredRow } from '../digest/stored-rows.ts';
 import type { StoredValue } from '../operations/byte-reader.ts';
 import { ByteWriter } from '../operations/byte-writer.ts';
-import { decodeValues, encodeValues, type ReadableValue, readableValues } from '../operations/row-image.ts';
+import { decodeValues, encodeValues, readableValues } from '../operations/row-image.ts';
 import { hasTable, StateTable, stateTable } from '../schema/internal-schema.ts';
 import { canonicalRow, canonicalSchema, type SchemaRow } from '../schema/schema-hash.ts';
 import { TableCatalogue } from '../schema/table-catalogue.ts';

@@ -20,11 +20,12 @@
  * merged twice.
  */
 import type { QuorateError } from '../../errors/interface.ts';
+import type { ReadableRow } from '../../formats/interface.ts';
 import { wholeRow } from '../apply/table-writer.ts';
 import { readRow, type StoredRow } from '../digest/stored-rows.ts';
 import { changeFlags, rowItems } from '../operations/operation-format.ts';
 import { isRekeyed, type RowChange, updateOf } from '../operations/row-changes.ts';
-import { isSame, type ReadableRow, readableValues } from '../operations/row-image.ts';
+import { isSame, readableValues } from '../operations/row-image.ts';
 import type { TableShape } from '../schema/table-shape.ts';
 import { type CapturedRows, capturedSince, type MergeConnection } from './captured-rows.ts';
 import { Cascades } from './cascades.ts';

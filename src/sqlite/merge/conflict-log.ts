@@ -1,13 +1,15 @@
-/** Builds the conflicts of a merge, and writes them to `quorate_conflicts` on the hub (I6). conflicts.ts reads them. */
+/** Builds the conflicts of a merge, and writes them to `quorate_conflicts` on the hub (I6). `src/admin/conflicts.ts` reads them. */
+
+import { formerRowid, type Writer, type Writers } from '../../admin/interface.ts';
+import type { ReadableRow } from '../../formats/interface.ts';
 import type { StoredRow } from '../digest/stored-rows.ts';
 import type { StoredValue } from '../operations/byte-reader.ts';
 import { rowItems } from '../operations/operation-format.ts';
 import { changedValues, type RowChange, updateOf } from '../operations/row-changes.ts';
-import { type ReadableRow, readableValues } from '../operations/row-image.ts';
+import { readableValues } from '../operations/row-image.ts';
 import type { TableShape } from '../schema/table-shape.ts';
 import { quoteIdentifier, quoteString } from '../sql/tokenizer.ts';
 import type { MergeConnection } from './captured-rows.ts';
-import { formerRowid, type Writer, type Writers } from './conflicts.ts';
 import { byPrimaryKey, type MergedChange, type MergedShape, type TableChange } from './row-identity.ts';
 
 /**

@@ -2,6 +2,8 @@
  * Finds in the log of the hub what rows contained before a rebuild renumbered them. An update has only the rowid and the changed values, which
  * do not let a person recognize the row of its conflict.
  */
+
+import type { ReadableRow } from '../../formats/interface.ts';
 import type { StoredValue } from '../operations/byte-reader.ts';
 import { rowItems } from '../operations/operation-format.ts';
 import {
@@ -12,7 +14,7 @@ import {
   rowChanges,
   type SourceRecord,
 } from '../operations/row-changes.ts';
-import { isSame, type ReadableRow } from '../operations/row-image.ts';
+import { isSame } from '../operations/row-image.ts';
 import type { TableShape } from '../schema/table-shape.ts';
 import { tableSuccessors } from '../schema/table-successors.ts';
 import { foldCase } from '../sql/tokenizer.ts';

@@ -1,7 +1,7 @@
 /** A row is its primary key, whatever its hidden rowid is. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { conflictOf, conflictsSql, isConcurrentChangeError, restorationOf } from './conflicts.ts';
+import { conflictOf, conflictsSql, isConcurrentChangeError, restorationOf } from '../../admin/interface.ts';
 import { Trio } from './testing/merge-trio.ts';
 
 const conflicts = 'SELECT key, rule, kept, lost FROM quorate_conflicts';

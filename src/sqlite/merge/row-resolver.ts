@@ -3,18 +3,19 @@
  * wins, first writer wins, priority of members, sum, minimum, maximum, or a function of the user.
  */
 import type { StatementSync } from 'node:sqlite';
+import type { Writer, Writers } from '../../admin/interface.ts';
+import type { ReadableRow } from '../../formats/interface.ts';
 import { isoTime } from '../../runtime/interface.ts';
 import { RawText, type StoredValue } from '../operations/byte-reader.ts';
 import { rowItems } from '../operations/operation-format.ts';
 import { allColumns, type ChangedValue, changedValues, type RowChange } from '../operations/row-changes.ts';
-import { isSame, type ReadableRow, readableValues } from '../operations/row-image.ts';
+import { isSame, readableValues } from '../operations/row-image.ts';
 import { publicationTable } from '../publications/publication.ts';
 import type { TableShape } from '../schema/table-shape.ts';
 import { foldCase } from '../sql/tokenizer.ts';
 import type { SqlValue } from '../types.ts';
 import type { MergeConnection } from './captured-rows.ts';
 import { type Conflict, readableColumns } from './conflict-log.ts';
-import type { Writer, Writers } from './conflicts.ts';
 import type { LastChanges, UnseenChanges } from './last-changes.ts';
 import { type ChangeTime, isLater } from './merge-positions.ts';
 import type { Change } from './row-history.ts';

@@ -4,7 +4,7 @@
  * becomes a conflict.
  */
 import { isDeepStrictEqual } from 'node:util';
-import type { Affinity } from '../../formats/interface.ts';
+import type { Affinity, ReadableRow } from '../../formats/interface.ts';
 import type { StoredValue } from '../operations/byte-reader.ts';
 import { rowItems } from '../operations/operation-format.ts';
 import type { RecordHistory } from '../operations/row-changes.ts';
@@ -18,7 +18,6 @@ import {
   type TableReference,
   updateOf,
 } from '../operations/row-changes.ts';
-import type { ReadableRow } from '../operations/row-image.ts';
 import { PastSchema, replacesTables, SchemaHistory } from '../schema/schema-history.ts';
 import { type ColumnRename, renamed } from '../schema/schema-statements.ts';
 import type { SchemaSnapshot } from '../schema/table-catalogue.ts';

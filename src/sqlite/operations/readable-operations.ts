@@ -1,5 +1,6 @@
 /** Decodes log records for people: as a list of changes with the names of tables and columns, or as counts for each table. */
 import { isQuorateError } from '../../errors/interface.ts';
+import type { ReadableRow } from '../../formats/interface.ts';
 import { compactionMarker, compactionSql } from '../files/compaction.ts';
 import { decodeKey, splitKey } from '../idempotency-keys.ts';
 import { PastSchema, type SchemaHistory } from '../schema/schema-history.ts';
@@ -9,7 +10,7 @@ import type { CapturedTransaction } from '../types.ts';
 import { ByteReader } from './byte-reader.ts';
 import { operationKinds, rowItems } from './operation-format.ts';
 import { listOperations, type RowChange, RowChangeReader, type TableReference } from './row-changes.ts';
-import { type ReadableRow, readableValues } from './row-image.ts';
+import { readableValues } from './row-image.ts';
 
 /** One change in a readable form; docs/divergence.md describes it. */
 export type ReadableChange =

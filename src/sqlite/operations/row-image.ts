@@ -1,4 +1,5 @@
 /** Encodes and compares the values of rows without losing types or bytes, and converts them to lossless JSON. */
+import type { ReadableValue } from '../../formats/interface.ts';
 import { ByteReader, RawText, type StoredValue } from './byte-reader.ts';
 import { ByteWriter } from './byte-writer.ts';
 
@@ -42,9 +43,6 @@ export function isSame(one: StoredValue = null, other: StoredValue = null): bool
   return Object.is(one, other) || (mayBeBytes && Buffer.compare(encodeValues([one]), encodeValues([other])) === 0);
 }
 
-/** A value as lossless JSON: what JSON cannot represent is an object whose only field names the type. */
-export type ReadableValue = null | number | string | Readonly<Record<string, string>>;
-
 export function readableValue(value: StoredValue): ReadableValue {
   if (value instanceof RawText) {
     const text = Buffer.from(value.bytes).toString('utf8');
@@ -64,8 +62,6 @@ export function readableValue(value: StoredValue): ReadableValue {
   }
   return value as null | number | string;
 }
-
-export type ReadableRow = Readonly<Record<string, ReadableValue>>;
 
 /** Values by the names of their columns. */
 export function readableValues(

@@ -1,3 +1,4 @@
+import type { DifferentRow } from '../../admin/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import { isSame } from '../apply/row-repair.ts';
 import type { StoredValue } from '../operations/byte-reader.ts';
@@ -9,7 +10,7 @@ import {
   schemaStatements,
   type TableReference,
 } from '../operations/row-changes.ts';
-import { type ReadableRow, readableValue } from '../operations/row-image.ts';
+import { readableValue } from '../operations/row-image.ts';
 import { droppedObject } from '../schema/schema-statements.ts';
 import { checkRowCondition } from '../sql/row-condition.ts';
 import { foldCase, quoteIdentifier } from '../sql/tokenizer.ts';
@@ -49,18 +50,6 @@ export interface TableDifferences extends Readonly<Record<RowKind, number>> {
   readonly kept: number;
   /** Rows that stay as they are, because a later transaction has changed them: see `RowComparison.note`. */
   readonly conflicts: number;
-}
-
-export interface DifferentRow {
-  readonly table: string;
-  readonly kind: RowKind;
-  readonly key: ReadableRow;
-  /** Values that differ, or the whole row if the copy lacks it; null for missing rows. */
-  readonly live: ReadableRow | null;
-  /** Null for new rows. */
-  readonly copy: ReadableRow | null;
-  /** In a conflict, the last transaction that has changed the row. */
-  readonly changedBy?: number;
 }
 
 /** Compares a restored copy of a database with the live one, and chooses rows to copy back. */

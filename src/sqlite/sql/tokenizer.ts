@@ -183,15 +183,7 @@ export function outerTokens(tokens: readonly Token[], from = 0, to = tokens.leng
   return found;
 }
 
-/** The names of the rowid, unless a column has them. */
-export const rowidNames: readonly string[] = ['rowid', '_rowid_', 'oid'];
-
-export { quoteIdentifier } from '../../formats/interface.ts';
-
-/** A string literal. */
-export function quoteString(text: string): string {
-  return `'${text.replaceAll("'", "''")}'`;
-}
+export { quoteIdentifier, quoteString, rowidNames } from '../../formats/interface.ts';
 
 /** Converts a name to lower case, since SQLite ignores ASCII case. */
 export function foldCase(name: string): string {

@@ -1,9 +1,12 @@
-/**
- * Reads the conflict log, and builds the SQL that applies a lost write after all. The dashboard runs this in browsers, so it must not use
- * Node.js.
- */
-import type { ReadableRow, ReadableValue } from '../operations/row-image.ts';
-import { quoteIdentifier, quoteString, rowidNames } from '../sql/tokenizer.ts';
+/** Reads the conflict log, and builds the SQL that applies a lost write after all. */
+import {
+  hexOf,
+  quoteIdentifier,
+  quoteString,
+  type ReadableRow,
+  type ReadableValue,
+  rowidNames,
+} from '../formats/interface.ts';
 
 /** Selects the rows for `conflictOf`. It names no columns, because earlier versions and subscribers lack the last ones. */
 export const conflictsSql = 'SELECT * FROM quorate_conflicts';
@@ -297,8 +300,4 @@ export function readableLiteral(value: ReadableValue): string {
 
 function bytesAsText(hex: string): string {
   return `CAST(X'${hex}' AS TEXT)`;
-}
-
-function hexOf(bytes: Uint8Array): string {
-  return Array.from(bytes, (byte) => byte.toString(16).padStart(2, '0')).join('');
 }

@@ -1,4 +1,4 @@
-/** The table of the consumers of change streams. The dashboard uses this in browsers, so it needs nothing of Node.js. */
+/** The table of the consumers of change streams. */
 
 /**
  * The named consumers of change streams. An ordinary table, so that every node has their positions. `tx_id` is the last transaction

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { DatabaseSync } from 'node:sqlite';
 import { test } from 'node:test';
-import type { ReadableRow } from '../operations/row-image.ts';
+import type { ReadableRow } from '../formats/interface.ts';
 import { type Conflict, deletion, insertion, overwritten, update } from './conflicts.ts';
 
 const conflict: Conflict = {

@@ -1,0 +1,35 @@
+/**
+ * Public interface of the `admin` layer: what the node shares with the command line and the dashboard. That is the JSON of the methods for
+ * administrators, and SQL about conflicts, consumers and sizes. It also runs in the dashboard, so it uses nothing of Node.js.
+ */
+export type {
+  ChangeJson,
+  ConvertedAnswers,
+  DatabaseStatusJson,
+  DecisionJson,
+  DifferentRow,
+  GroupJson,
+  PastRowsJson,
+  StatusJson,
+  TokenJson,
+  TransactionChangesJson,
+  UserJson,
+} from './answers.ts';
+export {
+  byTransaction,
+  type Conflict,
+  conflictOf,
+  conflictsSql,
+  formerRowid,
+  isConcurrentChangeError,
+  type Obstacle,
+  readableLiteral,
+  restorationOf,
+  valuesText,
+  type Writer,
+  type Writers,
+} from './conflicts.ts';
+export { consumersTableSql, endedSession, forgetConsumerSql, sessionIdLength } from './consumers-table.ts';
+export { hasDashboardComment, withDashboardComment } from './dashboard-comment.ts';
+export type { AdminMethod, AdminServices, AnswerOf, ExactRequest, RequestOf } from './methods.ts';
+export { tableSizesSql } from './table-sizes.ts';
