@@ -3,6 +3,8 @@
  * do not let a person recognize the row of its conflict.
  */
 import { BoundedCache } from '../../runtime/interface.ts';
+
+import type { ReadableRow } from '../../formats/interface.ts';
 import type { StoredValue } from '../operations/byte-reader.ts';
 import { rowItems } from '../operations/operation-format.ts';
 import {
@@ -13,7 +15,7 @@ import {
   rowChanges,
   type SourceRecord,
 } from '../operations/row-changes.ts';
-import { isSame, type ReadableRow } from '../operations/row-image.ts';
+import { isSame } from '../operations/row-image.ts';
 import type { TableShape } from '../schema/table-shape.ts';
 import { tableSuccessors } from '../schema/table-successors.ts';
 import { foldCase } from '../sql/tokenizer.ts';
