@@ -39,7 +39,7 @@ export { forwardingLogger, type LogEntry, writeLogEntry } from './forwarding-log
 export { Leadership, type UpdateOptions } from './leadership/leadership.ts';
 export { ResolverFunction } from './merge/resolver-functions.ts';
 export type { LocalRecords, MergeContext, Merging, TakeOptions, TakeReport } from './merge/types.ts';
-export { checkAckSettings, defaultAckSettings, ruleOf } from './primary/acks.ts';
+export { ackRuleOf, checkAckSettings, defaultAckSettings } from './primary/acks.ts';
 export { DeferredTransaction } from './primary/deferred-transaction.ts';
 export { LockDeadline } from './primary/lock-deadline.ts';
 export { failureOf, lockTimedOut, positionReplaced, positionTimeout } from './primary/write-errors.ts';

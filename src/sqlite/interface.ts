@@ -148,7 +148,7 @@ export {
 } from './recovery/row-comparison.ts';
 export { rowWrites, triggerPause } from './recovery/row-writes.ts';
 export { ReplicaConnection } from './replica-connection.ts';
-export { emptinessSql, suspendedTable } from './schema/internal-schema.ts';
+export { emptinessSql, suspendedTriggersTable } from './schema/internal-schema.ts';
 export { sqliteVersion } from './schema/sqlite-differences.ts';
 export type { PragmaCall } from './sql/pragmas.ts';
 export { ConnectionSettings, enforcesForeignKeys, isLasting, isOn, pragmaOf } from './sql/pragmas.ts';

@@ -33,7 +33,7 @@ import type {
   StatementResult,
   TransactionPragmas,
 } from './types.ts';
-import { openForWriting, translated, WritingConnection } from './writing-connection.ts';
+import { openForWriting, WritingConnection, withMappedErrors } from './writing-connection.ts';
 
 /**
  * The connection that runs the writes of a primary and captures them for the log.
@@ -118,7 +118,7 @@ export class PrimaryConnection extends WritingConnection {
    * @throws QuorateError UNSUPPORTED_STATEMENT for a file in UTF-16 or with a table that cannot be replicated
    */
   static open(path: string, options: PrimaryOptions = {}): PrimaryConnection {
-    return translated(() =>
+    return withMappedErrors(() =>
       opened(openForWriting(path, { primary: true, ...options }), (db) => new PrimaryConnection(db, options)),
     );
   }
@@ -131,7 +131,7 @@ export class PrimaryConnection extends WritingConnection {
   /** Makes exactly these functions of a program available to the following statements. */
   useFunctions(functions: readonly ProgramFunction[]): void {
     if (functions !== this.#functions.current) {
-      translated(() => this.#functions.switchTo(functions));
+      withMappedErrors(() => this.#functions.switchTo(functions));
       this.#preparer.clear();
     }
   }
@@ -143,7 +143,7 @@ export class PrimaryConnection extends WritingConnection {
 
   /** Whether the database has no content of clients. */
   get isEmpty(): boolean {
-    return translated(() => Object.values(this.#db.prepare(emptinessSql).get() ?? {}).some(Number));
+    return withMappedErrors(() => Object.values(this.#db.prepare(emptinessSql).get() ?? {}).some(Number));
   }
 
   /** The lower-level access that merges and imports use inside a client transaction. */
@@ -178,7 +178,7 @@ export class PrimaryConnection extends WritingConnection {
    * @throws QuorateError DATABASE_LOCKED
    */
   begin({ foreignKeys = true }: { readonly foreignKeys?: boolean | undefined } = {}): void {
-    translated(() => {
+    withMappedErrors(() => {
       if (this.#foreignKeys !== foreignKeys) {
         // Inside a transaction SQLite ignores this pragma.
         this.#db.exec(`PRAGMA foreign_keys = ${foreignKeys ? 'ON' : 'OFF'}`);
@@ -194,7 +194,7 @@ export class PrimaryConnection extends WritingConnection {
   /** Commits the batch, which makes its changes visible to readers. */
   commit(): void {
     assertInvariant(this.#client === undefined, 'a group commits only changes that were returned for the log');
-    translated(() => this.#capture.automaticMerges.commitWithoutMerges(() => this.#savepoints.commit()));
+    withMappedErrors(() => this.#capture.automaticMerges.commitWithoutMerges(() => this.#savepoints.commit()));
     this.#compacted = false;
     this.#reclaimSpace();
     this.#replay?.committed();
@@ -204,7 +204,7 @@ export class PrimaryConnection extends WritingConnection {
   rollback(cause?: unknown): void {
     this.#detectDiskFull(cause);
     try {
-      translated(() => this.#savepoints.rollback());
+      withMappedErrors(() => this.#savepoints.rollback());
     } finally {
       this.#rollbacks += 1;
       this.#closeClient();
@@ -219,12 +219,12 @@ export class PrimaryConnection extends WritingConnection {
    */
   beginClient(pragmas?: TransactionPragmas, undoesBatch = false): void {
     const skipsSavepoint = undoesBatch && this.#skipsFirstSavepoint;
-    const start = translated(() => (skipsSavepoint ? this.#savepoints.top : this.#savepoints.push()));
+    const start = withMappedErrors(() => (skipsSavepoint ? this.#savepoints.top : this.#savepoints.push()));
     const client = new ClientTransaction(start, this.#catalogue.current);
     this.#client = client;
     this.#sizeLimit?.begin();
     if (pragmas !== undefined) {
-      translated(() => pragmaStatements(pragmas).map((statement) => this.#run(client, statement, false)));
+      withMappedErrors(() => pragmaStatements(pragmas).map((statement) => this.#run(client, statement, false)));
     }
   }
 
@@ -241,7 +241,7 @@ export class PrimaryConnection extends WritingConnection {
       this.#capture.buffer.append(operationKinds.marker, compactionMarker);
       return emptyResult;
     }
-    const result = translated(() => this.#run(client, statement, options.bigint === true));
+    const result = withMappedErrors(() => this.#run(client, statement, options.bigint === true));
     client.statements++;
     return result;
   }
@@ -270,12 +270,12 @@ export class PrimaryConnection extends WritingConnection {
    */
   asReplication<Result>(action: () => Result): Result {
     assertInvariant(this.multi !== undefined, 'the database has several primaries');
-    return translated(() => this.#privateSchema.asReplication(action));
+    return withMappedErrors(() => this.#privateSchema.asReplication(action));
   }
 
   /** Describes the result of a statement without running it. @throws QuorateError as `run` does */
   describe(sql: string): StatementDescription {
-    return translated(() => this.#executor.describe(sql));
+    return withMappedErrors(() => this.#executor.describe(sql));
   }
 
   /**
@@ -288,7 +288,7 @@ export class PrimaryConnection extends WritingConnection {
    */
   endClient(keyed?: KeyedTransaction): CapturedTransaction {
     const client = this.#requireClient();
-    return translated(() => {
+    return withMappedErrors(() => {
       // Full-text tables write their pending terms now, which can reach the size limit of the database.
       this.#handlingAbort(() => this.#capture.flush());
       refuseLoneTempStatement(client);
@@ -333,7 +333,7 @@ export class PrimaryConnection extends WritingConnection {
 
   /** The transaction that recently used an idempotency key, in this batch or before it. */
   findKey(key: string, nowMs: number): KeyedTransaction | undefined {
-    return translated(() => this.#keys.find(key, nowMs));
+    return withMappedErrors(() => this.#keys.find(key, nowMs));
   }
 
   /**
@@ -350,7 +350,7 @@ export class PrimaryConnection extends WritingConnection {
       return this.rollback();
     }
     this.#sizeLimit?.end();
-    translated(() => this.#savepoints.undo(client.start));
+    withMappedErrors(() => this.#savepoints.undo(client.start));
     this.#closeClient();
   }
 
@@ -359,7 +359,7 @@ export class PrimaryConnection extends WritingConnection {
    * same.
    */
   compact(): void {
-    translated(() => {
+    withMappedErrors(() => {
       this.#privateSchema.remove();
       try {
         compactFile(this.#db);
@@ -401,7 +401,7 @@ export class PrimaryConnection extends WritingConnection {
    */
   checkDeferredForeignKeys(): void {
     const client = this.#requireClient();
-    translated(() => this.#handlingAbort(() => this.#checkDeferredForeignKeys(client)));
+    withMappedErrors(() => this.#handlingAbort(() => this.#checkDeferredForeignKeys(client)));
   }
 
   /** Checks deferred foreign keys if the transaction may have violated any. */

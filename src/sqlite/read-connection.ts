@@ -11,7 +11,7 @@ import {
   valueLimit,
 } from './files/database-file.ts';
 import { defaultBusyTimeoutMs, defaultMaxCachedStatements } from './primary-options.ts';
-import { StateTable, suspendedTable } from './schema/internal-schema.ts';
+import { StateTable, suspendedTriggersTable } from './schema/internal-schema.ts';
 import {
   type ConnectionSettings,
   isLasting,
@@ -49,7 +49,7 @@ import type {
   StatementResult,
 } from './types.ts';
 import { prepareWholeText } from './whole-text.ts';
-import { translated } from './writing-connection.ts';
+import { withMappedErrors } from './writing-connection.ts';
 
 /** Type of integers, and limits on the result of one query. */
 export interface QueryOptions extends ResultLimits {
@@ -109,7 +109,7 @@ export class ReadConnection implements Disposable {
     const settings = { readOnly: true, defensive: true, timeout, ...valueLimit(options.maxValueBytes) };
     const open = (location: string, makeshift?: FallbackAccess) =>
       opened(openDatabaseFile(location, settings), (db) => new ReadConnection(db, options, makeshift));
-    return translated(() => openReadable(path, open));
+    return withMappedErrors(() => openReadable(path, open));
   }
 
   /** Whether the disk is full or read-only, so that this connection must be closed after use. */
@@ -124,7 +124,7 @@ export class ReadConnection implements Disposable {
    */
   query({ sql, parameters, exactNumbers, counters }: Statement, options: QueryOptions = {}): StatementResult {
     this.#counters.current = counters ?? initialCounters;
-    return translated(() => {
+    return withMappedErrors(() => {
       const prepared = this.#cachedOrPrepared(sql);
       prepared.readsBigInts = options.bigint === true;
       const bound = bindParameters(prepared.parameters, parameters, exactNumbers);
@@ -140,7 +140,7 @@ export class ReadConnection implements Disposable {
    * @throws QuorateError READ_ONLY_QUERY for pragmas that change a setting, SQL_ERROR
    */
   describe(text: string): StatementDescription {
-    return translated(() => {
+    return withMappedErrors(() => {
       const sql = singleStatement(text);
       return this.#prepareUncached(sql, classify(sql)).description;
     });
@@ -151,7 +151,7 @@ export class ReadConnection implements Disposable {
    * @throws QuorateError as `describe` does
    */
   prepare(text: string): PreparedStatement {
-    return translated(() => {
+    return withMappedErrors(() => {
       const sql = singleStatement(text);
       return this.#prepareUncached(sql, classify(sql));
     });
@@ -159,7 +159,7 @@ export class ReadConnection implements Disposable {
 
   /** Whether an error of `prepare` only means that this is a replica, whose triggers are suspended. */
   lacksTrigger(error: unknown): boolean {
-    return error instanceof Error && translated(() => needsSuspendedTrigger(this.#db, error));
+    return error instanceof Error && withMappedErrors(() => needsSuspendedTrigger(this.#db, error));
   }
 
   /** Makes functions of the program available to queries. */
@@ -179,7 +179,7 @@ export class ReadConnection implements Disposable {
       return runsOnlyOnPrimary(sql) ? new Set() : calledFunctions(sql);
     }
     const { called, written } = this.#usageOf(sql);
-    return new Set([...called, ...translated(() => calledBySuspendedTriggers(this.#db, written))]);
+    return new Set([...called, ...withMappedErrors(() => calledBySuspendedTriggers(this.#db, written))]);
   }
 
   #usageOf(sql: string): StatementUsage {
@@ -201,7 +201,7 @@ export class ReadConnection implements Disposable {
    * @throws QuorateError as `query` does
    */
   isKeyLookup(text: string): boolean {
-    return translated(() => {
+    return withMappedErrors(() => {
       const sql = singleStatement(text);
       return classify(sql) === 'read' && isKeyLookup(this.#db, withVisibleSchema(sql, { suspendedTriggers: true }));
     });
@@ -209,12 +209,12 @@ export class ReadConnection implements Disposable {
 
   /** The position that this connection sees. Unlike `readPosition`, it omits the hash, which makes it faster. */
   visiblePosition(): Position {
-    return translated(() => this.#state.position());
+    return withMappedErrors(() => this.#state.position());
   }
 
   /** A number that each change of the schema replaces. */
   schemaVersion(): number {
-    return translated(() => {
+    return withMappedErrors(() => {
       this.#readSchemaVersion ??= this.#db.prepare('PRAGMA main.schema_version');
       return this.#readSchemaVersion.get()?.schema_version as number;
     });
@@ -272,7 +272,7 @@ export class ReadConnection implements Disposable {
 
   /** Runs `read` in one snapshot. */
   snapshot<T>(read: () => T): T {
-    translated(() => this.#begin.run());
+    withMappedErrors(() => this.#begin.run());
     try {
       return read();
     } finally {
@@ -282,23 +282,23 @@ export class ReadConnection implements Disposable {
 
   /** Pins a snapshot for all further reads, until `unpin` or the end of the connection. */
   pin(): AppliedPosition {
-    translated(() => this.#begin.run());
+    withMappedErrors(() => this.#begin.run());
     return this.readPosition();
   }
 
   /** Releases the snapshot of `pin`. */
   unpin(): void {
-    translated(() => this.#rollback.run());
+    withMappedErrors(() => this.#rollback.run());
   }
 
   /** The position in the log that the content corresponds to. */
   readPosition(): AppliedPosition {
-    return translated(() => this.#state.read());
+    return withMappedErrors(() => this.#state.read());
   }
 
   /** First transaction of each term, oldest first. */
   termStarts(): readonly TermStart[] {
-    return translated(() => this.#state.termStarts());
+    return withMappedErrors(() => this.#state.termStarts());
   }
 
   close(): void {
@@ -370,7 +370,7 @@ export class ReadConnection implements Disposable {
     if (revealsPath(code, first, second, this.#preparing)) {
       return sqlite.SQLITE_IGNORE;
     }
-    if (!this.#preparing || (first === suspendedTable && isSchemaTable(inside))) {
+    if (!this.#preparing || (first === suspendedTriggersTable && isSchemaTable(inside))) {
       return sqlite.SQLITE_OK;
     }
     if (code === sqlite.SQLITE_FUNCTION) {

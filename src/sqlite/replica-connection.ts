@@ -8,7 +8,7 @@ import { compactFile } from './files/compaction.ts';
 import { opened } from './files/database-file.ts';
 import { copyingStatement } from './merge/hub-change-applier.ts';
 import type { RecordDescriber } from './operations/readable-operations.ts';
-import { openForWriting, translated, WritingConnection } from './writing-connection.ts';
+import { openForWriting, WritingConnection, withMappedErrors } from './writing-connection.ts';
 
 /**
  * The connection that applies captured transactions. Triggers are suspended and foreign keys off, because their effects on the
@@ -34,7 +34,7 @@ export class ReplicaConnection extends WritingConnection {
 
   /** Opens or creates a database for a replica, and suspends its triggers. */
   static open(path: string): ReplicaConnection {
-    return translated(() =>
+    return withMappedErrors(() =>
       opened(openForWriting(path, { primary: false }), (db) => {
         db.exec('BEGIN IMMEDIATE');
         suspendTriggers(db);
@@ -56,27 +56,27 @@ export class ReplicaConnection extends WritingConnection {
 
   /** Whether it lacks rows of the publication, which was still copying them at this position. */
   get isIncomplete(): boolean {
-    return translated(() => this.#copying?.get()) !== undefined;
+    return withMappedErrors(() => this.#copying?.get()) !== undefined;
   }
 
   get #copying(): StatementSync | undefined {
     const { schemaHash } = this;
     if (this.#copyingCache?.schemaHash !== schemaHash) {
-      this.#copyingCache = { schemaHash, copying: translated(() => copyingStatement(this.#db)) };
+      this.#copyingCache = { schemaHash, copying: withMappedErrors(() => copyingStatement(this.#db)) };
     }
     return this.#copyingCache.copying;
   }
 
   begin(): void {
-    translated(() => this.#begin.run());
+    withMappedErrors(() => this.#begin.run());
   }
 
   commit(): void {
-    translated(() => this.#commit.run());
+    withMappedErrors(() => this.#commit.run());
   }
 
   rollback(): void {
-    translated(() => {
+    withMappedErrors(() => {
       if (this.#db.isTransaction) {
         this.#db.exec('ROLLBACK');
       }
@@ -94,7 +94,7 @@ export class ReplicaConnection extends WritingConnection {
    * does; PROTOCOL_ERROR for malformed operations
    */
   apply(operations: Uint8Array, schemaHash: bigint, tolerate?: Tolerate): void {
-    translated(() => this.#applier.apply(operations, tolerate));
+    withMappedErrors(() => this.#applier.apply(operations, tolerate));
     if (this.#applier.schemaHash !== schemaHash) {
       throw new QuorateError('SCHEMA_MISMATCH', "the schema differs from the primary's", {
         hint: 'The schema of this replica was changed locally. Copy the database from its upstream again: quorate database rejoin DATABASE',
@@ -110,12 +110,12 @@ export class ReplicaConnection extends WritingConnection {
    * record
    */
   undo(operations: Uint8Array, rowsOnly = false): void {
-    translated(() => this.#applier.undo(operations, rowsOnly));
+    withMappedErrors(() => this.#applier.undo(operations, rowsOnly));
   }
 
   /** Overwrites rows inside the open transaction, without logging. @throws QuorateError SCHEMA_MISMATCH … */
   repair(table: string, wanted: readonly WantedRow[]): RepairOutcome {
-    return translated(() => this.#applier.repair(table, wanted));
+    return withMappedErrors(() => this.#applier.repair(table, wanted));
   }
 
   /** Describes records for display. @param schemaHash the schema hash of the record before the first described one, if there is one */
@@ -125,7 +125,7 @@ export class ReplicaConnection extends WritingConnection {
 
   /** Restores the triggers, as the last step of a recovery, inside its transaction. */
   restoreTriggers(): void {
-    translated(() => restoreTriggers(this.#db));
+    withMappedErrors(() => restoreTriggers(this.#db));
   }
 
   /** Whether an applied record says that the primary has compacted its file, so that this replica should, too. Resets the flag. */
@@ -135,7 +135,7 @@ export class ReplicaConnection extends WritingConnection {
 
   /** Compacts the file; call this outside a transaction. */
   compact(): void {
-    translated(() => {
+    withMappedErrors(() => {
       try {
         compactFile(this.#db);
       } finally {

@@ -65,7 +65,7 @@ export function openForWriting(path: string, { primary, busyTimeoutMs, maxValueB
 }
 
 /** Runs an action, and converts errors of node:sqlite to `QuorateError`s. */
-export function translated<Result>(action: () => Result): Result {
+export function withMappedErrors<Result>(action: () => Result): Result {
   try {
     return action();
   } catch (error) {
@@ -97,17 +97,17 @@ export abstract class WritingConnection implements Disposable {
 
   /** The position in the log that the content corresponds to. */
   readPosition(): AppliedPosition {
-    return translated(() => this.#state.read());
+    return withMappedErrors(() => this.#state.read());
   }
 
   /** What the content needs from the log with this database id. */
   logNeeds(databaseId: Uint8Array): LogNeeds {
-    return translated(() => this.#logNeeds.read(databaseId));
+    return withMappedErrors(() => this.#logNeeds.read(databaseId));
   }
 
   /** First transaction of each term, oldest first. */
   termStarts(): readonly TermStart[] {
-    return translated(() => this.#state.termStarts());
+    return withMappedErrors(() => this.#state.termStarts());
   }
 
   /**
@@ -116,17 +116,17 @@ export abstract class WritingConnection implements Disposable {
    */
   writePosition(position: AppliedPosition): void {
     assertInvariant(this.#db.isTransaction, 'the position changes in the transaction that it belongs to');
-    translated(() => this.#state.write(position));
+    withMappedErrors(() => this.#state.write(position));
   }
 
   /** Size of the used pages, in bytes. */
   get contentBytes(): number {
-    return translated(() => contentBytes(this.#db));
+    return withMappedErrors(() => contentBytes(this.#db));
   }
 
   /** Moves committed pages from the WAL into the database file, and fsyncs it. Call this outside a transaction. */
   checkpoint(mode: CheckpointMode): CheckpointResult {
-    return translated(() => runCheckpoint(this.#db, mode));
+    return withMappedErrors(() => runCheckpoint(this.#db, mode));
   }
 
   /** Gives the space of rolled-back pages back to a nearly full disk; see `freeUndonePages`. Call this after a rollback. */
@@ -140,18 +140,18 @@ export abstract class WritingConnection implements Disposable {
 
   /** Switches off SQLite's automatic checkpoints at commits. The caller must then call `checkpoint` when `hasLongWal` is true. */
   disableAutoCheckpoints(): void {
-    translated(() => this.#db.exec('PRAGMA wal_autocheckpoint = 0'));
+    withMappedErrors(() => this.#db.exec('PRAGMA wal_autocheckpoint = 0'));
   }
 
   /** Whether the WAL is long enough for a checkpoint. Call this outside a transaction. */
   get hasLongWal(): boolean {
-    const [, walPages] = translated(() => this.#walState.get()) as unknown as readonly bigint[];
+    const [, walPages] = withMappedErrors(() => this.#walState.get()) as unknown as readonly bigint[];
     return Number(walPages) >= checkpointPages;
   }
 
   /** Size of the database file after a checkpoint. Call this outside a transaction. */
   get sizeBytes(): number {
-    return Number(translated(() => this.#contentSize.get())?.['bytes']);
+    return Number(withMappedErrors(() => this.#contentSize.get())?.['bytes']);
   }
 
   close(): void {

@@ -1,7 +1,7 @@
 /** All that a database holds, in a form that can be compared. */
 import { isUtf8 } from 'node:buffer';
 import type { DatabaseSync, SQLOutputValue } from 'node:sqlite';
-import { suspendedTable } from '../../src/sqlite/schema/internal-schema.ts';
+import { suspendedTriggersTable } from '../../src/sqlite/schema/internal-schema.ts';
 
 /** Lines of text by the name of the object that they describe. */
 export type Content = ReadonlyMap<string, readonly string[]>;
@@ -43,8 +43,8 @@ function schemaOf(db: DatabaseSync) {
 
 /** A replica keeps triggers out of its schema. */
 function suspendedTriggers(db: DatabaseSync) {
-  const isNode = schemaOf(db).some(({ name }) => name === suspendedTable);
-  return isNode ? db.prepare(`SELECT 'trigger' AS type, * FROM ${suspendedTable}`).all() : [];
+  const isNode = schemaOf(db).some(({ name }) => name === suspendedTriggersTable);
+  return isNode ? db.prepare(`SELECT 'trigger' AS type, * FROM ${suspendedTriggersTable}`).all() : [];
 }
 
 function rowsOf(db: DatabaseSync, table: string, { rowids, random }: ContentOptions): string[] {

@@ -1,5 +1,5 @@
 import type { AckLevel, AckSettings } from '../../src/database/interface.ts';
-import { type AckRule, asyncRule, defaultAckSettings, lowerOf, ruleOf } from '../../src/database/primary/acks.ts';
+import { type AckRule, ackRuleOf, asyncRule, defaultAckSettings, lowerOf } from '../../src/database/primary/acks.ts';
 import { type Archive, recordsOf } from './archive.ts';
 import { namesIn } from './record-names.ts';
 import type { SimulatedNode } from './simulated-node.ts';
@@ -162,5 +162,5 @@ export class AckWatch {
 
 /** A database that may degrade promises nothing that could be told from outside. */
 function ruleIn(settings = defaultAckSettings, level: AckLevel = settings.level): AckRule {
-  return settings.whenShort === 'degrade' ? asyncRule : ruleOf(level, settings.members);
+  return settings.whenShort === 'degrade' ? asyncRule : ackRuleOf(level, settings.members);
 }

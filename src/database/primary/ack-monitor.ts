@@ -1,7 +1,7 @@
 import type { QuorateError } from '../../errors/interface.ts';
 import type { Clock, Logger } from '../../runtime/interface.ts';
 import type { AckLevel, AckSettings, AckStatus, ConnectedReplicas } from '../types.ts';
-import { type AckRule, type AckState, defaultAckSettings, reachedBy, ruleOf } from './acks.ts';
+import { type AckRule, type AckState, ackRuleOf, defaultAckSettings, reachedBy } from './acks.ts';
 import { quorumUnreachable } from './write-errors.ts';
 
 /**
@@ -41,7 +41,7 @@ export class AckMonitor {
   constructor(options: AckMonitorOptions) {
     this.#options = options;
     this.#settings = options.settings ?? defaultAckSettings;
-    this.#rule = ruleOf(this.#settings.level, this.#settings.members);
+    this.#rule = ackRuleOf(this.#settings.level, this.#settings.members);
     this.#gate = new ReplicaGate(options.clock);
   }
 
@@ -55,12 +55,12 @@ export class AckMonitor {
 
   /** The rule for a transaction's own level, or for that of the database if it has none. */
   rule(level: AckLevel | undefined): AckRule {
-    return level === undefined ? this.#rule : ruleOf(level, this.#settings.members);
+    return level === undefined ? this.#rule : ackRuleOf(level, this.#settings.members);
   }
 
   configure(settings: AckSettings | undefined): void {
     this.#settings = settings ?? defaultAckSettings;
-    this.#rule = ruleOf(this.#settings.level, this.#settings.members);
+    this.#rule = ackRuleOf(this.#settings.level, this.#settings.members);
     this.#gate.reset();
     this.#enter('reached');
   }

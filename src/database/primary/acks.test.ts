@@ -6,7 +6,7 @@ import { PrimaryConnection } from '../../sqlite/interface.ts';
 import { Database } from '../database.ts';
 import { openOnThisThread } from '../testing/on-this-thread.ts';
 import type { AckLevel, AckSettings, DatabaseSettings, TransactResult } from '../types.ts';
-import { defaultAckSettings, ruleOf } from './acks.ts';
+import { ackRuleOf, defaultAckSettings } from './acks.ts';
 
 const insert = { sql: 'INSERT INTO t (v) VALUES (?)', parameters: ['a'] };
 
@@ -35,13 +35,13 @@ async function logged(database: Database, txId: number): Promise<void> {
 }
 
 test('a quorum is a majority of the primary and its named replicas', () => {
-  const quorum = (members: string[]) => ruleOf({ kind: 'quorum' }, members).durable;
+  const quorum = (members: string[]) => ackRuleOf({ kind: 'quorum' }, members).durable;
   assert.deepEqual(
     [quorum(['a']), quorum(['a', 'b']), quorum(['a', 'b', 'c']), quorum(['a', 'b', 'c', 'd'])],
     [1, 1, 2, 2],
   );
   assert.throws(() => quorum([]), hasCode('INVALID_ARGUMENT'));
-  assert.throws(() => ruleOf({ kind: 'sync', acks: 3 }, ['a', 'b']), hasCode('INVALID_ARGUMENT'));
+  assert.throws(() => ackRuleOf({ kind: 'sync', acks: 3 }, ['a', 'b']), hasCode('INVALID_ARGUMENT'));
 });
 
 /** Reports acknowledgements and returns when the writer has heard them: it takes its messages in order. */

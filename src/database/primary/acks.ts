@@ -27,7 +27,7 @@ export const defaultAckSettings: AckSettings = {
 };
 
 /** @throws QuorateError INVALID_ARGUMENT when the level needs more replicas than are named */
-export function ruleOf(level: AckLevel, members: readonly string[]): AckRule {
+export function ackRuleOf(level: AckLevel, members: readonly string[]): AckRule {
   const rule = numbersOf(level, members.length);
   if (members.length > 0 && rule.durable > members.length) {
     throw new QuorateError(
@@ -43,7 +43,7 @@ export function ruleOf(level: AckLevel, members: readonly string[]): AckRule {
 
 /** @throws QuorateError INVALID_ARGUMENT when the level needs more replicas than are named */
 export function checkAckSettings({ level, members }: AckSettings): void {
-  ruleOf(level, members);
+  ackRuleOf(level, members);
 }
 
 function numbersOf(level: AckLevel, members: number): AckRule {

@@ -50,7 +50,11 @@ export class WriterQueue {
   }
 
   #parkBlocked(): void {
-    for (let next = this.#lanes.first; next && this.#acks.lacksReplicas(this.#ruleOf(next)); next = this.#lanes.first) {
+    for (
+      let next = this.#lanes.first;
+      next && this.#acks.lacksReplicas(this.#ackRuleOf(next));
+      next = this.#lanes.first
+    ) {
       this.#lanes.shift();
       this.#parked.push(next);
     }
@@ -65,13 +69,13 @@ export class WriterQueue {
     }
   }
 
-  #ruleOf(entry: Queued): AckRule {
+  #ackRuleOf(entry: Queued): AckRule {
     return 'pending' in entry ? entry.pending.acks : this.#acks.rule(undefined);
   }
 
   /** @throws QuorateError QUORUM_UNAVAILABLE when it needs more replicas than have been connected for a while */
   push(entry: Queued): void {
-    const refusal = this.#acks.refusal(this.#ruleOf(entry));
+    const refusal = this.#acks.refusal(this.#ackRuleOf(entry));
     if (refusal !== undefined) {
       throw refusal;
     }
@@ -120,7 +124,7 @@ export class WriterQueue {
 
   /** Fails all requests that have waited too long for replicas to connect. */
   expireParked(): void {
-    this.#failWhere((entry) => this.#acks.refusal(this.#ruleOf(entry), entry.sinceMs));
+    this.#failWhere((entry) => this.#acks.refusal(this.#ackRuleOf(entry), entry.sinceMs));
   }
 
   failAll(error: QuorateError): void {

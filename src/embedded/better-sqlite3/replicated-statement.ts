@@ -8,7 +8,7 @@ import {
   type StatementKind,
   type StatementResult,
   type StatementText,
-  suspendedTable,
+  suspendedTriggersTable,
   type TransactionCommand,
   tokenize,
 } from '../../sqlite/interface.ts';
@@ -212,7 +212,7 @@ export class ReplicatedStatement implements EngineStatement {
 
 /** A query of the schema also reads the table in which a replica keeps its triggers, and SQLite names that one. */
 function withVisibleTable(column: ResultColumn): ResultColumn {
-  return column.table === suspendedTable ? { ...column, table: 'sqlite_master' } : column;
+  return column.table === suspendedTriggersTable ? { ...column, table: 'sqlite_master' } : column;
 }
 
 /** A view would be sent to another thread with everything else in its buffer. */

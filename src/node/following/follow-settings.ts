@@ -5,12 +5,12 @@
 import {
   type AckLevel,
   type AckSettings,
+  ackRuleOf,
   type ConnectedReplicas,
   checkAckSettings,
   type DatabaseSettings,
   defaultAckSettings,
   type Role,
-  ruleOf,
   type Upstream,
 } from '../../database/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
@@ -336,7 +336,7 @@ export function replicaQuorum(
   if (role !== 'primary' || acks.level.kind === 'async' || connected === undefined) {
     return undefined;
   }
-  const { durable: needed } = ruleOf(acks.level, acks.members);
+  const { durable: needed } = ackRuleOf(acks.level, acks.members);
   return { needed, connected: connected.count, missing: [...connected.missing] };
 }
 

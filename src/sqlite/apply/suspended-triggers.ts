@@ -3,7 +3,7 @@
  * `sqlite_schema` to an internal table, and back when it becomes primary.
  */
 import type { DatabaseSync } from 'node:sqlite';
-import { suspendedTable } from '../schema/internal-schema.ts';
+import { suspendedTriggersTable } from '../schema/internal-schema.ts';
 import type { DroppedObject } from '../schema/schema-statements.ts';
 import { renewSchemaVersion } from '../schema/sqlite-tables.ts';
 
@@ -16,7 +16,7 @@ export function suspendTriggers(db: DatabaseSync): void {
   if (exists !== undefined) {
     rewriteSchema(
       db,
-      `INSERT INTO main.${suspendedTable} (name, tbl_name, sql)
+      `INSERT INTO main.${suspendedTriggersTable} (name, tbl_name, sql)
          SELECT name, tbl_name, sql FROM main.sqlite_schema WHERE type = 'trigger' ORDER BY rowid;
        DELETE FROM main.sqlite_schema WHERE type = 'trigger';`,
     );
@@ -25,12 +25,12 @@ export function suspendTriggers(db: DatabaseSync): void {
 
 /** Restores the suspended triggers, in the order of their creation. Call this inside a transaction. */
 export function restoreTriggers(db: DatabaseSync): void {
-  if (db.prepare(`SELECT 1 FROM main.${suspendedTable} LIMIT 1`).get() !== undefined) {
+  if (db.prepare(`SELECT 1 FROM main.${suspendedTriggersTable} LIMIT 1`).get() !== undefined) {
     rewriteSchema(
       db,
       `INSERT INTO main.sqlite_schema (type, name, tbl_name, rootpage, sql)
-         SELECT 'trigger', name, tbl_name, 0, sql FROM main.${suspendedTable} ORDER BY position;
-       DELETE FROM main.${suspendedTable};`,
+         SELECT 'trigger', name, tbl_name, 0, sql FROM main.${suspendedTriggersTable} ORDER BY position;
+       DELETE FROM main.${suspendedTriggersTable};`,
     );
   }
 }
@@ -53,6 +53,6 @@ function rewriteSchema(db: DatabaseSync, sql: string): void {
 export function dropSuspendedTriggers(db: DatabaseSync, { type, name }: DroppedObject): void {
   const column = type === 'trigger' ? 'name' : 'tbl_name';
   if (type !== 'index') {
-    db.prepare(`DELETE FROM main.${suspendedTable} WHERE ${column} = ? COLLATE NOCASE`).run(name);
+    db.prepare(`DELETE FROM main.${suspendedTriggersTable} WHERE ${column} = ? COLLATE NOCASE`).run(name);
   }
 }

@@ -11,7 +11,7 @@ import { StateTable } from '../schema/internal-schema.ts';
 import { SchemaHistory } from '../schema/schema-history.ts';
 import { TableCatalogue } from '../schema/table-catalogue.ts';
 import type { AppliedPosition, CapturedTransaction, SqlValue } from '../types.ts';
-import { translated } from '../writing-connection.ts';
+import { withMappedErrors } from '../writing-connection.ts';
 import { ChangeFilter, type ChangeFilterOptions } from './change-filter.ts';
 import { ExistingRows, type RowsPosition } from './existing-rows.ts';
 import type { RowEvent } from './row-event.ts';
@@ -59,7 +59,7 @@ export class ChangeReader implements Disposable {
 
   /** @throws QuorateError IO_ERROR, DATABASE_CORRUPT */
   static open(file: string, filter: ChangeFilterOptions, memoryBytes = defaultMemoryBytes): ChangeReader {
-    return translated(() =>
+    return withMappedErrors(() =>
       opened(
         openDatabaseFile(file, { readOnly: true, readBigInts: true }),
         (db) => new ChangeReader(db, new ChangeFilter(filter), memoryBytes),
@@ -69,19 +69,19 @@ export class ChangeReader implements Disposable {
 
   /** Pins the current content of the file and returns its position. */
   pin(): AppliedPosition {
-    return translated(() => {
+    return withMappedErrors(() => {
       this.#control.begin.run();
       return this.#state.read();
     });
   }
 
   unpin(): void {
-    translated(() => this.#control.commit.run());
+    withMappedErrors(() => this.#control.commit.run());
   }
 
   /** First transaction of each term in the pinned content. */
   termStarts(): readonly TermStart[] {
-    return translated(() => this.#state.termStarts());
+    return withMappedErrors(() => this.#state.termStarts());
   }
 
   /**
@@ -91,7 +91,7 @@ export class ChangeReader implements Disposable {
    * @throws QuorateError CHANGES_EXPIRED, INVALID_ARGUMENT for a filter that does not fit the tables
    */
   start(schemaHash?: bigint, rows?: RowsPosition): void {
-    translated(() => {
+    withMappedErrors(() => {
       const { current } = new TableCatalogue(this.#db);
       const definitions = new SchemaHistory(this.#db).tablesAt(schemaHash ?? current.rows.hash, current);
       if (definitions === undefined) {
@@ -157,7 +157,7 @@ export class ChangeReader implements Disposable {
     for (const state of states) {
       const table = tables.get(state.table);
       const isMissing = table?.places.some((place) => state.values[place] === undefined);
-      const row = table && isMissing ? translated(() => this.#reader(table).read(state.key)) : undefined;
+      const row = table && isMissing ? withMappedErrors(() => this.#reader(table).read(state.key)) : undefined;
       if (table !== undefined && row !== undefined) {
         addMissing(state, table, undefined, row.values);
       }
@@ -182,7 +182,7 @@ export class ChangeReader implements Disposable {
     assertInvariant(this.#existing !== undefined, 'the consumer does not have all rows');
     const existing = this.#existing;
     const tables = [...this.#followed().current.values()].filter((table) => this.#filter.includes(table));
-    const { events, position } = translated(() => existing.read(tables, limitBytes));
+    const { events, position } = withMappedErrors(() => existing.read(tables, limitBytes));
     return {
       events: events
         .filter((event) => this.#filter.selects(event))

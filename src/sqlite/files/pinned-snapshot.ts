@@ -16,7 +16,7 @@ import { TableCatalogue } from '../schema/table-catalogue.ts';
 import { storedGeneratedColumns, type TableShape } from '../schema/table-shape.ts';
 import { isCannotOpen } from '../sqlite-errors.ts';
 import type { SqlValue } from '../types.ts';
-import { translated } from '../writing-connection.ts';
+import { withMappedErrors } from '../writing-connection.ts';
 import { openDatabaseFile, opened } from './database-file.ts';
 
 /** Digests of the parts of a database, which are compared first. */
@@ -115,7 +115,7 @@ export class SnapshotConnection implements Disposable {
 
   /** @throws QuorateError UNAVAILABLE while the database changes its role or its content; IO_ERROR, DATABASE_CORRUPT */
   static open(path: string): SnapshotConnection {
-    return translated(() => {
+    return withMappedErrors(() => {
       try {
         return opened(openDatabaseFile(path, { readOnly: true }), (db) => new SnapshotConnection(db));
       } catch (error) {
@@ -126,7 +126,7 @@ export class SnapshotConnection implements Disposable {
 
   /** Pins the current content of the file. The snapshot then owns the connection. @throws QuorateError IO_ERROR */
   pin(): PinnedSnapshot {
-    return translated(() => {
+    return withMappedErrors(() => {
       this.#begin.run();
       return new PinnedSnapshot(this.#db, this.#state.read().txId);
     });
@@ -168,7 +168,7 @@ export class PinnedSnapshot implements Disposable {
   }
 
   overview(): SnapshotOverview {
-    return translated(() => {
+    return withMappedErrors(() => {
       const schema = this.#catalogue.current.rows.all;
       const rest = schema.filter((row) => row.type !== 'table');
       const state = new ValueHash();
@@ -187,7 +187,7 @@ export class PinnedSnapshot implements Disposable {
 
   /** Runs the next step of `logicalDigest`. Returns undefined until the digest is complete. */
   digest(): Uint8Array | undefined {
-    return translated(() => {
+    return withMappedErrors(() => {
       this.#digest ??= digestSteps(this.#db);
       return this.#digest.next().value ?? undefined;
     });
@@ -195,7 +195,7 @@ export class PinnedSnapshot implements Disposable {
 
   /** Splits the table into ranges, starting after `after`. The last range of the table has an empty `through`. */
   ranges(name: string, after: Uint8Array, limits: RangeLimits): RangeDigest[] {
-    return translated(() => {
+    return withMappedErrors(() => {
       const table = this.#table(name);
       const ranges: RangeDigest[] = [];
       let range = new RangeHash(after);
@@ -218,7 +218,7 @@ export class PinnedSnapshot implements Disposable {
 
   /** Digests of this snapshot's rows in the ranges of another snapshot. */
   measure(name: string, wanted: readonly KeyRange[]): RangeDigest[] {
-    return translated(() => {
+    return withMappedErrors(() => {
       const table = this.#table(name);
       return wanted.map((asked) => {
         const range = new RangeHash(asked.after);
@@ -232,7 +232,7 @@ export class PinnedSnapshot implements Disposable {
 
   /** A page of the rows in a range; the next page starts after the last key. */
   rows(name: string, range: KeyRange, { maxRows, maxBytes, content }: RowLimits): RowPage {
-    return translated(() => {
+    return withMappedErrors(() => {
       const table = this.#table(name);
       const rows: SnapshotRow[] = [];
       let sizeBytes = 0;
@@ -378,7 +378,7 @@ const stepBytes = 16 * 1024 * 1024;
  * @throws QuorateError IO_ERROR, DATABASE_CORRUPT
  */
 export function logicalDigest(path: string): LogicalDigest {
-  return translated(() => {
+  return withMappedErrors(() => {
     using db = openDatabaseFile(path, { readOnly: true });
     db.exec('BEGIN');
     const steps = digestSteps(db);

@@ -6,7 +6,7 @@ import { DatabaseSync, type StatementSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
 import { isReadOnlyStorage } from '../../runtime/interface.ts';
 import type { SqlValue } from '../types.ts';
-import { translated } from '../writing-connection.ts';
+import { withMappedErrors } from '../writing-connection.ts';
 import { opened, useFullFsync } from './database-file.ts';
 
 /** Number of pages in the WAL (4 KiB each) at which a commit runs a checkpoint, which costs two fsyncs. */
@@ -32,7 +32,7 @@ export class SharedFile implements Disposable {
    * @throws QuorateError DATABASE_LOCKED, DATABASE_CORRUPT, IO_ERROR, DISK_FULL
    */
   static open(filePath: string, schema?: string): SharedFile {
-    return translated(() =>
+    return withMappedErrors(() =>
       opened(new DatabaseSync(filePath, { timeout: 0 }), (db) => {
         useFullFsync(db);
         db.exec(`PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; PRAGMA wal_autocheckpoint = ${checkpointPages}`);
@@ -47,7 +47,7 @@ export class SharedFile implements Disposable {
 
   /** Changes when another process has committed. */
   get dataVersion(): number {
-    return translated(() => Number(this.#dataVersion.get()?.data_version));
+    return withMappedErrors(() => Number(this.#dataVersion.get()?.data_version));
   }
 
   /** Runs `action` in one snapshot. */
@@ -62,12 +62,12 @@ export class SharedFile implements Disposable {
 
   /** Returns the rows of a statement, and caches it. */
   rows(sql: string, ...parameters: readonly SqlValue[]): Record<string, SqlValue>[] {
-    return translated(() => this.#prepared(sql).all(...parameters)) as Record<string, SqlValue>[];
+    return withMappedErrors(() => this.#prepared(sql).all(...parameters)) as Record<string, SqlValue>[];
   }
 
   /** Runs a statement, caches it, and returns the number of changed rows. */
   run(sql: string, ...parameters: readonly SqlValue[]): number {
-    return translated(() => Number(this.#prepared(sql).run(...parameters).changes));
+    return withMappedErrors(() => Number(this.#prepared(sql).run(...parameters).changes));
   }
 
   [Symbol.dispose](): void {
@@ -75,7 +75,7 @@ export class SharedFile implements Disposable {
   }
 
   #transaction<Result>(begin: string, action: () => Result): Result {
-    return translated(() => {
+    return withMappedErrors(() => {
       this.#db.exec(begin);
       try {
         const result = action();

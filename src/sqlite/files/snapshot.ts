@@ -7,7 +7,7 @@ import { defaultBusyTimeoutMs } from '../primary-options.ts';
 import { internalPrefix, StateTable } from '../schema/internal-schema.ts';
 import { mapSqliteError } from '../sqlite-errors.ts';
 import type { AppliedPosition } from '../types.ts';
-import { translated } from '../writing-connection.ts';
+import { withMappedErrors } from '../writing-connection.ts';
 import { compactFile, dropRowidKeepers } from './compaction.ts';
 import { findDamage, openDatabaseFile, opened } from './database-file.ts';
 import { placeDatabaseFile, removeDatabaseFile, requireFreePath } from './file-placement.ts';
@@ -41,7 +41,7 @@ export async function copySnapshot(sourcePath: string, targetPath: string): Prom
  * @throws QuorateError IO_ERROR, DISK_FULL
  */
 export function compactSnapshot(filePath: string): void {
-  translated(() => {
+  withMappedErrors(() => {
     using db = openDatabaseFile(filePath, { timeout: defaultBusyTimeoutMs });
     db.exec('PRAGMA synchronous = OFF');
     compactFile(db);
@@ -50,7 +50,7 @@ export function compactSnapshot(filePath: string): void {
 
 /** Checks the structure of a copy and returns its position. @throws QuorateError DATABASE_CORRUPT, IO_ERROR */
 export function checkSnapshot(filePath: string): AppliedPosition {
-  return translated(() => {
+  return withMappedErrors(() => {
     using db = openDatabaseFile(filePath, { readOnly: true, timeout: defaultBusyTimeoutMs });
     const damage = findDamage(db, 'quick');
     if (damage !== undefined) {
@@ -64,7 +64,7 @@ export function checkSnapshot(filePath: string): AppliedPosition {
 
 /** Checks a database that may be in use, with its indexes. @throws QuorateError DATABASE_CORRUPT, IO_ERROR */
 export function checkIntegrity(filePath: string): void {
-  translated(() => {
+  withMappedErrors(() => {
     using db = openDatabaseFile(filePath, { readOnly: true, timeout: defaultBusyTimeoutMs });
     const damage = findDamage(db, 'integrity');
     if (damage !== undefined) {
@@ -95,7 +95,7 @@ export class FrozenFile implements Disposable {
    * @throws QuorateError IO_ERROR, DATABASE_CORRUPT
    */
   static open(path: string): FrozenFile {
-    return translated(() =>
+    return withMappedErrors(() =>
       opened(openDatabaseFile(path, { readOnly: true }), (db) => {
         db.exec('BEGIN');
         return new FrozenFile(db);

@@ -17,7 +17,7 @@ import { withCopiedColumns } from '../statements/rewritten-statement.ts';
 import { descriptionOf } from '../statements/sqlite-statement.ts';
 import { bindParameters, listParameters } from '../statements/value-binding.ts';
 import type { SqlValue, Statement, StatementResult, TransactionPragmas } from '../types.ts';
-import { translated } from '../writing-connection.ts';
+import { withMappedErrors } from '../writing-connection.ts';
 import { DumpAdapter, rebuildIfDamaged } from './dump-adapter.ts';
 import { ImportSource, moduleOf } from './import-source.ts';
 
@@ -225,7 +225,7 @@ export class LoadFile implements Disposable {
   static create(pragmas: TransactionPragmas = {}): LoadFile {
     const scratch = ScratchFolder.create();
     try {
-      return translated(() => new LoadFile(scratch, pragmas));
+      return withMappedErrors(() => new LoadFile(scratch, pragmas));
     } catch (error) {
       scratch[Symbol.dispose]();
       throw error;
@@ -234,7 +234,7 @@ export class LoadFile implements Disposable {
 
   /** Runs one statement, except BEGIN, COMMIT and ROLLBACK. @throws QuorateError errors of SQLite */
   run({ sql, parameters }: Statement): StatementResult {
-    return translated(() => {
+    return withMappedErrors(() => {
       // The script is in a transaction, where this pragma has no effect. Before the BEGIN of the file, it would have one.
       if (firstKeyword(sql) === 'PRAGMA' && /\bforeign_keys\W*[=(]/i.test(sql)) {
         return noResult;
@@ -260,7 +260,7 @@ export class LoadFile implements Disposable {
 
   /** Commits the transaction; no more statements can run. @throws QuorateError CONSTRAINT_VIOLATION for a foreign key */
   commit(): void {
-    translated(() => {
+    withMappedErrors(() => {
       if (this.#db.isTransaction) {
         this.#adapter.commit();
       }

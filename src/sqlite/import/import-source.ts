@@ -18,7 +18,7 @@ import { identifierOf, quoteIdentifier, tokenize } from '../sql/tokenizer.ts';
 import { mapSqliteError, resultCodeOf } from '../sqlite-errors.ts';
 import { moduleRefusal } from '../statements/statement-authorizer.ts';
 import type { SqlValue } from '../types.ts';
-import { translated } from '../writing-connection.ts';
+import { withMappedErrors } from '../writing-connection.ts';
 
 interface VirtualTableRow {
   readonly columns: readonly string[];
@@ -49,7 +49,7 @@ export class ImportSource implements Disposable {
    */
   static open(path: string, { content = true }: { readonly content?: boolean } = {}): ImportSource {
     const file = SourceFile.open(path);
-    return translated(() => {
+    return withMappedErrors(() => {
       try {
         requireUtf8(file.db);
         const source = new ImportSource(file);

@@ -18,7 +18,7 @@ import { sqlLiteral } from '../sql/sql-literal.ts';
 import { quoteIdentifier } from '../sql/tokenizer.ts';
 import { mapSqliteError } from '../sqlite-errors.ts';
 import type { AppliedPosition, CapturedTransaction, SqlValue } from '../types.ts';
-import { openForWriting, translated } from '../writing-connection.ts';
+import { openForWriting, withMappedErrors } from '../writing-connection.ts';
 import { ImportSource } from './import-source.ts';
 
 /** Progress of an import. */
@@ -221,11 +221,11 @@ export interface AdoptedFile {
  */
 export async function adoptFile({ sourcePath, targetPath, position, maxValueBytes }: AdoptedFile): Promise<boolean> {
   using source = ImportSource.open(sourcePath);
-  if (!translated(() => source.isExact(maxValueBytes))) {
+  if (!withMappedErrors(() => source.isExact(maxValueBytes))) {
     return false;
   }
   await source.copyTo(targetPath);
-  translated(() => {
+  withMappedErrors(() => {
     normalizePageLayout(targetPath);
     using db = openForWriting(targetPath, { primary: true });
     db.exec('BEGIN IMMEDIATE');

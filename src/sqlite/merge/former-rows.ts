@@ -2,9 +2,9 @@
  * Finds in the log of the hub what rows contained before a rebuild renumbered them. An update has only the rowid and the changed values, which
  * do not let a person recognize the row of its conflict.
  */
-import { BoundedCache } from '../../runtime/interface.ts';
 
 import type { ReadableRow } from '../../formats/interface.ts';
+import { BoundedCache } from '../../runtime/interface.ts';
 import type { StoredValue } from '../operations/byte-reader.ts';
 import { rowItems } from '../operations/operation-format.ts';
 import {

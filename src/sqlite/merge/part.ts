@@ -11,7 +11,7 @@ import type { DatabaseIdentity } from '../primary-options.ts';
 import { collectedSources } from '../publications/collection.ts';
 import { publicationSource, publicationTable } from '../publications/publication.ts';
 import { createInternalTables, hasTable, keyTable, mergeTable, StateTable } from '../schema/internal-schema.ts';
-import { translated } from '../writing-connection.ts';
+import { withMappedErrors } from '../writing-connection.ts';
 import type { MergeConnection } from './captured-rows.ts';
 import { raiseSequence } from './key-blocks.ts';
 import {
@@ -75,7 +75,7 @@ export function partOfFile(file: string, identity: DatabaseIdentity): MultiPart 
     access?.check();
     return part;
   };
-  return translated(() => openReadable(file, read));
+  return withMappedErrors(() => openReadable(file, read));
 }
 
 /** Ends the part of a database in multi-primary replication, inside an open client transaction. The rows of clients stay. */
@@ -105,7 +105,7 @@ interface CopiedHub {
 
 /** Removes the idempotency keys from the closed file of a copy: nobody has written to the new database yet. */
 export function clearIdempotencyKeys(file: string): void {
-  translated(() => {
+  withMappedErrors(() => {
     using db = openDatabaseFile(file);
     createInternalTables(db);
     db.exec(`DELETE FROM main.${keyTable}`);
@@ -116,7 +116,7 @@ export function clearIdempotencyKeys(file: string): void {
  * Marks the closed file of a new member as a copy of the hub's content at a position, so that its first round applies only later changes.
  */
 export function initializeMemberFile(file: string, { source, position, lastKeys = [] }: CopiedHub): void {
-  translated(() => {
+  withMappedErrors(() => {
     using db = openDatabaseFile(file);
     createInternalTables(db);
     // The copy contains the hub's positions of the other members, which do not apply to this one.
@@ -140,7 +140,7 @@ export function appliedHubPosition(file: string, sourceId: Uint8Array): MergePos
 }
 
 function readPositions<Result>(file: string, read: (positions: MergePositions) => Result): Result {
-  return translated(() => {
+  return withMappedErrors(() => {
     using db = openDatabaseFile(file, { readOnly: true });
     return read(new MergePositions(db));
   });

@@ -1,6 +1,6 @@
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import type { SavepointStack } from '../savepoint-stack.ts';
-import { suspendedTable } from '../schema/internal-schema.ts';
+import { suspendedTriggersTable } from '../schema/internal-schema.ts';
 import type { SchemaSnapshot, TableCatalogue } from '../schema/table-catalogue.ts';
 import { triggerParts } from '../schema/trigger-traits.ts';
 import { triggersPragma } from '../sql/pragmas.ts';
@@ -12,7 +12,7 @@ import type { KeyBlocks } from './key-blocks.ts';
  * Adds a column that only the private schema has, so that a query can probe which schema SQLite uses. A primary does not write to this
  * table.
  */
-const markedTable = `CREATE TABLE ${suspendedTable} (position INTEGER PRIMARY KEY, name, tbl_name, sql, is_private)`;
+const markedTable = `CREATE TABLE ${suspendedTriggersTable} (position INTEGER PRIMARY KEY, name, tbl_name, sql, is_private)`;
 
 /** SQLite reads the schema again when this is rolled back, as it does after any schema change. */
 const schemaChange = 'CREATE TEMP VIEW _quorate_change AS SELECT 1; DROP VIEW temp._quorate_change';
@@ -71,9 +71,9 @@ export class PrivateSchema {
       for (const { id, sql } of definitions) {
         update.run(sql, id);
       }
-      this.#db.prepare('UPDATE main.sqlite_schema SET sql = ? WHERE name = ?').run(markedTable, suspendedTable);
+      this.#db.prepare('UPDATE main.sqlite_schema SET sql = ? WHERE name = ?').run(markedTable, suspendedTriggersTable);
       this.#db.exec('PRAGMA writable_schema = RESET');
-      this.#probe = this.#db.prepare(`SELECT is_private FROM main.${suspendedTable}`);
+      this.#probe = this.#db.prepare(`SELECT is_private FROM main.${suspendedTriggersTable}`);
     } catch (error) {
       this.#savepoints.undo(savepoint);
       this.#readFile();

@@ -69,7 +69,7 @@ export interface PublishedTables {
 }
 
 /** The schema of a record. */
-interface DatedSchema {
+interface SchemaReference {
   readonly schemaHash: bigint;
   /** The last transaction of the hub that the member had applied; undefined if that is not known. */
   readonly seenTxId?: number | undefined;
@@ -77,7 +77,7 @@ interface DatedSchema {
 
 type ConflictSink = (...conflicts: readonly Conflict[]) => void;
 
-type DatedOperations = Pick<SourceRecord, 'operations'> & DatedSchema;
+type VersionedOperations = Pick<SourceRecord, 'operations'> & SchemaReference;
 
 /** Finds the tables of records that were written under an older schema. */
 export class SourceSchemas {
@@ -90,7 +90,7 @@ export class SourceSchemas {
   readonly #formerRows: FormerRows | undefined;
   readonly #reader = new RowChangeReader();
   /** The last table that was found. */
-  #last: (DatedSchema & { readonly reference: TableReference; readonly found: TranslatedTable }) | undefined;
+  #last: (SchemaReference & { readonly reference: TableReference; readonly found: TranslatedTable }) | undefined;
   #current: SchemaSnapshot | undefined;
   readonly #tables = new Map<string, TranslatedTable>();
   /** See `SchemaHistory.agesOf`. */
@@ -126,23 +126,23 @@ export class SourceSchemas {
   }
 
   /** The table that a record refers to, as it is now. */
-  find(reference: TableReference, { schemaHash, seenTxId }: DatedSchema): TranslatedTable {
+  find(reference: TableReference, { schemaHash, seenTxId }: SchemaReference): TranslatedTable {
     const current = this.#currentSchema();
     const last = this.#last;
     if (last?.reference === reference && last.schemaHash === schemaHash && last.seenTxId === seenTxId) {
       return last.found;
     }
     const age = this.#ageOf({ schemaHash, seenTxId }, current);
-    const isDated = this.#isDated({ schemaHash, seenTxId }, current);
-    const id = `${schemaHash} ${age} ${isDated} ${reference.name}`;
-    const found = this.#tables.get(id) ?? this.#translate(reference, { hash: schemaHash, age, isDated }, current);
+    const isAgeCertain = this.#isAgeCertain({ schemaHash, seenTxId }, current);
+    const id = `${schemaHash} ${age} ${isAgeCertain} ${reference.name}`;
+    const found = this.#tables.get(id) ?? this.#translate(reference, { hash: schemaHash, age, isAgeCertain }, current);
     this.#tables.set(id, found);
     this.#last = { reference, schemaHash, seenTxId, found };
     return found;
   }
 
   /** How many changes ago the schema was that of a record; undefined if that is not known. */
-  #ageOf({ schemaHash, seenTxId }: DatedSchema, current: SchemaSnapshot): number | undefined {
+  #ageOf({ schemaHash, seenTxId }: SchemaReference, current: SchemaSnapshot): number | undefined {
     const known = this.#ages.get(schemaHash);
     const ages = known ?? (this.#published === undefined ? this.#history.agesOf(schemaHash, current) : []);
     this.#ages.set(schemaHash, ages);
@@ -152,7 +152,7 @@ export class SourceSchemas {
   }
 
   /** Whether the result of `#ageOf` is certain. For a subscriber: whether no table was replaced after what it had seen. */
-  #isDated({ schemaHash, seenTxId }: DatedSchema, current: SchemaSnapshot): boolean {
+  #isAgeCertain({ schemaHash, seenTxId }: SchemaReference, current: SchemaSnapshot): boolean {
     const { length } = this.#ages.get(schemaHash) ?? [];
     const isInLog = seenTxId !== undefined && seenTxId + 1 >= (this.#log?.firstTxId ?? Number.POSITIVE_INFINITY);
     if (this.#published !== undefined) {
@@ -179,7 +179,7 @@ export class SourceSchemas {
    * The changes of a record, for the current tables and by primary keys. See `withJoinedUpdates` for rows that it has inserted again.
    * @param onConflict called with the conflicts of changes whose table, column or row can no longer be found
    */
-  changesOf(record: DatedOperations, onConflict: ConflictSink): TableChange[] {
+  changesOf(record: VersionedOperations, onConflict: ConflictSink): TableChange[] {
     return withJoinedUpdates(this.loggedChangesOf(record, onConflict), (table) => {
       const unique = this.#uniqueColumns.get(table) ?? uniqueColumns(this.#connection.db, table);
       this.#uniqueColumns.set(table, unique);
@@ -188,7 +188,7 @@ export class SourceSchemas {
   }
 
   /** Like `changesOf`, but without joining deletions and inserts to updates. */
-  loggedChangesOf(record: DatedOperations, onConflict: ConflictSink): TableChange[] {
+  loggedChangesOf(record: VersionedOperations, onConflict: ConflictSink): TableChange[] {
     const changes: TableChange[] = [];
     const keys = new RowKeys(this.#storedKey);
     const { seenTxId } = record;
@@ -213,7 +213,7 @@ export class SourceSchemas {
 
   /**
    * A copy of a change for the current table, by its primary key if that is known. After a rebuild, the rowid cannot tell the key.
-   * Subscribers always log it, and must not learn the keys of hidden rows by naming their rowids.
+   * Subscribers always log it, and must not learn the keys of unpublished rows by naming their rowids.
    * @param translated must have a table
    */
   identify(translated: TranslatedTable, logged: RowChange, lookUp: KeyLookup = this.#storedKey): TableChange {
@@ -232,7 +232,7 @@ export class SourceSchemas {
 
   #translate(reference: TableReference, version: PastVersion, current: SchemaSnapshot): TranslatedTable {
     const { table, sql, renames, isRebuilt } = this.#successorOf(reference.name, version, current);
-    const mayBeRebuilt = !version.isDated && this.#history.hasRebuilt(table?.name ?? reference.name);
+    const mayBeRebuilt = !version.isAgeCertain && this.#history.hasRebuilt(table?.name ?? reference.name);
     const rebuilt = isRebuilt ? 'yes' : mayBeRebuilt ? 'perhaps' : undefined;
     return { ...translatedTable(reference, table, { sql, renames }), rebuilt };
   }
@@ -256,7 +256,7 @@ interface PastVersion {
   /** How many changes ago; undefined if that is not known. */
   readonly age: number | undefined;
   /** Whether that age is certain. */
-  readonly isDated: boolean;
+  readonly isAgeCertain: boolean;
 }
 
 interface PastTable {

@@ -10,7 +10,7 @@ import { renamed } from '../schema/schema-statements.ts';
 import type { TableSuccessor } from '../schema/table-successors.ts';
 import { foldCase } from '../sql/tokenizer.ts';
 import type { SqlValue } from '../types.ts';
-import { translated } from '../writing-connection.ts';
+import { withMappedErrors } from '../writing-connection.ts';
 import type { MergeConnection } from './captured-rows.ts';
 
 /** The first column of both tables is the name of a table. `columns` is the position of the one with names of its columns. */
@@ -76,7 +76,7 @@ export interface BrokenRule {
 
 /** Finds the first rule for conflicts or owner without effect in a file, which may be in use. */
 export function brokenRuleIn(file: string): BrokenRule | undefined {
-  return translated(() => {
+  return withMappedErrors(() => {
     using db = openDatabaseFile(file, { readOnly: true });
     const named = ruleTables.filter(({ name }) => hasTable(db, name)).flatMap((table) => namesIn(db, table));
     const exists = db.prepare("SELECT 1 FROM sqlite_schema WHERE type = 'table' AND name = ? COLLATE NOCASE");

@@ -11,7 +11,7 @@ import { SchemaHistory } from '../schema/schema-history.ts';
 import { TableCatalogue } from '../schema/table-catalogue.ts';
 import type { TableShape } from '../schema/table-shape.ts';
 import { quoteString } from '../sql/tokenizer.ts';
-import { translated } from '../writing-connection.ts';
+import { withMappedErrors } from '../writing-connection.ts';
 import { type Publication, type PublishedTable, readPublication } from './publication.ts';
 
 const members = { name: 'quorate_members', columns: ['slot', 'name', 'database_id', 'joined_at'] };
@@ -80,7 +80,7 @@ export interface SubscriberScope {
 
 /** Reads the scope from the file of the publication, which may be in use. @param hashes those of the transactions */
 export function subscriberScope(file: string, name: string, hashes: Iterable<bigint>): SubscriberScope {
-  return translated(() => {
+  return withMappedErrors(() => {
     using db = openDatabaseFile(file, { readOnly: true, readBigInts: true });
     const catalogue = new TableCatalogue(db);
     const history = new SchemaHistory(db);

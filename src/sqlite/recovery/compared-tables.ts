@@ -7,7 +7,7 @@ import { TableCatalogue } from '../schema/table-catalogue.ts';
 import type { TableShape } from '../schema/table-shape.ts';
 import { foldCase } from '../sql/tokenizer.ts';
 import type { AppliedPosition } from '../types.ts';
-import { translated } from '../writing-connection.ts';
+import { withMappedErrors } from '../writing-connection.ts';
 import { copySchema, pairTables, type TablePair } from './table-pair.ts';
 
 /** The tables of a live database and of a restored copy, in one snapshot of both files. Temporary tables can be added. */
@@ -40,7 +40,7 @@ export class ComparedTables implements Disposable {
 
   /** @throws QuorateError IO_ERROR, DATABASE_CORRUPT */
   static open(livePath: string, copyPath: string): ComparedTables {
-    return translated(() => {
+    return withMappedErrors(() => {
       const old = openDatabaseFile(copyPath, { readOnly: true });
       const db = openDatabaseFile(livePath, { readOnly: true });
       try {

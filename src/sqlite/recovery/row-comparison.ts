@@ -14,7 +14,7 @@ import { readableValue } from '../operations/row-image.ts';
 import { droppedObject } from '../schema/schema-statements.ts';
 import { checkRowCondition } from '../sql/row-condition.ts';
 import { foldCase, quoteIdentifier } from '../sql/tokenizer.ts';
-import { translated } from '../writing-connection.ts';
+import { withMappedErrors } from '../writing-connection.ts';
 import { addChildren } from './children.ts';
 import { type ChosenRow, ChosenRows, type Difference, type RowGroup } from './chosen-rows.ts';
 import { ComparedTables } from './compared-tables.ts';
@@ -86,7 +86,7 @@ export class RowComparison implements Disposable {
    */
   static open(livePath: string, copyPath: string, names: PresentNames = []): RowComparison {
     const tables = ComparedTables.open(livePath, copyPath);
-    return translated(() => new RowComparison(tables, names));
+    return withMappedErrors(() => new RowComparison(tables, names));
   }
 
   /**
@@ -96,7 +96,7 @@ export class RowComparison implements Disposable {
   follow(operations: Uint8Array): boolean {
     this.#records += 1;
     const meaning = { record: this.#records, content: () => this.#reader.contentHash() };
-    translated(() => {
+    withMappedErrors(() => {
       for (const { table, change } of rowChanges(operations, this.#reader)) {
         const { history, pair } = this.#chosenAt(this.#historyNames, table) ?? {};
         history?.add(change, { ...meaning, isNet: this.#isNet(pair) });
@@ -116,7 +116,7 @@ export class RowComparison implements Disposable {
       this.#undone = new Set(statements.flatMap((sql) => this.#droppedBy(sql)));
       this.#conflictNames = new RecordedNames(this.#presentNames);
     }
-    translated(() => {
+    withMappedErrors(() => {
       for (const { table, change } of rowChanges(operations, this.#reader)) {
         const pair = this.#chosenAt(this.#conflictNames, table)?.pair;
         const name = foldCase(pair?.name ?? '');
@@ -154,7 +154,7 @@ export class RowComparison implements Disposable {
    * @throws QuorateError INVALID_ARGUMENT for unknown tables and columns; SQL_ERROR for the condition
    */
   choose(choice: RowChoice): void {
-    translated(() => this.#choose(choice));
+    withMappedErrors(() => this.#choose(choice));
   }
 
   #choose({ tables, where, checksWhere = false, columns, kinds }: RowChoice): void {

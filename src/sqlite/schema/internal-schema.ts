@@ -13,7 +13,7 @@ export const internalPrefix = '_quorate_';
 /** The position in the log that the content corresponds to, in one row. */
 export const stateTable = '_quorate_state';
 /** The triggers that a replica has suspended. */
-export const suspendedTable = '_quorate_trigger';
+export const suspendedTriggersTable = '_quorate_trigger';
 
 /** Idempotency keys of the last day. */
 export const keyTable = '_quorate_key';
@@ -47,7 +47,7 @@ const createSql = `
   CREATE TABLE IF NOT EXISTS main.${stateTable} (
     id INTEGER PRIMARY KEY CHECK (id = 1), format INTEGER NOT NULL,
     tx_id INTEGER NOT NULL, term INTEGER NOT NULL, hash BLOB NOT NULL) STRICT;
-  CREATE TABLE IF NOT EXISTS main.${suspendedTable} (
+  CREATE TABLE IF NOT EXISTS main.${suspendedTriggersTable} (
     position INTEGER PRIMARY KEY, name TEXT NOT NULL, tbl_name TEXT NOT NULL, sql TEXT NOT NULL) STRICT;
   CREATE TABLE IF NOT EXISTS main.${keyTable} (
     key TEXT PRIMARY KEY, tx_id INTEGER NOT NULL, term INTEGER NOT NULL, at_ms INTEGER NOT NULL) STRICT, WITHOUT ROWID;

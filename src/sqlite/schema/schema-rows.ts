@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto';
 import type { DatabaseSync } from 'node:sqlite';
 import { firstKeyword } from '../sql/tokenizer.ts';
-import { hasTable, isInternalName, suspendedTable } from './internal-schema.ts';
+import { hasTable, isInternalName, suspendedTriggersTable } from './internal-schema.ts';
 import { canonicalRow, compareRows, isLogical, type SchemaRow } from './schema-hash.ts';
 import { droppedObject, isDroppedWith } from './schema-statements.ts';
 
@@ -21,10 +21,10 @@ export interface SchemaChange {
 
 const selectSql = 'SELECT rowid AS id, type, name, tbl_name, sql FROM main.sqlite_schema WHERE rowid > ?';
 const selectSuspendedSql = `
-  SELECT -position AS id, 'trigger' AS type, name, tbl_name, sql FROM main.${suspendedTable} WHERE position > ?`;
+  SELECT -position AS id, 'trigger' AS type, name, tbl_name, sql FROM main.${suspendedTriggersTable} WHERE position > ?`;
 
 const countSql = `
-  SELECT (SELECT count(*) FROM main.sqlite_schema) + (SELECT count(*) FROM main.${suspendedTable}) AS count`;
+  SELECT (SELECT count(*) FROM main.sqlite_schema) + (SELECT count(*) FROM main.${suspendedTriggersTable}) AS count`;
 
 /**
  * All rows of the schema, including suspended triggers. After a statement, only the rows that it may have changed are read,
@@ -44,7 +44,7 @@ export class SchemaRows {
   static read(db: DatabaseSync): SchemaRows {
     const rows = [
       ...select(db, selectSql, 0),
-      ...(hasTable(db, suspendedTable) ? select(db, selectSuspendedSql, 0) : []),
+      ...(hasTable(db, suspendedTriggersTable) ? select(db, selectSuspendedSql, 0) : []),
     ];
     return new SchemaRows(rows, rows.filter(isLogical).sort(compareRows));
   }

@@ -3,13 +3,13 @@
  * what these triggers will do, so their text is searched instead.
  */
 import type { DatabaseSync } from 'node:sqlite';
-import { suspendedTable } from '../schema/internal-schema.ts';
+import { suspendedTriggersTable } from '../schema/internal-schema.ts';
 import { foldCase, identifierOf, tokenize } from '../sql/tokenizer.ts';
 import { calledFunctions } from './program-functions.ts';
 
 /** The functions that triggers may call in a write to these tables. Each name in the text of a trigger counts as a table that it changes. */
 export function calledBySuspendedTriggers(db: DatabaseSync, tables: Iterable<string>): string[] {
-  const triggersOf = db.prepare(`SELECT sql FROM main.${suspendedTable} WHERE tbl_name = ? COLLATE NOCASE`);
+  const triggersOf = db.prepare(`SELECT sql FROM main.${suspendedTriggersTable} WHERE tbl_name = ? COLLATE NOCASE`);
   const reached = new Set([...tables].map(foldCase));
   const called: string[] = [];
   // The loop also visits the names that it adds.
@@ -34,6 +34,6 @@ export function namesIn(sql: string): string[] {
 export function needsSuspendedTrigger(db: DatabaseSync, { message }: Error): boolean {
   const trigger = /^no such trigger: (?:main\.)?(.*)$/is.exec(message)?.[1] ?? null;
   const view = /^cannot modify (.*) because it is a view$/s.exec(message)?.[1] ?? null;
-  const query = `SELECT 1 FROM main.${suspendedTable} WHERE name = ? COLLATE NOCASE OR tbl_name = ? COLLATE NOCASE`;
+  const query = `SELECT 1 FROM main.${suspendedTriggersTable} WHERE name = ? COLLATE NOCASE OR tbl_name = ? COLLATE NOCASE`;
   return (trigger ?? view) !== null && db.prepare(query).get(trigger, view) !== undefined;
 }

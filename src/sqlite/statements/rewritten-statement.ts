@@ -3,7 +3,7 @@
  * schema, so that migration tools do not rename or drop them.
  */
 import type { DatabaseSync } from 'node:sqlite';
-import { suspendedTable } from '../schema/internal-schema.ts';
+import { suspendedTriggersTable } from '../schema/internal-schema.ts';
 import {
   foldCase,
   identifierOf,
@@ -105,7 +105,7 @@ function expression(name: string, rowids: readonly string[], { suspendedTriggers
   const list = query(rowids.map((column) => `, rowid AS ${column}`).join(''));
   const hasTriggers = suspendedTriggers && isSchemaTable(name);
   const positions = rowids.map((column) => `, 1000000000 + position AS ${column}`).join('');
-  const triggers = `SELECT 'trigger', name, tbl_name, 0, sql${positions} FROM main.${suspendedTable}`;
+  const triggers = `SELECT 'trigger', name, tbl_name, 0, sql${positions} FROM main.${suspendedTriggersTable}`;
   return `${name} AS NOT MATERIALIZED (${hasTriggers ? `${list} UNION ALL ${triggers}` : list})`;
 }
 
