@@ -20,7 +20,7 @@
  * option max-lag accept fewer promises, and with them the loss of writes. `promotion-rules.ts` computes the quorums, and docs/failover.md
  * lists the reasons for a refusal.
  */
-import { asQuorateError, type QuorateError } from '../errors/interface.ts';
+import { asQuorateError, assertInvariant, type QuorateError } from '../errors/interface.ts';
 import { answerInTime, type Backoff, createBackoff, isoTime, type Runtime } from '../runtime/interface.ts';
 import type { GroupState } from './group-state.ts';
 import { type GroupStore, unknownTerms } from './group-store.ts';
@@ -482,7 +482,8 @@ class Election {
   async #collectPromises(): Promise<Candidate[]> {
     const { peers, local, self, runtime, isAway, slackMs } = this.#context;
     const { database } = this.#config;
-    const term = this.#term as number;
+    const term = this.#term;
+    assertInvariant(term !== undefined, 'I5: a candidate asks for promises only for a term that it has acquired');
     const own = { member: self, position: await local.promise(term, self.nodeId) };
     const promised: Candidate[] = [own];
     const isAsked = (member: GroupMember) => !isAway(member) || this.#votes.get(member.nodeId)?.position !== undefined;
@@ -582,7 +583,8 @@ class Election {
 
   async #lead(): Promise<void> {
     const { local, self } = this.#context;
-    await local.lead(this.#term as number, leaderAcks(this.#config, self.nodeId));
+    assertInvariant(this.#term !== undefined, 'I5: a candidate leads only in a term that it has acquired');
+    await local.lead(this.#term, leaderAcks(this.#config, self.nodeId));
   }
 
   /** Releases the role, so that others need not wait for the lease to expire. */

@@ -4,8 +4,10 @@ export {
   asQuorateError,
   assertInvariant,
   type ErrorDetails,
+  FatalError,
   isQuorateError,
   QuorateError,
+  rethrowIfFatal,
   type SerializedError,
   withCaller,
 } from './quorate-error.ts';

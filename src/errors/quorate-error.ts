@@ -81,9 +81,23 @@ export function asQuorateError(error: unknown, fallback: ErrorCode = 'INTERNAL')
   return new QuorateError(fallback, message, { cause: error });
 }
 
-/** Throws if an assumption inside Quorate is wrong. Fatal: code that catches this must discard its state. */
+/** An error after which the state of a database in memory cannot be trusted. It ends its writer, which then recovers from the log. */
+export class FatalError extends QuorateError {}
+
+/** Call this first where a writer turns errors into answers, so that it does not continue after a `FatalError`. */
+export function rethrowIfFatal(error: unknown): void {
+  if (error instanceof FatalError) {
+    throw error;
+  }
+}
+
+/**
+ * Throws if an assumption inside Quorate is wrong. Code that catches this must discard its state.
+ * @param message if it begins with the number of an invariant in ARCHITECTURE.md, such as "I2: ", the error is a `FatalError`
+ */
 export function assertInvariant(condition: unknown, message: string): asserts condition {
   if (!condition) {
-    throw new QuorateError('INTERNAL', `invariant broken: ${message}`);
+    const ErrorClass = /^I\d+: /.test(message) ? FatalError : QuorateError;
+    throw new ErrorClass('INTERNAL', `invariant broken: ${message}`);
   }
 }

@@ -175,10 +175,10 @@ export class TransactionLog {
   append(records: Uint8Array, count: number, end: LogPosition): void {
     this.#checkUsable();
     const lastHash = records.subarray(-hashSizeBytes);
-    assertInvariant(Buffer.compare(lastHash, end.hash) === 0, 'a frame ends with the record of its end position');
-    assertInvariant(this.#tip === this.#durable, 'a frame is synced before the next one is appended');
-    assertInvariant(count > 0 && end.txId === this.#tip.txId + count, 'the records of a frame continue the log');
-    assertInvariant(end.term >= this.#tip.term, 'terms never decrease');
+    assertInvariant(Buffer.compare(lastHash, end.hash) === 0, 'I7: a frame ends with the record of its end position');
+    assertInvariant(this.#tip === this.#durable, 'I10: a frame is synced before the next one is appended');
+    assertInvariant(count > 0 && end.txId === this.#tip.txId + count, 'I7: the records of a frame continue the log');
+    assertInvariant(end.term >= this.#tip.term, 'I5: terms never decrease');
     assertInvariant(records.length <= maxPayloadBytes, 'a frame stays below its size limit');
     this.#eraseFailedFrame();
     if (!this.#writer.hasRoomFor(records.length)) {
@@ -271,6 +271,7 @@ export class TransactionLog {
       });
       this.#segments = this.#segments.slice(1);
     }
+    assertInvariant(keptFrom <= 0 || this.firstTxId <= txId, 'I1: the log keeps the records that are still needed');
     return keptFrom > 0;
   }
 

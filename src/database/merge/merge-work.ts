@@ -198,7 +198,12 @@ export class MergeWork {
       const isTooLarge = hub.isPublished && !hub.isSplit && error.code === 'TRANSACTION_TOO_LARGE';
       void (isTooLarge ? this.take({ ...hub, isSplit: true }, call, rest) : call.fail(error));
     };
-    this.#enqueue({ run, foreignKeys: false, succeed, fail });
+    try {
+      this.#enqueue({ run, foreignKeys: false, succeed, fail });
+    } catch (error) {
+      // A continuation is queued while a batch is answered. A refusal that was thrown there would leave the rest of it without answers.
+      call.fail(asQuorateError(error));
+    }
   }
 
   /** See `Merging.end`. */

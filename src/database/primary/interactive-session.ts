@@ -1,5 +1,5 @@
 import type { DatabaseLimits } from '../../config/interface.ts';
-import { asQuorateError, QuorateError } from '../../errors/interface.ts';
+import { asQuorateError, QuorateError, rethrowIfFatal } from '../../errors/interface.ts';
 import type { Clock, Timer, Timers } from '../../runtime/interface.ts';
 import {
   type KeyedTransaction,
@@ -98,6 +98,7 @@ export class InteractiveSession {
       pipeline.commitAlone(captured, reply);
       this.#finish(undefined);
     } catch (error) {
+      rethrowIfFatal(error);
       const failure = asQuorateError(error);
       if (!leavesTransactionOpen(failure)) {
         this.abort(failure);

@@ -18,7 +18,7 @@
  * this primary cannot take back a batch once it is logged. Its clients then get COMMIT_IN_DOUBT after a timeout, the end of the lease or a
  * failed fsync, and the batch may still commit later.
  */
-import { asQuorateError, assertInvariant, QuorateError } from '../../errors/interface.ts';
+import { asQuorateError, assertInvariant, FatalError, QuorateError, rethrowIfFatal } from '../../errors/interface.ts';
 import { decodeRecords, type LogRecord, RecordEncoder, type TransactionLog } from '../../log/interface.ts';
 import type { ShownHistory } from '../../position/interface.ts';
 import type { Timer } from '../../runtime/interface.ts';
@@ -109,15 +109,31 @@ export class PrimaryPipeline {
   /**
    * Commits one batch of the transactions from `next`, and answers their clients.
    * @returns transactions that were rolled back with another one and no longer fit into the batch; the caller must queue them again
+   * @throws QuorateError if a batch cannot begin, after all that were taken from `next` have failed with it; FatalError
    */
   runBatch(next: () => PendingTransaction | undefined, options?: BeginOptions): readonly PendingTransaction[] {
     let rerun: PendingTransaction[] = [];
     let batch = this.#executeBatch(next, options);
-    while (batch.rolledBack !== undefined) {
-      rerun = [...batch.rolledBack, ...rerun];
-      batch = this.#executeBatch(() => rerun.shift(), options);
+    try {
+      while (batch.rolledBack !== undefined) {
+        rerun = [...batch.rolledBack, ...rerun];
+        batch = this.#executeBatch(() => rerun.shift(), options);
+      }
+    } catch (error) {
+      // These transactions have left the queue, so nobody else would answer their clients.
+      for (const pending of rerun) {
+        pending.fail(asQuorateError(error));
+      }
+      throw error;
     }
-    this.#persist(batch.executed);
+    try {
+      this.#persist(batch.executed);
+    } catch (cause) {
+      // Expected failures are answered inside. After any other, the batch may be logged and partly answered. The end of the writer reports
+      // an unknown outcome to the remaining clients, who would otherwise wait forever.
+      const { code, message } = asQuorateError(cause);
+      throw new FatalError(code, message, { cause });
+    }
     return rerun;
   }
 
@@ -193,6 +209,7 @@ export class PrimaryPipeline {
   }
 
   #beginBatch(): void {
+    assertInvariant(this.#awaitingAcks === undefined, 'I2: no batch begins while another one waits for its commit');
     this.#encoder.reset(this.#log.tip);
     this.#traced = [];
   }
@@ -284,11 +301,13 @@ export class PrimaryPipeline {
   #append(executed: readonly ExecutedTransaction[], durable: number): boolean {
     const { positions, outbox } = this.#services;
     const log = this.#log;
+    assertInvariant(positions.isWriterBusy, 'I5: a primary appends to its log only under the writer lock');
     try {
       const { end } = this.#encoder;
       this.#openConnection.writePosition(end);
       log.append(this.#encoder.bytes, this.#encoder.count, end);
     } catch (error) {
+      rethrowIfFatal(error);
       this.#openConnection.rollback(error);
       failAll(executed, asQuorateError(error));
       return false;
@@ -339,6 +358,7 @@ export class PrimaryPipeline {
       if (!this.#acks.isDurable(batch.txId, batch.durable)) {
         return this.#acks.waiting();
       }
+      this.#assertCommittable(batch);
       this.#awaitingAcks = undefined;
       this.#acks.released();
       this.#timeAckWait(batch);
@@ -347,6 +367,16 @@ export class PrimaryPipeline {
       }
     }
     this.#answerApplied();
+  }
+
+  #assertCommittable({ txId, logged }: CommitBatch): void {
+    const { positions } = this.#services;
+    const { tip, durable } = this.#log;
+    assertInvariant(positions.isWriterBusy, 'I2: a primary commits only under the writer lock');
+    assertInvariant(txId === tip.txId, 'I4: the batch that commits is the end of the log');
+    assertInvariant(!logged || durable.txId === txId, 'I1: a batch is durable before it commits');
+    assertInvariant(!logged || tip.term === this.#term, 'I5: a primary logs only records of its own term');
+    assertInvariant(positions.get('commit') <= txId, 'I1: the commit position of a primary never goes back');
   }
 
   /**
@@ -419,7 +449,12 @@ export class PrimaryPipeline {
   }
 
   /** Checks the lease again, because the process may have been suspended since the commit. */
-  #answer({ pending, results, txId, term = this.#term }: ExecutedTransaction, nowMs: number, logged: boolean): void {
+  #answer(transaction: ExecutedTransaction, nowMs: number, logged: boolean): void {
+    const { pending, results, txId, term = this.#term } = transaction;
+    // The id of a repeated transaction comes from the table of keys, and need not belong to this log.
+    const isRepeated = transaction.term !== undefined;
+    const commitTxId = this.#services.positions.get('commit');
+    assertInvariant(isRepeated || txId <= commitTxId, 'I1: a transaction is committed before its client is answered');
     if (!this.#lease.isValid) {
       return pending.fail(logged ? leaseEnded({ txId, term }) : leaseLost());
     }

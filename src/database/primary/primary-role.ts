@@ -3,7 +3,7 @@
  * interactive transaction, an import, a marker or a compaction. All of them commit through `PrimaryPipeline`.
  */
 import { isDeepStrictEqual } from 'node:util';
-import { asQuorateError, QuorateError } from '../../errors/interface.ts';
+import { asQuorateError, QuorateError, rethrowIfFatal } from '../../errors/interface.ts';
 import { type LogPosition, RecordEncoder, type TransactionLog } from '../../log/interface.ts';
 import type { Timer, Timers } from '../../runtime/interface.ts';
 import {
@@ -321,6 +321,7 @@ export class PrimaryRole implements WriterRole {
           break;
       }
     } catch (error) {
+      rethrowIfFatal(error);
       this.#pipeline.connection?.rollback();
       this.#queue.failAll(asQuorateError(error));
     }
@@ -335,7 +336,13 @@ export class PrimaryRole implements WriterRole {
       return pending.fail(asQuorateError(error));
     }
     const batch = [pending];
-    this.#pipeline.runBatch(() => batch.shift());
+    try {
+      this.#pipeline.runBatch(() => batch.shift());
+    } catch (error) {
+      // If the batch could not begin, it has not taken the request, which is no longer in the queue either.
+      batch.shift()?.fail(asQuorateError(error));
+      throw error;
+    }
   }
 
   #begin(connection: PrimaryConnection, { call, options }: Extract<Queued, { kind: 'begin' }>): void {
@@ -572,6 +579,7 @@ class ImportRun {
       commit(next.value.captured);
       return true;
     } catch (error) {
+      rethrowIfFatal(error);
       this.abort(asQuorateError(error));
       return false;
     }

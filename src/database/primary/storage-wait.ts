@@ -1,4 +1,4 @@
-import { asQuorateError, QuorateError } from '../../errors/interface.ts';
+import { asQuorateError, QuorateError, rethrowIfFatal } from '../../errors/interface.ts';
 import { refusesWrites, type Timer } from '../../runtime/interface.ts';
 import { ReadConnection } from '../../sqlite/interface.ts';
 import type { RoleSettings } from '../writer/writer-messages.ts';
@@ -57,6 +57,7 @@ export class StorageWait {
         onFailure(undefined);
       }
     } catch (error) {
+      rethrowIfFatal(error);
       // The cause is no longer the disk: this needs a restart or an administrator.
       this.#failure = asQuorateError(error);
       onFailure(this.#failure);

@@ -1,4 +1,10 @@
-import { asQuorateError, type ErrorCode, QuorateError } from '../../errors/interface.ts';
+import {
+  asQuorateError,
+  assertInvariant,
+  type ErrorCode,
+  QuorateError,
+  rethrowIfFatal,
+} from '../../errors/interface.ts';
 import { decodeRecords, type LogRecord, type TransactionLog, verifyBatch } from '../../log/interface.ts';
 import { laterPosition, type Position } from '../../position/interface.ts';
 import type { ReplicaConnection } from '../../sqlite/interface.ts';
@@ -198,6 +204,7 @@ export class ReplicaPipeline {
       if (slice.length === 0) {
         return;
       }
+      this.#assertApplicable(slice);
       yield* slice;
       this.#unapplied.remove(slice);
       end.marker = marker;
@@ -240,11 +247,14 @@ export class ReplicaPipeline {
       }
       this.#appendFrame(arrivals, first);
     } catch (error) {
+      rethrowIfFatal(error);
       for (const arrival of arrivals) {
         arrival.fail(asQuorateError(error));
       }
       return false;
     }
+    const { log } = this.#options;
+    assertInvariant(log.durable.txId === log.tip.txId, 'I3: records are durable before they are acknowledged');
     for (const arrival of arrivals) {
       arrival.done();
     }
@@ -272,6 +282,7 @@ export class ReplicaPipeline {
     const { log, positions, outbox, runtime, traces } = this.#options;
     const records = arrivals.length === 1 ? first.records : Buffer.concat(arrivals.map((arrival) => arrival.records));
     const batch = verifyBatch(records, log.tip);
+    assertInvariant(positions.isWriterBusy, 'I7: a replica appends to its log only under the writer lock');
     log.append(records, batch.lastTxId - batch.firstTxId + 1, batch.end);
     positions.set('tipBytes', log.recordBytes);
     positions.set('tip', log.tip.txId);
@@ -299,6 +310,7 @@ export class ReplicaPipeline {
     this.#deferredUntilMs = undefined;
     this.#recordingFailure(() => {
       const { slice, marker } = this.#upToMarker(this.#due(this.#unapplied.peek(commit, start.limits)));
+      this.#assertApplicable(slice);
       const sinceMs = clock.monotonicMs();
       const last = applyRecords(connection, slice, tolerance.isOn ? tolerance : undefined);
       this.#unapplied.remove(slice);
@@ -318,6 +330,19 @@ export class ReplicaPipeline {
         this.#options.onCompacted();
       }
     });
+  }
+
+  #assertApplicable(slice: readonly LogRecord[]): void {
+    const { log, positions } = this.#options;
+    const first = slice[0];
+    const last = slice.at(-1);
+    if (first === undefined || last === undefined) {
+      return;
+    }
+    assertInvariant(positions.isWriterBusy, 'I2: a replica applies records only under the writer lock');
+    assertInvariant(first.txId > positions.get('applied'), 'I4: no record is applied twice');
+    assertInvariant(last.txId <= positions.get('commit'), 'I2: a replica applies only committed records');
+    assertInvariant(last.txId <= log.tip.txId, 'I4: SQLite is never ahead of the log');
   }
 
   /** The records up to the first marker that a verification waits for. */
@@ -379,6 +404,7 @@ export class ReplicaPipeline {
   truncateAfter(txId: number): void {
     const { log, positions } = this.#options;
     log.truncateAfter(txId);
+    assertInvariant(log.tip.txId >= positions.get('commit'), 'I1: a truncation keeps all committed records');
     positions.set('tip', log.tip.txId);
     positions.set('durable', log.tip.txId);
     this.#unapplied = this.#unappliedRecords();

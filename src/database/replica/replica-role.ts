@@ -1,5 +1,5 @@
 import path from 'node:path';
-import { asQuorateError, QuorateError } from '../../errors/interface.ts';
+import { asQuorateError, assertInvariant, QuorateError, rethrowIfFatal } from '../../errors/interface.ts';
 import type { TransactionLog } from '../../log/interface.ts';
 import { type Clock, type FileSystem, Schedule } from '../../runtime/interface.ts';
 import { type LogNeeds, ReplicaConnection } from '../../sqlite/interface.ts';
@@ -89,6 +89,7 @@ export class ReplicaRole implements WriterRole {
     // What was known to be committed stays committed under any upstream.
     const known = isCommitted ? log.tip.txId : Math.min(positions.get('commit'), log.tip.txId);
     positions.set('commit', Math.max(applied.txId, known, this.#mark.read(log)));
+    assertInvariant(positions.get('commit') <= log.tip.txId, 'I2: the commit position of a replica is in its log');
     if (isCommitted) {
       // Persist this, so that after a restart these records are not taken for uncommitted ones, which are truncated without being
       // saved.
@@ -206,6 +207,7 @@ export class ReplicaRole implements WriterRole {
         }
       });
     } catch (error) {
+      rethrowIfFatal(error);
       this.#refreshCall = undefined;
       if (pipeline.failure !== undefined) {
         this.#reportError(pipeline.failure, pipeline);
@@ -302,6 +304,7 @@ export class ReplicaRole implements WriterRole {
         this.#recovered();
       }
     } catch (error) {
+      rethrowIfFatal(error);
       this.#reportError(asQuorateError(error), pipeline);
       return false;
     }

@@ -68,7 +68,7 @@ function opensFeed(request: WriterRequest): boolean {
 }
 
 /** Whether a request may commit something even if no answer arrives. */
-function mayCommit([kind]: WriterRequest): boolean {
+export function mayCommit([kind]: WriterRequest): boolean {
   return kind === 'transact' || kind === 'commit';
 }
 
@@ -80,7 +80,8 @@ function transferableOf([kind, , name, parameter]: WriterRequest): Transferable 
   return kind === 'call' && name === 'attach' ? (parameter as MessagePort) : undefined;
 }
 
-function inDoubt(cause: QuorateError): QuorateError {
+/** The error for a request that may commit, if its writer has ended without answering it. */
+export function inDoubt(cause: QuorateError): QuorateError {
   return new QuorateError(
     'COMMIT_IN_DOUBT',
     'the writer stopped before it answered; the write may still have been committed',

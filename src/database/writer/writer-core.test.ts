@@ -4,7 +4,9 @@ import path from 'node:path';
 import { test } from 'node:test';
 import { TestFolder } from '../../../test/test-database.ts';
 import { until } from '../../../test/until.ts';
+import { QuorateError } from '../../errors/interface.ts';
 import { createSeededRandom, SimulatedFileSystem } from '../../runtime/interface.ts';
+import { PrimaryConnection } from '../../sqlite/interface.ts';
 import {
   type DirectInvitation,
   DirectPositions,
@@ -118,6 +120,31 @@ test('a writer whose log failed goes on answering: the write in flight is in dou
   assert.equal(writer.write(2, 'INSERT INTO item VALUES (1)'), 'COMMIT_IN_DOUBT');
   writer.files.planFaults(() => undefined);
   assert.equal(writer.write(3, 'INSERT INTO item VALUES (2)'), 'IO_ERROR');
+});
+
+function failToBegin(): never {
+  throw new QuorateError('DATABASE_LOCKED', 'database is locked');
+}
+
+test('transactions that must run again are answered when their new batch cannot begin', (t) => {
+  using folder = new TestFolder();
+  using writer = new DirectWriter(folder);
+  writer.write(1, 'CREATE TABLE item (id INTEGER PRIMARY KEY)');
+  t.mock.method(PrimaryConnection.prototype, 'begin').mock.mockImplementationOnce(failToBegin, 1);
+  writer.send(['transact', 2, [{ sql: 'INSERT INTO item VALUES (1)' }], false]);
+  assert.equal(writer.write(3, 'INSERT OR ROLLBACK INTO item VALUES (1)'), 'CONSTRAINT_VIOLATION');
+  const errorsOfFirst = writer.replies.filter(([id]) => id === 2).map(([, error]) => error?.code);
+  assert.deepEqual(errorsOfFirst, ['DATABASE_LOCKED']);
+  assert.equal(writer.write(4, 'INSERT INTO item VALUES (1)'), undefined);
+  assert.ok(writer.isAnswered(4));
+});
+
+test('a VACUUM is answered when its batch cannot begin', (t) => {
+  using folder = new TestFolder();
+  using writer = new DirectWriter(folder);
+  writer.write(1, 'CREATE TABLE item (id INTEGER PRIMARY KEY)');
+  t.mock.method(PrimaryConnection.prototype, 'begin', failToBegin);
+  assert.equal(writer.write(2, 'VACUUM'), 'DATABASE_LOCKED');
 });
 
 const syncOne: AckSettings = { ...defaultAckSettings, level: { kind: 'sync', acks: 1 } };

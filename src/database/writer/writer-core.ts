@@ -1,5 +1,5 @@
 import path from 'node:path';
-import { asQuorateError, type QuorateError } from '../../errors/interface.ts';
+import { asQuorateError, type QuorateError, rethrowIfFatal } from '../../errors/interface.ts';
 import type { TransactionLog } from '../../log/interface.ts';
 import { type Runtime, Schedule } from '../../runtime/interface.ts';
 import { keepWal, type ProgramFunction, type Statement, type StatementResult } from '../../sqlite/interface.ts';
@@ -397,13 +397,29 @@ export class WriterCore {
     this.#ports.add(port);
     port.onClose(() => this.#ports.delete(port));
     port.onMessage((message) =>
-      this.#lock.run(() => {
+      this.#runConfined(() => {
         for (const request of message as WriterRequest[]) {
           this.#receive(request, port);
         }
         this.#afterRequests();
       }),
     );
+  }
+
+  /**
+   * Handles an event under the lock, and ends this writer if that throws. Ports and sockets call the writer directly, so the error would
+   * otherwise be swallowed there, or end the thread with all its databases.
+   */
+  #runConfined(action: () => void): void {
+    try {
+      this.#lock.run(action);
+    } catch (error) {
+      // An enclosing critical section must release the lock before the writer ends.
+      if (this.#lock.isHeld || this.#host.endWriter === undefined) {
+        throw error;
+      }
+      this.#host.endWriter(error);
+    }
   }
 
   #receive(request: WriterRequest, port: WriterPort): void {
@@ -421,7 +437,7 @@ export class WriterCore {
       queueMicrotask(() => {
         const requests = this.#ownRequests;
         this.#ownRequests = [];
-        this.#lock.run(() => {
+        this.#runConfined(() => {
           for (const own of requests) {
             this.#handle(...own);
           }
@@ -431,7 +447,7 @@ export class WriterCore {
     }
   }
 
-  /** Dispatches a request. An error that its handler throws becomes the answer. */
+  /** Dispatches a request. An error that its handler throws becomes the answer, unless it is fatal. */
   #handle(request: WriterRequest, call: Call): void {
     try {
       if (request[0] !== 'call') {
@@ -447,6 +463,7 @@ export class WriterCore {
         call.succeed(answer);
       }
     } catch (error) {
+      rethrowIfFatal(error);
       call.fail(asQuorateError(error));
     }
   }
@@ -613,7 +630,7 @@ export class WriterCore {
   #acknowledged(): void {
     const role = this.#role;
     if (role instanceof PrimaryRole && this.#outbox.awaitingAcksTxId !== undefined) {
-      this.#lock.run(() => {
+      this.#runConfined(() => {
         this.#working = true;
         role.acknowledged();
         this.#working = false;

@@ -19,8 +19,9 @@ import type {
   WriterOpening,
 } from './data-thread-messages.ts';
 import { maxBlockedMs, ThreadSignals } from './thread-signals.ts';
+import { inDoubt, mayCommit } from './writer-client.ts';
 import { WriterCore } from './writer-core.ts';
-import type { WriterPort, WriterStart } from './writer-messages.ts';
+import type { WriterPort, WriterRequest, WriterStart } from './writer-messages.ts';
 
 const { clock } = createNodeRuntime();
 
@@ -250,7 +251,11 @@ class OwnChannel implements BlockingChannel {
       writer?.runTimers();
     }
     if (this.#replies.length === 0 && writer?.isHere !== true) {
-      // Another thread took the database before this request was begun.
+      if (writer?.failure !== undefined && (this.#requests as readonly WriterRequest[]).some(mayCommit)) {
+        // The writer may have logged the request before it ended, so sending it again could write twice.
+        throw inDoubt(writer.failure);
+      }
+      // Another thread took the database before this request was begun, or the request commits nothing.
       this.#submit();
     }
     return this.#replies.shift();
@@ -283,6 +288,7 @@ export class HostedWriter {
   /** What the writer does next. */
   #due: (() => void) | undefined;
   #immediate: NodeJS.Immediate | undefined;
+  #failure: QuorateError | undefined;
   /** Pending timers of a writer on a program's thread, for `runTimers`. */
   readonly #waiting = new Set<{ readonly atMs: number; readonly run: () => void }>();
 
@@ -312,6 +318,11 @@ export class HostedWriter {
   /** Whether no other thread has taken over the database. */
   get isHere(): boolean {
     return this.#core?.isHere === true;
+  }
+
+  /** The error that has ended this writer, if any. */
+  get failure(): QuorateError | undefined {
+    return this.#failure;
   }
 
   get core(): WriterCore | undefined {
@@ -379,6 +390,7 @@ export class HostedWriter {
       receive,
       signals,
       onLock,
+      endWriter: (error) => this.end(error),
       onClose: () => {},
       close: () => {},
     };
@@ -412,9 +424,10 @@ export class HostedWriter {
   }
 
   end(error: unknown): void {
+    this.#failure = asQuorateError(error);
     this.#context.onEnd();
     this.discard();
-    this.#context.post({ crashed: asQuorateError(error).serialize() });
+    this.#context.post({ crashed: this.#failure.serialize() });
   }
 
   discard(): void {

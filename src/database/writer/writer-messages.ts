@@ -301,6 +301,8 @@ export interface WriterPort {
   functions?(): readonly ProgramFunction[];
   /** Called when the writer acquires its lock. Absent if nothing else runs on its thread. */
   onLock?(): void;
+  /** Ends the writer after an error, and no other one on its thread. Absent if errors are left to the caller. */
+  endWriter?(error: unknown): void;
   onClose(listener: () => void): void;
   close(): void;
 }

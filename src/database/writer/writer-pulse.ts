@@ -2,6 +2,7 @@
  * The writer lock, and the fencing and the watchdog that are built on it. All use one counter in `SharedPositions`, which is odd while the
  * writer is in a critical section. data-threads.ts explains how a writer moves between threads.
  */
+import { assertInvariant } from '../../errors/interface.ts';
 import type { Clock, Timers } from '../../runtime/interface.ts';
 import type { SharedPositions } from './shared-positions.ts';
 
@@ -47,6 +48,7 @@ export class WriterLock {
     let mayMove = false;
     try {
       action();
+      assertInvariant(this.#positions.isWriterBusy, 'I5: a writer keeps its lock until its critical section ends');
       mayMove = this.#mayMove();
     } finally {
       this.#positions.set('mayMove', Number(mayMove));
