@@ -45,6 +45,33 @@ async function group() {
   return { coordinator, store, rewrite, change };
 }
 
+test("a member's new address is published at once, although an election and another member have changed the group", async () => {
+  const { store } = await group();
+  const seen = await store.read();
+  const movedAnna = { ...anna, port: 2 };
+  const movedBert = { ...bert, port: 3 };
+  assert.ok(await store.acquire(seen, 'anna', 0));
+  assert.equal(await store.amendMember(seen, anna, movedAnna), true);
+  assert.equal(await store.amendMember(seen, bert, movedBert), true);
+  assert.deepEqual((await store.read()).config?.members, [movedAnna, movedBert]);
+});
+
+test("a member's new address undoes neither a change of its entry, nor its removal, nor a deletion", async () => {
+  const changes: Partial<GroupConfig>[] = [
+    { members: [anna, { ...bert, learner: true }] },
+    { members: [anna] },
+    { deleted: true },
+  ];
+  for (const changed of changes) {
+    const { store, change } = await group();
+    const seen = await store.read();
+    await change(changed);
+    const before = await store.read();
+    assert.equal(await store.amendMember(seen, bert, { ...bert, port: 2 }), false);
+    assert.deepEqual(await store.read(), before);
+  }
+});
+
 test('a deletion is remembered after a member of an earlier version has rewritten the group', async () => {
   const { store, rewrite, change } = await group();
   await change({ deleted: true });

@@ -1,3 +1,4 @@
+import { isDeepStrictEqual } from 'node:util';
 import { assertInvariant, QuorateError } from '../errors/interface.ts';
 import type { ClusterMap } from './cluster-map.ts';
 import type { CommitAnswer, Coordinator, CoordinatorChange, CoordinatorCondition } from './coordinator.ts';
@@ -20,6 +21,8 @@ import type { GroupConfig, GroupMember, LeaderEntry, PlannedSwitch } from './typ
 const maxDecisions = 20;
 /** Attempts to record an election while others do the same. */
 const maxRecordAttempts = 5;
+/** Attempts to change the entry of a member while others change the group. */
+const maxAmendAttempts = 3;
 
 /** One key per group. Nodes of earlier versions watch these keys to learn of new groups. */
 const indexPrefix = 'group-names/';
@@ -138,6 +141,26 @@ export class GroupStore {
       this.#configChanges(config),
     );
     return done;
+  }
+
+  /**
+   * Replaces the entry of one member, for example to publish its address. A conflict with an election or another member's change is retried
+   * at once: a node that restarts at a new address usually races with its own election, and nobody reaches it until its entry has changed.
+   * Returns false if the entry itself has changed meanwhile, or after `maxAmendAttempts`.
+   */
+  async amendMember(seen: GroupState, listed: GroupMember, present: GroupMember): Promise<boolean> {
+    for (let attempt = 0; attempt < maxAmendAttempts; attempt += 1) {
+      const state = attempt === 0 ? seen : await this.read();
+      const { config } = state;
+      const index = config?.members.findIndex((member) => isDeepStrictEqual(member, listed)) ?? -1;
+      if (config === undefined || config.deleted || index < 0) {
+        return false;
+      }
+      if (await this.amend(state, { ...config, members: config.members.with(index, present) })) {
+        return true;
+      }
+    }
+    return false;
   }
 
   /**

@@ -113,7 +113,8 @@ test('a join that fails leaves nothing, and succeeds when its reason is gone', a
   const back = await fixture.start('one');
   await assertNothingLeft(two, back, [one]);
 
-  await untilGroup(back, ({ leader }) => leader === back.ready.nodeId);
+  // The node is back on another port, which others know only when it has published it in the group.
+  await untilGroup(back, ({ leader, members }) => leader === back.ready.nodeId && members[0]?.port === back.port);
   await command(two, ...join);
   await untilGroup(back, (group) => isWhole(group, [one, two]));
   await untilEqual([back, two]);

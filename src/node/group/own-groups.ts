@@ -270,8 +270,7 @@ export class OwnGroups implements Disposable {
     if (refusal !== undefined) {
       return await exclude(database, refusal);
     }
-    const members = config.members.map((member) => (member === listed ? present : member));
-    if (JSON.stringify(present) !== JSON.stringify(listed) && !(await store.amend(state, { ...config, members }))) {
+    if (JSON.stringify(present) !== JSON.stringify(listed) && !(await store.amendMember(state, listed, present))) {
       runtime.logger.info(
         { database },
         'the group changed at the same time; publishing the address of this node again',
