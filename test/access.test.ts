@@ -1,13 +1,13 @@
 /** Who may do what, for every gRPC method and every HTTP path of a server; a new one has to be put into the tables. */
 import assert from 'node:assert/strict';
 import { after, before, describe, test } from 'node:test';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { Client, credentials, Metadata, type ServiceError } from '@grpc/grpc-js';
 import { NodeClient } from '../src/grpc-client/interface.ts';
 import { ExportStart, PublishedTable, PushStart, WaitingReplica } from '../src/proto/interface.ts';
 import { errorFromGrpc } from '../src/replication/interface.ts';
 import { emptyRequest, type GrpcMethod, grpcMethods } from './grpc-methods.ts';
 import { ServerFixture, type ServerProcess } from './server-process.ts';
+import { until } from './until.ts';
 
 /** Nobody has made this database: whoever is let in is told so, and nothing is changed. */
 const database = 'ghost';
@@ -276,9 +276,7 @@ describe('every method and path', () => {
     await makeUser('deleted', ['admin:*']);
     const expired = await admin.createToken({ user: 'root', scope: [], ttlMs: 1_000 });
     tokens.set('expired', expired.token);
-    while (Date.now() <= expired.expiresAtMs) {
-      await sleep(20);
-    }
+    await until('the token has expired', () => Date.now() > expired.expiresAtMs);
   }
 
   /** Calls a method of any kind and returns the code of its error, or "ok". */

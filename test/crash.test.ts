@@ -71,6 +71,7 @@ test(`a primary under load that is killed ${killsUnderLoad + killsWhileStarting}
   for (let kill = 0; kill < killsUnderLoad; kill += 1) {
     const client = clientOf(primary, token);
     const running = load.run(client, 12);
+    // The random delay varies the point of the commit path at which the primary is killed.
     await sleep(between(random, 0, 350));
     // On a slow machine, clients may still have nothing to lose.
     await untilState('writes are acknowledged', () => load.acknowledged.size > kill * 5);
@@ -112,6 +113,7 @@ test('a replica that is killed again and again while it catches up goes on from 
   const running = load.run(await primary.client(), 12);
   let durable = 0;
   for (let kill = 0; kill < 8; kill += 1) {
+    // The random delay varies how far the replica has caught up when it is killed.
     await sleep(between(random, 0, 250));
     const before = await replica.database(database);
     await replica.stop('SIGKILL');

@@ -107,6 +107,7 @@ test('no acknowledged write is lost, and none fails, while the connection to the
   let rounds = 0;
   await pair.write(6, async () => {
     if (relay.open > 0) {
+      // The delay varies how long the connection has been in use when it fails.
       await sleep(20 * (rounds % 5));
       relay[rounds % 2 === 0 ? 'cut' : 'stall']();
       const goesOn = pair.more(20);

@@ -246,6 +246,7 @@ test('a replica that is killed while it installs has the old content or the new 
   for (const delayMs of [0, 25, 50, 100, 150]) {
     const replica = await fixture.start(`replica${delayMs}`, ...smallLog, ...follow(primary));
     await replica.until('defaultdb', ({ replicator }) => ['installing', 'streaming'].includes(replicator?.state ?? ''));
+    // The delays spread the kills over the steps of the installation.
     await sleep(delayMs);
     await replica.stop('SIGKILL');
     const again = await fixture.start(`replica${delayMs}`, ...smallLog, ...follow(primary));

@@ -3,10 +3,10 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { rmSync } from 'node:fs';
 import { test } from 'node:test';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { findFreePorts } from '../demo/free-port.ts';
 import { program } from './program.ts';
 import { ServerFixture, sqliteFile } from './server-process.ts';
+import { untilState } from './until.ts';
 
 const rows = 100_000;
 const fill = `WITH n(i) AS (VALUES (1) UNION ALL SELECT i + 1 FROM n WHERE i < ${rows}) INSERT INTO items (name) SELECT 'item ' || i FROM n`;
@@ -42,9 +42,7 @@ test('a server that is told to stop while it recovers its databases gives that u
       ({ status }) => status,
       () => undefined,
     );
-  while ((await ready()) === undefined) {
-    await sleep(5);
-  }
+  await untilState('the server listens', async () => (await ready()) !== undefined);
   child.kill('SIGTERM');
   assert.equal((await ended)[0], 0);
   assert.equal(printed, '', 'it was never ready');

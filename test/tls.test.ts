@@ -6,7 +6,6 @@ import https from 'node:https';
 import { type AddressInfo, createServer } from 'node:net';
 import path from 'node:path';
 import { test } from 'node:test';
-import { setTimeout as sleep } from 'node:timers/promises';
 import tls from 'node:tls';
 import { Quorate } from '../src/embedded/interface.ts';
 import { exitCodeOf } from '../src/errors/interface.ts';
@@ -15,6 +14,7 @@ import type { ConnectionSecurity } from '../src/tls/interface.ts';
 import { TestAuthority } from './certificates.ts';
 import { quorate } from './command-line.ts';
 import { adminPassword, follow, ServerFixture, type ServerProcess, shows, streams } from './server-process.ts';
+import { until } from './until.ts';
 
 /** No machine has it (RFC 5737), and no test sends anything there. */
 const elsewhere = '192.0.2.1';
@@ -71,9 +71,7 @@ async function untilCertificate(
     const { certificate } = await client.status();
     return certificate !== undefined && condition(certificate);
   };
-  while (!(await isReached())) {
-    await sleep(20);
-  }
+  await until('the server reports the expected certificate', isReached);
 }
 
 test('a server that follows another over mutual TLS has its databases, from the log and from a snapshot', async (t) => {

@@ -95,6 +95,7 @@ test('streams that join and leave others get each transaction exactly once', asy
     }
     consumers.read(random, i % 150 < 50 ? 0.02 : 0.3);
     if (random.chance(0.2)) {
+      // The pause lets the feeds run at random points between the writes.
       await timers.sleep(1);
     }
   }
@@ -155,6 +156,7 @@ test('the more streams get the same changes, the more transactions are sent at o
   const { timers } = createNodeRuntime();
   for (let i = 0; i < 50; i++) {
     await database.writer.transact([{ sql: 'INSERT INTO t DEFAULT VALUES' }]);
+    // The pause gives the feed a chance to send each transaction separately.
     await timers.sleep(1);
   }
   const passedMs = performance.now() - start;

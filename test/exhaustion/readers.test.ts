@@ -182,6 +182,7 @@ describe('a user who only reads', () => {
         const isAllSent = isSent.then(() => new Promise((resolve) => stream.write(part.subarray(mebibyte), resolve)));
         await Promise.race([isAllSent, new Promise((resolve) => stream.once('close', resolve))]);
       });
+      // Under backpressure some writes never finish, and no event says that the server has stopped reading.
       await Promise.race([Promise.all(sent), sleep(10_000)]);
       const waiting = Array.from({ length: maxRequests }, () => {
         const request = http.request(`${server.httpUrl}/defaultdb/v3/pipeline`, {

@@ -201,6 +201,7 @@ export class SteadyWriter {
         const code = isQuorateError(error) ? error.code : 'INTERNAL';
         this.failures.set(code, (this.failures.get(code) ?? 0) + 1);
         this.doubtful.push(id);
+        // The pause keeps failing writes from taking the processor from the election.
         await sleep(5);
       }
     }

@@ -52,6 +52,7 @@ class LibsqlWriter {
         this.acknowledged.push(id);
       } catch (error) {
         this.lastError = error;
+        // The pause keeps failing writes from taking the processor from the election.
         await sleep(20);
       }
     }

@@ -175,6 +175,7 @@ test('a database cannot be deleted or created again while it is being created', 
         ({ code }) => code as string,
       ),
     );
+    // The growing delay lets the deletion arrive at different steps of the creation.
     await sleep(10 * index);
     const deleted = await client.deleteDatabase(database).then(
       () => 'deleted',

@@ -10,7 +10,7 @@ import { batch, execute, type Json, RawHttp } from '../hrana/raw-client.ts';
 import { HranaServer } from '../hrana-server.ts';
 import type { RandomSource } from '../random-source.ts';
 import { follow, ServerProcess } from '../server-process.ts';
-import { patienceMs } from '../until.ts';
+import { patienceMs, until } from '../until.ts';
 import { fuzz, inTime } from './fuzz-loop.ts';
 import { mutatedText } from './mutations.ts';
 import { WatchedServer } from './watched-server.ts';
@@ -72,9 +72,7 @@ const streams = async () => {
   const isThere = databases.some((each) => each.database === database);
   return isThere && databases.every(({ replicator }) => replicator?.state === 'streaming');
 };
-while (!(await inTime('a look at the replica', streams()))) {
-  await sleep(20);
-}
+await until('the replica streams all databases', () => inTime('a look at the replica', streams()));
 await watched.keepOpen();
 
 /** What no SQL may be answered with. */

@@ -1,10 +1,9 @@
 import assert from 'node:assert/strict';
 import { createHmac, generateKeyPairSync, type KeyObject, sign } from 'node:crypto';
 import { test } from 'node:test';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { AdminService, UsersService } from '../../src/proto/interface.ts';
 import type { RandomSource } from '../random-source.ts';
-import { patienceMs } from '../until.ts';
+import { patienceMs, until } from '../until.ts';
 import { fuzz } from './fuzz-loop.ts';
 import { encoded, RawCalls } from './grpc-calls.ts';
 import { mutatedText } from './mutations.ts';
@@ -147,9 +146,7 @@ test('a token does no more than its scope, and nothing when it has expired', asy
     assert.equal(await call('deleteDatabase', { database: 'shop' }), 'PERMISSION_DENIED');
     assert.equal(await call('createToken', { user: 'admin' }), 'PERMISSION_DENIED');
     assert.equal(await call('listUsers', {}), 'PERMISSION_DENIED');
-    while (Date.now() <= short.expiresAtMs) {
-      await sleep(20);
-    }
+    await until('the token has expired', () => Date.now() > short.expiresAtMs);
     assert.equal(await call('status', { database: 'shop' }, short), 'UNAUTHENTICATED');
     const extended = { ...read(short.token).payload, exp: Date.now() };
     const [head] = short.token.split('.');

@@ -1,7 +1,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { setTimeout as sleep } from 'node:timers/promises';
+import { recheckIntervalMs } from '../../src/server/hrana/hrana-sockets.ts';
 import { startHranaServer } from '../hrana-server.ts';
+import { until } from '../until.ts';
 import { batch, execute, type Json, RawHttp, RawSocket } from './raw-client.ts';
 
 const hrana = await startHranaServer(
@@ -111,8 +112,9 @@ test('the requests of one stream run in their order, and streams do not wait for
 
 test('requests keep their order also when the token is looked at again', () =>
   withSocket(async (socket) => {
-    // The first request after five seconds is the one at which that happens.
-    await sleep(5_100);
+    // The server checks the token at the first request after the interval, so no request may ask whether the interval has passed.
+    const dueMs = performance.now() + recheckIntervalMs;
+    await until('the next check of the token is due', () => performance.now() > dueMs);
     const ids = socket.sendTogether([
       { type: 'open_stream', stream_id: 1 },
       onStream(execute('SELECT 1'), 1),
@@ -201,10 +203,10 @@ test('a client that does not read its answers is cut off', () =>
     for (let i = 0; i < count; i += 1) {
       socket.send(onStream(execute('SELECT hex(zeroblob(16000))')));
     }
-    for (let open = 1; open > 0; await sleep(20)) {
+    await until('the connection is closed', async () => {
       const { text } = await http.send('GET', '/metrics');
-      open = Number(/^quorate_hrana_connections (\d+)$/m.exec(text)?.[1]);
-    }
+      return /^quorate_hrana_connections 0$/m.test(text);
+    });
   }));
 
 test('a stream whose transaction was rolled back by the server stays so until it is closed, also after ROLLBACK', () =>

@@ -34,6 +34,7 @@ async function dropLog(cluster: MatrixCluster, throughTxId: number): Promise<voi
   }
   while (Number((await server.database(matrixDatabase)).storage?.firstTxId) <= throughTxId) {
     await write(changeNothing);
+    // The pause paces the writes until the primary's next look at its log.
     await sleep(20);
   }
 }

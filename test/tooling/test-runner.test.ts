@@ -168,6 +168,7 @@ test('a wrong result is never repeated, also where a time-out would hide it', ()
 test('damage that an earlier test has caused on its own servers does not prevent a repeat', () => {
   const text = counting(`test('diverges', async () => {
       reportDamage('{"state":"diverged"}');
+      // The report and the end of this test reach the runner through different pipes. The pause lets the report arrive first.
       await new Promise((resolve) => setTimeout(resolve, 200));
     });
     test('unavailable', async () => {

@@ -3,6 +3,7 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { createInterface } from 'node:readline';
 import { test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { hasCode, primarySettings, shown, TestFolder } from '../../../test/test-database.ts';
 import type { Clock, FileSystem } from '../../runtime/interface.ts';
@@ -135,7 +136,8 @@ test('a process that is stopped beyond its lease acknowledges nothing when it go
 }, async () => {
   using folder = new TestFolder();
   const script = fileURLToPath(new URL('../testing/leased-writer.ts', import.meta.url));
-  const child = spawn(process.execPath, ['--conditions=quorate-source', script, folder.path, '1500'], {
+  const leaseMs = 1_500;
+  const child = spawn(process.execPath, ['--conditions=quorate-source', script, folder.path, String(leaseMs)], {
     stdio: ['ignore', 'pipe', 'inherit'],
   });
   try {
@@ -148,8 +150,8 @@ test('a process that is stopped beyond its lease acknowledges nothing when it go
     reader.on('line', (line) => lines.push(JSON.parse(line)));
     await wait(() => lines.length > 20);
     child.kill('SIGSTOP');
-    // The lease of 1.5 s ends meanwhile.
-    await new Promise((resolve) => setTimeout(resolve, 2000));
+    // A stopped process reports nothing, so only time can pass here. The lease began before the first line, and ends meanwhile.
+    await sleep(leaseMs);
     child.kill('SIGCONT');
     await wait(() => lines.filter(({ isLate }) => isLate).length > 20);
     const late = new Set(lines.filter(({ isLate }) => isLate).map(({ answer }) => answer));

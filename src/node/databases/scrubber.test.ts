@@ -1,8 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { setTimeout as sleep } from 'node:timers/promises';
-import { assertInTime } from '../../../test/failures.ts';
-import { patienceMs, until } from '../../../test/until.ts';
+import { until, untilState } from '../../../test/until.ts';
 import type { ComparedNode } from '../../grpc-client/interface.ts';
 import { createNodeRuntime } from '../../runtime/interface.ts';
 import { Scrubber } from './scrubber.ts';
@@ -44,9 +42,7 @@ test('a new round begins at once when it is asked for, however long the interval
   scrubber.start();
   for (const rounds of [1, 2]) {
     scrubber.restart();
-    for (const end = Date.now() + patienceMs; scrubber.status().rounds < rounds; await sleep(5)) {
-      assertInTime(Date.now() < end, `round ${rounds} does not begin`);
-    }
+    await untilState(`round ${rounds} begins`, () => scrubber.status().rounds >= rounds);
   }
 });
 

@@ -5,6 +5,7 @@ import path from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { pathToFileURL } from 'node:url';
 import { nodeDefaults } from '../../../test/node-options.ts';
+import { until } from '../../../test/until.ts';
 import type { GroupConfig } from '../../cluster/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import { createNodeRuntime, type FileSystem } from '../../runtime/interface.ts';
@@ -42,17 +43,18 @@ function folder(t: TestContext): string {
 }
 
 async function untilOpen(node: Node, count: number): Promise<void> {
-  while (node.open.size > count) {
-    await runtime.timers.sleep(10);
-  }
+  await until(`at most ${count} databases are open`, () => node.open.size <= count);
 }
 
 /** Closes a database as soon as nothing needs it. */
 async function rest(database: ManagedDatabase): Promise<void> {
-  while (database.state !== 'idle') {
+  await until('the database is idle', async () => {
+    if (database.state === 'idle') {
+      return true;
+    }
     await database.closeUnused(database.unusedSinceMs() ?? Number.NaN);
-    await runtime.timers.sleep(10);
-  }
+    return false;
+  });
 }
 
 const names = ['one', 'two', 'three'];
@@ -110,9 +112,7 @@ test('a database stays open if it was used after it was chosen, and opens later 
   renameSync(place, elsewhere);
   await assert.rejects(database.wake(), /could not be opened/);
   renameSync(elsewhere, place);
-  while (database.state !== 'open') {
-    await runtime.timers.sleep(10);
-  }
+  await until('the database is open again', () => database.state === 'open');
 });
 
 test('a database that was used again is not taken for idle after a crash', async (t) => {

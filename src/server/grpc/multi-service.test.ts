@@ -4,6 +4,7 @@ import os from 'node:os';
 import path from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { nodeDefaults } from '../../../test/node-options.ts';
+import { until } from '../../../test/until.ts';
 import { NodeClient } from '../../grpc-client/interface.ts';
 import { Node } from '../../node/interface.ts';
 import type { MultiStatus } from '../../proto/interface.ts';
@@ -37,12 +38,7 @@ async function start(t: TestContext, name: string) {
   t.after(() => client[Symbol.dispose]());
   await client.login('admin', password);
   const run = async (database: string, sql: string) => (await client.execute(database, [{ sql }])).results[0]?.rows;
-  const until = async (condition: () => Promise<boolean> | boolean) => {
-    while (!(await condition())) {
-      await runtime.timers.sleep(10);
-    }
-  };
-  return { client, directory, port, run, until };
+  return { client, directory, port, run };
 }
 
 test('a hub accepts members with names of their own, refuses those that were removed, and they can leave', async (t) => {
@@ -57,7 +53,7 @@ test('a hub accepts members with names of their own, refuses those that were rem
   const replication = { enabled: true, ...upstream, primaryUsername: 'admin', primaryPassword: password };
   await member.client.createDatabase({ database: 'shop-hub', role: 'replica', replication });
   const stateOf = async (name: string) => (await member.client.status(name)).databases[0];
-  await member.until(async () => (await stateOf('shop-hub'))?.replicator?.state === 'streaming');
+  await until('the member follows the hub', async () => (await stateOf('shop-hub'))?.replicator?.state === 'streaming');
   const join = (database: string, name: string) => member.client.multi.join({ database, member: name });
   await assert.rejects(join('shop', ''), { code: 'WRONG_ROLE', message: /not a hub/ });
   await hub.client.multi.create('shop');
@@ -77,22 +73,25 @@ test('a hub accepts members with names of their own, refuses those that were rem
   const chained = { ...replication, primaryPort: member.port };
   await hub.client.createDatabase({ database: 'chain-hub', role: 'replica', replication: chained });
   const isCopied = async () => (await hub.client.status('chain-hub')).databases[0]?.replicator?.state === 'streaming';
-  await hub.until(isCopied);
+  await until('the hub follows the member', isCopied);
   const chain = hub.client.multi.join({ database: 'chain', member: 'chain' });
   await assert.rejects(chain, { code: 'WRONG_ROLE', message: /itself a member/ });
 
   await member.client.unloadDatabase('shop-hub');
   await member.run('shop', "INSERT INTO item VALUES (2, 'Pot')");
-  await member.until(async () => (await stateOf('shop'))?.multi?.pendingTransactions === 1);
+  await until('one transaction is pending', async () => (await stateOf('shop'))?.multi?.pendingTransactions === 1);
   const leave = member.client.multi.leave('shop');
   await assert.rejects(leave, { code: 'UNAVAILABLE', message: /lacks 1 transaction/, hint: /remove shop berlin/ });
   await member.client.loadDatabase('shop-hub');
-  await hub.until(async () => (await hub.run('shop', 'SELECT name FROM item'))?.join() === 'Pot');
+  await until(
+    'the hub has merged the pending transaction',
+    async () => (await hub.run('shop', 'SELECT name FROM item'))?.join() === 'Pot',
+  );
 
   await hub.run('shop', 'DELETE FROM quorate_members');
   await member.run('shop', "INSERT INTO item VALUES (1, 'Cup')");
   let multi: MultiStatus | undefined;
-  await member.until(async () => {
+  await until('the hub refuses the removed member', async () => {
     multi = (await stateOf('shop'))?.multi;
     // Rows of the hub that arrive now count until the next attempt.
     return multi?.state === 'refused' && multi.pendingTransactions === 1;

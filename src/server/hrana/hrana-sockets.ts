@@ -148,7 +148,7 @@ const closeCodes = { unsupportedData: 1003, badText: 1007, policy: 1008, tooBig:
 const pingIntervalMs = 30_000;
 
 /** Milliseconds after which a token is checked again, because it may have expired or been revoked. */
-const recheckIntervalMs = 5_000;
+export const recheckIntervalMs = 5_000;
 
 /** Maximum bytes from a client before authentication; the same as for the headers of an HTTP request. */
 const maxHelloBytes = 16 * 1024;
