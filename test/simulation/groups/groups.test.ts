@@ -31,9 +31,9 @@ const knownSeeds: Readonly<Record<string, number>> = {
   'a log that is cut before SQLite has on disk that it went back': 851,
   'a lease of an old epoch that returns when the node beats again': 483,
   'a term that is kept after an unclean close': 12,
-  'an acknowledgement before the fsync': 6,
+  'an acknowledgement before the fsync': 12,
   'a linearizable read without a look at the lease': 11,
-  'a replica that keeps a tail its upstream has lost': 22,
+  'a replica that keeps a tail its upstream has lost': 6,
 };
 
 test('the same seed gives the same run of groups, another one another run', async () => {
