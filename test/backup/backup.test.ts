@@ -83,6 +83,9 @@ test('a server that was started empty on a new machine does not hide the backups
     return server;
   };
   const old = await fill('old', 1);
+  // With equally many transactions, a restored database could continue either backup, and its restores would warn.
+  await old.execute(database, 'CREATE TABLE later (a)');
+  await command(old, 'backup', 'status', '--wait');
   assert.doesNotMatch(old.log, /new data folder/);
   await old.stop();
   const moved = await fill('moved', 2);

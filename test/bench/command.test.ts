@@ -4,11 +4,15 @@ import { chmodSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:
 import os from 'node:os';
 import path from 'node:path';
 import process from 'node:process';
-import { test } from 'node:test';
+import { afterEach, test } from 'node:test';
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { etcdMissing } from '../coordinators/etcd-cluster.ts';
 
 const root = fileURLToPath(new URL('../..', import.meta.url));
+
+// These tests are synchronous. Without a tick of the event loop, the runner hears of none until the last, and takes the file for hung.
+afterEach(() => nextTurn());
 
 function runBench(parameters: readonly string[], temporary: string) {
   return spawnSync(process.execPath, ['--conditions=quorate-source', 'bench/main.ts', ...parameters], {
