@@ -35,7 +35,8 @@ export interface Remedies {
   readonly separator: string;
   readonly decimalComma: string;
   readonly extraColumns: string;
-  readonly onConflict: string;
+  /** Without it, a row whose key exists is refused with the message of SQLite alone. */
+  readonly onConflict?: string;
 }
 
 /** What the first line of a CSV file was taken for. */

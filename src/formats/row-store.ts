@@ -73,7 +73,7 @@ export class RowStore {
   #withRemedy(refusal: QuorateError): QuorateError {
     const { code, message, details } = refusal;
     const { options, remedies } = this.#job;
-    if (!message.includes('UNIQUE') || (options.onConflict ?? 'fail') !== 'fail') {
+    if (remedies.onConflict === undefined || !message.includes('UNIQUE') || (options.onConflict ?? 'fail') !== 'fail') {
       return refusal;
     }
     const hint = `Keep or update rows that exist with ${remedies.onConflict}.`;

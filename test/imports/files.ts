@@ -78,7 +78,7 @@ const refused: Readonly<Record<string, readonly [string | Uint8Array, RegExp]>> 
     'id,name,city\n1,"Ada,Bath\n2,"Bob",Paris\n',
     /line 2: a double quote is not closed/i,
   ],
-  'title.csv': [`People of 2026\n${clean}`, /line 1: number of values: 1.*title/is],
+  'title.csv': [`People of 2026\n${clean}`, /(title above|lines above).*(--skip 1|set to 1)/s],
   'two-files.csv': [clean + clean, /line 4: it names the columns again/i],
   'fails-a-check.csv': [`${clean}3,Ada,Bath,-1\n`, /line 4: CHECK constraint failed/i],
   'existing-key.csv': ['id,name\n1,Ada\n9,Bob\n', /line 3: UNIQUE constraint failed/i],

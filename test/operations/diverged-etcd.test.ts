@@ -26,10 +26,11 @@ test('a machine that meets two others from old images follows them, and saves wh
   const restored = ['two', 'three'] as const;
   const killAll = () => Promise.all(all.map((name) => fleet.stop(name, 'kill')));
   const write = (name: 'one' | 'two', row: number) =>
-    eventually(
-      () => cluster.run(name, 'query', 'shop', `INSERT OR IGNORE INTO orders VALUES (${row}, '${rowText(row)}')`),
-      Boolean,
-      untilState,
+    untilState(`${name} takes a write`, () =>
+      cluster.run(name, 'query', 'shop', `INSERT OR IGNORE INTO orders VALUES (${row}, '${rowText(row)}')`).then(
+        () => true,
+        () => false,
+      ),
     );
   await fleet.create('one');
   await fleet.join('two', 'one');

@@ -33,7 +33,6 @@ const remedies: Remedies = {
   separator: '.import --separator',
   decimalComma: '.import --decimal-comma',
   extraColumns: '.import --ignore-extra',
-  onConflict: '.import --on-conflict',
 };
 
 interface ImportArguments {
