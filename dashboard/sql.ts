@@ -1,5 +1,5 @@
 import { withDashboardComment } from '../src/admin/interface.ts';
-import { base64Of, bytesOfBase64, type CellValue, hexOf as hexOfBytes } from '../src/formats/interface.ts';
+import { base64Of, bytesOfBase64, type CellValue, hexOf as hexOfBytes, quoteString } from '../src/formats/interface.ts';
 import { request, ServerError } from './server.ts';
 
 /** A value as Hrana sends it: integers have 64 bits, so they are texts. */
@@ -171,7 +171,7 @@ export function literal(value: SqlValue): string {
     case 'null':
       return 'NULL';
     case 'text':
-      return `'${value.value.replaceAll("'", "''")}'`;
+      return quoteString(value.value);
     case 'blob':
       return `x'${hexOf(value.base64)}'`;
     default:

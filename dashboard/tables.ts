@@ -1,5 +1,5 @@
 import { withDashboardComment } from '../src/admin/interface.ts';
-import { affinityOf, type ColumnType } from '../src/formats/interface.ts';
+import { affinityOf, type ColumnType, rowidNames } from '../src/formats/interface.ts';
 import { routeTo } from './hooks.ts';
 import {
   plainText,
@@ -132,7 +132,7 @@ export async function describeTable(database: string, name: string): Promise<Tab
 /** Every table has an integer for each row, unless it is declared WITHOUT ROWID. Columns can hide its names. */
 function identityOf(columns: readonly Column[], withoutRowid: boolean): readonly string[] {
   const names = new Set(columns.map(({ name }) => name.toLowerCase()));
-  const rowid = ['rowid', '_rowid_', 'oid'].find((name) => !names.has(name));
+  const rowid = rowidNames.find((name) => !names.has(name));
   return withoutRowid || rowid === undefined
     ? columns.filter(({ isKey }) => isKey).map(({ name }) => quoted(name))
     : [rowid];

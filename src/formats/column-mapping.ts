@@ -2,7 +2,7 @@
 import { isNumber } from './field-conversion.ts';
 import { type FileRecord, invalidAt, type Place, shown } from './file-record.ts';
 import type { ImportReport } from './import-report.ts';
-import { affinityOf } from './sqlite-rules.ts';
+import { affinityOf, foldCase, maxColumns } from './sqlite-rules.ts';
 import type { ImportJob } from './table-file.ts';
 import type { TargetColumn } from './target-table.ts';
 
@@ -89,7 +89,7 @@ export class ColumnMapping {
 
   #find(name: string): TargetColumn | undefined {
     return this.#isNewTable
-      ? this.#byName.get(sqlName(name))
+      ? this.#byName.get(foldCase(name.trim()))
       : (this.#byName.get(name) ?? this.#byName.get(comparable(name)));
   }
 
@@ -118,23 +118,15 @@ export class ColumnMapping {
     const affinity = affinityOf(type, false);
     const column = { name, type, affinity, isRequired: false, hasDefault: false, isGenerated: false };
     this.columns.push(column);
-    this.#byName.set(sqlName(name), column);
+    this.#byName.set(foldCase(name), column);
     return column;
   }
 }
-
-/** The limit of SQLite. */
-const maxColumns = 2_000;
 
 /** Files differ from tables in case, in spaces and brackets around a name, and on macOS in how accents are encoded. */
 function comparable(name: string): string {
   const bare = name.trim().replace(/^\[(.*)\]$|^`(.*)`$/, '$1$2');
   return bare.normalize().toLowerCase();
-}
-
-/** SQLite ignores the case of ASCII letters only. */
-function sqlName(name: string): string {
-  return name.trim().replace(/[A-Z]/g, (letter) => letter.toLowerCase());
 }
 
 /** Some programs end each line with separators. */

@@ -1,13 +1,13 @@
 import type { CellValue } from './cell-values.ts';
 import { type Place, placeText, shown } from './file-record.ts';
 import type { FirstLine } from './import-options.ts';
+import { maxColumns } from './sqlite-rules.ts';
 import type { FileLayout } from './table-file.ts';
 import type { TargetColumn } from './target-table.ts';
 
-/** Maximum numbers of first rows, of places for each alteration, and of columns of a file that a report keeps. */
+/** Maximum numbers of first rows, and of places for each alteration, that a report keeps. */
 const maxFirstRows = 5;
 const maxPlaces = 5;
-const maxColumns = 2_000;
 
 /** A row of a file with the values that are stored. */
 export interface ImportRow extends Place {

@@ -22,7 +22,7 @@ export { type ImportPreview, previewImport } from './import-preview.ts';
 export { ImportReport } from './import-report.ts';
 export { type RowBatch, readBatches } from './row-batches.ts';
 export { isRefusal, RowCounts, RowStore, withPlaces } from './row-store.ts';
-export { type Affinity, affinityOf, quoteIdentifier, quoteString, rowidNames } from './sqlite-rules.ts';
+export { type Affinity, affinityOf, foldCase, quoteIdentifier, quoteString, rowidNames } from './sqlite-rules.ts';
 export type { ImportJob } from './table-file.ts';
 export { type TableFormat, TableWriter } from './table-writer.ts';
 export { type ColumnType, describeTarget, type RunStatements, type SqlResult } from './target-table.ts';

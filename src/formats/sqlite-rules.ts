@@ -33,3 +33,11 @@ export function quoteString(text: string): string {
 
 /** The names of the rowid, unless a column has them. */
 export const rowidNames: readonly string[] = ['rowid', '_rowid_', 'oid'];
+
+/** Maximum number of columns of a table. */
+export const maxColumns = 2_000;
+
+/** Converts a name to lower case, since SQLite ignores ASCII case. */
+export function foldCase(name: string): string {
+  return name.replace(/[A-Z]/g, (letter) => letter.toLowerCase());
+}

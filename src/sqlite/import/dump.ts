@@ -8,7 +8,7 @@ import { nodeFileSystem, ScratchFolder } from '../../runtime/interface.ts';
 import { openDatabaseFile } from '../files/database-file.ts';
 import type { StoredValue } from '../operations/byte-reader.ts';
 import type { TableShape } from '../schema/table-shape.ts';
-import { pragmaStatements } from '../sql/pragmas.ts';
+import { parsePragma, pragmaStatements } from '../sql/pragmas.ts';
 import { sqlLiteral } from '../sql/sql-literal.ts';
 import { firstKeyword, identifierOf, quoteIdentifier, quoteString, type Token, tokenize } from '../sql/tokenizer.ts';
 import { mapSqliteError } from '../sqlite-errors.ts';
@@ -235,12 +235,14 @@ export class LoadFile implements Disposable {
   /** Runs one statement, except BEGIN, COMMIT and ROLLBACK. @throws QuorateError errors of SQLite */
   run({ sql, parameters }: Statement): StatementResult {
     return withMappedErrors(() => {
+      const isPragma = firstKeyword(sql) === 'PRAGMA';
+      const pragma = isPragma ? parsePragma(sql) : undefined;
       // The script is in a transaction, where this pragma has no effect. Before the BEGIN of the file, it would have one.
-      if (firstKeyword(sql) === 'PRAGMA' && /\bforeign_keys\W*[=(]/i.test(sql)) {
+      if (pragma?.name === 'foreign_keys' && pragma.argument !== null) {
         return noResult;
       }
       // Some dumps start with pragmas that SQLite refuses inside a transaction.
-      if (!this.#db.isTransaction && firstKeyword(sql) !== 'PRAGMA') {
+      if (!this.#db.isTransaction && !isPragma) {
         this.#adapter.begin();
       }
       if (!this.#adapter.prepare(sql)) {

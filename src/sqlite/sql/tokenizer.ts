@@ -1,3 +1,5 @@
+import { foldCase } from '../../formats/interface.ts';
+
 /** A tokenizer for SQLite's dialect of SQL, with helpers to read and edit statements token by token. */
 
 /** Kinds of SQL tokens. Comments and whitespace are not tokens. */
@@ -185,10 +187,7 @@ export function outerTokens(tokens: readonly Token[], from = 0, to = tokens.leng
 
 export { quoteIdentifier, quoteString, rowidNames } from '../../formats/interface.ts';
 
-/** Converts a name to lower case, since SQLite ignores ASCII case. */
-export function foldCase(name: string): string {
-  return name.replace(/[A-Z]/g, (letter) => letter.toLowerCase());
-}
+export { foldCase };
 
 /** The words of a statement in upper case, without the names of functions. Names that are not quoted count, too. */
 export function keywordsOf(sql: string): ReadonlySet<string> {
