@@ -5,6 +5,9 @@
  * reads everything once and follows one watch. The map may lag, which is safe: every change in the coordinator is conditional on the
  * revisions that it was decided on. A member that must not act on an old state, such as a primary after its own commit, reads its group
  * directly. The result enters the map, so that a late event of the watch never takes the group back to an earlier state.
+ *
+ * The coordinator (etcd or a shared folder) records who is primary in each failover group. A node renews its lease there by writing beats;
+ * an epoch is a period in which that lease was never ended.
  */
 import { asQuorateError, QuorateError } from '../errors/interface.ts';
 import { holdsInTime, type Runtime, Slots } from '../runtime/interface.ts';
@@ -49,23 +52,23 @@ interface GroupRecord {
 const maxConcurrentReads = 32;
 
 /** How long `catchUp` waits for the watch, and how often it checks, in milliseconds. */
-const catchUpWaits = { limitMs: 10_000, tickMs: 2 };
+const catchUpPolling = { limitMs: 10_000, tickMs: 2 };
 
 /** `catchUp` writes this key. When the watch delivers that revision, it has delivered all earlier changes. */
 const barrierKey = 'barrier';
 
 const nodePrefixes = [nodesPrefix, epochsPrefix, beatsPrefix];
-const noGroup = groupStateOf(new Map());
+const emptyGroupState = groupStateOf(new Map());
 
 /** See the top of this file. */
 export class ClusterMap implements Disposable {
   readonly #coordinator: Pick<Coordinator, 'mirror' | 'list' | 'commit'>;
   readonly #runtime: Runtime;
   readonly #onChange: (change: MapChange) => void;
-  readonly #reads = new Slots(maxConcurrentReads);
+  readonly #readSlots = new Slots(maxConcurrentReads);
   readonly #groups = new Map<string, GroupRecord>();
   /** The revisions of direct reads that are ahead of the watch, by database. */
-  readonly #readAhead = new Map<string, number>();
+  readonly #directReadRevisions = new Map<string, number>();
   /** Groups whose state in the map may be older than one that a member has seen. */
   readonly #possiblyStale = new Set<string>();
   /** The entries under `nodePrefixes`, by key. */
@@ -73,10 +76,10 @@ export class ClusterMap implements Disposable {
   readonly #nodes = new Map<string, NodeEntry>();
   /** By `leaseKey`. */
   readonly #leases = new Map<string, LeaseState>();
-  #mirror: Disposable | undefined;
+  #watch: Disposable | undefined;
   #revision = 0;
   /** Number of complete loads so far. */
-  #loads = 0;
+  #fullLoadCount = 0;
 
   constructor(
     coordinator: Pick<Coordinator, 'mirror' | 'list' | 'commit'>,
@@ -89,11 +92,14 @@ export class ClusterMap implements Disposable {
   }
 
   start(): void {
-    this.#mirror ??= this.#coordinator.mirror('', { wants: isMapped, update: (update) => this.#apply(update) });
+    this.#watch ??= this.#coordinator.mirror('', {
+      wants: isKeptInMap,
+      update: (update) => this.#applyWatchUpdate(update),
+    });
   }
 
   get isLoaded(): boolean {
-    return this.#loads > 0;
+    return this.#fullLoadCount > 0;
   }
 
   /** The map has all changes up to this revision. */
@@ -110,7 +116,7 @@ export class ClusterMap implements Disposable {
   group(database: string): GroupState {
     const record = this.#groups.get(database);
     if (record === undefined) {
-      return noGroup;
+      return emptyGroupState;
     }
     record.state ??= groupStateOf(record.entries);
     return record.state;
@@ -140,7 +146,7 @@ export class ClusterMap implements Disposable {
       // The revision of a read may belong to a key of another cluster, which the watch never delivers.
       ({ revision } = await this.#coordinator.commit([], [{ key: barrierKey, value: '' }]));
     }
-    if (!(await holdsInTime(this.#runtime, catchUpWaits, () => this.isLoaded && this.#revision >= revision))) {
+    if (!(await holdsInTime(this.#runtime, catchUpPolling, () => this.isLoaded && this.#revision >= revision))) {
       throw new QuorateError(
         'COORDINATOR_UNAVAILABLE',
         'this node has not received the latest changes from the coordinator',
@@ -153,15 +159,15 @@ export class ClusterMap implements Disposable {
 
   /** Reads the current state of a group from the coordinator. @throws QuorateError COORDINATOR_UNAVAILABLE, DATABASE_CORRUPT */
   async read(database: string): Promise<GroupState> {
-    using _slot = await this.#reads.take();
-    const loads = this.#loads;
+    using _slot = await this.#readSlots.take();
+    const fullLoadsBeforeRead = this.#fullLoadCount;
     const { revision, entries: found } = await this.#coordinator.list(`${groupsPrefix}${database}/`);
     const entries = new Map(
-      found.filter(({ key }) => isMapped(key)).map((entry) => [splitGroupKey(entry.key).name, entry]),
+      found.filter(({ key }) => isKeptInMap(key)).map((entry) => [splitGroupKey(entry.key).name, entry]),
     );
-    if (loads === this.#loads) {
+    if (fullLoadsBeforeRead === this.#fullLoadCount) {
       this.#possiblyStale.delete(database);
-      this.#merge(database, entries, revision);
+      this.#applyDirectRead(database, entries, revision);
     } else {
       // The map was reloaded meanwhile. The answer may come from before a restore of the coordinator, so its revision cannot be compared
       // with that of the map.
@@ -170,12 +176,12 @@ export class ClusterMap implements Disposable {
     return groupStateOf(entries);
   }
 
-  #merge(database: string, entries: Map<string, CoordinatorEntry>, revision: number): void {
-    if (revision <= Math.max(this.#revision, this.#readAhead.get(database) ?? 0)) {
+  #applyDirectRead(database: string, entries: Map<string, CoordinatorEntry>, revision: number): void {
+    if (revision <= Math.max(this.#revision, this.#directReadRevisions.get(database) ?? 0)) {
       return;
     }
-    this.#readAhead.set(database, revision);
-    if (!isSame(this.#groups.get(database)?.entries ?? new Map(), entries)) {
+    this.#directReadRevisions.set(database, revision);
+    if (!haveSameRevisions(this.#groups.get(database)?.entries ?? new Map(), entries)) {
       this.#groups.set(database, { entries, state: undefined });
       this.#dropIfEmpty(database);
       this.#onChange({ isComplete: false, databases: new Set([database]), leases: [], nodeIds: [] });
@@ -188,10 +194,10 @@ export class ClusterMap implements Disposable {
     }
   }
 
-  #apply({ revision, isComplete, entries, deletedKeys }: MirrorUpdate): void {
+  #applyWatchUpdate({ revision, isComplete, entries, deletedKeys }: MirrorUpdate): void {
     const databases = new Set(isComplete ? this.#groups.keys() : []);
     const nodeKeys = new Set(isComplete ? this.#nodeEntries.keys() : []);
-    this.#advance(revision, isComplete);
+    this.#advanceRevision({ revision, isComplete });
     const changes = [
       ...deletedKeys.map((key) => ({ key, entry: undefined })),
       ...entries.map((entry) => ({ key: entry.key, entry })),
@@ -203,7 +209,7 @@ export class ClusterMap implements Disposable {
         continue;
       }
       const { database, name } = splitGroupKey(key);
-      if (!this.#readAhead.has(database)) {
+      if (!this.#directReadRevisions.has(database)) {
         const record = this.#groups.get(database) ?? { entries: new Map(), state: undefined };
         setOrDelete(record.entries, name, entry);
         record.state = undefined;
@@ -216,18 +222,18 @@ export class ClusterMap implements Disposable {
   }
 
   /** Forgets the direct reads that the watch has passed. A complete update replaces everything, because revisions may have gone back. */
-  #advance(revision: number, isComplete: boolean): void {
+  #advanceRevision({ revision, isComplete }: Omit<MirrorUpdate, 'entries' | 'deletedKeys'>): void {
     this.#revision = revision;
-    for (const [database, readRevision] of this.#readAhead) {
+    for (const [database, readRevision] of this.#directReadRevisions) {
       if (isComplete && readRevision > revision) {
         this.#possiblyStale.add(database);
       }
       if (isComplete || readRevision < revision) {
-        this.#readAhead.delete(database);
+        this.#directReadRevisions.delete(database);
       }
     }
     if (isComplete) {
-      this.#loads += 1;
+      this.#fullLoadCount += 1;
       this.#groups.clear();
       this.#nodeEntries.clear();
     }
@@ -238,11 +244,11 @@ export class ClusterMap implements Disposable {
       [...changedKeys].filter((key) => key.startsWith(prefix)).map((key) => key.slice(prefix.length));
     const nodeIds = changedUnder(nodesPrefix);
     for (const nodeId of nodeIds) {
-      setOrDelete(this.#nodes, nodeId, this.#parse(nodesPrefix + nodeId, nodeEntryOf));
+      setOrDelete(this.#nodes, nodeId, this.#parseOrLog(nodesPrefix + nodeId, nodeEntryOf));
     }
     const leaseKeys = [...new Set([...changedUnder(epochsPrefix), ...changedUnder(beatsPrefix)])];
     for (const key of leaseKeys) {
-      const entry = this.#parse(epochsPrefix + key, epochEntryOf);
+      const entry = this.#parseOrLog(epochsPrefix + key, epochEntryOf);
       const revision = this.#nodeEntries.get(epochsPrefix + key)?.changedRevision ?? 0;
       const beatRevision = this.#nodeEntries.get(beatsPrefix + key)?.changedRevision ?? 0;
       setOrDelete(this.#leases, key, entry && { ...leaseNameOf(key), revision, entry, beatRevision });
@@ -251,7 +257,7 @@ export class ClusterMap implements Disposable {
   }
 
   /** An unreadable entry of one node must not stop the map. */
-  #parse<T>(key: string, parse: (entry: CoordinatorEntry) => T): T | undefined {
+  #parseOrLog<T>(key: string, parse: (entry: CoordinatorEntry) => T): T | undefined {
     const entry = this.#nodeEntries.get(key);
     try {
       return entry && parse(entry);
@@ -263,17 +269,17 @@ export class ClusterMap implements Disposable {
   }
 
   [Symbol.dispose](): void {
-    this.#mirror?.[Symbol.dispose]();
+    this.#watch?.[Symbol.dispose]();
   }
 }
 
-function isMapped(key: string): boolean {
+function isKeptInMap(key: string): boolean {
   return key.startsWith(groupsPrefix)
     ? splitGroupKey(key).name !== journalKey
     : nodePrefixes.some((prefix) => key.startsWith(prefix));
 }
 
-function isSame(one: GroupEntries, other: GroupEntries): boolean {
+function haveSameRevisions(one: GroupEntries, other: GroupEntries): boolean {
   const isInOther = ([name, entry]: [string, CoordinatorEntry]) =>
     other.get(name)?.changedRevision === entry.changedRevision;
   return one.size === other.size && [...one].every(isInOther);

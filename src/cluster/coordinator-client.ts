@@ -1,3 +1,7 @@
+/**
+ * Opens the coordinator (etcd or a shared folder, where failover groups store who is primary), and wraps it with argument checks, a limit
+ * on concurrent calls, and metrics.
+ */
 import { asQuorateError, type ErrorCode, QuorateError } from '../errors/interface.ts';
 import { durationBounds, Histogram, type HistogramCounts, type Runtime } from '../runtime/interface.ts';
 import { channelSecurity } from '../tls/interface.ts';
@@ -37,7 +41,7 @@ export async function openCoordinator(
     case 'none':
       return undefined;
     case 'local': {
-      const directory = required(settings.coordinatorDir, 'local', 'coordinator-dir');
+      const directory = requireOption(settings.coordinatorDir, 'local', 'coordinator-dir');
       return new CoordinatorClient(await LocalCoordinator.open({ directory, timeoutMs }, runtime), runtime);
     }
     case 'managed':
@@ -52,17 +56,17 @@ function openEtcd(
   managed: { readonly addresses: readonly EtcdAddress[] } | undefined,
 ): EtcdCoordinator {
   const { coordinatorTimeoutMs: timeoutMs, etcdUsername: username, etcdPassword: password } = settings;
-  const given = managed === undefined ? etcdAddresses(settings) : undefined;
-  const addresses = () => given ?? managed?.addresses ?? [];
+  const configuredAddresses = managed === undefined ? etcdAddresses(settings) : undefined;
+  const addresses = () => configuredAddresses ?? managed?.addresses ?? [];
   for (const { host, security } of addresses()) {
     // Reports missing or invalid TLS files at once. Connections read them again.
     channelSecurity(host, security);
   }
-  const prefix = required(settings.etcdPrefix, 'etcd', 'etcd-prefix');
+  const prefix = requireOption(settings.etcdPrefix, 'etcd', 'etcd-prefix');
   return new EtcdCoordinator({ addresses, timeoutMs, username, password, prefix }, runtime);
 }
 
-function required(value: string | undefined, coordinator: string, option: string): string {
+function requireOption(value: string | undefined, coordinator: string, option: string): string {
   if (value === undefined || value === '') {
     throw new QuorateError('INVALID_ARGUMENT', `--coordinator ${coordinator} needs --${option}`);
   }
@@ -74,12 +78,12 @@ const calls = ['get', 'list', 'commit', 'lease'] as const;
 
 type CallName = (typeof calls)[number];
 
-interface CallRecord {
+interface CallStats {
   readonly seconds: Histogram;
   readonly errors: Map<ErrorCode, number>;
 }
 
-/** Statistics of the calls to a coordinator, and of its mirrors, which metrics call watches. */
+/** Statistics of the calls to a coordinator, and of its mirrors (watches on a key prefix), for metrics. */
 export interface CoordinatorUsage {
   readonly calls: readonly {
     readonly name: CallName;
@@ -101,10 +105,10 @@ export interface CoordinatorUsage {
 export class CoordinatorClient implements Coordinator {
   readonly #coordinator: Coordinator;
   readonly #runtime: Runtime;
-  readonly #calls: ReadonlyMap<CallName, CallRecord> = new Map(
+  readonly #statsByCall: ReadonlyMap<CallName, CallStats> = new Map(
     calls.map((name) => [name, { seconds: new Histogram(durationBounds), errors: new Map() }]),
   );
-  #pending = 0;
+  #pendingCalls = 0;
   readonly #watches = new Set<Disposable>();
   #mirrorUpdates = 0;
   #isClosed = false;
@@ -116,12 +120,12 @@ export class CoordinatorClient implements Coordinator {
 
   usage(): CoordinatorUsage {
     return {
-      calls: [...this.#calls].map(([name, { seconds, errors }]) => ({
+      calls: [...this.#statsByCall].map(([name, { seconds, errors }]) => ({
         name,
         seconds: seconds.read(),
         errors: [...errors],
       })),
-      pending: this.#pending,
+      pending: this.#pendingCalls,
       pendingLimit: maxPendingCalls,
       watches: this.#watches.size,
       watchesLimit: maxCoordinatorWatches,
@@ -130,14 +134,14 @@ export class CoordinatorClient implements Coordinator {
   }
 
   get(key: string): Promise<CoordinatorEntry | undefined> {
-    return this.#observe('get', async () => {
+    return this.#measureAndLimit('get', async () => {
       checkKey(key);
       return await this.#coordinator.get(key);
     });
   }
 
   list(prefix: string): Promise<CoordinatorView> {
-    return this.#observe('list', async () => {
+    return this.#measureAndLimit('list', async () => {
       const view = await this.#coordinator.list(prefix);
       checkView(prefix, view.entries);
       return view;
@@ -145,11 +149,11 @@ export class CoordinatorClient implements Coordinator {
   }
 
   keys(prefix: string): Promise<string[]> {
-    return this.#observe('list', () => this.#coordinator.keys(prefix));
+    return this.#measureAndLimit('list', () => this.#coordinator.keys(prefix));
   }
 
   commit(conditions: readonly CoordinatorCondition[], changes: readonly CoordinatorChange[]): Promise<CommitAnswer> {
-    return this.#observe('commit', async () => {
+    return this.#measureAndLimit('commit', async () => {
       checkCommit(conditions, changes);
       return await this.#coordinator.commit(conditions, changes);
     });
@@ -187,12 +191,12 @@ export class CoordinatorClient implements Coordinator {
     };
   }
 
-  #observe<Result>(name: CallName, call: () => Promise<Result>): Promise<Result> {
-    return this.#measure(name, () => this.#limited(call));
+  #measureAndLimit<Result>(name: CallName, call: () => Promise<Result>): Promise<Result> {
+    return this.#measure(name, () => this.#runWithinPendingLimit(call));
   }
 
   async #measure<Result>(name: CallName, call: () => Promise<Result>): Promise<Result> {
-    const { seconds, errors } = this.#calls.get(name) as CallRecord;
+    const { seconds, errors } = this.#statsByCall.get(name) as CallStats;
     const { clock } = this.#runtime;
     const sinceMs = clock.monotonicMs();
     try {
@@ -213,18 +217,18 @@ export class CoordinatorClient implements Coordinator {
   }
 
   /** @throws QuorateError OVERLOADED; CANCELLED after it was closed; errors of the call */
-  async #limited<Result>(call: () => Promise<Result>): Promise<Result> {
+  async #runWithinPendingLimit<Result>(call: () => Promise<Result>): Promise<Result> {
     this.#requireOpen();
-    if (this.#pending >= maxPendingCalls) {
+    if (this.#pendingCalls >= maxPendingCalls) {
       throw new QuorateError('OVERLOADED', `limit of ${maxPendingCalls} concurrent calls to the coordinator reached`, {
         details: { limit: maxPendingCalls },
       });
     }
-    this.#pending += 1;
+    this.#pendingCalls += 1;
     try {
       return await call();
     } finally {
-      this.#pending -= 1;
+      this.#pendingCalls -= 1;
     }
   }
 

@@ -1,3 +1,8 @@
+/**
+ * The interface and limits of the coordinator: the linearizable key-value store, etcd or a SQLite file in a shared folder, in which
+ * failover groups record who is primary. As in etcd, each commit gets a new revision and can be conditional on the revisions of keys. A
+ * mirror is a read of all keys under a prefix, followed by a watch.
+ */
 import type { coordinatorOptions, OptionValues } from '../config/interface.ts';
 import { QuorateError } from '../errors/interface.ts';
 
@@ -81,6 +86,7 @@ export interface CoordinatorChange {
 }
 
 export interface CommitAnswer {
+  /** Whether all conditions held, so that the changes were applied. */
   readonly done: boolean;
   /** Revision of the commit, or one at which a condition did not hold. */
   readonly revision: number;

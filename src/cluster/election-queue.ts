@@ -1,3 +1,7 @@
+/**
+ * Limits and prioritizes the elections that one node runs. Each replicated database has a failover group that elects its own primary, so
+ * the failure of one node can cause hundreds of elections at once.
+ */
 import type { Runtime } from '../runtime/interface.ts';
 
 /**
@@ -22,7 +26,7 @@ const maxRunning: Readonly<Record<ElectionPriority, number>> = { peer: 20, clien
 const clientHeadStartMs = 500;
 
 /** Minimum and maximum milliseconds until a refused election is retried. */
-const retryMs = { min: 200, max: 10_000 } as const;
+const retryDelayMs = { min: 200, max: 10_000 } as const;
 
 /** Milliseconds between two retries of a priority, over all groups. This bounds the work of a node that cannot win any election. */
 const retrySpacingMs: Readonly<Record<ElectionPriority, number>> = { peer: 20, client: 5, background: 20 };
@@ -36,15 +40,15 @@ export type ElectionJob = (priority: ElectionPriority) => Promise<void>;
  */
 export class ElectionQueue {
   readonly #runtime: Pick<Runtime, 'clock' | 'random'>;
-  readonly #waiting: Readonly<Record<ElectionPriority, Set<ElectionJob>>> = {
+  readonly #waitingJobs: Readonly<Record<ElectionPriority, Set<ElectionJob>>> = {
     peer: new Set(),
     client: new Set(),
     background: new Set(),
   };
-  readonly #running = new Set<ElectionJob>();
-  #clientEndedAtMs = -Infinity;
+  readonly #runningJobs = new Set<ElectionJob>();
+  #clientJobEndedAtMs = -Infinity;
   /** The time of the latest retry that was planned, by the monotonic clock. */
-  readonly #lastRetryMs: Record<ElectionPriority, number> = {
+  readonly #lastRetryAtMs: Record<ElectionPriority, number> = {
     peer: -Infinity,
     client: -Infinity,
     background: -Infinity,
@@ -56,14 +60,14 @@ export class ElectionQueue {
 
   /** Queues a job, or raises its priority. A job that is running runs again afterwards. */
   add(job: ElectionJob, priority: ElectionPriority): void {
-    this.#waiting[priority].add(job);
+    this.#waitingJobs[priority].add(job);
     this.#startNext();
   }
 
   /** Removes a job that has not started. */
   delete(job: ElectionJob): void {
     for (const priority of electionPriorities) {
-      this.#waiting[priority].delete(job);
+      this.#waitingJobs[priority].delete(job);
     }
   }
 
@@ -71,25 +75,25 @@ export class ElectionQueue {
   planRetry(priority: ElectionPriority): number {
     const { clock, random } = this.#runtime;
     const nowMs = clock.monotonicMs();
-    const spacedMs = Math.max(nowMs + retryMs.min, this.#lastRetryMs[priority] + retrySpacingMs[priority]);
-    this.#lastRetryMs[priority] = Math.min(spacedMs, nowMs + retryMs.max);
-    return this.#lastRetryMs[priority] + (random.next() * retryMs.min) / 2;
+    const spacedMs = Math.max(nowMs + retryDelayMs.min, this.#lastRetryAtMs[priority] + retrySpacingMs[priority]);
+    this.#lastRetryAtMs[priority] = Math.min(spacedMs, nowMs + retryDelayMs.max);
+    return this.#lastRetryAtMs[priority] + (random.next() * retryDelayMs.min) / 2;
   }
 
-  #limitOf(priority: ElectionPriority): number {
-    const hasHeadStart = this.#runtime.clock.monotonicMs() < this.#clientEndedAtMs + clientHeadStartMs;
+  #concurrencyLimitOf(priority: ElectionPriority): number {
+    const hasHeadStart = this.#runtime.clock.monotonicMs() < this.#clientJobEndedAtMs + clientHeadStartMs;
     return priority === 'background' && hasHeadStart ? 1 : maxRunning[priority];
   }
 
   #startNext(): void {
     for (const priority of electionPriorities) {
-      for (const job of this.#waiting[priority]) {
-        if (this.#running.size >= this.#limitOf(priority)) {
+      for (const job of this.#waitingJobs[priority]) {
+        if (this.#runningJobs.size >= this.#concurrencyLimitOf(priority)) {
           return;
         }
-        if (!this.#running.has(job)) {
+        if (!this.#runningJobs.has(job)) {
           this.delete(job);
-          this.#running.add(job);
+          this.#runningJobs.add(job);
           void this.#run(job, priority);
         }
       }
@@ -100,9 +104,9 @@ export class ElectionQueue {
     try {
       await job(priority);
     } finally {
-      this.#running.delete(job);
+      this.#runningJobs.delete(job);
       if (priority === 'client') {
-        this.#clientEndedAtMs = this.#runtime.clock.monotonicMs();
+        this.#clientJobEndedAtMs = this.#runtime.clock.monotonicMs();
       }
       this.#startNext();
     }

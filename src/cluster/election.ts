@@ -13,12 +13,17 @@
  * 3. Promise. Members durably promise the term, and report the end of their log. From then on they acknowledge nothing of a lower term
  *    (I5). If each write needs W of N members, the candidate needs promises of N − W + 1, including its own. The two sets overlap, so the
  *    old primary cannot get W acknowledgements any more, and one of the promising members has every acknowledged write.
- * 4. Fetch. The candidate copies what it lacks from the most advanced of these logs, by term and then by transaction number (I1).
+ * 4. Fetch. The candidate copies what it lacks from the most advanced of these logs, by term and then by transaction number, so that no
+ *    acknowledged write is lost (I1).
  * 5. Lead. Only now does its database accept writes.
  *
  * A candidate that fails after step 2 resigns, so that the next one need not wait for its lease to expire. Only a forced failover and the
  * option max-lag accept fewer promises, and with them the loss of writes. `promotion-rules.ts` computes the quorums, and docs/failover.md
  * lists the reasons for a refusal.
+ *
+ * A failover group is the set of copies of one database (its members) that elect a primary; the coordinator is etcd or a shared folder. A
+ * primary keeps its role by heartbeats, or under a node lease that covers many groups. A group is idle while its database is closed because
+ * nobody uses it.
  */
 import { asQuorateError, assertInvariant, type QuorateError } from '../errors/interface.ts';
 import { answerInTime, type Backoff, createBackoff, isoTime, type Runtime } from '../runtime/interface.ts';
@@ -63,7 +68,7 @@ export const flapping = { primaries: 15, withinMs: 30_000 } as const;
 /** Rules whose failures are retried with backoff; for the others, the member only waits for the situation to change. */
 const rulesWithBackoff: ReadonlySet<Rule> = new Set(['promises', 'fetch', 'failed']);
 
-type CandidacyContext = Omit<ElectionContext, 'runtime' | 'isFlapping' | 'defers'>;
+type CandidacyContext = Omit<ElectionContext, 'runtime' | 'isFlapping' | 'defersToBetterCandidate'>;
 
 /** What one member remembers between its elections: the backoff after a refusal, whether the group is flapping, and the last result. */
 export class Candidacy {
@@ -72,9 +77,9 @@ export class Candidacy {
   readonly #backoff: Backoff;
   #notBeforeMs = -Infinity;
   /** The latest primaries, oldest first. */
-  #primaries: readonly { readonly term: number; readonly sinceMs: number }[] = [];
+  #recentPrimaries: readonly { readonly term: number; readonly sinceMs: number }[] = [];
   #lastOutcome = '';
-  #last: Decision | undefined;
+  #lastDecision: Decision | undefined;
   /** Since when this member has deferred to a better candidate, and the revision of the term that is to be replaced. */
   #deferral: { readonly sinceMs: number; readonly termRevision: number } | undefined;
 
@@ -92,21 +97,21 @@ export class Candidacy {
 
   /** Records a new primary, to detect flapping. */
   recordPrimary(term: number): void {
-    if (this.#primaries.at(-1)?.term !== term) {
+    if (this.#recentPrimaries.at(-1)?.term !== term) {
       const primary = { term, sinceMs: this.#runtime.clock.monotonicMs() };
-      this.#primaries = [...this.#primaries, primary].slice(-flapping.primaries);
+      this.#recentPrimaries = [...this.#recentPrimaries, primary].slice(-flapping.primaries);
     }
   }
 
   get #isFlapping(): boolean {
-    const [first] = this.#primaries;
+    const [first] = this.#recentPrimaries;
     const sinceMs = this.#runtime.clock.monotonicMs() - flapping.withinMs;
-    return this.#primaries.length === flapping.primaries && first !== undefined && first.sinceMs > sinceMs;
+    return this.#recentPrimaries.length === flapping.primaries && first !== undefined && first.sinceMs > sinceMs;
   }
 
   /** Result of the last election. */
   get last(): Decision | undefined {
-    return this.#last;
+    return this.#lastDecision;
   }
 
   async run(context: CandidacyContext): Promise<Decision> {
@@ -115,8 +120,13 @@ export class Candidacy {
     const termRevision = state.revisions.term;
     const { sinceMs = nowMs } = this.#deferral?.termRevision === termRevision ? this.#deferral : {};
     // The better candidate has the duration of a lease to win its own election.
-    const defers = nowMs - sinceMs < state.config.failover.leaseMs;
-    const election = new Election({ ...context, runtime: this.#runtime, isFlapping: this.#isFlapping, defers });
+    const defersToBetterCandidate = nowMs - sinceMs < state.config.failover.leaseMs;
+    const election = new Election({
+      ...context,
+      runtime: this.#runtime,
+      isFlapping: this.#isFlapping,
+      defersToBetterCandidate,
+    });
     const decision = this.#withEarlierAttempt(await election.run(), self);
     if (!context.dryRun) {
       this.#deferral = decision.refusal?.rule === 'better-member' ? { sinceMs, termRevision } : this.#deferral;
@@ -130,7 +140,7 @@ export class Candidacy {
    * last primary in the coordinator, so the next decision would otherwise name the wrong predecessor and hide lost transactions.
    */
   #withEarlierAttempt(decision: Decision, { nodeId }: GroupMember): Decision {
-    const before = this.#last;
+    const before = this.#lastDecision;
     if (before?.refusal === undefined || decision.previousLeader !== nodeId) {
       return decision;
     }
@@ -149,7 +159,7 @@ export class Candidacy {
 
   #recordDecision(decision: Decision, { wakesGroup }: { readonly wakesGroup: boolean }): void {
     const { refusal, previousTerm } = decision;
-    this.#last = decision;
+    this.#lastDecision = decision;
     const outcome = refusal === undefined ? '' : `${refusal.rule} after ${previousTerm}`;
     // An election that wakes an idle group is no failover, so its success is not reported.
     const isExpected = refusal === undefined && wakesGroup;
@@ -176,6 +186,7 @@ interface ElectionContext {
   readonly kind: ElectionKind;
   readonly state: GroupState & { readonly config: GroupConfig };
   readonly self: GroupMember;
+  /** This node's copy of the database. */
   readonly local: MemberDatabase;
   readonly store: GroupStore;
   readonly peers: GroupPeers;
@@ -185,11 +196,12 @@ interface ElectionContext {
   /** Whether the primary has changed too often recently. */
   readonly isFlapping: boolean;
   /** Whether this member has promised the old primary, which cannot reach the coordinator, not to replace it yet. */
-  readonly endorses: boolean;
+  readonly hasConfirmedPrimary: boolean;
   /** Whether this member still defers to a better candidate. */
-  readonly defers: boolean;
+  readonly defersToBetterCandidate: boolean;
   /** Whether the lease of a member's node has ended. The election asks such a member only if the answers of the others are too few. */
-  readonly isAway: (member: GroupMember) => boolean;
+  readonly hasLostLease: (member: GroupMember) => boolean;
+  /** Whether the members that are asked open an idle database and start elections of their own. */
   readonly askPurpose: AskPurpose | undefined;
   /** Extra milliseconds for the answers of members. */
   readonly slackMs: number;
@@ -212,14 +224,14 @@ export interface AcquiredRole {
 }
 
 /** Milliseconds for a member to answer. */
-const askLimitMs = 400;
-const promiseLimitMs = 2_000;
+const askTimeoutMs = 400;
+const promiseTimeoutMs = 2_000;
 /** Maximum milliseconds without progress while fetching missing transactions; there is no primary meanwhile. */
-const fetchLimitMs = 3_000;
-const fetchTickMs = 10;
+const fetchStallTimeoutMs = 3_000;
+const fetchPollMs = 10;
 
 /** Thrown to end an election without a new primary. */
-class Refused extends Error {
+class ElectionRefusal extends Error {
   readonly rule: Rule;
 
   constructor(rule: Rule, message: string) {
@@ -228,7 +240,7 @@ class Refused extends Error {
   }
 }
 
-interface Answer {
+interface MemberAnswer {
   readonly member: GroupMember;
   readonly view: MemberView | undefined;
   readonly error: QuorateError | undefined;
@@ -239,7 +251,7 @@ function continuesAfterIdle({ kind, state, self }: CandidacyContext): boolean {
   return kind === 'switchover' && state.planned === undefined && state.leader?.nodeId === self.nodeId;
 }
 
-function hasData({ member, view }: Answer): boolean {
+function hasData({ member, view }: MemberAnswer): boolean {
   return countsForAcks(member) && view?.position !== undefined;
 }
 
@@ -256,43 +268,45 @@ export function termBaseAbove(promisedTerm: number, { config, revisions }: Group
 /** One attempt of this member to become primary, in the steps that the top of this file describes. */
 class Election {
   readonly #context: ElectionContext;
-  readonly #numbers: PromotionNumbers;
-  readonly #timings: Record<string, number> = {};
+  /** `answers`: members with data that must answer; `votes`: members that must agree; `holders`: the write quorum. */
+  readonly #quorumSizes: PromotionNumbers;
+  readonly #stepDurationsMs: Record<string, number> = {};
   readonly #votes = new Map<string, Vote>();
   readonly #startedAtMs: number;
-  #mayLose = 0;
-  #answered = 0;
+  /** Transactions in the last heartbeat of the old primary that no answering member has. */
+  #possiblyLostTransactions = 0;
+  #answeringDataMembers = 0;
   /** The highest term that a member is known to have promised or seen. */
-  #promisedTerm = 0;
+  #highestPromisedTerm = 0;
   #term: number | undefined;
   #acquiredRevision: number | undefined;
   #isFetching = false;
 
   constructor(context: ElectionContext) {
     this.#context = context;
-    this.#numbers = numbersAfter(context.state, context.local.position()?.durable);
+    this.#quorumSizes = numbersAfter(context.state, context.local.position()?.durable);
     this.#startedAtMs = context.runtime.clock.nowMs();
   }
 
   /** Never throws: errors are part of the decision. */
   async run(): Promise<Decision> {
     try {
-      this.#checkSelf();
-      const answers = await this.#timed('ask', () => this.#ask());
+      this.#checkOwnEligibility();
+      const answers = await this.#runTimedStep('ask', () => this.#collectViews());
       this.#checkAnswers(answers);
       if (this.#context.dryRun) {
-        return this.#decision(undefined);
+        return this.#buildDecision(undefined);
       }
-      await this.#timed('take', () => this.#acquire());
-      const promises = await this.#timed('promise', () => this.#collectPromises());
-      await this.#timed('fetch', () => this.#fetch(promises));
-      await this.#timed('lead', () => this.#lead());
-      return this.#decision(undefined);
+      await this.#runTimedStep('take', () => this.#acquireRole());
+      const promises = await this.#runTimedStep('promise', () => this.#collectPromises());
+      await this.#runTimedStep('fetch', () => this.#fetchMissingRecords(promises));
+      await this.#runTimedStep('lead', () => this.#startLeading());
+      return this.#buildDecision(undefined);
     } catch (error) {
-      const rule = error instanceof Refused ? error.rule : 'failed';
-      const message = error instanceof Refused ? error.message : asQuorateError(error).message;
+      const rule = error instanceof ElectionRefusal ? error.rule : 'failed';
+      const message = error instanceof ElectionRefusal ? error.message : asQuorateError(error).message;
       await this.#releaseRole();
-      return this.#decision({ rule, message });
+      return this.#buildDecision({ rule, message });
     }
   }
 
@@ -300,65 +314,68 @@ class Election {
     return this.#context.state.config;
   }
 
-  get #isRequested(): boolean {
+  get #isManual(): boolean {
     return this.#context.kind !== 'automatic';
   }
 
-  #checkSelf(): void {
-    const { self, local, runtime, endorses, isFlapping, state } = this.#context;
+  #checkOwnEligibility(): void {
+    const { self, local, runtime, hasConfirmedPrimary, isFlapping, state } = this.#context;
     const { failover, pausedUntilMs = 0 } = this.#config;
-    const ineligible = whyIneligible(self, local, this.#isRequested);
+    const ineligible = whyIneligible(self, local, { isManual: this.#isManual });
     if (ineligible !== undefined) {
-      throw new Refused('not-eligible', ineligible);
+      throw new ElectionRefusal('not-eligible', ineligible);
     }
     if (this.#config.moved !== undefined) {
-      throw new Refused('automatic-off', 'the group continues in another coordinator; restart this node with that one');
+      throw new ElectionRefusal(
+        'automatic-off',
+        'the group continues in another coordinator; restart this node with that one',
+      );
     }
-    if (!this.#isRequested && !failover.automatic) {
-      throw new Refused('automatic-off', 'automatic failover is disabled for this group');
+    if (!this.#isManual && !failover.automatic) {
+      throw new ElectionRefusal('automatic-off', 'automatic failover is disabled for this group');
     }
-    if (!this.#isRequested && pausedUntilMs > runtime.clock.nowMs()) {
-      throw new Refused('paused', `failover is paused until ${isoTime(pausedUntilMs)}`);
+    if (!this.#isManual && pausedUntilMs > runtime.clock.nowMs()) {
+      throw new ElectionRefusal('paused', `failover is paused until ${isoTime(pausedUntilMs)}`);
     }
-    if (!this.#isRequested && isFlapping) {
-      throw new Refused('flapping', 'the primary has changed too often recently');
+    if (!this.#isManual && isFlapping) {
+      throw new ElectionRefusal('flapping', 'the primary has changed too often recently');
     }
     if (lacksData(local.position(), state.leader, self.nodeId)) {
-      throw new Refused('no-data', `${self.name} has no data of this database yet`);
+      throw new ElectionRefusal('no-data', `${self.name} has no data of this database yet`);
     }
-    if (endorses) {
-      throw new Refused('leader-alive', `${self.name} has just confirmed the current primary`);
+    if (hasConfirmedPrimary) {
+      throw new ElectionRefusal('leader-alive', `${self.name} has just confirmed the current primary`);
     }
   }
 
-  #others(): GroupMember[] {
+  #otherMembers(): GroupMember[] {
     return this.#config.members.filter(({ nodeId }) => nodeId !== this.#context.self.nodeId);
   }
 
-  async #ask(): Promise<Answer[]> {
-    const { isAway } = this.#context;
-    const away = this.#others().filter(isAway);
-    const answers = await this.#askAll(this.#others().filter((member) => !away.includes(member)));
+  async #collectViews(): Promise<MemberAnswer[]> {
+    const { hasLostLease } = this.#context;
+    const expiredMembers = this.#otherMembers().filter(hasLostLease);
+    const answers = await this.#askMembers(this.#otherMembers().filter((member) => !expiredMembers.includes(member)));
     const answered = answers.filter(({ view }) => view !== undefined);
-    const { votes, answers: needed } = this.#numbers;
+    const { votes, answers: needed } = this.#quorumSizes;
     if (answered.length + 1 < votes || answered.filter(hasData).length + 1 < needed) {
-      return [...answers, ...(await this.#askAll(away))];
+      return [...answers, ...(await this.#askMembers(expiredMembers))];
     }
-    for (const member of away) {
+    for (const member of expiredMembers) {
       this.#recordAnswer(member, 'UNAVAILABLE: the lease of its node has ended');
     }
     return answers;
   }
 
-  async #askAll(members: readonly GroupMember[]): Promise<Answer[]> {
+  async #askMembers(members: readonly GroupMember[]): Promise<MemberAnswer[]> {
     const { peers, runtime, askPurpose, slackMs } = this.#context;
     const { database } = this.#config;
     return await Promise.all(
-      members.map(async (member): Promise<Answer> => {
+      members.map(async (member): Promise<MemberAnswer> => {
         try {
           const view = await answerInTime(
             runtime.timers,
-            askLimitMs + slackMs,
+            askTimeoutMs + slackMs,
             `the answer of ${member.name}`,
             peers.ask(member, database, askPurpose),
           );
@@ -378,25 +395,28 @@ class Election {
     this.#votes.set(nodeId, { nodeId, name, answer, ...(position && { position: recordedPosition(position) }) });
   }
 
-  #checkAnswers(answers: readonly Answer[]): void {
+  #checkAnswers(answers: readonly MemberAnswer[]): void {
     this.#checkLeaderIsGone(answers);
-    const { answers: needed, votes, dataMembers, holders } = this.#numbers;
+    const { answers: needed, votes, dataMembers, holders } = this.#quorumSizes;
     const answered = answers.filter(({ view }) => view !== undefined);
-    if (!this.#isRequested && answered.length + 1 < votes) {
+    if (!this.#isManual && answered.length + 1 < votes) {
       const agreeing = `${answered.length + 1} of ${this.#config.members.length} members agree`;
-      throw new Refused('votes', `${agreeing}, ${votes} are needed`);
+      throw new ElectionRefusal('votes', `${agreeing}, ${votes} are needed`);
     }
-    const mine = this.#ownPosition();
-    const positions = [mine, ...answered.flatMap(({ view }) => view?.position ?? [])];
-    this.#promisedTerm = Math.max(
+    const ownPosition = this.#ownPosition();
+    const positions = [ownPosition, ...answered.flatMap(({ view }) => view?.position ?? [])];
+    this.#highestPromisedTerm = Math.max(
       ...positions.map(({ promisedTerm, durable }) => Math.max(promisedTerm, durable.term)),
     );
     const withData = answered.filter(hasData);
-    this.#mayLose = this.#lossOf([mine, ...withData.flatMap(({ view }) => view?.position ?? [])]);
-    this.#answered = withData.length + 1;
-    if (this.#answered < needed && this.#context.kind !== 'forced') {
+    this.#possiblyLostTransactions = this.#countLostTransactions([
+      ownPosition,
+      ...withData.flatMap(({ view }) => view?.position ?? []),
+    ]);
+    this.#answeringDataMembers = withData.length + 1;
+    if (this.#answeringDataMembers < needed && this.#context.kind !== 'forced') {
       this.#requireBoundedLoss(
-        `${this.#answered} of ${dataMembers} members with data answer, ${needed} are needed, because acknowledged writes ` +
+        `${this.#answeringDataMembers} of ${dataMembers} members with data answer, ${needed} are needed, because acknowledged writes ` +
           `are guaranteed on only ${holders} of them`,
       );
     }
@@ -404,25 +424,29 @@ class Election {
       ({ member, view }) =>
         mayBeElected(member) &&
         view?.position !== undefined &&
-        compareCandidates({ member, position: view.position }, { member: this.#context.self, position: mine }) < 0,
+        compareCandidates({ member, position: view.position }, { member: this.#context.self, position: ownPosition }) <
+          0,
     );
-    if (better !== undefined && !this.#isRequested && this.#context.defers) {
-      throw new Refused('better-member', `${better.member.name} is a better candidate`);
+    if (better !== undefined && !this.#isManual && this.#context.defersToBetterCandidate) {
+      throw new ElectionRefusal('better-member', `${better.member.name} is a better candidate`);
     }
   }
 
-  #checkLeaderIsGone(answers: readonly Answer[]): void {
+  #checkLeaderIsGone(answers: readonly MemberAnswer[]): void {
     if (this.#context.kind === 'switchover') {
       return;
     }
     for (const { member, view } of answers) {
       if (view?.leads !== undefined) {
-        throw new Refused('leader-alive', `${member.name} is primary of term ${view.leads.term} with a valid lease`);
+        throw new ElectionRefusal(
+          'leader-alive',
+          `${member.name} is primary of term ${view.leads.term} with a valid lease`,
+        );
       }
       // Under a node lease, recent messages prove nothing: the end of the epoch was decided for the whole node, after probing it.
       const hadNodeLease = this.#context.state.leader?.lease !== undefined;
       if (!hadNodeLease && view?.hears !== undefined && view.hears.ageMs < this.#config.failover.leaseMs) {
-        throw new Refused(
+        throw new ElectionRefusal(
           'leader-heard',
           `${member.name} received a heartbeat from the primary of term ${view.hears.term} ${Math.round(view.hears.ageMs)} ms ago`,
         );
@@ -431,47 +455,47 @@ class Election {
   }
 
   /** Number of transactions in the last heartbeat of the old primary that none of these logs has. */
-  #lossOf(positions: readonly MemberPosition[]): number {
+  #countLostTransactions(positions: readonly MemberPosition[]): number {
     const { leader } = this.#context.state;
-    const held = positions.map(({ durable }) => durable);
-    return leader === undefined || leader.resigned ? 0 : missingFrom(held, leader);
+    const logEnds = positions.map(({ durable }) => durable);
+    return leader === undefined || leader.resigned ? 0 : missingFrom(logEnds, leader);
   }
 
   #requireBoundedLoss(reason: string): void {
     const { maxLag = 0 } = this.#config.failover;
-    if (!this.#mayLoseSome) {
-      throw new Refused('answers', `${reason}. Acknowledged writes could be lost`);
+    if (!this.#allowsBoundedLoss) {
+      throw new ElectionRefusal('answers', `${reason}. Acknowledged writes could be lost`);
     }
-    if (this.#mayLose > maxLag) {
-      throw new Refused(
+    if (this.#possiblyLostTransactions > maxLag) {
+      throw new ElectionRefusal(
         'max-lag',
-        `${reason}. ${this.#mayLose} transactions would be lost, but max-lag allows only ${maxLag}`,
+        `${reason}. ${this.#possiblyLostTransactions} transactions would be lost, but max-lag allows only ${maxLag}`,
       );
     }
   }
 
   /** If writes do not wait for replicas, the option max-lag may allow a limited loss. */
-  get #mayLoseSome(): boolean {
-    return this.#numbers.holders === 1 && this.#config.failover.maxLag !== undefined;
+  get #allowsBoundedLoss(): boolean {
+    return this.#quorumSizes.holders === 1 && this.#config.failover.maxLag !== undefined;
   }
 
   #ownPosition(): MemberPosition {
     const position = this.#context.local.position();
     if (position === undefined) {
-      throw new Refused('no-data', 'the database was closed during the election');
+      throw new ElectionRefusal('no-data', 'the database was closed during the election');
     }
     return position;
   }
 
-  async #acquire(): Promise<void> {
+  async #acquireRole(): Promise<void> {
     const { store, state, self, runtime, onAcquired } = this.#context;
     const lease = this.#context.lease();
     const sinceMs = runtime.clock.monotonicMs();
-    const termBase = termBaseAbove(this.#promisedTerm, state);
+    const termBase = termBaseAbove(this.#highestPromisedTerm, state);
     const withLease = lease && { lease, tipTxId: this.#ownPosition().durable.txId, atMs: runtime.clock.nowMs() };
     const acquiredRevision = await store.acquire(state, self.nodeId, termBase, withLease);
     if (acquiredRevision === undefined) {
-      throw new Refused('race', 'another member was faster, or the group has changed');
+      throw new ElectionRefusal('race', 'another member was faster, or the group has changed');
     }
     this.#acquiredRevision = acquiredRevision;
     this.#term = termBase + acquiredRevision;
@@ -480,21 +504,22 @@ class Election {
 
   /** Members store a promise durably before they give it, and never confirm a lower term afterwards. */
   async #collectPromises(): Promise<Candidate[]> {
-    const { peers, local, self, runtime, isAway, slackMs } = this.#context;
+    const { peers, local, self, runtime, hasLostLease, slackMs } = this.#context;
     const { database } = this.#config;
     const term = this.#term;
     assertInvariant(term !== undefined, 'I5: a candidate asks for promises only for a term that it has acquired');
-    const own = { member: self, position: await local.promise(term, self.nodeId) };
-    const promised: Candidate[] = [own];
-    const isAsked = (member: GroupMember) => !isAway(member) || this.#votes.get(member.nodeId)?.position !== undefined;
-    const missing = this.#others()
+    const ownPromise = { member: self, position: await local.promise(term, self.nodeId) };
+    const promised: Candidate[] = [ownPromise];
+    const isAsked = (member: GroupMember) =>
+      !hasLostLease(member) || this.#votes.get(member.nodeId)?.position !== undefined;
+    const promiseCalls = this.#otherMembers()
       .filter(isAsked)
       .map(async (member) => {
         try {
           const call = peers.promise(member, database, term, self.nodeId);
           const position = await answerInTime(
             runtime.timers,
-            promiseLimitMs + slackMs,
+            promiseTimeoutMs + slackMs,
             `the promise of ${member.name}`,
             call,
           );
@@ -504,14 +529,17 @@ class Election {
           this.#recordPromise(member, undefined, asQuorateError(error));
         }
       });
-    await this.#awaitEnough(
-      missing,
-      () => this.#countDataMembers(promised) >= this.#countDataMembers(this.#reachable()),
+    await this.#awaitCallsUntil(
+      promiseCalls,
+      () => this.#countDataMembers(promised) >= this.#countDataMembers(this.#reachableMembers()),
     );
-    const { answers: needed, dataMembers } = this.#numbers;
+    const { answers: needed, dataMembers } = this.#quorumSizes;
     const count = this.#countDataMembers(promised);
-    if (count < needed && this.#context.kind !== 'forced' && !this.#mayLoseSome) {
-      throw new Refused('promises', `${count} of ${dataMembers} members promised term ${term}, ${needed} are needed`);
+    if (count < needed && this.#context.kind !== 'forced' && !this.#allowsBoundedLoss) {
+      throw new ElectionRefusal(
+        'promises',
+        `${count} of ${dataMembers} members promised term ${term}, ${needed} are needed`,
+      );
     }
     if (count < needed) {
       this.#checkLossAgain(promised);
@@ -522,14 +550,16 @@ class Election {
   /** Records are fetched only from members that have promised. One that answered, but gave no promise, may be the one that had them. */
   #checkLossAgain(promised: readonly Candidate[]): void {
     const positions = promised.filter(({ member }) => countsForAcks(member)).map(({ position }) => position);
-    this.#mayLose = this.#lossOf([this.#ownPosition(), ...positions]);
+    this.#possiblyLostTransactions = this.#countLostTransactions([this.#ownPosition(), ...positions]);
     if (this.#context.kind !== 'forced') {
-      this.#requireBoundedLoss(`${positions.length} of ${this.#numbers.dataMembers} members with data have promised`);
+      this.#requireBoundedLoss(
+        `${positions.length} of ${this.#quorumSizes.dataMembers} members with data have promised`,
+      );
     }
   }
 
   /** This member, and those that reported a position when they were asked. The election does not wait for promises of the others. */
-  #reachable(): { readonly member: GroupMember }[] {
+  #reachableMembers(): { readonly member: GroupMember }[] {
     const { self } = this.#context;
     const hasAnswered = ({ nodeId }: GroupMember) =>
       nodeId === self.nodeId || this.#votes.get(nodeId)?.position !== undefined;
@@ -541,7 +571,7 @@ class Election {
   }
 
   /** Resolves when all calls have ended, or as soon as `isEnough` holds. */
-  async #awaitEnough(calls: readonly Promise<void>[], isEnough: () => boolean): Promise<void> {
+  async #awaitCallsUntil(calls: readonly Promise<void>[], isEnough: () => boolean): Promise<void> {
     await new Promise<void>((resolve) => {
       const check = () => isEnough() && resolve();
       check();
@@ -556,12 +586,18 @@ class Election {
     const { nodeId, name } = member;
     const before = this.#votes.get(nodeId);
     const answer = error === undefined ? (before?.answer ?? '') : `${error.code}: ${error.message}`;
-    const known = position === undefined ? before?.position : recordedPosition(position);
-    this.#votes.set(nodeId, { nodeId, name, answer, promised: error === undefined, ...(known && { position: known }) });
+    const recorded = position === undefined ? before?.position : recordedPosition(position);
+    this.#votes.set(nodeId, {
+      nodeId,
+      name,
+      answer,
+      promised: error === undefined,
+      ...(recorded && { position: recorded }),
+    });
   }
 
   /** Copies the missing records from the most advanced log among the promises, which has every acknowledged write (I1). */
-  async #fetch(promises: readonly Candidate[]): Promise<void> {
+  async #fetchMissingRecords(promises: readonly Candidate[]): Promise<void> {
     const { local, runtime } = this.#context;
     const best = promises.reduce((one, other) => (isAhead(other.position, one.position) ? other : one));
     if (!isAhead(best.position, this.#ownPosition())) {
@@ -570,18 +606,22 @@ class Election {
     this.#isFetching = true;
     await local.follow(best.member);
     let lastProgress = { txId: 0, atMs: runtime.clock.monotonicMs() };
-    for (let mine = this.#ownPosition(); isAhead(best.position, mine); mine = this.#ownPosition()) {
+    for (
+      let ownPosition = this.#ownPosition();
+      isAhead(best.position, ownPosition);
+      ownPosition = this.#ownPosition()
+    ) {
       const nowMs = runtime.clock.monotonicMs();
-      if (mine.durable.txId !== lastProgress.txId) {
-        lastProgress = { txId: mine.durable.txId, atMs: nowMs };
-      } else if (nowMs > lastProgress.atMs + fetchLimitMs) {
-        throw new Refused('fetch', `received no data from ${best.member.name} for ${fetchLimitMs} ms`);
+      if (ownPosition.durable.txId !== lastProgress.txId) {
+        lastProgress = { txId: ownPosition.durable.txId, atMs: nowMs };
+      } else if (nowMs > lastProgress.atMs + fetchStallTimeoutMs) {
+        throw new ElectionRefusal('fetch', `received no data from ${best.member.name} for ${fetchStallTimeoutMs} ms`);
       }
-      await runtime.timers.sleep(fetchTickMs);
+      await runtime.timers.sleep(fetchPollMs);
     }
   }
 
-  async #lead(): Promise<void> {
+  async #startLeading(): Promise<void> {
     const { local, self } = this.#context;
     assertInvariant(this.#term !== undefined, 'I5: a candidate leads only in a term that it has acquired');
     await local.lead(this.#term, leaderAcks(this.#config, self.nodeId));
@@ -602,7 +642,7 @@ class Election {
       tipTxId: local.position()?.durable.txId ?? 0,
       atMs: runtime.clock.nowMs(),
       // The idle position is still the end of the log, unless this member has begun to lead and may have committed since.
-      idleAt: this.#timings['lead'] === undefined ? idleAt : undefined,
+      idleAt: this.#stepDurationsMs['lead'] === undefined ? idleAt : undefined,
     };
     await store.resign(this.#acquiredRevision, heartbeat).catch(() => {});
     if (this.#isFetching) {
@@ -611,19 +651,19 @@ class Election {
     }
   }
 
-  async #timed<T>(step: string, action: () => Promise<T>): Promise<T> {
+  async #runTimedStep<T>(step: string, action: () => Promise<T>): Promise<T> {
     const { clock } = this.#context.runtime;
     const startMs = clock.monotonicMs();
     try {
       return await action();
     } finally {
-      this.#timings[step] = Math.round(clock.monotonicMs() - startMs);
+      this.#stepDurationsMs[step] = Math.round(clock.monotonicMs() - startMs);
     }
   }
 
-  #decision(refusal: Decision['refusal']): Decision {
+  #buildDecision(refusal: Decision['refusal']): Decision {
     const { kind, state, self, silentMs } = this.#context;
-    const hasTooFewAnswers = this.#answered > 0 && this.#answered < this.#numbers.answers;
+    const hasTooFewAnswers = this.#answeringDataMembers > 0 && this.#answeringDataMembers < this.#quorumSizes.answers;
     return {
       database: this.#config.database,
       kind,
@@ -634,15 +674,15 @@ class Election {
       silentMs: Math.round(silentMs),
       resigned: state.leader?.resigned,
       reason: state.planned?.reason,
-      numbers: this.#numbers,
+      numbers: this.#quorumSizes,
       votes: [...this.#votes.values()],
       term: refusal === undefined ? this.#term : undefined,
       refusal,
-      answered: this.#answered,
-      mayLose: this.#mayLose,
+      answered: this.#answeringDataMembers,
+      mayLose: this.#possiblyLostTransactions,
       isLossUnknown:
         hasTooFewAnswers && state.leader?.lease !== undefined && state.leader.nodeId !== self.nodeId ? true : undefined,
-      timings: this.#timings,
+      timings: this.#stepDurationsMs,
     };
   }
 }

@@ -1,3 +1,7 @@
+/**
+ * Implements the coordinator, the key-value store in which failover groups record who is primary, on etcd. "Member" here means a server of
+ * the etcd cluster.
+ */
 import { isQuorateError, type QuorateError } from '../errors/interface.ts';
 import type { etcd } from '../proto/interface.ts';
 import type { Runtime } from '../runtime/interface.ts';
@@ -45,14 +49,14 @@ export class EtcdCoordinator implements Coordinator {
   }
 
   async get(key: string): Promise<CoordinatorEntry | undefined> {
-    const { kvs } = await this.#range({ key: Buffer.from(this.#prefix + key), limit: 1n });
+    const { kvs } = await this.#readRange({ key: Buffer.from(this.#prefix + key), limit: 1n });
     return kvs[0] === undefined ? undefined : toEntry(this.#prefix, kvs[0]);
   }
 
   async list(prefix: string): Promise<CoordinatorView> {
     try {
       const limit = BigInt(maxCoordinatorEntries + 1);
-      const { header, kvs } = await this.#range({ ...keyRange(this.#prefix + prefix), limit });
+      const { header, kvs } = await this.#readRange({ ...keyRange(this.#prefix + prefix), limit });
       return { revision: Number(header?.revision), entries: kvs.map((found) => toEntry(this.#prefix, found)) };
     } catch (error) {
       throw isTooLarge(error as EtcdError) ? viewTooLarge(prefix) : error;
@@ -60,11 +64,11 @@ export class EtcdCoordinator implements Coordinator {
   }
 
   async keys(prefix: string): Promise<string[]> {
-    const { kvs } = await this.#range({ ...keyRange(this.#prefix + prefix), limit: 0n, keysOnly: true });
+    const { kvs } = await this.#readRange({ ...keyRange(this.#prefix + prefix), limit: 0n, keysOnly: true });
     return kvs.map(({ key }) => key.toString().slice(this.#prefix.length));
   }
 
-  #range(request: Parameters<typeof range>[0]): Promise<etcd.RangeResponse> {
+  #readRange(request: Parameters<typeof range>[0]): Promise<etcd.RangeResponse> {
     return this.#session.repeat((to) => to.send(range(request)));
   }
 
@@ -72,7 +76,7 @@ export class EtcdCoordinator implements Coordinator {
     const mirror = new EtcdMirror({
       session: this.#session,
       runtime: this.#runtime,
-      root: this.#prefix,
+      rootPrefix: this.#prefix,
       prefix,
       listener,
     });
@@ -98,14 +102,14 @@ export class EtcdCoordinator implements Coordinator {
     changes: readonly CoordinatorChange[],
   ): Promise<CommitAnswer> {
     const { clock } = this.#runtime;
-    const endMs = clock.monotonicMs() + this.#timeoutMs;
+    const deadlineMs = clock.monotonicMs() + this.#timeoutMs;
     const member = await findMember(this.#session, this.#prefix);
     const request = transaction(this.#prefix, conditions, changes);
     try {
-      const leftMs = Math.max(1, endMs - clock.monotonicMs());
-      return this.#answer(await this.#session.attempt(member, leftMs, (to) => to.send(request)), changes);
+      const remainingMs = Math.max(1, deadlineMs - clock.monotonicMs());
+      return this.#toCommitAnswer(await this.#session.attempt(member, remainingMs, (to) => to.send(request)), changes);
     } catch (error) {
-      throw this.#commitFailure(member, error as EtcdError);
+      throw this.#commitError(member, error as EtcdError);
     }
   }
 
@@ -114,10 +118,10 @@ export class EtcdCoordinator implements Coordinator {
     changes: readonly CoordinatorChange[],
   ): Promise<CommitAnswer> {
     const request = transaction(this.#prefix, conditions, changes);
-    return this.#answer(await this.#session.repeat((to) => to.send(request), { isRenewal: true }), changes);
+    return this.#toCommitAnswer(await this.#session.repeat((to) => to.send(request), { isRenewal: true }), changes);
   }
 
-  #answer({ header, succeeded }: etcd.TxnResponse, changes: readonly CoordinatorChange[]): CommitAnswer {
+  #toCommitAnswer({ header, succeeded }: etcd.TxnResponse, changes: readonly CoordinatorChange[]): CommitAnswer {
     const revision = Number(header?.revision);
     if (succeeded) {
       for (const mirror of this.#mirrors) {
@@ -127,7 +131,7 @@ export class EtcdCoordinator implements Coordinator {
     return { done: succeeded, revision };
   }
 
-  #commitFailure(member: EtcdMember, error: EtcdError): QuorateError {
+  #commitError(member: EtcdMember, error: EtcdError): QuorateError {
     if (isQuorateError(error)) {
       return error;
     }

@@ -1,3 +1,7 @@
+/**
+ * Keeps a listener up to date with all keys under a prefix in etcd, through broken connections, compactions and restores from a backup.
+ * "Member" here means a server of the etcd cluster.
+ */
 import { type ClientDuplexStream, Metadata, type StatusObject, status } from '@grpc/grpc-js';
 import type { etcd } from '../proto/interface.ts';
 import { type Backoff, createBackoff, type Runtime, Schedule } from '../runtime/interface.ts';
@@ -18,19 +22,19 @@ import {
  * Size of a page of the complete read. etcd counts all remaining keys for each page, so pages should be large, but a node does
  * nothing else while it decodes one. A page that fails is halved.
  */
-const pageBytes = 4 * 1024 * 1024;
-const pageEntries = { first: 1_000, least: 16, most: 16_000 } as const;
+const targetPageBytes = 4 * 1024 * 1024;
+const entriesPerPage = { initial: 1_000, min: 16, max: 16_000 } as const;
 /** Time limit of a page in milliseconds, which takes longer than other calls. */
-const pageLimitMs = 10_000;
+const pageTimeoutMs = 10_000;
 /** Milliseconds between liveness checks of a watch, and the number of silent ones after which its member is replaced. */
 const checkIntervalMs = 1_000;
 const maxSilentChecks = 3;
 /** Milliseconds within which a watch must deliver a commit of this node. Doubles each time that a new watch does not help. */
-const firstLagLimitMs = 250;
-const longestLagLimitMs = 4_000;
+const initialLagLimitMs = 250;
+const maxLagLimitMs = 4_000;
 /** Backoff in milliseconds before a broken watch is opened again. */
-const firstRetryMs = 20;
-const longestRetryMs = 1_000;
+const initialRetryMs = 20;
+const maxRetryMs = 1_000;
 
 /** Value of etcd's enum EventType. */
 const deleteEvent = 1;
@@ -39,22 +43,22 @@ interface EtcdMirrorOptions {
   readonly session: EtcdSession;
   readonly runtime: Runtime;
   /** Prefix of all keys of the coordinator, which the listener does not see. */
-  readonly root: string;
+  readonly rootPrefix: string;
   readonly prefix: string;
   readonly listener: MirrorListener;
 }
 
 /** The point in etcd's history that the listener has reached. */
-interface Position {
+interface HistoryPosition {
   readonly clusterId: bigint;
   readonly revision: bigint;
   /** The most recently written entry that exists at that revision, if known. A restored etcd is detected by lacking this write. */
-  readonly newest: etcd.KeyValue | undefined;
+  readonly newestEntry: etcd.KeyValue | undefined;
 }
 
 /** A complete read in progress. It continues with its next page after a failure. */
 interface PagedRead {
-  position: Position | undefined;
+  position: HistoryPosition | undefined;
   nextKey: Buffer;
   readonly entries: CoordinatorEntry[];
 }
@@ -74,27 +78,27 @@ interface Watch {
  */
 export class EtcdMirror implements Disposable {
   readonly #options: EtcdMirrorOptions;
-  readonly #range: ReturnType<typeof keyRange>;
+  readonly #keyRange: ReturnType<typeof keyRange>;
   readonly #schedule: Schedule;
   readonly #backoff: Backoff;
   readonly #switchSubscription: Disposable;
   /** Undefined while a complete read is needed. */
-  #position: Position | undefined;
-  #read: PagedRead | undefined;
-  #pageEntries: number = pageEntries.first;
+  #position: HistoryPosition | undefined;
+  #pagedRead: PagedRead | undefined;
+  #entriesPerPage: number = entriesPerPage.initial;
   #watch: Watch | undefined;
   /** Highest revision that this node has written under the prefix since the watch was opened. */
   #writtenRevision = 0n;
-  #lagLimitMs = firstLagLimitMs;
+  #lagLimitMs = initialLagLimitMs;
   #hasWarned = false;
 
   constructor(options: EtcdMirrorOptions) {
-    const { session, runtime, root, prefix } = options;
+    const { session, runtime, rootPrefix, prefix } = options;
     this.#options = options;
-    this.#range = keyRange(root + prefix);
+    this.#keyRange = keyRange(rootPrefix + prefix);
     this.#schedule = new Schedule(runtime.timers);
-    this.#backoff = createBackoff(runtime.random, firstRetryMs, longestRetryMs);
-    this.#switchSubscription = session.onSwitch(() => this.#reopen());
+    this.#backoff = createBackoff(runtime.random, initialRetryMs, maxRetryMs);
+    this.#switchSubscription = session.onSwitch(() => this.#reopenWatch());
     void this.#connect();
   }
 
@@ -129,7 +133,7 @@ export class EtcdMirror implements Disposable {
         this.#startWatch({ member, stream: member.clients.watch.watch(metadata), silentChecks: 0 }, this.#position);
       }
     } catch (error) {
-      this.#retry(error as EtcdError);
+      this.#reconnectAfterBackoff(error as EtcdError);
     }
   }
 
@@ -137,11 +141,11 @@ export class EtcdMirror implements Disposable {
    * Whether etcd still has the history that led to a position. A restored etcd can have the same cluster id and can already have
    * passed the revision, but then it has written other entries. The read also moves the session to a member that works.
    */
-  async #canResume({ clusterId, revision, newest }: Position): Promise<boolean> {
-    const request = range({ key: newest?.key ?? this.#range.key, limit: 1n, revision });
+  async #canResume({ clusterId, revision, newestEntry }: HistoryPosition): Promise<boolean> {
+    const request = range({ key: newestEntry?.key ?? this.#keyRange.key, limit: 1n, revision });
     try {
       const { header, kvs } = await this.#options.session.repeat((to) => to.send(request));
-      return header?.clusterId === clusterId && (newest === undefined || isSameWrite(newest, kvs[0]));
+      return header?.clusterId === clusterId && (newestEntry === undefined || isSameWrite(newestEntry, kvs[0]));
     } catch (error) {
       if (isRevisionMissing(error as EtcdError)) {
         return false;
@@ -152,23 +156,25 @@ export class EtcdMirror implements Disposable {
 
   /** Reads the next page of the complete read, and delivers all entries after the last one. */
   async #readPage(): Promise<void> {
-    const { root, listener } = this.#options;
-    this.#read ??= { position: undefined, nextKey: this.#range.key, entries: [] };
-    const read = this.#read;
+    const { rootPrefix, listener } = this.#options;
+    this.#pagedRead ??= { position: undefined, nextKey: this.#keyRange.key, entries: [] };
+    const read = this.#pagedRead;
     const { header, kvs, more } = await this.#requestPage(read);
     const { clusterId = 0n, revision = 0n } = header ?? {};
-    const position = read.position ?? { clusterId, revision, newest: undefined };
+    const position = read.position ?? { clusterId, revision, newestEntry: undefined };
     if (position.clusterId !== clusterId) {
-      this.#read = undefined;
+      this.#pagedRead = undefined;
       return;
     }
-    read.position = { ...position, newest: kvs.reduce(newerOf, position.newest) };
-    read.entries.push(...kvs.filter((found) => this.#wants(found)).map((found) => toEntry(root, found)));
+    read.position = { ...position, newestEntry: kvs.reduce(newerOf, position.newestEntry) };
+    read.entries.push(
+      ...kvs.filter((found) => this.#isWantedByListener(found)).map((found) => toEntry(rootPrefix, found)),
+    );
     const last = kvs.at(-1);
     if (more && last !== undefined) {
       read.nextKey = Buffer.concat([last.key, Buffer.of(0)]);
     } else if (!this.#schedule.hasEnded) {
-      this.#read = undefined;
+      this.#pagedRead = undefined;
       this.#position = read.position;
       listener.update({
         revision: Number(position.revision),
@@ -182,20 +188,20 @@ export class EtcdMirror implements Disposable {
   async #requestPage({ nextKey, position }: PagedRead): Promise<etcd.RangeResponse> {
     const request = range({
       key: nextKey,
-      rangeEnd: this.#range.rangeEnd,
-      limit: BigInt(this.#pageEntries),
+      rangeEnd: this.#keyRange.rangeEnd,
+      limit: BigInt(this.#entriesPerPage),
       revision: position?.revision ?? 0n,
     });
-    const { session, root } = this.#options;
-    const member = await findMember(session, root);
+    const { session, rootPrefix } = this.#options;
+    const member = await findMember(session, rootPrefix);
     try {
-      const page = await session.attempt(member, pageLimitMs, (to) => to.send(request));
+      const page = await session.attempt(member, pageTimeoutMs, (to) => to.send(request));
       const sizeBytes = page.kvs.reduce((sum, { key, value }) => sum + key.length + value.length, 1);
-      this.#resizePages(Math.min(2, pageBytes / sizeBytes));
+      this.#resizePages(Math.min(2, targetPageBytes / sizeBytes));
       return page;
     } catch (error) {
       if (isRevisionMissing(error as EtcdError)) {
-        this.#read = undefined;
+        this.#pagedRead = undefined;
       } else {
         this.#resizePages(1 / 2);
       }
@@ -204,21 +210,26 @@ export class EtcdMirror implements Disposable {
   }
 
   #resizePages(factor: number): void {
-    this.#pageEntries = Math.min(pageEntries.most, Math.max(pageEntries.least, Math.floor(this.#pageEntries * factor)));
+    this.#entriesPerPage = Math.min(
+      entriesPerPage.max,
+      Math.max(entriesPerPage.min, Math.floor(this.#entriesPerPage * factor)),
+    );
   }
 
-  #wants({ key }: etcd.KeyValue): boolean {
-    return this.#options.listener.wants(key.toString().slice(this.#options.root.length));
+  #isWantedByListener({ key }: etcd.KeyValue): boolean {
+    return this.#options.listener.wants(key.toString().slice(this.#options.rootPrefix.length));
   }
 
-  #startWatch(watch: Watch, { revision }: Position): void {
+  #startWatch(watch: Watch, { revision }: HistoryPosition): void {
     const { stream } = watch;
     this.#watch = watch;
-    stream.on('data', (response: etcd.WatchResponse) => this.#receive(watch, response));
-    stream.on('error', (error: EtcdError) => this.#fail(watch, error));
+    stream.on('data', (response: etcd.WatchResponse) => this.#onWatchResponse(watch, response));
+    stream.on('error', (error: EtcdError) => this.#onWatchFailed(watch, error));
     // gRPC emits `status` also for a stream that ends without an error.
-    stream.on('status', ({ details }: StatusObject) => this.#fail(watch, watchError(details)));
-    stream.write({ requestUnion: { $case: 'createRequest', value: { ...this.#range, startRevision: revision + 1n } } });
+    stream.on('status', ({ details }: StatusObject) => this.#onWatchFailed(watch, watchError(details)));
+    stream.write({
+      requestUnion: { $case: 'createRequest', value: { ...this.#keyRange, startRevision: revision + 1n } },
+    });
     this.#schedule.every(checkIntervalMs, () => this.#checkLiveness(watch), 'liveness');
   }
 
@@ -228,7 +239,7 @@ export class EtcdMirror implements Disposable {
    */
   #checkLiveness(watch: Watch): boolean {
     if (watch.silentChecks >= maxSilentChecks) {
-      this.#fail(watch, watchError('no answer in time'));
+      this.#onWatchFailed(watch, watchError('no answer in time'));
       return false;
     }
     if (watch.silentChecks > 0) {
@@ -249,38 +260,41 @@ export class EtcdMirror implements Disposable {
     const check = () => {
       const lateMs = clock.monotonicMs() - dueMs;
       // After a stall of the event loop, timers run before the events that have arrived meanwhile are read.
-      if (this.#position !== position || lateMs > firstLagLimitMs / 5) {
+      if (this.#position !== position || lateMs > initialLagLimitMs / 5) {
         this.#checkLagAfter(this.#lagLimitMs);
       } else {
-        this.#lagLimitMs = Math.min(2 * this.#lagLimitMs, longestLagLimitMs);
-        this.#reopen();
+        this.#lagLimitMs = Math.min(2 * this.#lagLimitMs, maxLagLimitMs);
+        this.#reopenWatch();
       }
     };
     this.#schedule.within(delayMs, check, 'lag');
   }
 
-  #receive(watch: Watch, { canceled, cancelReason, compactRevision, created, events }: etcd.WatchResponse): void {
+  #onWatchResponse(
+    watch: Watch,
+    { canceled, cancelReason, compactRevision, created, events }: etcd.WatchResponse,
+  ): void {
     if (watch !== this.#watch) {
       return;
     }
     watch.silentChecks = 0;
     if (compactRevision > 0n) {
       this.#position = undefined;
-      this.#reopen();
+      this.#reopenWatch();
     } else if (canceled) {
-      this.#fail(watch, watchError(cancelReason));
+      this.#onWatchFailed(watch, watchError(cancelReason));
     } else if (created) {
       this.#backoff.reset();
       this.#hasWarned = false;
     } else if (events.length > 0 && this.#position !== undefined) {
-      this.#deliver(events, this.#position);
+      this.#deliverEvents(events, this.#position);
     }
   }
 
   /** etcd sends all events of a revision in one response, since the watch does not allow fragments. */
-  #deliver(events: readonly etcd.Event[], position: Position): void {
-    const { root, listener } = this.#options;
-    let { revision, newest } = position;
+  #deliverEvents(events: readonly etcd.Event[], position: HistoryPosition): void {
+    const { rootPrefix, listener } = this.#options;
+    let { revision, newestEntry } = position;
     const changes = new Map<string, CoordinatorEntry | undefined>();
     for (const { type, kv } of events) {
       if (kv === undefined) {
@@ -288,17 +302,17 @@ export class EtcdMirror implements Disposable {
       }
       revision = kv.modRevision;
       if (type !== deleteEvent) {
-        newest = kv;
-      } else if (newest?.key.equals(kv.key)) {
-        newest = undefined;
+        newestEntry = kv;
+      } else if (newestEntry?.key.equals(kv.key)) {
+        newestEntry = undefined;
       }
-      if (this.#wants(kv)) {
-        const entry = toEntry(root, kv);
+      if (this.#isWantedByListener(kv)) {
+        const entry = toEntry(rootPrefix, kv);
         changes.set(entry.key, type === deleteEvent ? undefined : entry);
       }
     }
-    this.#position = { clusterId: position.clusterId, revision, newest };
-    this.#lagLimitMs = firstLagLimitMs;
+    this.#position = { clusterId: position.clusterId, revision, newestEntry };
+    this.#lagLimitMs = initialLagLimitMs;
     this.#schedule.cancel('lag');
     this.#checkLagAfter(this.#lagLimitMs);
     listener.update({
@@ -310,14 +324,14 @@ export class EtcdMirror implements Disposable {
   }
 
   /** Replaces the watch at once by one on the member that the session uses now. */
-  #reopen(): void {
+  #reopenWatch(): void {
     if (this.#watch !== undefined) {
       this.#closeWatch();
       this.#schedule.after(0, () => void this.#connect(), 'connect');
     }
   }
 
-  #fail(watch: Watch, error: EtcdError): void {
+  #onWatchFailed(watch: Watch, error: EtcdError): void {
     if (watch !== this.#watch) {
       return;
     }
@@ -334,7 +348,7 @@ export class EtcdMirror implements Disposable {
     if (isConnectionFailure(error)) {
       watch.member.disconnect();
     }
-    this.#retry(error);
+    this.#reconnectAfterBackoff(error);
   }
 
   #closeWatch(): void {
@@ -346,7 +360,7 @@ export class EtcdMirror implements Disposable {
     watch?.stream.cancel();
   }
 
-  #retry(error: EtcdError): void {
+  #reconnectAfterBackoff(error: EtcdError): void {
     if (!this.#hasWarned && !this.#schedule.hasEnded) {
       this.#hasWarned = true;
       this.#options.runtime.logger.warn({ reason: reasonOf(error) }, 'lost the watch on etcd; reconnecting');

@@ -1,11 +1,14 @@
-/** The requests that the coordinator sends to etcd, and the entries in its responses. */
+/**
+ * Builds the range and transaction requests that `EtcdCoordinator` sends to etcd, and converts the entries in its responses. "Member" here
+ * means a server of the etcd cluster.
+ */
 import type { etcd } from '../proto/interface.ts';
 import type { CoordinatorChange, CoordinatorCondition, CoordinatorEntry } from './coordinator.ts';
 import type { EtcdMember, EtcdRequest, EtcdSession } from './etcd-session.ts';
 
-/** @param asked a `limit` of 0 means none */
+/** @param fields of the request; a `limit` of 0 means none */
 export function range(
-  asked: Pick<etcd.RangeRequest, 'key' | 'limit'> & Partial<etcd.RangeRequest>,
+  fields: Pick<etcd.RangeRequest, 'key' | 'limit'> & Partial<etcd.RangeRequest>,
 ): EtcdRequest<etcd.RangeResponse> {
   const request = {
     rangeEnd: Buffer.alloc(0),
@@ -13,12 +16,12 @@ export function range(
     countOnly: false,
     keysOnly: false,
     serializable: false,
-    ...asked,
+    ...fields,
   };
   return ({ kv }, ...call) => kv.range(request, ...call);
 }
 
-/** Finds a member that has a majority, with a minimal linearizable read. @throws as `EtcdSession.repeat` does */
+/** Finds a member that has a majority, with a minimal linearizable read. @throws as `EtcdSession.withFailover` does */
 export function findMember(session: EtcdSession, prefix: string): Promise<EtcdMember> {
   return session.repeat(async (to) => {
     await to.send(range({ key: Buffer.from(prefix), limit: 1n, countOnly: true }));

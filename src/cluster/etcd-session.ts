@@ -38,7 +38,7 @@ export class EtcdSession implements Disposable {
   readonly #runtime: Runtime;
   readonly #closing = new AbortController();
   /** The member that answered last. */
-  #current = 0;
+  #currentIndex = 0;
   /** Members that did not answer: until when to avoid them, and the error. */
   readonly #cooldowns = new Map<EtcdMember, { readonly untilMs: number; readonly error: EtcdError }>();
   #token: Promise<string | undefined> | undefined;
@@ -54,19 +54,19 @@ export class EtcdSession implements Disposable {
     if (addresses !== this.#addresses) {
       this.#replaceMembers(addresses);
     }
-    return this.#members[this.#current] as EtcdMember;
+    return this.#members[this.#currentIndex] as EtcdMember;
   }
 
   /** Keeps the connections to members that are still there. */
   #replaceMembers(addresses: readonly EtcdAddress[]): void {
     const before = this.#members;
-    const current = before[this.#current];
+    const current = before[this.#currentIndex];
     this.#addresses = addresses;
     this.#members = addresses.map((address) => {
       const name = addressName(address);
       return before.find((member) => member.name === name) ?? new EtcdMember(address, this.#runtime.clock);
     });
-    this.#current = Math.max(0, this.#members.indexOf(current as EtcdMember));
+    this.#currentIndex = Math.max(0, this.#members.indexOf(current as EtcdMember));
     for (const member of before.filter((known) => !this.#members.includes(known))) {
       member.disconnect();
       member.forRenewals.disconnect();
@@ -83,9 +83,9 @@ export class EtcdSession implements Disposable {
   /** Switches from a member to the next one, unless that has already happened. */
   switchFrom(member: EtcdMember): void {
     if (member === this.member) {
-      const following = this.#members.map((_, index) => (this.#current + 1 + index) % this.#members.length);
+      const following = this.#members.map((_, index) => (this.#currentIndex + 1 + index) % this.#members.length);
       const isUsable = (index: number) => !this.#isInCooldown(this.#members[index] as EtcdMember);
-      this.#current = following.find(isUsable) ?? (following[0] as number);
+      this.#currentIndex = following.find(isUsable) ?? (following[0] as number);
       this.#notifySwitch(member);
     }
   }
@@ -97,7 +97,7 @@ export class EtcdSession implements Disposable {
   }
 
   #notifySwitch(before: EtcdMember | undefined): void {
-    if (before !== this.#members[this.#current]) {
+    if (before !== this.#members[this.#currentIndex]) {
       for (const listener of this.#switchListeners) {
         listener();
       }
@@ -114,7 +114,7 @@ export class EtcdSession implements Disposable {
   }
 
   /** @param reasons errors of the members tried; avoided members are added */
-  #unavailable(reasons: ReadonlyMap<string, EtcdError>): QuorateError {
+  #unavailableError(reasons: ReadonlyMap<string, EtcdError>): QuorateError {
     const silent = [...this.#cooldowns].filter(([member]) => this.#isInCooldown(member));
     return etcdUnavailable(new Map([...silent.map(([{ name }, { error }]) => [name, error] as const), ...reasons]));
   }
@@ -133,7 +133,7 @@ export class EtcdSession implements Disposable {
       const { member } = this;
       const leftMs = endMs - clock.monotonicMs();
       if (leftMs <= 0) {
-        throw this.#unavailable(reasons);
+        throw this.#unavailableError(reasons);
       }
       try {
         return await this.attempt(
@@ -166,7 +166,7 @@ export class EtcdSession implements Disposable {
       reasons.set(member.name, error);
     }
     if (failureKind(error) !== 'elsewhere') {
-      throw this.#unavailable(reasons);
+      throw this.#unavailableError(reasons);
     }
     this.switchFrom(member);
   }
@@ -376,7 +376,7 @@ function addressName({ host, port }: Pick<EtcdAddress, 'host' | 'port'>): string
 export function etcdAddresses(settings: CoordinatorSettings): EtcdAddress[] {
   const texts = (settings.etcdEndpoints ?? '').split(',').flatMap((text) => text.trim() || []);
   if (texts.length === 0 || texts.length > maxEtcdMembers) {
-    throw invalid(
+    throw invalidEndpointsError(
       `expected 1 to ${maxEtcdMembers} addresses, got ${texts.length}`,
       'Separate the addresses by commas.',
     );
@@ -391,23 +391,26 @@ export function etcdAddresses(settings: CoordinatorSettings): EtcdAddress[] {
 
 function addressOf(text: string, settings: CoordinatorSettings): EtcdAddress {
   const { etcdCa, etcdCert, etcdKey, allowPlainText } = settings;
-  const secured = etcdCa !== undefined || etcdCert !== undefined;
-  const url = URL.parse(text.includes('://') ? text : `${secured ? 'https' : 'http'}://${text}`);
-  if (url === null || !isBare(url)) {
-    throw invalid(`invalid address ${JSON.stringify(text)}`, 'Use http://HOST:PORT or https://HOST:PORT.');
+  const hasTlsOptions = etcdCa !== undefined || etcdCert !== undefined;
+  const url = URL.parse(text.includes('://') ? text : `${hasTlsOptions ? 'https' : 'http'}://${text}`);
+  if (url === null || !hasOnlyHostAndPort(url)) {
+    throw invalidEndpointsError(
+      `invalid address ${JSON.stringify(text)}`,
+      'Use http://HOST:PORT or https://HOST:PORT.',
+    );
   }
   const host = url.hostname.replace(/^\[|\]$/g, '');
   // The URL parser drops the default port of the scheme, so the port is read from the text.
   const port = /:\d+\/?$/.test(text) ? Number(/:(\d+)\/?$/.exec(text)?.[1]) : defaultEtcdPort;
   if (url.protocol === 'https:') {
-    const paths = { caPath: absolute(etcdCa), certPath: absolute(etcdCert), keyPath: absolute(etcdKey) };
+    const paths = { caPath: absolutePath(etcdCa), certPath: absolutePath(etcdCert), keyPath: absolutePath(etcdKey) };
     return { host, port, security: { kind: 'tls', ...paths } };
   }
-  if (secured) {
-    throw invalid(`${text} does not use TLS, but TLS options are set`, 'Use https:// for that address.');
+  if (hasTlsOptions) {
+    throw invalidEndpointsError(`${text} does not use TLS, but TLS options are set`, 'Use https:// for that address.');
   }
   if (!allowPlainText && !isLoopback(host)) {
-    throw invalid(
+    throw invalidEndpointsError(
       `refusing to connect to ${host} without TLS`,
       'Use https:// addresses (and --etcd-ca), or allow it with --allow-plain-text.',
     );
@@ -415,16 +418,16 @@ function addressOf(text: string, settings: CoordinatorSettings): EtcdAddress {
   return { host, port, security: { kind: 'plain', beyondLoopback: allowPlainText } };
 }
 
-function isBare({ protocol, hostname, pathname, search, hash, username, password }: URL): boolean {
+function hasOnlyHostAndPort({ protocol, hostname, pathname, search, hash, username, password }: URL): boolean {
   const isHttp = protocol === 'http:' || protocol === 'https:';
   return isHttp && hostname !== '' && pathname.length <= 1 && `${search}${hash}${username}${password}` === '';
 }
 
-function invalid(what: string, hint: string): QuorateError {
+function invalidEndpointsError(what: string, hint: string): QuorateError {
   return new QuorateError('INVALID_ARGUMENT', `--etcd-endpoints: ${what}`, { hint });
 }
 
-function absolute(file: string | undefined): string | undefined {
+function absolutePath(file: string | undefined): string | undefined {
   return file === undefined ? undefined : path.resolve(file);
 }
 
@@ -437,10 +440,10 @@ function absolute(file: string | undefined): string | undefined {
 type FailureKind = 'authenticate' | 'elsewhere' | 'final';
 
 /** etcd reports some errors only as texts; these are from api/v3rpc/rpctypes/error.go. */
-const tokenTexts = /invalid auth token|revision of auth store is old|user name is empty/;
-const revisionTexts = /required revision (has been compacted|is a future revision)/;
-const notEnabledText = /authentication is not enabled/;
-const finalTexts = /permission denied|invalid user ID or password|database space exceeded/;
+const invalidTokenPattern = /invalid auth token|revision of auth store is old|user name is empty/;
+const missingRevisionPattern = /required revision (has been compacted|is a future revision)/;
+const authenticationOffPattern = /authentication is not enabled/;
+const finalErrorPattern = /permission denied|invalid user ID or password|database space exceeded/;
 const finalStatuses: ReadonlySet<number> = new Set([status.INVALID_ARGUMENT, status.UNIMPLEMENTED]);
 
 const hints: readonly (readonly [text: RegExp, hint: string])[] = [
@@ -464,20 +467,20 @@ export function failureKind(error: EtcdError): FailureKind {
   if (error instanceof QuorateError) {
     return 'elsewhere';
   }
-  if (tokenTexts.test(error.details)) {
+  if (invalidTokenPattern.test(error.details)) {
     return 'authenticate';
   }
-  const isFinal = finalTexts.test(error.details) || finalStatuses.has(error.code) || isTooLarge(error);
+  const isFinal = finalErrorPattern.test(error.details) || finalStatuses.has(error.code) || isTooLarge(error);
   return isFinal ? 'final' : 'elsewhere';
 }
 
 /** Whether etcd has compacted the requested revision, or has not reached it. */
 export function isRevisionMissing(error: EtcdError): boolean {
-  return !(error instanceof QuorateError) && revisionTexts.test(error.details);
+  return !(error instanceof QuorateError) && missingRevisionPattern.test(error.details);
 }
 
 function isAuthenticationOff(error: EtcdError): boolean {
-  return !(error instanceof QuorateError) && notEnabledText.test(error.details);
+  return !(error instanceof QuorateError) && authenticationOffPattern.test(error.details);
 }
 
 /** Whether the response exceeds the limit of this client. */

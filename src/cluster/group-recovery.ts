@@ -1,4 +1,8 @@
-/** Commands that rewrite all groups of a coordinator. */
+/**
+ * Operations that rewrite all failover groups in the coordinator (the store that records their members and primaries): continuing with one
+ * surviving node, withdrawing the votes of a node whose disk was rolled back, and moving to another coordinator. A learner is a member of a
+ * group that is still copying its database, and has no vote.
+ */
 import { isQuorateError, QuorateError } from '../errors/interface.ts';
 import { mapConcurrently, type Runtime } from '../runtime/interface.ts';
 import type { Coordinator } from './coordinator.ts';
@@ -28,7 +32,7 @@ export async function continueAlone(
   nodeId: string,
   remembered: readonly GroupConfig[] = [],
 ): Promise<Recovery> {
-  // `create` changes no group that still exists.
+  // `GroupStore.create` changes no group that still exists.
   await mapConcurrently(remembered, maxConcurrentChanges, (config) =>
     new GroupStore(coordinator, config.database).create(config, nodeId),
   );
@@ -48,17 +52,20 @@ export async function continueAlone(
   };
 }
 
-/** Makes a node a learner in all groups in which it has a vote; see `GroupStore.withdrawVote`. Returns their names. */
+/**
+ * Makes a node a learner in all groups in which it has a vote; its disk was rolled back, so it may have lost acknowledged writes. Returns
+ * their names.
+ */
 export async function withdrawVotes(coordinator: Coordinator, nodeId: string): Promise<readonly string[]> {
   const names = await groupNames(coordinator);
   const changed = await mapConcurrently(names, maxConcurrentChanges, (name) =>
-    new GroupStore(coordinator, name).withdrawVote(nodeId).catch(unlessUnreadable),
+    new GroupStore(coordinator, name).withdrawVote(nodeId).catch(skipUnreadableGroup),
   );
   return names.filter((_, index) => changed[index]);
 }
 
 /** Nobody can vote in a group whose entries cannot be read, so it must not keep a node out of the others. */
-function unlessUnreadable(error: unknown): false {
+function skipUnreadableGroup(error: unknown): false {
   if (isQuorateError(error) && error.code === 'DATABASE_CORRUPT') {
     return false;
   }
@@ -83,10 +90,10 @@ export async function moveGroups(from: Coordinator, to: Coordinator, { random }:
   }
   const databases = await groupNames(from);
   await mapConcurrently(databases, maxConcurrentChanges, async (database) => {
-    const former = new GroupStore(from, database);
-    const closed = await former.close();
+    const oldStore = new GroupStore(from, database);
+    const closed = await oldStore.close();
     if (closed !== undefined) {
-      await new GroupStore(to, database).continue(closed, await former.decisions());
+      await new GroupStore(to, database).continue(closed, await oldStore.decisions());
     }
   });
   return databases;

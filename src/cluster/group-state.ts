@@ -1,20 +1,24 @@
-/** The format of a group's entries in the coordinator. */
+/**
+ * The stored format of a failover group in the coordinator (etcd or a shared folder), and its parsing. A group has these keys under
+ * `groups/DATABASE/`: `config` (members and rules), `term` (written when a node acquires the primary role), `leader` (the primary and its
+ * lease or heartbeat) and `planned` (a switchover in progress).
+ */
 import * as v from 'valibot';
 import { QuorateError } from '../errors/interface.ts';
 import type { CoordinatorEntry } from './coordinator.ts';
 import type { GroupConfig, LeaderEntry, PlannedSwitch } from './types.ts';
 
 const count = v.pipe(v.number(), v.safeInteger(), v.minValue(0));
-const text = v.pipe(v.string(), v.maxLength(1_000));
+const textSchema = v.pipe(v.string(), v.maxLength(1_000));
 
 /** Members rewrite the configuration of their group. The objects are loose to keep the fields of later versions. */
 const memberSchema = v.looseObject({
-  nodeId: text,
-  name: text,
-  host: text,
+  nodeId: textSchema,
+  name: textSchema,
+  host: textSchema,
   port: count,
-  httpUrl: text,
-  zone: text,
+  httpUrl: textSchema,
+  zone: textSchema,
   priority: v.pipe(v.number(), v.safeInteger()),
   nofailover: v.boolean(),
   nosync: v.boolean(),
@@ -23,7 +27,7 @@ const memberSchema = v.looseObject({
   hasForgotten: v.optional(v.boolean()),
 });
 
-const levelSchema = v.variant('kind', [
+const ackLevelSchema = v.variant('kind', [
   v.looseObject({ kind: v.literal('async') }),
   v.looseObject({ kind: v.literal('sync'), acks: count }),
   v.looseObject({ kind: v.literal('quorum') }),
@@ -32,12 +36,12 @@ const levelSchema = v.variant('kind', [
 
 /** The configuration of a group, as it is stored. */
 export const configSchema = v.looseObject({
-  database: text,
-  databaseId: text,
+  database: textSchema,
+  databaseId: textSchema,
   termBase: count,
   members: v.pipe(v.array(memberSchema), v.maxLength(100)),
   acks: v.looseObject({
-    level: levelSchema,
+    level: ackLevelSchema,
     whenShort: v.picklist(['block', 'degrade']),
     degradeAfterMs: v.number(),
     timeoutMs: v.number(),
@@ -49,8 +53,12 @@ export const configSchema = v.looseObject({
   moved: v.optional(v.object({ automatic: v.boolean(), termBase: count })),
 });
 
+/**
+ * The `leader` entry of a primary that renews its role by rewriting it. `tipTxId` is the last transaction of its log, and `idleAt` its last
+ * position if it has resigned because nobody uses the database.
+ */
 const heartbeatSchema = v.object({
-  nodeId: text,
+  nodeId: textSchema,
   term: count,
   tipTxId: count,
   startTxId: v.optional(count),
@@ -65,8 +73,8 @@ const heartbeatSchema = v.object({
  * replace a primary whose lease holds. The commit that acquires a role cannot know its own revision, so it stores `termBase`, to which
  * that revision is added; later commits store `term`.
  */
-const nodeLeaseSchema = v.object({
-  nodeId: text,
+const nodeLeaseEntrySchema = v.object({
+  nodeId: textSchema,
   lease: v.object({ leaseMs: count, epoch: count }),
   term: v.optional(count),
   termBase: v.optional(count, 0),
@@ -74,16 +82,23 @@ const nodeLeaseSchema = v.object({
   atMs: v.number(),
 });
 
-export type NodeLeaseEntry = v.InferInput<typeof nodeLeaseSchema>;
+export type NodeLeaseEntry = v.InferInput<typeof nodeLeaseEntrySchema>;
 
-const leaderSchema = v.union([nodeLeaseSchema, heartbeatSchema]);
-const switchSchema = v.object({ from: text, to: text, txId: count, untilMs: v.number(), reason: v.optional(text) });
+const leaderSchema = v.union([nodeLeaseEntrySchema, heartbeatSchema]);
+const plannedSwitchSchema = v.object({
+  from: textSchema,
+  to: textSchema,
+  txId: count,
+  untilMs: v.number(),
+  reason: v.optional(textSchema),
+});
 
 /** State of one group in the coordinator, at one revision. */
 export interface GroupState {
   readonly config: GroupConfig | undefined;
   /** Absent until a new primary has written it. */
   readonly leader: LeaderEntry | undefined;
+  /** The switchover in progress, if any. */
   readonly planned: PlannedSwitch | undefined;
   /** When each entry was last changed; 0 if it does not exist. */
   readonly revisions: Readonly<Record<StateKey, number>>;
@@ -122,7 +137,7 @@ export function groupStateOf(entries: GroupEntries): GroupState {
   return {
     config: config && deleted ? { ...config, deleted } : config,
     leader: leaderOf(entries.get('leader')),
-    planned: parseOnce(switchSchema, entries.get('planned')),
+    planned: parseOnce(plannedSwitchSchema, entries.get('planned')),
     revisions: {
       config: revision('config'),
       leader: revision('leader'),

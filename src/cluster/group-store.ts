@@ -1,3 +1,8 @@
+/**
+ * Reads and changes one failover group in the coordinator (etcd or a shared folder), by commits that are conditional on the revisions last
+ * observed. A failover group is the set of copies of one database (its members) that elect a primary. A learner is a member that is still
+ * copying and has no vote; a witness votes but has no data.
+ */
 import { isDeepStrictEqual } from 'node:util';
 import { assertInvariant, QuorateError } from '../errors/interface.ts';
 import type { ClusterMap } from './cluster-map.ts';
@@ -42,12 +47,12 @@ export class GroupStore {
   readonly #prefix: string;
   readonly #indexKey: string;
   readonly #database: string;
-  readonly #shared: SharedByGroups | undefined;
+  readonly #nodeServices: SharedByGroups | undefined;
 
-  constructor(coordinator: Coordinator, database: string, shared?: SharedByGroups) {
+  constructor(coordinator: Coordinator, database: string, nodeServices?: SharedByGroups) {
     this.#coordinator = coordinator;
     this.#database = database;
-    this.#shared = shared;
+    this.#nodeServices = nodeServices;
     this.#prefix = `${groupsPrefix}${database}/`;
     this.#indexKey = indexPrefix + database;
   }
@@ -57,87 +62,92 @@ export class GroupStore {
    * @throws QuorateError COORDINATOR_UNAVAILABLE, like all other calls; DATABASE_CORRUPT for an unreadable value
    */
   async read(): Promise<GroupState> {
-    if (this.#shared !== undefined) {
-      return await this.#shared.map.read(this.#database);
+    if (this.#nodeServices !== undefined) {
+      return await this.#nodeServices.map.read(this.#database);
     }
     const { entries } = await this.#coordinator.list(this.#prefix);
     return groupStateOf(new Map(entries.map((entry) => [splitGroupKey(entry.key).name, entry])));
   }
 
   /**
-   * Acquires the primary role if the group has not changed since `seen`. Returns the revision, or undefined if another member
+   * Acquires the primary role if the group has not changed since `observed`. Returns the revision, or undefined if another member
    * was faster.
    * @param termBase replaces that of the group
    * @param withLease names the lease of the node; without it, the primary must send heartbeats
    */
   async acquire(
-    seen: GroupState,
+    observed: GroupState,
     nodeId: string,
     termBase: number,
     withLease?: Pick<NodeLeaseEntry, 'lease' | 'tipTxId' | 'atMs'>,
   ): Promise<number | undefined> {
     const conditions = [
-      this.#unchanged('leader', seen),
-      this.#unchanged('term', seen),
-      this.#unchanged('config', seen),
+      this.#unchangedCondition('leader', observed),
+      this.#unchangedCondition('term', observed),
+      this.#unchangedCondition('config', observed),
     ];
     const { done, revision } = await this.#coordinator.commit(conditions, [
-      this.#change('term', { nodeId }),
+      this.#changeOf('term', { nodeId }),
       // Without a node lease, the entry is deleted here. The first heartbeat writes it, once the term is known.
-      this.#change('leader', withLease && { ...withLease, nodeId, termBase }),
-      this.#change('planned', undefined),
-      ...(seen.config === undefined || seen.config.termBase === termBase
+      this.#changeOf('leader', withLease && { ...withLease, nodeId, termBase }),
+      this.#changeOf('planned', undefined),
+      ...(observed.config === undefined || observed.config.termBase === termBase
         ? []
-        : this.#configChanges({ ...seen.config, termBase })),
+        : this.#configChanges({ ...observed.config, termBase })),
     ]);
     return done ? revision : undefined;
   }
 
   /**
-   * Puts a running term under the lease of its node, if the role has not changed since `seen`. Rewriting `term` fences heartbeats that
+   * Puts a running term under the lease of its node, if the role has not changed since `observed`. Rewriting `term` fences heartbeats that
    * are still on their way: one of them would replace the entry. Returns the revision that stands for the term from now on.
    */
-  async attachLease(seen: GroupState, entry: NodeLeaseEntry): Promise<number | undefined> {
+  async attachLease(observed: GroupState, entry: NodeLeaseEntry): Promise<number | undefined> {
     const { done, revision } = await this.#coordinator.commit(
-      [this.#unchanged('leader', seen), this.#unchanged('term', seen)],
-      [this.#change('term', { nodeId: entry.nodeId }), this.#change('leader', entry)],
+      [this.#unchangedCondition('leader', observed), this.#unchangedCondition('term', observed)],
+      [this.#changeOf('term', { nodeId: entry.nodeId }), this.#changeOf('leader', entry)],
     );
     return done ? revision : undefined;
   }
 
   /** Sends a heartbeat as the primary that acquired its role at a revision. @throws QuorateError LEASE_LOST */
   async heartbeat(acquiredRevision: number, heartbeat: LeaderEntry): Promise<void> {
-    const change = this.#change('leader', heartbeat);
-    if (this.#shared === undefined) {
-      await this.#asLeader(acquiredRevision, [change]);
+    const change = this.#changeOf('leader', heartbeat);
+    if (this.#nodeServices === undefined) {
+      await this.#commitAsPrimary(acquiredRevision, [change]);
     } else {
-      requireDone(await this.#shared.heartbeats.add(this.#stillPrimary(acquiredRevision), change));
+      requireCommitted(await this.#nodeServices.heartbeats.add(this.#stillPrimaryCondition(acquiredRevision), change));
     }
   }
 
   /** Sends the batched heartbeats of this node at once. */
   flush(): void {
-    this.#shared?.heartbeats.flush();
+    this.#nodeServices?.heartbeats.flush();
   }
 
   /** Gives up the primary role, for a given member or for any. @throws QuorateError LEASE_LOST */
   async resign(acquiredRevision: number, last: LeaderEntry, planned?: PlannedSwitch): Promise<void> {
     const entry: LeaderEntry = { ...last, lease: undefined, resigned: true };
-    await this.#asLeader(acquiredRevision, [this.#change('leader', entry), this.#change('planned', planned)]);
+    await this.#commitAsPrimary(acquiredRevision, [
+      this.#changeOf('leader', entry),
+      this.#changeOf('planned', planned),
+    ]);
   }
 
   /**
    * Changes the group as its primary.
    * @throws QuorateError LEASE_LOST if this node is not primary any more, or the group has changed
    */
-  async configure(acquiredRevision: number, seen: GroupState, config: GroupConfig): Promise<void> {
-    await this.#asLeader(acquiredRevision, this.#configChanges(config), [this.#unchanged('config', seen)]);
+  async configure(acquiredRevision: number, observed: GroupState, config: GroupConfig): Promise<void> {
+    await this.#commitAsPrimary(acquiredRevision, this.#configChanges(config), [
+      this.#unchangedCondition('config', observed),
+    ]);
   }
 
   /** Changes settings that do not need a primary: addresses, a pause. Returns false if the group has changed meanwhile. */
-  async amend(seen: GroupState, config: GroupConfig): Promise<boolean> {
+  async amend(observed: GroupState, config: GroupConfig): Promise<boolean> {
     const { done } = await this.#coordinator.commit(
-      [this.#unchanged('config', seen), this.#unchanged('term', seen)],
+      [this.#unchangedCondition('config', observed), this.#unchangedCondition('term', observed)],
       this.#configChanges(config),
     );
     return done;
@@ -148,15 +158,15 @@ export class GroupStore {
    * at once: a node that restarts at a new address usually races with its own election, and nobody reaches it until its entry has changed.
    * Returns false if the entry itself has changed meanwhile, or after `maxAmendAttempts`.
    */
-  async amendMember(seen: GroupState, listed: GroupMember, present: GroupMember): Promise<boolean> {
+  async amendMember(observed: GroupState, oldEntry: GroupMember, newEntry: GroupMember): Promise<boolean> {
     for (let attempt = 0; attempt < maxAmendAttempts; attempt += 1) {
-      const state = attempt === 0 ? seen : await this.read();
+      const state = attempt === 0 ? observed : await this.read();
       const { config } = state;
-      const index = config?.members.findIndex((member) => isDeepStrictEqual(member, listed)) ?? -1;
+      const index = config?.members.findIndex((member) => isDeepStrictEqual(member, oldEntry)) ?? -1;
       if (config === undefined || config.deleted || index < 0) {
         return false;
       }
-      if (await this.amend(state, { ...config, members: config.members.with(index, present) })) {
+      if (await this.amend(state, { ...config, members: config.members.with(index, newEntry) })) {
         return true;
       }
     }
@@ -164,15 +174,15 @@ export class GroupStore {
   }
 
   /**
-   * Creates the group with its first member as primary. Returns the revision, or undefined if a group other than `former` exists.
-   * @param former a group that this one replaces, because its database is deleted
+   * Creates the group with its first member as primary. Returns the revision, or undefined if a group other than `replacedGroup` exists.
+   * @param replacedGroup a group that this one replaces, because its database is deleted
    */
-  async create(config: GroupConfig, nodeId: string, former?: GroupState): Promise<number | undefined> {
+  async create(config: GroupConfig, nodeId: string, replacedGroup?: GroupState): Promise<number | undefined> {
     const { done, revision } = await this.#coordinator.commit(
-      stateKeys.map((name) => ({ key: this.#prefix + name, changedRevision: former?.revisions[name] ?? 0 })),
+      stateKeys.map((name) => ({ key: this.#prefix + name, changedRevision: replacedGroup?.revisions[name] ?? 0 })),
       [
-        ...[this.#change('config', config), this.#change('term', { nodeId })],
-        ...[this.#change('leader', undefined), this.#change('planned', undefined)],
+        ...[this.#changeOf('config', config), this.#changeOf('term', { nodeId })],
+        ...[this.#changeOf('leader', undefined), this.#changeOf('planned', undefined)],
         { key: this.#prefix + deletionMark, value: undefined },
         { key: this.#indexKey, value: '' },
       ],
@@ -197,10 +207,10 @@ export class GroupStore {
       // Members of earlier versions do not know `moved`. Turning off automatic failover keeps them from electing a primary here.
       const failover = { ...config.failover, automatic: false };
       await this.#coordinator.commit(
-        [this.#unchanged('config', state), this.#unchanged('term', state)],
+        [this.#unchangedCondition('config', state), this.#unchangedCondition('term', state)],
         [
           ...this.#configChanges({ ...config, moved, failover }),
-          ...[this.#change('term', { nodeId: '' }), this.#change('planned', undefined)],
+          ...[this.#changeOf('term', { nodeId: '' }), this.#changeOf('planned', undefined)],
         ],
       );
     }
@@ -215,20 +225,20 @@ export class GroupStore {
     const { automatic, termBase } = config.moved;
     const next = { ...config, moved: undefined, termBase, failover: { ...config.failover, automatic } };
     for (;;) {
-      const here = await this.read();
-      if (here.config !== undefined && here.config.moved === undefined) {
-        if (here.config.databaseId === config.databaseId) {
+      const existing = await this.read();
+      if (existing.config !== undefined && existing.config.moved === undefined) {
+        if (existing.config.databaseId === config.databaseId) {
           return;
         }
         throw new QuorateError('GROUP_EXISTS', `the other coordinator has a group ${config.database} already`);
       }
       await this.#coordinator.commit(
-        stateKeys.map((name) => this.#unchanged(name, here)),
+        stateKeys.map((name) => this.#unchangedCondition(name, existing)),
         [
           ...this.#configChanges(next),
-          this.#change('term', { nodeId: leader?.nodeId ?? '' }),
+          this.#changeOf('term', { nodeId: leader?.nodeId ?? '' }),
           // Epochs mean nothing in another coordinator. Epoch 0 has ended everywhere, so idle groups stay idle until they are used.
-          this.#change('leader', leader && { ...leader, lease: leader.lease && { ...leader.lease, epoch: 0 } }),
+          this.#changeOf('leader', leader && { ...leader, lease: leader.lease && { ...leader.lease, epoch: 0 } }),
           { key: this.#prefix + journalKey, value: JSON.stringify(decisions) },
           { key: this.#indexKey, value: '' },
         ],
@@ -238,9 +248,9 @@ export class GroupStore {
 
   /**
    * Removes all members but one, without asking them. Returns false if that one does not have the data.
-   * @param copyId id of the database in its folder, if it has one. The copy of a learner may lag, but it is all that remains
+   * @param localDatabaseId id of the database in its folder, if it has one. The copy of a learner may lag, but it is all that remains
    */
-  async keepOnly(nodeId: string, copyId: string | undefined): Promise<boolean> {
+  async keepOnly(nodeId: string, localDatabaseId: string | undefined): Promise<boolean> {
     for (;;) {
       const state = await this.read();
       const { config, revisions } = state;
@@ -248,17 +258,21 @@ export class GroupStore {
       if (config === undefined || self === undefined) {
         return false;
       }
-      if (self.witness || (self.learner && copyId !== config.databaseId)) {
+      if (self.witness || (self.learner && localDatabaseId !== config.databaseId)) {
         return false;
       }
       const members = [{ ...withVote(self), nofailover: false, nosync: false }];
       const termBase = config.termBase + revisions.term + unknownTerms;
       const acks = withoutFixedAcks(config);
       const { done } = await this.#coordinator.commit(
-        [this.#unchanged('config', state), this.#unchanged('term', state)],
+        [this.#unchangedCondition('config', state), this.#unchangedCondition('term', state)],
         [
           ...this.#configChanges({ ...config, members, termBase, acks }),
-          ...[this.#change('term', { nodeId }), this.#change('leader', undefined), this.#change('planned', undefined)],
+          ...[
+            this.#changeOf('term', { nodeId }),
+            this.#changeOf('leader', undefined),
+            this.#changeOf('planned', undefined),
+          ],
         ],
       );
       if (done) {
@@ -294,8 +308,8 @@ export class GroupStore {
   /**
    * Turns a member that has lost acknowledged writes and promises into a learner. Returns whether the group has changed.
    *
-   * This needs no primary, because elections need as many answers as before (`promotionNumbers`). The only member with data keeps its vote,
-   * because nobody else could ever promote it.
+   * This needs no primary, because elections need as many answers as before (`computeQuorumSizes`). The only member with data keeps its
+   * vote, because nobody else could ever promote it.
    */
   async withdrawVote(nodeId: string): Promise<boolean> {
     for (;;) {
@@ -340,10 +354,10 @@ export class GroupStore {
 
   /** Deletes the group. */
   async remove(acquiredRevision: number): Promise<void> {
-    await this.#asLeader(acquiredRevision, this.#removal);
+    await this.#commitAsPrimary(acquiredRevision, this.#removalChanges);
   }
 
-  get #removal(): readonly CoordinatorChange[] {
+  get #removalChanges(): readonly CoordinatorChange[] {
     const keys = [...[...stateKeys, deletionMark, journalKey].map((name) => this.#prefix + name), this.#indexKey];
     return keys.map((key) => ({ key, value: undefined }));
   }
@@ -360,39 +374,41 @@ export class GroupStore {
       if (!config?.deleted || others.length === config.members.length) {
         return false;
       }
-      const changes = others.length === 0 ? this.#removal : this.#configChanges({ ...config, members: others });
-      if ((await this.#coordinator.commit([this.#unchanged('config', state)], changes)).done) {
+      const changes = others.length === 0 ? this.#removalChanges : this.#configChanges({ ...config, members: others });
+      if ((await this.#coordinator.commit([this.#unchangedCondition('config', state)], changes)).done) {
         return true;
       }
     }
   }
 
-  async #asLeader(
+  async #commitAsPrimary(
     acquiredRevision: number,
     changes: readonly CoordinatorChange[],
     conditions: readonly CoordinatorCondition[] = [],
   ): Promise<void> {
-    requireDone(await this.#coordinator.commit([this.#stillPrimary(acquiredRevision), ...conditions], changes));
+    requireCommitted(
+      await this.#coordinator.commit([this.#stillPrimaryCondition(acquiredRevision), ...conditions], changes),
+    );
   }
 
   #configChanges(config: GroupConfig): readonly CoordinatorChange[] {
     if (!config.deleted) {
-      return [this.#change('config', config)];
+      return [this.#changeOf('config', config)];
     }
     // Without automatic failover, members that do not know of the deletion elect no primary.
     const failover = { ...config.failover, automatic: false };
-    return [this.#change('config', { ...config, failover }), { key: this.#prefix + deletionMark, value: '' }];
+    return [this.#changeOf('config', { ...config, failover }), { key: this.#prefix + deletionMark, value: '' }];
   }
 
-  #stillPrimary(acquiredRevision: number): CoordinatorCondition {
+  #stillPrimaryCondition(acquiredRevision: number): CoordinatorCondition {
     return { key: `${this.#prefix}term`, changedRevision: acquiredRevision };
   }
 
-  #unchanged(name: StateKey, { revisions }: GroupState): CoordinatorCondition {
+  #unchangedCondition(name: StateKey, { revisions }: GroupState): CoordinatorCondition {
     return { key: this.#prefix + name, changedRevision: revisions[name] };
   }
 
-  #change(name: StateKey, value: object | undefined): CoordinatorChange {
+  #changeOf(name: StateKey, value: object | undefined): CoordinatorChange {
     return { key: this.#prefix + name, value: value && JSON.stringify(value) };
   }
 }
@@ -403,7 +419,7 @@ function withoutFixedAcks({ acks }: GroupConfig): GroupConfig['acks'] {
 }
 
 /** @throws QuorateError LEASE_LOST */
-function requireDone({ done }: CommitAnswer): void {
+function requireCommitted({ done }: CommitAnswer): void {
   if (!done) {
     throw new QuorateError('LEASE_LOST', 'another node has become primary, or the group has changed', {
       hint: 'Check the group with: quorate group list',

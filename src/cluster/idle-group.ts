@@ -1,3 +1,7 @@
+/**
+ * Closes and wakes a database that no member of its failover group uses. Such a database is called idle; closing it lets a node have
+ * thousands.
+ */
 import { isDeepStrictEqual } from 'node:util';
 import { asQuorateError } from '../errors/interface.ts';
 import { answerInTime, type Runtime } from '../runtime/interface.ts';
@@ -9,13 +13,14 @@ interface IdleGroupOptions {
   readonly database: string;
   readonly nodeId: string;
   readonly peers: GroupPeers;
+  /** This node's copy of the database; undefined on a witness, which votes but has no data. */
   readonly local: MemberDatabase | undefined;
   readonly runtime: Runtime;
   readonly onIdle?: (() => void) | undefined;
 }
 
 /** Milliseconds for a member to say whether it uses the database. */
-const useLimitMs = 1_000;
+const usageQueryTimeoutMs = 1_000;
 
 /**
  * Whether the primary of a group must resign when its database closes, although it has a node lease. If writes need no replica, another
@@ -37,7 +42,7 @@ export class IdleGroup {
    * Whether this member has known a primary since its database was opened. If not, a request has opened the database and needs a primary,
    * so it must not be closed again.
    */
-  #wasAwake = false;
+  #hasKnownPrimary = false;
   #isClosing = false;
 
   constructor(options: IdleGroupOptions) {
@@ -50,20 +55,20 @@ export class IdleGroup {
   }
 
   markAwake(): void {
-    this.#wasAwake = true;
+    this.#hasKnownPrimary = true;
   }
 
   /** Cancels the closing of the database. Returns false if it was not being closed. */
   resume(): boolean {
     const wasClosing = this.#isClosing;
-    this.#wasAwake &&= !wasClosing;
+    this.#hasKnownPrimary &&= !wasClosing;
     this.#isClosing = false;
     return wasClosing;
   }
 
   /** Call this when the database was opened. */
   opened(): void {
-    this.#wasAwake = false;
+    this.#hasKnownPrimary = false;
     this.#isClosing = false;
   }
 
@@ -73,7 +78,7 @@ export class IdleGroup {
     const idleAt = state.leader?.idleAt;
     if (onIdle === undefined || idleAt === undefined || local?.isOpen !== true) {
       this.#isClosing = false;
-    } else if (!this.#isClosing && this.#wasAwake && isDeepStrictEqual(local.position()?.durable, idleAt)) {
+    } else if (!this.#isClosing && this.#hasKnownPrimary && isDeepStrictEqual(local.position()?.durable, idleAt)) {
       this.#isClosing = true;
       onIdle();
     }
@@ -85,7 +90,7 @@ export class IdleGroup {
     const { peers, database, nodeId, runtime } = this.#options;
     const isUsedBy = async (member: GroupMember) => {
       const call = peers.ask(member, database, 'status');
-      const answer = answerInTime(runtime.timers, useLimitMs, `the answer of ${member.name}`, call);
+      const answer = answerInTime(runtime.timers, usageQueryTimeoutMs, `the answer of ${member.name}`, call);
       // A member that does not answer counts as not using the database, and wakes the group when it needs it. Earlier versions send no
       // `unusedMs`, and always count as using it.
       return await answer.then((view) => (view.unusedMs ?? 0) < unusedMs).catch(() => false);

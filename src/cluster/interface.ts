@@ -30,7 +30,7 @@ export { type EtcdInvitation, storeBegin } from './managed-etcd/member-file.ts';
 export type { ManagedEtcdOptions } from './managed-etcd/member-options.ts';
 export { type CloseRule, Membership, type MembershipOptions } from './membership.ts';
 export { NodeCoordination } from './node-coordination.ts';
-export type { SwitchoverReport } from './primary-term.ts';
+export type { SwitchoverReport, SwitchoverRequest } from './primary-term.ts';
 export {
   type Candidate,
   checkConfig,

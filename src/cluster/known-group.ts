@@ -1,3 +1,8 @@
+/**
+ * One member's cached state of its failover group. It normally comes from the map, the node's watched copy of the coordinator, and is read
+ * from the coordinator directly where a stale state would do harm. A primary keeps its role either by heartbeats for this group alone, or
+ * under a node lease that covers many groups.
+ */
 import { answerInTime, type Runtime } from '../runtime/interface.ts';
 import type { GroupState } from './group-state.ts';
 import type { GroupStore } from './group-store.ts';
@@ -21,15 +26,15 @@ const defaultLeaseMs = 1_500;
 /** What one member knows about its group from the coordinator, and whether the primary there can still have a lease. */
 export class KnownGroup {
   readonly #options: KnownGroupOptions;
-  readonly #watch: LeaderWatch;
+  readonly #heartbeatWatch: LeaderWatch;
   #state: GroupState | undefined;
-  /** Number of calls of `expectChange`, and how many of them a direct read has covered since. */
+  /** Number of calls of `markStale`, and how many of them a direct read has covered since. */
   #expectedChanges = 0;
-  #readChanges = 0;
+  #changesCoveredByRead = 0;
 
   constructor(options: KnownGroupOptions) {
     this.#options = options;
-    this.#watch = new LeaderWatch(options.runtime.clock);
+    this.#heartbeatWatch = new LeaderWatch(options.runtime.clock);
   }
 
   /** Undefined until it was loaded. */
@@ -51,8 +56,8 @@ export class KnownGroup {
     this.#expectedChanges += 1;
   }
 
-  get #mustRead(): boolean {
-    return this.#readChanges < this.#expectedChanges;
+  get #needsDirectRead(): boolean {
+    return this.#changesCoveredByRead < this.#expectedChanges;
   }
 
   /** Asks the coordinator. @throws QuorateError COORDINATOR_UNAVAILABLE, UNAVAILABLE, DATABASE_CORRUPT */
@@ -61,40 +66,40 @@ export class KnownGroup {
     const limitMs = (this.#state?.config?.failover.leaseMs ?? defaultLeaseMs) + coordination.slackMs;
     const expectedChanges = this.#expectedChanges;
     const state = await answerInTime(runtime.timers, limitMs, 'the coordinator', store.read());
-    this.#readChanges = expectedChanges;
-    return this.#accept(state);
+    this.#changesCoveredByRead = expectedChanges;
+    return this.#recordState(state);
   }
 
   /**
    * Returns the state from the map, or undefined until the map is loaded. Reads from the coordinator instead where a stale map would do
    * harm: make this node leave its group, or give up a primary that still sends heartbeats.
    * @param termRevision the revision of the term in which this member is primary, if it is
-   * @throws QuorateError as `read` does
+   * @throws QuorateError as `readFromCoordinator` does
    */
   async load(termRevision: number | undefined): Promise<GroupState | undefined> {
     const { map } = this.#options.coordination;
-    if (!map.isLoaded && !this.#mustRead && this.#state === undefined) {
+    if (!map.isLoaded && !this.#needsDirectRead && this.#state === undefined) {
       return undefined;
     }
-    if (!map.isLoaded || this.#mustRead || map.mayBeStale(this.#options.database)) {
+    if (!map.isLoaded || this.#needsDirectRead || map.mayBeStale(this.#options.database)) {
       return await this.read();
     }
     const state = map.group(this.#options.database);
     if (this.#selfIn(state) === undefined || state.revisions.term < (termRevision ?? 0)) {
       return await this.read();
     }
-    this.#accept(state);
-    return termRevision === undefined && this.#seemsExpired ? await this.read() : state;
+    this.#recordState(state);
+    return termRevision === undefined && this.#heartbeatSeemsExpired ? await this.read() : state;
   }
 
-  #accept(state: GroupState): GroupState {
-    this.#watch.observe(state);
+  #recordState(state: GroupState): GroupState {
+    this.#heartbeatWatch.observe(state);
     this.#state = state;
     return state;
   }
 
   /** Whether the map shows no recent heartbeat. A broken watch looks the same, so only a direct read can confirm the expiry. */
-  get #seemsExpired(): boolean {
+  get #heartbeatSeemsExpired(): boolean {
     return this.heartbeatLeftMs <= 0 && this.#options.isActive();
   }
 
@@ -102,7 +107,7 @@ export class KnownGroup {
   get heartbeatLeftMs(): number {
     const { config, leader } = this.#state ?? {};
     const isExpected = config !== undefined && leader?.lease === undefined && leader?.resigned !== true;
-    return isExpected ? config.failover.leaseMs - this.#watch.silentMs : Infinity;
+    return isExpected ? config.failover.leaseMs - this.#heartbeatWatch.silentMs : Infinity;
   }
 
   /**
@@ -126,7 +131,7 @@ export class KnownGroup {
   get silentMs(): number {
     const { leader } = this.#state ?? {};
     return leader?.lease === undefined
-      ? this.#watch.silentMs
+      ? this.#heartbeatWatch.silentMs
       : this.#options.coordination.monitor.silentMs({ nodeId: leader.nodeId, leaseMs: leader.lease.leaseMs });
   }
 }

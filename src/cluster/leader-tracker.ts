@@ -1,3 +1,4 @@
+/** Tracks which member of a failover group is its primary ("leader" means the same), and how long ago that primary sent a heartbeat. */
 import { type Clock, Schedule, type Timers } from '../runtime/interface.ts';
 import type { GroupState } from './group-state.ts';
 import type { GroupMember } from './types.ts';
@@ -16,7 +17,7 @@ export class LeaderTracker implements Disposable {
   readonly #schedule: Schedule;
   readonly #onChange: (leader: KnownLeader | undefined) => void;
   #leader: KnownLeader | undefined;
-  #gone = new AbortController();
+  #goneController = new AbortController();
   /** Ends the grace period of the previous primary. */
   #endGracePeriod: (() => void) | undefined;
 
@@ -37,7 +38,7 @@ export class LeaderTracker implements Disposable {
     if (isNew && before !== undefined) {
       this.#startGracePeriod(graceMs);
     }
-    this.#leader = leader && { ...leader, gone: this.#gone.signal };
+    this.#leader = leader && { ...leader, gone: this.#goneController.signal };
     if (isNew) {
       this.#onChange(this.#leader);
     }
@@ -45,8 +46,8 @@ export class LeaderTracker implements Disposable {
 
   #startGracePeriod(graceMs: number): void {
     this.#endGracePeriod?.();
-    const gone = this.#gone;
-    this.#gone = new AbortController();
+    const gone = this.#goneController;
+    this.#goneController = new AbortController();
     this.#endGracePeriod = () => gone.abort();
     this.#schedule.after(graceMs, this.#endGracePeriod);
   }
@@ -54,7 +55,7 @@ export class LeaderTracker implements Disposable {
   [Symbol.dispose](): void {
     this.#schedule[Symbol.dispose]();
     this.#endGracePeriod?.();
-    this.#gone.abort();
+    this.#goneController.abort();
   }
 }
 

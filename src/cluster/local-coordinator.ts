@@ -1,3 +1,7 @@
+/**
+ * Implements the coordinator, the key-value store in which failover groups record who is primary, on a SQLite file that the nodes of one
+ * machine share. Mirrors (watches on a key prefix) poll that file.
+ */
 import path from 'node:path';
 import { asQuorateError, QuorateError } from '../errors/interface.ts';
 import { type Machine, type Runtime, Schedule, machine as thisMachine } from '../runtime/interface.ts';
@@ -17,7 +21,7 @@ import type { LocalCursor, LocalStore } from './local-store.ts';
 const lockRetryMs = 2;
 
 /** Milliseconds after which a lock counts as stuck, and the nodes switch to a copy of the file. */
-const takeOverMs = 1_000;
+const stuckLockMs = 1_000;
 
 interface LocalCoordinatorOptions {
   /** Folder shared by the nodes of this machine; created if missing. */
@@ -48,11 +52,11 @@ export class LocalCoordinator implements Coordinator {
     const directory = path.resolve(options.directory);
     const { machine = thisMachine, timeoutMs } = options;
     const generations = () => LocalGenerations.open({ directory, machine, ...runtime });
-    const file = await whenUnlocked({
+    const file = await retryWhileLocked({
       runtime,
       timeoutMs,
       action: () => LocalFile.open(generations(), runtime, machine),
-      seen: () => '',
+      progressMarker: () => '',
       takeOver: () => generations().takeOver(generations().current()),
     });
     return new LocalCoordinator(file, runtime, timeoutMs);
@@ -93,23 +97,23 @@ export class LocalCoordinator implements Coordinator {
 
   /** Runs a read, which is repeated if the file is replaced meanwhile and must therefore be idempotent. */
   #read<Result>(action: (store: LocalStore) => Result): Promise<Result> {
-    return this.#call(() => this.#file.read(action));
+    return this.#runWithLockRetries(() => this.#file.read(action));
   }
 
   /** Runs a change, and updates the mirrors of this process. */
   async #change<Result>(action: (store: LocalStore) => Result): Promise<Result> {
-    const result = await this.#call(() => this.#file.change(action));
+    const result = await this.#runWithLockRetries(() => this.#file.change(action));
     this.#mirrors.checkSoon();
     return result;
   }
 
-  #call<Result>(action: () => Result): Promise<Result> {
-    return whenUnlocked({
+  #runWithLockRetries<Result>(action: () => Result): Promise<Result> {
+    return retryWhileLocked({
       runtime: this.#runtime,
       timeoutMs: this.#timeoutMs,
       signal: this.#closing.signal,
       action,
-      seen: () => this.#file.dataVersion,
+      progressMarker: () => this.#file.dataVersion,
       takeOver: () => this.#file.takeOver(),
     });
   }
@@ -121,7 +125,7 @@ interface LockedCall<Result> {
   readonly signal?: AbortSignal;
   readonly action: () => Result;
   /** Returns a value that changes when other processes make progress. */
-  readonly seen: () => string;
+  readonly progressMarker: () => string;
   /** Called when the lock is held without progress. */
   readonly takeOver: () => void;
 }
@@ -130,19 +134,19 @@ interface LockedCall<Result> {
  * Retries while other processes hold the lock, without blocking this process. If the holder is stalled, switches to a copy of
  * the file.
  */
-async function whenUnlocked<Result>(call: LockedCall<Result>): Promise<Result> {
+async function retryWhileLocked<Result>(call: LockedCall<Result>): Promise<Result> {
   const { clock, timers } = call.runtime;
   const endMs = clock.monotonicMs() + call.timeoutMs;
-  const stallThresholdMs = Math.min(takeOverMs, call.timeoutMs / 2);
-  let seen: string | undefined;
-  let seenAtMs = 0;
+  const stallThresholdMs = Math.min(stuckLockMs, call.timeoutMs / 2);
+  let progressMarker: string | undefined;
+  let progressAtMs = 0;
   const isStalled = () => {
-    const now = call.seen();
-    if (now !== seen) {
-      seen = now;
-      seenAtMs = clock.monotonicMs();
+    const now = call.progressMarker();
+    if (now !== progressMarker) {
+      progressMarker = now;
+      progressAtMs = clock.monotonicMs();
     }
-    return clock.monotonicMs() - seenAtMs > stallThresholdMs;
+    return clock.monotonicMs() - progressAtMs > stallThresholdMs;
   };
   for (let wasLocked = false; ; wasLocked = true) {
     try {
@@ -153,14 +157,14 @@ async function whenUnlocked<Result>(call: LockedCall<Result>): Promise<Result> {
     } catch (thrown) {
       const error = asQuorateError(thrown);
       if (error.code !== 'DATABASE_LOCKED' || clock.monotonicMs() >= endMs) {
-        throw unavailable(error, call.timeoutMs);
+        throw toUnavailableError(error, call.timeoutMs);
       }
     }
     await timers.sleep(lockRetryMs, call.signal);
   }
 }
 
-function unavailable(error: QuorateError, timeoutMs: number): QuorateError {
+function toUnavailableError(error: QuorateError, timeoutMs: number): QuorateError {
   // Errors of SQLite and of the file system have a cause, and mean that the coordinator is unavailable. Others are about the call.
   if (error.cause === undefined) {
     return error;
@@ -191,7 +195,7 @@ class LocalMirrors implements Disposable {
   readonly #schedule: Schedule;
   /** `LocalFile.dataVersion` at the last successful check. */
   #dataVersion: string | undefined;
-  #failed = false;
+  #hasReportedFailure = false;
 
   constructor(file: LocalFile, runtime: Runtime) {
     this.#file = file;
@@ -209,7 +213,7 @@ class LocalMirrors implements Disposable {
   /** Checks soon after a change of this process, which `dataVersion` does not show. */
   checkSoon(): void {
     this.#dataVersion = undefined;
-    this.#checkAfter(0);
+    this.#schedulePoll(0);
   }
 
   [Symbol.dispose](): void {
@@ -217,29 +221,29 @@ class LocalMirrors implements Disposable {
     this.#mirrors.clear();
   }
 
-  #checkAfter(delayMs: number): void {
+  #schedulePoll(delayMs: number): void {
     if (this.#mirrors.size > 0) {
-      this.#schedule.after(delayMs, () => this.#check());
+      this.#schedule.after(delayMs, () => this.#pollChanges());
     }
   }
 
-  #check(): void {
+  #pollChanges(): void {
     try {
       const { dataVersion } = this.#file;
       if (dataVersion !== this.#dataVersion) {
         for (const mirror of this.#mirrors) {
-          this.#update(mirror);
+          this.#updateMirror(mirror);
         }
         this.#dataVersion = dataVersion;
       }
-      this.#failed = false;
+      this.#hasReportedFailure = false;
     } catch (error) {
       this.#reportFailure(error);
     }
-    this.#checkAfter(pollIntervalMs);
+    this.#schedulePoll(pollIntervalMs);
   }
 
-  #update(mirror: LocalMirror): void {
+  #updateMirror(mirror: LocalMirror): void {
     const { prefix, listener, cursor: before } = mirror;
     const wants = (key: string) => listener.wants(key);
     const { update, cursor } = this.#file.read((store) => store.changesSince(before, prefix, wants));
@@ -250,8 +254,8 @@ class LocalMirrors implements Disposable {
   }
 
   #reportFailure(error: unknown): void {
-    if (!this.#failed && asQuorateError(error).code !== 'DATABASE_LOCKED') {
-      this.#failed = true;
+    if (!this.#hasReportedFailure && asQuorateError(error).code !== 'DATABASE_LOCKED') {
+      this.#hasReportedFailure = true;
       this.#runtime.logger.warn({ err: error }, 'could not watch the local coordinator; retrying');
     }
   }

@@ -1,3 +1,7 @@
+/**
+ * Keeps the local coordinator, a SQLite file that the nodes of one machine share, available when a suspended process holds its lock. The
+ * other processes then continue with a copy of the file; each such copy is a generation.
+ */
 import path from 'node:path';
 import { QuorateError } from '../errors/interface.ts';
 import type { FileSystem, Machine, Random, Runtime } from '../runtime/interface.ts';
@@ -53,10 +57,10 @@ export class LocalFile implements Disposable {
     try {
       result = action(this.#store);
     } catch (error) {
-      throw this.#isClosed ? this.#closedMeanwhile() : error;
+      throw this.#isClosed ? this.#replacedDuringChangeError() : error;
     }
     if (this.#isClosed) {
-      throw this.#closedMeanwhile();
+      throw this.#replacedDuringChangeError();
     }
     return result;
   }
@@ -71,7 +75,7 @@ export class LocalFile implements Disposable {
     this.#store[Symbol.dispose]();
   }
 
-  #closedMeanwhile(): QuorateError {
+  #replacedDuringChangeError(): QuorateError {
     const filePath = this.#generations.path(this.#generation);
     return new QuorateError(
       'COORDINATOR_UNAVAILABLE',
@@ -99,7 +103,7 @@ export class LocalFile implements Disposable {
 }
 
 /** Random bytes in the name of an unfinished file. */
-const nameBytes = 8;
+const randomSuffixBytes = 8;
 
 interface LocalGenerationsOptions {
   readonly directory: string;
@@ -127,14 +131,14 @@ export class LocalGenerations {
   static open(options: LocalGenerationsOptions): LocalGenerations {
     const { directory, files, machine } = options;
     files.makeDirectorySync(directory);
-    requireLocal(directory, machine);
+    requireLocalDisk(directory, machine);
     return new LocalGenerations(options);
   }
 
   /** Number of the current file. Completes a switch that another process has started but not finished. */
   current(): number {
     for (;;) {
-      const newest = this.#newest();
+      const newest = this.#newestGeneration();
       if (!this.isClosed(newest)) {
         // Ensures that a file in use keeps its name after a power failure.
         this.#options.files.syncDirectorySync(this.#options.directory);
@@ -145,7 +149,7 @@ export class LocalGenerations {
   }
 
   path(generation: number): string {
-    return path.join(this.#options.directory, `${nameOf(generation)}.sqlite`);
+    return path.join(this.#options.directory, `${baseNameOf(generation)}.sqlite`);
   }
 
   /** Whether a file is closed, so that commits in it no longer count. */
@@ -159,12 +163,12 @@ export class LocalGenerations {
    */
   takeOver(generation: number): void {
     const { directory, files, machine, random } = this.#options;
-    if (this.#newest() > generation) {
+    if (this.#newestGeneration() > generation) {
       return;
     }
-    this.#close(generation);
-    const suffix = Buffer.from(random.bytes(nameBytes)).toString('hex');
-    const unfinished = path.join(directory, `${nameOf(generation + 1)}.${suffix}.unfinished`);
+    this.#writeClosedMarker(generation);
+    const suffix = Buffer.from(random.bytes(randomSuffixBytes)).toString('hex');
+    const unfinished = path.join(directory, `${baseNameOf(generation + 1)}.${suffix}.unfinished`);
     try {
       LocalStore.copy(this.path(generation), unfinished, machine);
       if (files.existsSync(`${unfinished}-wal`)) {
@@ -174,17 +178,17 @@ export class LocalGenerations {
     } finally {
       files.removeSync(unfinished);
     }
-    this.#remove(generation - 1);
+    this.#removeFiles(generation - 1);
   }
 
   /** 1 if there is no file yet. */
-  #newest(): number {
+  #newestGeneration(): number {
     const { directory, files } = this.#options;
     const numbers = files.listSync(directory).map((name) => Number(/^coordinator-(\d+)\.sqlite$/.exec(name)?.[1] ?? 1));
     return Math.max(1, ...numbers);
   }
 
-  #close(generation: number): void {
+  #writeClosedMarker(generation: number): void {
     try {
       this.#options.files.openSync(this.#markerPath(generation), 'create').closeSync();
     } catch (error) {
@@ -195,7 +199,7 @@ export class LocalGenerations {
   }
 
   /** Removes the files of a generation but keeps its marker, so that a process that was suspended still finds that generation closed. */
-  #remove(generation: number): void {
+  #removeFiles(generation: number): void {
     for (const suffix of ['', '-wal', '-shm']) {
       this.#options.files.removeSync(this.path(generation) + suffix);
     }
@@ -206,11 +210,11 @@ export class LocalGenerations {
   }
 }
 
-function nameOf(generation: number): string {
+function baseNameOf(generation: number): string {
   return generation === 1 ? 'coordinator' : `coordinator-${generation}`;
 }
 
-function requireLocal(directory: string, machine: Machine): void {
+function requireLocalDisk(directory: string, machine: Machine): void {
   const fileSystem = machine.networkFileSystem(directory);
   if (fileSystem !== undefined) {
     throw new QuorateError('INVALID_ARGUMENT', `${directory} is on a network file system (${fileSystem})`, {

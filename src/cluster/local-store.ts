@@ -1,3 +1,7 @@
+/**
+ * The SQLite schema and the transactions of the local coordinator: a key-value store with revisions and conditional commits like etcd,
+ * which the nodes of one machine share. A change log lets mirrors (watches on a key prefix) read only what has changed.
+ */
 import { QuorateError } from '../errors/interface.ts';
 import type { Machine, Runtime } from '../runtime/interface.ts';
 import { SharedFile, type SqlValue } from '../sqlite/interface.ts';
@@ -20,7 +24,7 @@ const maxStoredEntries = 500_000;
 const maxLoggedChanges = 10_000;
 
 /** Appended to a prefix, it sorts after all keys with that prefix. */
-const lastCharacter = '\u{10ffff}';
+const highestCodePoint = '\u{10ffff}';
 
 /**
  * Triggers fill the table `changes`, so that it also has the changes of nodes of earlier versions, which do not know it. It is not
@@ -71,7 +75,7 @@ export class LocalStore implements Disposable {
   readonly #file: SharedFile;
   readonly #machine: Machine;
   readonly #fileId: string;
-  #seenRevision = 0;
+  #lastSeenRevision = 0;
   /** Why this file must no longer be used. */
   #failure: QuorateError | undefined;
 
@@ -87,7 +91,7 @@ export class LocalStore implements Disposable {
     const file = SharedFile.open(filePath, schema);
     try {
       const store = new LocalStore(filePath, file, machine);
-      const warning = file.write(() => store.#begin(clock.nowMs()));
+      const warning = file.write(() => store.#initializeState(clock.nowMs()));
       if (warning !== undefined) {
         logger.warn({ file: filePath }, warning);
       }
@@ -106,9 +110,11 @@ export class LocalStore implements Disposable {
     using source = SharedFile.open(from);
     using target = SharedFile.open(to, schema);
     const rows = source.read(() => {
-      const there = new Set(source.rows("SELECT name FROM sqlite_schema WHERE type = 'table'").map(({ name }) => name));
+      const existingTables = new Set(
+        source.rows("SELECT name FROM sqlite_schema WHERE type = 'table'").map(({ name }) => name),
+      );
       return tables.flatMap((table) =>
-        there.has(table)
+        existingTables.has(table)
           ? source.rows(`SELECT * FROM ${table}`).map((row) => ({ table, values: Object.values(row) }))
           : [],
       );
@@ -127,21 +133,23 @@ export class LocalStore implements Disposable {
   }
 
   get(key: string): CoordinatorEntry | undefined {
-    return this.#current(() => this.#entries('WHERE key = ?', key)[0]);
+    return this.#inReadTransaction(() => this.#selectEntries('WHERE key = ?', key)[0]);
   }
 
   list(prefix: string): CoordinatorView {
-    const end = prefix + lastCharacter;
+    const end = prefix + highestCodePoint;
     const limit = maxCoordinatorEntries + 1;
-    return this.#current((revision) => ({
+    return this.#inReadTransaction((revision) => ({
       revision,
-      entries: this.#entries('WHERE key >= ? AND key < ? ORDER BY key LIMIT ?', prefix, end, limit),
+      entries: this.#selectEntries('WHERE key >= ? AND key < ? ORDER BY key LIMIT ?', prefix, end, limit),
     }));
   }
 
   keys(prefix: string): string[] {
     const sql = 'SELECT key FROM entries WHERE key >= ? AND key < ? ORDER BY key';
-    return this.#current(() => this.#file.rows(sql, prefix, prefix + lastCharacter).map(({ key }) => String(key)));
+    return this.#inReadTransaction(() =>
+      this.#file.rows(sql, prefix, prefix + highestCodePoint).map(({ key }) => String(key)),
+    );
   }
 
   /** Reads the wanted entries under a prefix that have changed since a cursor, or all of them if that is not known. */
@@ -150,16 +158,16 @@ export class LocalStore implements Disposable {
     prefix: string,
     wants: (key: string) => boolean,
   ): { readonly update: MirrorUpdate; readonly cursor: LocalCursor } {
-    return this.#current((revision) => {
+    return this.#inReadTransaction((revision) => {
       const changeId = Number(this.#file.rows('SELECT max(id) AS id FROM changes')[0]?.id ?? 0);
       const isComplete = cursor?.store !== this || changeId - cursor.changeId > maxLoggedChanges;
       const rows = isComplete
-        ? this.#file.rows('SELECT key FROM entries WHERE key >= ? AND key < ?', prefix, prefix + lastCharacter)
+        ? this.#file.rows('SELECT key FROM entries WHERE key >= ? AND key < ?', prefix, prefix + highestCodePoint)
         : this.#file.rows('SELECT DISTINCT key FROM changes WHERE id > ?', cursor.changeId);
       const entries: CoordinatorEntry[] = [];
       const deletedKeys: string[] = [];
       for (const key of rows.map((row) => String(row.key)).filter((key) => key.startsWith(prefix) && wants(key))) {
-        const [entry] = this.#entries('WHERE key = ?', key);
+        const [entry] = this.#selectEntries('WHERE key = ?', key);
         if (entry === undefined) {
           deletedKeys.push(key);
         } else {
@@ -171,8 +179,8 @@ export class LocalStore implements Disposable {
   }
 
   commit(conditions: readonly CoordinatorCondition[], changes: readonly CoordinatorChange[]): CommitAnswer {
-    return this.#write((revision) => {
-      if (!conditions.every((condition) => this.#holds(condition))) {
+    return this.#inWriteTransaction((revision) => {
+      if (!conditions.every((condition) => this.#conditionHolds(condition))) {
         return { done: false, revision };
       }
       if (changes.length === 0) {
@@ -180,9 +188,9 @@ export class LocalStore implements Disposable {
       }
       const next = this.#nextRevision();
       for (const change of changes) {
-        this.#apply(change, next);
+        this.#applyChange(change, next);
       }
-      this.#requireRoom();
+      this.#checkEntryLimit();
       return { done: true, revision: next };
     });
   }
@@ -192,7 +200,7 @@ export class LocalStore implements Disposable {
   }
 
   /** First transaction of this process. @returns a warning for the administrator, if any */
-  #begin(nowMs: number): string | undefined {
+  #initializeState(nowMs: number): string | undefined {
     const [state] = this.#file.rows('SELECT format, revision, boot_id, file_id FROM state');
     const { bootId } = this.#machine;
     if (state === undefined) {
@@ -207,51 +215,54 @@ export class LocalStore implements Disposable {
     const isCopy = state.file_id !== this.#fileId;
     // The original may have continued after the copy was made. It created less than one revision per millisecond, so jumping to the current
     // time passes all of its revisions.
-    const jump = isCopy ? Math.max(Number(state.revision), Math.floor(nowMs)) : Number(state.revision);
-    this.#file.run('UPDATE state SET revision = ?, boot_id = ?, file_id = ?', jump, bootId, this.#fileId);
+    const startRevision = isCopy ? Math.max(Number(state.revision), Math.floor(nowMs)) : Number(state.revision);
+    this.#file.run('UPDATE state SET revision = ?, boot_id = ?, file_id = ?', startRevision, bootId, this.#fileId);
     if (isCopy || state.boot_id !== bootId) {
       this.#removeLeases();
     }
-    return isCopy ? `the coordinator's file is a copy; its revisions continue at ${jump}` : undefined;
+    return isCopy ? `the coordinator's file is a copy; its revisions continue at ${startRevision}` : undefined;
   }
 
-  #current<Result>(action: (revision: number) => Result): Result {
-    return this.#file.read(() => action(this.#check()));
+  #inReadTransaction<Result>(action: (revision: number) => Result): Result {
+    return this.#file.read(() => action(this.#verifyFile()));
   }
 
-  #write(action: (revision: number) => CommitAnswer): CommitAnswer {
-    const answer = this.#file.write(() => action(this.#check()));
-    this.#seenRevision = answer.revision;
+  #inWriteTransaction(action: (revision: number) => CommitAnswer): CommitAnswer {
+    const answer = this.#file.write(() => action(this.#verifyFile()));
+    this.#lastSeenRevision = answer.revision;
     return answer;
   }
 
   /** Checks that the file was not replaced or reset, and returns its revision. @throws QuorateError COORDINATOR_UNAVAILABLE */
-  #check(): number {
+  #verifyFile(): number {
     if (this.#failure !== undefined) {
       throw this.#failure;
     }
     const [state] = this.#file.rows('SELECT revision, boot_id FROM state');
     const revision = Number(state?.revision);
     if (this.#machine.fileId(this.#filePath) !== this.#fileId) {
-      throw this.#fail(
+      throw this.#markFailed(
         'was removed or replaced',
         'Do not change the coordinator folder while nodes are running. Restart them.',
       );
     }
     if (state?.boot_id !== this.#machine.bootId) {
-      throw this.#fail(
+      throw this.#markFailed(
         'is used by another machine, or by a container with a separate clock',
         'Nodes on several machines need --coordinator etcd.',
       );
     }
-    if (revision < this.#seenRevision) {
-      throw this.#fail('was reset to an earlier state', 'Restart all nodes of this machine with a copy of the folder.');
+    if (revision < this.#lastSeenRevision) {
+      throw this.#markFailed(
+        'was reset to an earlier state',
+        'Restart all nodes of this machine with a copy of the folder.',
+      );
     }
-    this.#seenRevision = revision;
+    this.#lastSeenRevision = revision;
     return revision;
   }
 
-  #fail(what: string, hint: string): QuorateError {
+  #markFailed(what: string, hint: string): QuorateError {
     this.#failure = new QuorateError('COORDINATOR_UNAVAILABLE', `${this.#filePath} ${what}`, { hint });
     return this.#failure;
   }
@@ -268,11 +279,11 @@ export class LocalStore implements Disposable {
     this.#file.run('DELETE FROM leases');
   }
 
-  #holds({ key, changedRevision }: CoordinatorCondition): boolean {
-    return (this.#entries('WHERE key = ?', key)[0]?.changedRevision ?? 0) === changedRevision;
+  #conditionHolds({ key, changedRevision }: CoordinatorCondition): boolean {
+    return (this.#selectEntries('WHERE key = ?', key)[0]?.changedRevision ?? 0) === changedRevision;
   }
 
-  #apply({ key, value }: CoordinatorChange, revision: number): void {
+  #applyChange({ key, value }: CoordinatorChange, revision: number): void {
     if (value === undefined) {
       this.#file.run('DELETE FROM entries WHERE key = ?', key);
       return;
@@ -286,7 +297,7 @@ export class LocalStore implements Disposable {
     );
   }
 
-  #requireRoom(): void {
+  #checkEntryLimit(): void {
     const [row] = this.#file.rows('SELECT count(*) AS count FROM entries');
     if (Number(row?.count) > maxStoredEntries) {
       throw new QuorateError('OVERLOADED', `${this.#filePath} has reached its limit of ${maxStoredEntries} entries`, {
@@ -296,7 +307,7 @@ export class LocalStore implements Disposable {
     }
   }
 
-  #entries(condition: string, ...parameters: readonly SqlValue[]): CoordinatorEntry[] {
+  #selectEntries(condition: string, ...parameters: readonly SqlValue[]): CoordinatorEntry[] {
     const sql = `SELECT key, value, created_revision, changed_revision FROM entries ${condition}`;
     return this.#file.rows(sql, ...parameters).map((row) => ({
       key: String(row.key),

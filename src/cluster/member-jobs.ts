@@ -1,3 +1,8 @@
+/**
+ * Plans and runs what one member of a failover group has to change in the coordinator: an election, a resignation, or attaching its term to
+ * its node's lease. That lease covers many groups, and lasts for an epoch: a period in which it was never ended. A database is idle while
+ * it is closed because nobody uses it.
+ */
 import { asQuorateError } from '../errors/interface.ts';
 import { answerInTime, type Runtime } from '../runtime/interface.ts';
 import type { Candidacy } from './election.ts';
@@ -18,17 +23,18 @@ interface MemberJobsOptions {
   readonly coordination: NodeCoordination;
   readonly store: GroupStore;
   readonly peers: GroupPeers;
+  /** This node's copy of the database; undefined on a witness, which votes but has no data. */
   readonly local: MemberDatabase | undefined;
   readonly runtime: Runtime;
   readonly group: KnownGroup;
   readonly idle: IdleGroup;
   readonly candidacy: Pick<Candidacy, 'notBeforeMs'>;
   /** This and the following functions lead back to the `Membership` that owns the jobs. */
-  readonly term: () => PrimaryTerm | undefined;
-  readonly elect: (kind: ElectionKind, askPurpose: AskPurpose | undefined) => Promise<Decision | undefined>;
-  readonly exclusively: <T>(action: () => Promise<T>) => Promise<T>;
-  readonly changed: (limitMs: number) => Promise<void>;
-  readonly wake: () => void;
+  readonly currentTerm: () => PrimaryTerm | undefined;
+  readonly runElection: (kind: ElectionKind, askPurpose: AskPurpose | undefined) => Promise<Decision | undefined>;
+  readonly runExclusive: <T>(action: () => Promise<T>) => Promise<T>;
+  readonly waitForReconcile: (limitMs: number) => Promise<void>;
+  readonly scheduleReconcile: () => void;
 }
 
 /**
@@ -39,19 +45,19 @@ interface MemberJobsOptions {
 type Job = 'attach the lease' | 'resign while idle' | 'resign a lost term' | 'elect';
 
 /** Milliseconds for which a request keeps the elections of its group ahead of others. */
-const requestMs = 2_000;
+const clientPriorityMs = 2_000;
 
 /** Milliseconds between the attempts of a member that waits for another candidate. */
-const deferralMs = 200;
+const deferralPollMs = 200;
 
 /** Decides what one member has to change in the coordinator, and when. The changes run in the node's `ElectionQueue`. */
 export class MemberJobs implements Disposable {
   readonly #options: MemberJobsOptions;
   /** Until when a client counts as waiting for a primary. All times here are by the monotonic clock. */
-  #requestedUntilMs = -Infinity;
+  #clientWaitsUntilMs = -Infinity;
   #retryAtMs = -Infinity;
   /** The revisions of the group when a job last ran. */
-  #triedRevisions = '';
+  #revisionsAtLastAttempt = '';
   #isAskedByCandidate = false;
   /** Whether the database has been idle since the group last had a primary. */
   #wasIdle: boolean;
@@ -59,7 +65,7 @@ export class MemberJobs implements Disposable {
   #unresponsiveLeaderRevision = 0;
   /** Earliest time to wake the last primary again. A failed attempt rewrites its entry, so the revision alone would not stop a loop. */
   #nextWakeMs = -Infinity;
-  #hasEnded = false;
+  #isDisposed = false;
 
   constructor(options: MemberJobsOptions) {
     this.#options = options;
@@ -68,28 +74,31 @@ export class MemberJobs implements Disposable {
 
   /** Whether this member wants the group to have a primary. An idle group elects one on first use. */
   get isInUse(): boolean {
-    return this.#options.local?.isOpen ?? this.#isRequested;
+    return this.#options.local?.isOpen ?? this.#isClientWaiting;
   }
 
-  get #isRequested(): boolean {
-    return this.#nowMs < this.#requestedUntilMs;
+  get #isClientWaiting(): boolean {
+    return this.#nowMs < this.#clientWaitsUntilMs;
   }
 
   get #nowMs(): number {
     return this.#options.runtime.clock.monotonicMs();
   }
 
-  /** See `Membership.request`. */
+  /** Marks that a client waits for a primary, which gives the elections of this group priority for a while. */
   request(): void {
-    const wasRequested = this.#isRequested;
-    this.#requestedUntilMs = this.#nowMs + requestMs;
-    if (!wasRequested) {
+    const wasClientWaiting = this.#isClientWaiting;
+    this.#clientWaitsUntilMs = this.#nowMs + clientPriorityMs;
+    if (!wasClientWaiting) {
       this.#retryAtMs = -Infinity;
-      this.#options.wake();
+      this.#options.scheduleReconcile();
     }
   }
 
-  /** See `Membership.askedByCandidate`. That candidate is the last primary or has already asked it, so this member skips that wait. */
+  /**
+   * Call this when a candidate on another node wants a primary. That candidate is the last primary or has already asked it, so this member
+   * skips that wait.
+   */
   askedByCandidate(): void {
     this.retryNow();
     this.#isAskedByCandidate = true;
@@ -100,45 +109,48 @@ export class MemberJobs implements Disposable {
   retryNow(): void {
     this.#retryAtMs = -Infinity;
     this.#unresponsiveLeaderRevision = 0;
-    this.#options.wake();
+    this.#options.scheduleReconcile();
   }
 
-  /** Call this after each step. Queues the next job if it is due; otherwise returns when it is, or Infinity if there is none. */
+  /**
+   * Call this after each reconciliation of the membership. Queues the next job if it is due; otherwise returns when it is, or Infinity if
+   * there is none.
+   */
   plan(): number {
-    const { coordination, local, group, term } = this.#options;
-    const isVacant = term() === undefined && group.state !== undefined && group.isVacant;
+    const { coordination, local, group, currentTerm } = this.#options;
+    const isVacant = currentTerm() === undefined && group.state !== undefined && group.isVacant;
     this.#wasIdle = local?.isIdle === true || (this.#wasIdle && (isVacant || group.state === undefined));
     if (this.#nextJob() === undefined) {
       this.#isAskedByCandidate = false;
-      coordination.elections.delete(this.#run);
+      coordination.elections.delete(this.#queuedJob);
       return Infinity;
     }
-    if (this.#nowMs < this.#dueMs) {
-      return this.#dueMs;
+    if (this.#nowMs < this.#dueAtMs) {
+      return this.#dueAtMs;
     }
-    const priority = this.#isRequested ? 'client' : 'background';
-    coordination.elections.add(this.#run, this.#isAskedByCandidate ? 'peer' : priority);
+    const priority = this.#isClientWaiting ? 'client' : 'background';
+    coordination.elections.add(this.#queuedJob, this.#isAskedByCandidate ? 'peer' : priority);
     return Infinity;
   }
 
   /** A job that has not succeeded is repeated after a delay, or as soon as the group changes. */
-  get #dueMs(): number {
-    const retryAtMs = this.#revisions === this.#triedRevisions ? this.#retryAtMs : -Infinity;
+  get #dueAtMs(): number {
+    const retryAtMs = this.#revisionsFingerprint === this.#revisionsAtLastAttempt ? this.#retryAtMs : -Infinity;
     return Math.max(retryAtMs, this.#options.candidacy.notBeforeMs);
   }
 
-  get #revisions(): string {
+  get #revisionsFingerprint(): string {
     return Object.values(this.#options.group.state?.revisions ?? {}).join();
   }
 
   #nextJob(): Job | undefined {
     const { coordination, group } = this.#options;
     const { state, self } = group;
-    if (state?.config === undefined || self === undefined || this.#hasEnded) {
+    if (state?.config === undefined || self === undefined || this.#isDisposed) {
       return undefined;
     }
     const nodeLease = coordination.leaseFor(state.config);
-    const term = this.#options.term();
+    const term = this.#options.currentTerm();
     return term === undefined ? this.#jobWithoutTerm(state, nodeLease) : this.#jobOfPrimary(term, nodeLease);
   }
 
@@ -165,46 +177,46 @@ export class MemberJobs implements Disposable {
     return group.isVacant && this.isInUse && couldLead && !idle.isClosing ? 'elect' : undefined;
   }
 
-  readonly #run = async (priority: ElectionPriority): Promise<void> => {
-    const { coordination, runtime, database, wake } = this.#options;
-    if (this.#nowMs < this.#dueMs) {
-      return wake();
+  readonly #queuedJob = async (priority: ElectionPriority): Promise<void> => {
+    const { coordination, runtime, database, scheduleReconcile } = this.#options;
+    if (this.#nowMs < this.#dueAtMs) {
+      return scheduleReconcile();
     }
     this.#isAskedByCandidate = false;
     try {
-      await this.#attempt(priority);
+      await this.#attemptNextJob(priority);
     } catch (thrown) {
       const { code, message: error } = asQuorateError(thrown);
       runtime.logger.warn({ database, code, error }, 'could not change the primary of the group');
     }
-    this.#triedRevisions = this.#revisions;
+    this.#revisionsAtLastAttempt = this.#revisionsFingerprint;
     if (!this.#isAskedByCandidate && this.#nextJob() !== undefined) {
       this.#retryAtMs = coordination.elections.planRetry(priority);
     }
-    wake();
+    scheduleReconcile();
   };
 
   /**
    * Runs the next job. A member that defers to a better candidate keeps its slot in the queue meanwhile, which bounds the number of
    * elections that it causes on other nodes.
    */
-  async #attempt(priority: ElectionPriority): Promise<void> {
-    const { group, term, exclusively, changed } = this.#options;
-    if (this.#nextJob() === 'elect' && (await this.#lastPrimaryContinues())) {
+  async #attemptNextJob(priority: ElectionPriority): Promise<void> {
+    const { group, currentTerm, runExclusive, waitForReconcile } = this.#options;
+    if (this.#nextJob() === 'elect' && (await this.#tryResumeLastPrimary())) {
       return;
     }
     const runNextJob = async () => {
-      const state = await group.load(term()?.acquiredRevision);
-      const job = state !== undefined && (term()?.lease.recognizes(state) ?? true) ? this.#nextJob() : undefined;
+      const state = await group.load(currentTerm()?.acquiredRevision);
+      const job = state !== undefined && (currentTerm()?.lease.recognizes(state) ?? true) ? this.#nextJob() : undefined;
       return state && job && (await this.#runJob(job, state, priority));
     };
-    while ((await exclusively(runNextJob))?.refusal?.rule === 'better-member') {
-      await changed(deferralMs);
+    while ((await runExclusive(runNextJob))?.refusal?.rule === 'better-member') {
+      await waitForReconcile(deferralPollMs);
     }
   }
 
   async #runJob(job: Job, state: GroupState, priority: ElectionPriority): Promise<Decision | undefined> {
-    const { local, coordination, group, store, term } = this.#options;
+    const { local, coordination, group, store, currentTerm } = this.#options;
     const { config, leader, revisions } = state;
     if (job === 'elect') {
       return await this.#tryElection(state, priority);
@@ -213,9 +225,9 @@ export class MemberJobs implements Disposable {
     const idleAt = local?.isIdle ? local.position()?.durable : undefined;
     const nodeLease = config && coordination.leaseFor(config);
     if (job === 'attach the lease' && nodeLease !== undefined) {
-      await term()?.lease.attach(state, nodeLease);
+      await currentTerm()?.lease.attach(state, nodeLease);
     } else if (job === 'resign while idle') {
-      await term()?.lease.resign({ idleAt });
+      await currentTerm()?.lease.resign({ idleAt });
     } else if (job === 'resign a lost term' && leader !== undefined) {
       const tipTxId = local?.position()?.durable.txId ?? leader.tipTxId;
       await store.resign(revisions.term, { ...leader, tipTxId, idleAt });
@@ -227,33 +239,38 @@ export class MemberJobs implements Disposable {
    * Lets the last primary continue if its group was idle, or if its node has begun a new epoch. That saves an election, and works where
    * automatic failover is off. Returns whether it does.
    */
-  async #lastPrimaryContinues(): Promise<boolean> {
+  async #tryResumeLastPrimary(): Promise<boolean> {
     const { nodeId, coordination, group, idle } = this.#options;
     const { config, leader, revisions } = group.state as GroupState;
-    const last = config?.members.find((member) => member.nodeId === leader?.nodeId && member.nodeId !== nodeId);
-    if (config === undefined || last === undefined || revisions.leader === this.#unresponsiveLeaderRevision) {
+    const lastPrimary = config?.members.find((member) => member.nodeId === leader?.nodeId && member.nodeId !== nodeId);
+    if (config === undefined || lastPrimary === undefined || revisions.leader === this.#unresponsiveLeaderRevision) {
       return false;
     }
-    const isAlive = coordination.monitor.isAlive(last.nodeId);
+    const isAlive = coordination.monitor.isAlive(lastPrimary.nodeId);
     const limitMs = config.failover.leaseMs + coordination.slackMs;
     let continues = false;
     if (leader?.idleAt !== undefined && isAlive !== false && this.#nowMs >= this.#nextWakeMs) {
-      continues = await idle.wakePrimary(last, limitMs);
+      continues = await idle.wakePrimary(lastPrimary, limitMs);
       this.#nextWakeMs = continues ? -Infinity : this.#nowMs + limitMs;
       group.expectChange();
     } else if (leader?.lease !== undefined && isAlive === true) {
-      continues = await this.#awaitPrimary(last, revisions.leader, limitMs);
+      continues = await this.#awaitPrimary(lastPrimary, revisions.leader, limitMs);
     }
     this.#unresponsiveLeaderRevision = continues ? this.#unresponsiveLeaderRevision : revisions.leader;
     return continues;
   }
 
   /** Asks the last primary to act, and returns whether its entry in the coordinator changes in time. */
-  async #awaitPrimary(last: GroupMember, leaderRevision: number, limitMs: number): Promise<boolean> {
-    const { peers, database, runtime, group, changed } = this.#options;
+  async #awaitPrimary(lastPrimary: GroupMember, leaderRevision: number, limitMs: number): Promise<boolean> {
+    const { peers, database, runtime, group, waitForReconcile } = this.#options;
     const untilMs = this.#nowMs + limitMs;
     const hasChanged = () => group.state?.revisions.leader !== leaderRevision;
-    const answer = answerInTime(runtime.timers, limitMs, 'the last primary', peers.ask(last, database, 'election'));
+    const answer = answerInTime(
+      runtime.timers,
+      limitMs,
+      'the last primary',
+      peers.ask(lastPrimary, database, 'election'),
+    );
     const { position } = await answer.catch(() => ({ position: undefined }));
     while (
       position !== undefined &&
@@ -261,14 +278,14 @@ export class MemberJobs implements Disposable {
       leaderRevision !== this.#unresponsiveLeaderRevision &&
       this.#nowMs < untilMs
     ) {
-      await changed(deferralMs);
+      await waitForReconcile(deferralPollMs);
     }
     return hasChanged();
   }
 
   /** Tries to become primary, unless another member is about to. */
   async #tryElection(state: GroupState, priority: ElectionPriority): Promise<Decision | undefined> {
-    const { nodeId, runtime, elect } = this.#options;
+    const { nodeId, runtime, runElection } = this.#options;
     const { planned, leader } = state;
     const isPlanned = planned !== undefined && planned.untilMs > runtime.clock.nowMs();
     if (isPlanned && planned.to !== nodeId) {
@@ -277,7 +294,7 @@ export class MemberJobs implements Disposable {
     const wasIdle = leader?.idleAt !== undefined || (leader?.lease !== undefined && this.#wasIdle);
     const kind = isPlanned || (wasIdle && leader?.nodeId === nodeId) ? 'switchover' : 'automatic';
     const askPurpose = kind === 'automatic' ? this.#askPurpose(priority) : undefined;
-    const decision = await elect(kind, askPurpose);
+    const decision = await runElection(kind, askPurpose);
     const rule = decision === undefined ? 'not-eligible' : decision.refusal?.rule;
     if (askPurpose === 'election' && (rule === 'not-eligible' || rule === 'no-data')) {
       this.#wakeCandidates(state);
@@ -293,7 +310,9 @@ export class MemberJobs implements Disposable {
     if (priority === 'peer') {
       return undefined;
     }
-    return priority === 'background' && this.#revisions === this.#triedRevisions ? 'status' : 'election';
+    return priority === 'background' && this.#revisionsFingerprint === this.#revisionsAtLastAttempt
+      ? 'status'
+      : 'election';
   }
 
   /** A member that cannot become primary wakes those that can, because their databases may be idle. The next attempt repeats the calls. */
@@ -305,7 +324,7 @@ export class MemberJobs implements Disposable {
   }
 
   [Symbol.dispose](): void {
-    this.#hasEnded = true;
-    this.#options.coordination.elections.delete(this.#run);
+    this.#isDisposed = true;
+    this.#options.coordination.elections.delete(this.#queuedJob);
   }
 }

@@ -1,10 +1,15 @@
 /**
  * The state machine of one node in one group.
  *
- * A node has a membership for each of its groups, also for thousands of idle ones. A membership takes a step when its group, a lease or its
- * database has changed, and at intervals only while that database is open. A step does only what is local: it follows the primary, or steps
- * down. Whatever changes the coordinator, above all an election, is a job (`MemberJobs`) in the node's queue, because a failure causes it
- * in many groups at once. Steps, jobs and commands of one membership run one at a time.
+ * A node has a membership for each of its groups, also for thousands of idle ones. A membership reconciles when its group, a lease or its
+ * database has changed, and at intervals only while that database is open. A reconciliation does only what is local: it follows the
+ * primary, or steps down. Whatever changes the coordinator, above all an election, is a job (`MemberJobs`) in the node's queue, because a
+ * failure causes it in many groups at once. Reconciliations, jobs and commands of one membership run one at a time.
+ *
+ * A failover group is the set of copies of one database (its members) that elect a primary; the coordinator (etcd or a shared folder)
+ * records the result, and the map is the node's watched copy of it. A primary keeps its role by heartbeats, or under a node lease that
+ * covers many groups. An idle database is closed because nobody uses it. A learner is still copying and has no vote; a witness votes but
+ * has no data.
  */
 import { asQuorateError, QuorateError } from '../errors/interface.ts';
 import { answerInTime, type Runtime, Schedule } from '../runtime/interface.ts';
@@ -34,7 +39,7 @@ export interface MembershipOptions {
   readonly nodeId: string;
   readonly coordination: NodeCoordination;
   readonly peers: GroupPeers;
-  /** Undefined on a witness. */
+  /** This node's copy of the database; undefined on a witness. */
   readonly local: MemberDatabase | undefined;
   readonly runtime: Runtime;
   /** False while the node does not know whether its folder has all of its promises and acknowledgements. Default: always true. */
@@ -47,7 +52,7 @@ export interface MembershipOptions {
   readonly onRemoved?: () => void;
   /** Called when the known primary changes. */
   readonly onLeader: (leader: KnownLeader | undefined) => void;
-  /** Called when the primary has resigned because nobody uses the database: close it, or call `resume`. Absent: it stays open. */
+  /** Called when the primary has resigned because nobody uses the database: close it, or call `cancelIdleClose`. Absent: it stays open. */
   readonly onIdle?: () => void;
 }
 
@@ -66,10 +71,10 @@ interface ElectionRequest {
 }
 
 /** Milliseconds for the primary to answer a witness. */
-const witnessLimitMs = 200;
+const witnessQueryTimeoutMs = 200;
 
 /** Milliseconds for a primary to promise a later term. */
-const fencingLimitMs = 400;
+const fencingTimeoutMs = 400;
 
 /** Takes part in one group: follows the primary, answers candidates, becomes primary when allowed, and steps down in time. */
 export class Membership implements CoordinatedMembership, AsyncDisposable {
@@ -78,24 +83,24 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
   readonly #group: KnownGroup;
   readonly #candidacy: Candidacy;
   readonly #leaderTracker: LeaderTracker;
-  readonly #idle: IdleGroup;
+  readonly #idleGroup: IdleGroup;
   readonly #jobs: MemberJobs;
   readonly #schedule: Schedule;
   readonly #registration: Disposable;
   #term: PrimaryTerm | undefined;
-  #endorsement = { term: 0, untilMs: -Infinity };
+  #confirmation = { term: 0, untilMs: -Infinity };
   #queueTail: Promise<unknown> = Promise.resolve();
   /** Number of actions that are running or waiting in `#queueTail`. */
   #pendingActions = 0;
-  #isStepDue = false;
-  #ticks = 0;
+  #isReconcileScheduled = false;
+  #tickCount = 0;
   /**
-   * Whether this member was the primary of a group with learners at its last step. If so, `onLeading` is called at every tick, so that
-   * learners are promoted soon.
+   * Whether this member was the primary of a group with learners at its last reconciliation. If so, `onLeading` is called at every tick, so
+   * that learners are promoted soon.
    */
   #promotesLearners = false;
-  /** Functions that end the waits of `changed`. */
-  #waiters: Set<() => void> | undefined;
+  /** Functions that end the waits of `waitForReconcile`. */
+  #reconcileWaiters: Set<() => void> | undefined;
   #isHalted = false;
   #needsResignation = true;
 
@@ -105,7 +110,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
     this.store = coordination.storeOf(database);
     this.#schedule = new Schedule(runtime.timers);
     this.#group = new KnownGroup({ ...options, store: this.store, isActive: () => local?.isOpen ?? true });
-    this.#idle = new IdleGroup(options);
+    this.#idleGroup = new IdleGroup(options);
     this.#candidacy = new Candidacy(runtime, options.onDecision);
     this.#leaderTracker = new LeaderTracker(runtime.timers, (leader) => {
       leader && this.#candidacy.recordPrimary(leader.term);
@@ -115,13 +120,13 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
       ...options,
       store: this.store,
       group: this.#group,
-      idle: this.#idle,
+      idle: this.#idleGroup,
       candidacy: this.#candidacy,
-      term: () => this.#term,
-      elect: (kind, askPurpose) => this.#elect(kind, { askPurpose }),
-      exclusively: (action) => this.#exclusively(action),
-      changed: (limitMs) => this.changed(limitMs),
-      wake: () => this.wake(),
+      currentTerm: () => this.#term,
+      runElection: (kind, askPurpose) => this.#elect(kind, { askPurpose }),
+      runExclusive: (action) => this.#runExclusive(action),
+      waitForReconcile: (limitMs) => this.changed(limitMs),
+      scheduleReconcile: () => this.wake(),
     });
     this.#registration = coordination.register(database, this);
     this.wake();
@@ -179,16 +184,17 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
     return this.#options.runtime.clock.monotonicMs();
   }
 
-  /** Schedules a step, unless one is already waiting. */
+  /** Schedules a reconciliation, unless one is already waiting. */
   wake(): void {
-    if (!this.#isStepDue && !this.#schedule.hasEnded) {
-      this.#isStepDue = true;
-      void this.#exclusively(() => this.#runStep());
+    if (!this.#isReconcileScheduled && !this.#schedule.hasEnded) {
+      this.#isReconcileScheduled = true;
+      void this.#runExclusive(() => this.#reconcileAndPlan());
     }
   }
 
   /**
-   * Like `wake`, but the step reads the group from the coordinator, because the map may not yet show a change that this node has caused.
+   * Like `scheduleReconcile`, but that run reads the group from the coordinator, because the map may not yet show a change that this node
+   * has caused.
    */
   reload(): void {
     this.#group.expectChange();
@@ -201,14 +207,14 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
       this.#options.coordination.activate(this);
     }
     this.#term?.lease.opened();
-    this.#idle.opened();
-    this.leader && this.#idle.markAwake();
+    this.#idleGroup.opened();
+    this.leader && this.#idleGroup.markAwake();
     this.#jobs.retryNow();
   }
 
   /** Takes part again because the database of the idle group is used. */
   resume(): void {
-    this.#idle.resume() && this.wake();
+    this.#idleGroup.resume() && this.wake();
   }
 
   /** Call this, and repeat it, while a client waits for a primary. The database must be open. */
@@ -222,15 +228,15 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
     this.#jobs.askedByCandidate();
   }
 
-  /** Resolves after the next step, or after `limitMs`. */
+  /** Resolves after the next reconciliation, or after `limitMs`. */
   async changed(limitMs: number): Promise<void> {
     const { promise, resolve } = Promise.withResolvers<void>();
     const timer = this.#options.runtime.timers.after(limitMs, resolve);
-    this.#waiters ??= new Set();
-    this.#waiters.add(resolve);
+    this.#reconcileWaiters ??= new Set();
+    this.#reconcileWaiters.add(resolve);
     await promise;
     timer.cancel();
-    this.#waiters?.delete(resolve);
+    this.#reconcileWaiters?.delete(resolve);
   }
 
   dependsOn(nodeId: string): boolean {
@@ -246,23 +252,23 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
 
   tick({ ticksPerStep, hasBusyWriter }: Tick): boolean {
     const term = this.#term;
-    this.#ticks += 1;
-    // Nothing tells a membership that its replica has diverged, so an open database takes steps by itself.
-    const isStepDue = this.#ticks % ticksPerStep === 0 || term?.lease.isWithdrawn === true;
+    this.#tickCount += 1;
+    // Nothing tells a membership that its replica has diverged, so an open database reconciles at intervals.
+    const isReconcileDue = this.#tickCount % ticksPerStep === 0 || term?.lease.isWithdrawn === true;
     const { local, onLeading } = this.#options;
-    // Changing to a heartbeat lets the lease of a stalled writer expire, while the node's lease goes on. This cannot be left to a step,
-    // which may itself be waiting for that writer.
+    // Changing to a heartbeat lets the lease of a stalled writer expire, while the node's lease goes on. This cannot be left to a
+    // reconciliation, which may itself be waiting for that writer.
     if (hasBusyWriter && term?.lease.nodeLease !== undefined && term.lease.isStalled) {
       term.lease.useHeartbeat();
     }
-    if (!isStepDue && !this.#promotesLearners) {
+    if (!isReconcileDue && !this.#promotesLearners) {
       return true;
     }
     const { config } = this;
     if (local?.isOpen !== true || config === undefined) {
       return !this.isIdle;
     }
-    if (isStepDue) {
+    if (isReconcileDue) {
       this.wake();
     }
     if (this.leader?.isSelf && !term?.hasEnded) {
@@ -298,7 +304,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
     // A primary that has left the group may still stream to replicas. Reporting that as a live primary would block the election.
     const hasLeft = leader !== undefined && config?.members.some((one) => one.nodeId === leader.nodeId) === false;
     const leads = this.#term?.isValid ? { term: this.#term.number } : undefined;
-    const heard = local === undefined ? await this.#askPrimary() : local.heard();
+    const heard = local === undefined ? await this.#primaryHeardByWitness() : local.heard();
     return {
       nodeId,
       leads,
@@ -313,14 +319,14 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
   /**
    * Whether a witness hears the primary. A witness has no replication stream, so it asks the primary, or goes by the beats of a node lease.
    */
-  async #askPrimary(): Promise<MemberView['hears']> {
+  async #primaryHeardByWitness(): Promise<MemberView['hears']> {
     const { peers, runtime, database } = this.#options;
     if (this.leader === undefined || this.hasNodeLease) {
       return this.leader && { term: this.leader.term, ageMs: this.#group.silentMs };
     }
     try {
       const answer = peers.ask(this.leader.member, database, 'status');
-      const { leads } = await answerInTime(runtime.timers, witnessLimitMs, 'the answer of the primary', answer);
+      const { leads } = await answerInTime(runtime.timers, witnessQueryTimeoutMs, 'the answer of the primary', answer);
       return leads && { term: leads.term, ageMs: 0 };
     } catch {
       return undefined;
@@ -328,13 +334,14 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
   }
 
   /**
-   * Durably promises a term to a candidate (I5), and returns the end of this member's log.
-   * @throws QuorateError STALE_TERM; UNAVAILABLE while this member endorses another primary
+   * Durably promises a term to a candidate, so that this member never follows a lower term again (I5), and returns the end of this member's
+   * log.
+   * @throws QuorateError STALE_TERM; UNAVAILABLE while this member has confirmed another primary
    */
   async promise(term: number, candidate: string): Promise<MemberPosition> {
     const { local } = this.#options;
-    this.#requireVote();
-    if (this.#endorses) {
+    this.#requireVotingAllowed();
+    if (this.#hasConfirmedPrimary) {
       throw new QuorateError('UNAVAILABLE', 'this member has just confirmed the current primary');
     }
     if (local === undefined) {
@@ -351,13 +358,16 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
     return this.#options.mayVote?.() ?? true;
   }
 
-  #requireVote(): void {
+  #requireVotingAllowed(): void {
     if (!this.#mayVote) {
       throw new QuorateError('UNAVAILABLE', 'this member is starting, and has not reached the coordinator yet');
     }
   }
 
-  /** Endorses the primary of a term, which has a heartbeat, for some time. @throws QuorateError STALE_TERM */
+  /**
+   * Agrees not to replace the primary of a term for some time, because its heartbeats do not reach the coordinator. @throws QuorateError
+   * STALE_TERM
+   */
   confirm(term: number, forMs: number): void {
     const promised = Math.max(
       this.#options.local?.position()?.promisedTerm ?? 0,
@@ -366,22 +376,22 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
     if (term < promised) {
       throw new QuorateError('STALE_TERM', `this member follows term ${promised}, not ${term}`);
     }
-    this.#endorsement = { term, untilMs: this.#nowMs + forMs };
+    this.#confirmation = { term, untilMs: this.#nowMs + forMs };
   }
 
-  /** Whether this member endorses a primary that cannot reach the coordinator and has not resigned since. */
-  get #endorses(): boolean {
+  /** Whether this member has agreed not to replace a primary that cannot reach the coordinator and has not resigned since. */
+  get #hasConfirmedPrimary(): boolean {
     const { term = 0 } = this.#group.state?.leader ?? {};
-    const isOver = this.#group.leaderStatus === 'resigned' && term >= this.#endorsement.term;
-    return !isOver && this.#endorsement.untilMs > this.#nowMs;
+    const isOver = this.#group.leaderStatus === 'resigned' && term >= this.#confirmation.term;
+    return !isOver && this.#confirmation.untilMs > this.#nowMs;
   }
 
   /**
    * Becomes primary on request; with `dryRun`, only checks whether it could.
    * @throws QuorateError WRONG_ROLE while the current primary has its lease
    */
-  async takeOver(kind: ElectionKind, dryRun = false): Promise<Decision> {
-    const decision = await this.#exclusively(async () => {
+  async takeOver(kind: ElectionKind, { dryRun = false } = {}): Promise<Decision> {
+    const decision = await this.#runExclusive(async () => {
       await this.#options.local?.wake();
       await this.#group.read();
       // This member may have noticed the vacancy itself and become primary already.
@@ -396,7 +406,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
 
   /** Runs a planned change as the primary. Other work of this membership waits meanwhile. */
   asPrimary<T>(action: (term: PrimaryTerm, state: GroupState) => Promise<T>): Promise<T> {
-    return this.#exclusively(async () => {
+    return this.#runExclusive(async () => {
       await this.#options.local?.wake();
       const state = await this.#group.read();
       if (this.#term?.lease.recognizes(state) !== true) {
@@ -419,7 +429,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
   async becomeIdle(unusedMs: number): Promise<boolean> {
     const { config } = this;
     const { local } = this.#options;
-    if (config === undefined || !this.isLeading || (await this.#idle.isUsed(config, unusedMs))) {
+    if (config === undefined || !this.isLeading || (await this.#idleGroup.isUsed(config, unusedMs))) {
       return false;
     }
     return await this.asPrimary(async (term) => {
@@ -435,7 +445,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
 
   /** Starts as the primary of a new group. */
   begin(acquiredRevision: number, sinceMs: number): Promise<void> {
-    return this.#exclusively(async () => {
+    return this.#runExclusive(async () => {
       const { local, nodeId, coordination } = this.#options;
       const state = await this.#group.read();
       const { config } = state;
@@ -466,26 +476,26 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
     });
   }
 
-  async #runStep(): Promise<void> {
-    this.#isStepDue = false;
+  async #reconcileAndPlan(): Promise<void> {
+    this.#isReconcileScheduled = false;
     try {
       if (!this.#schedule.hasEnded) {
-        await this.#step();
+        await this.#reconcile();
         this.#promotesLearners =
           this.#term !== undefined && this.config?.members.some(({ learner }) => learner) === true;
-        this.#planNext();
+        this.#planNextWork();
       }
     } catch (error) {
       this.#logFailure(error, 'could not read the state of the group');
-      this.#wakeAt(this.#options.coordination.elections.planRetry('background'));
+      this.#scheduleReconcileAt(this.#options.coordination.elections.planRetry('background'));
     }
-    for (const resolve of this.#waiters ?? []) {
+    for (const resolve of this.#reconcileWaiters ?? []) {
       resolve();
     }
-    this.#waiters = undefined;
+    this.#reconcileWaiters = undefined;
   }
 
-  async #step(): Promise<void> {
+  async #reconcile(): Promise<void> {
     const { local, onRemoved } = this.#options;
     const state = await this.#group.load(this.#term?.acquiredRevision);
     if (state === undefined) {
@@ -496,7 +506,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
     if (this.#term !== undefined) {
       await this.#continueAsPrimary(this.#term, state);
     }
-    if (this.#term !== undefined || this.#idle.closeIfIdle(state)) {
+    if (this.#term !== undefined || this.#idleGroup.closeIfIdle(state)) {
       return;
     }
     if (local?.role === 'primary') {
@@ -531,7 +541,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
     if (!this.#group.isVacant) {
       return await (leader && member && this.#follow(config, member, leader.term));
     }
-    if (!this.#endorses) {
+    if (!this.#hasConfirmedPrimary) {
       this.#setLeader(undefined);
     }
     if (local?.isIdle) {
@@ -540,14 +550,14 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
     }
   }
 
-  /** Queues the next job, or sets the timer for the next step. An idle database in a healthy group needs neither. */
-  #planNext(): void {
+  /** Queues the next job, or sets the timer for the next reconciliation. An idle database in a healthy group needs neither. */
+  #planNextWork(): void {
     const expectsHeartbeat = this.#term === undefined && (this.#options.local?.isOpen ?? true);
-    const leftMs = expectsHeartbeat ? this.#group.heartbeatLeftMs : Infinity;
-    this.#wakeAt(Math.min(this.#jobs.plan(), leftMs >= 0 ? this.#nowMs + leftMs + 1 : Infinity));
+    const remainingMs = expectsHeartbeat ? this.#group.heartbeatLeftMs : Infinity;
+    this.#scheduleReconcileAt(Math.min(this.#jobs.plan(), remainingMs >= 0 ? this.#nowMs + remainingMs + 1 : Infinity));
   }
 
-  #wakeAt(atMs: number): void {
+  #scheduleReconcileAt(atMs: number): void {
     if (atMs < Infinity) {
       this.#schedule.after(Math.ceil(atMs - this.#nowMs), () => this.wake());
     } else {
@@ -561,7 +571,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
     if (state?.config === undefined || self === undefined || local === undefined) {
       return undefined;
     }
-    this.#requireVote();
+    this.#requireVotingAllowed();
     if (!this.#group.isVacant) {
       throw new QuorateError('WRONG_ROLE', 'the current primary is still running', {
         hint: 'To change a running primary, use: quorate switchover',
@@ -577,8 +587,8 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
       store: this.store,
       peers,
       silentMs: this.#group.silentMs,
-      endorses: this.#endorses,
-      isAway: ({ nodeId }) => coordination.monitor.isAlive(nodeId) === false,
+      hasConfirmedPrimary: this.#hasConfirmedPrimary,
+      hasLostLease: ({ nodeId }) => coordination.monitor.isAlive(nodeId) === false,
       askPurpose,
       slackMs: coordination.slackMs,
       lease: () => coordination.leaseFor(config)?.current,
@@ -661,14 +671,14 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
     // During each election the map lags behind the promises, so only a direct read proves that the coordinator names the old term.
     if (promisedTerm() > term && local?.isOpen && (await this.#group.read()).leader?.term === term) {
       const answer = peers.promise(primary, database, promisedTerm(), nodeId);
-      await answerInTime(runtime.timers, fencingLimitMs, `the promise of ${primary.name}`, answer).catch(() => {});
+      await answerInTime(runtime.timers, fencingTimeoutMs, `the promise of ${primary.name}`, answer).catch(() => {});
     }
   }
 
   /** Records the current primary. Unless the lease of the previous one has expired, it gets time to answer pending requests. */
   #setLeader(leader: Omit<KnownLeader, 'gone'> | undefined): void {
     const leaseMs = this.config?.failover.leaseMs ?? 0;
-    leader && this.#idle.markAwake();
+    leader && this.#idleGroup.markAwake();
     this.#leaderTracker.update(leader, this.#group.leaderStatus === 'expired' ? 0 : leaseMs);
   }
 
@@ -693,7 +703,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
     runtime.logger.warn({ database, code, error }, message);
   }
 
-  #exclusively<T>(action: () => Promise<T>): Promise<T> {
+  #runExclusive<T>(action: () => Promise<T>): Promise<T> {
     this.#pendingActions += 1;
     const run = this.#queueTail.then(action).finally(() => {
       this.#pendingActions -= 1;
@@ -718,7 +728,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
     this.#registration[Symbol.dispose]();
     const { coordination, database, nodeId } = this.#options;
     const logged = (message: string) => (error: unknown) => this.#logFailure(error, message);
-    await this.#exclusively(async () => {
+    await this.#runExclusive(async () => {
       if (this.#needsResignation) {
         await this.#term?.resign().catch(logged('could not give up the primary role'));
       }

@@ -1,3 +1,8 @@
+/**
+ * Connects one node to the coordinator (etcd or a shared folder, where failover groups store who is primary). It drives the node's
+ * memberships, one state machine for each group; a membership reconciles by comparing its database with the coordinator's state. A node
+ * lease lets the node be primary of many groups, for one epoch: a period in which the lease was never ended.
+ */
 import { isDeepStrictEqual } from 'node:util';
 import { asQuorateError, assertInvariant } from '../errors/interface.ts';
 import { type Runtime, Schedule } from '../runtime/interface.ts';
@@ -28,7 +33,10 @@ export interface NodeCoordinationOptions {
 
 /** What the memberships of a node share at a tick of its timer. */
 export interface Tick {
-  /** Number of ticks between two steps of an open database. It grows with the number of open databases, which bounds the work per tick. */
+  /**
+   * Number of ticks between two periodic reconciliations of an open database. It grows with the number of open databases, which bounds the
+   * work per tick.
+   */
   readonly ticksPerStep: number;
   /** If false, no writer is stalled. */
   readonly hasBusyWriter: boolean;
@@ -50,19 +58,19 @@ export interface CoordinatedMembership {
 }
 
 const tickMs = 250;
-/** About this many open databases take a step at each tick, although nothing is known to have changed. */
-const stepsPerTick = 16;
+/** About this many open databases reconcile at each tick, although nothing is known to have changed. */
+const reconcilesPerTick = 16;
 /** Milliseconds between attempts to announce this node, or to resign from a group that it has left. */
 const retryMs = 1_000;
 
 /** This many idle memberships are woken in a row. Then the event loop continues, so that lease renewals are not delayed. */
-const idleStepsAtOnce = 200;
+const idleRetryBatchSize = 200;
 
 /** Maximum number of leases of a node. Groups with further durations have heartbeats of their own. */
 const maxLeases = 4;
 
 /** A node whose timers are late waits `factor` times that delay longer for others, up to `maxMs`. The extra time shrinks with each tick. */
-const slack = { ignoredMs: 50, factor: 4, maxMs: 4_000, decay: 0.9 } as const;
+const slackPolicy = { ignoredMs: 50, factor: 4, maxMs: 4_000, decay: 0.9 } as const;
 
 /**
  * Everything that the groups of a node share, so that the work for the coordinator does not grow with their number: the map, the node's
@@ -81,12 +89,12 @@ export class NodeCoordination implements AsyncDisposable {
   readonly #leases = new Map<number, NodeLease>();
   /** By database. */
   readonly #memberships = new Map<string, CoordinatedMembership>();
-  /** Idle memberships that have to take a step. */
-  readonly #idleDue = new Set<CoordinatedMembership>();
+  /** Idle memberships that wait for their call of `retryNow`. */
+  readonly #idleAwaitingRetry = new Set<CoordinatedMembership>();
   /** The memberships that get ticks. Thousands of idle ones cost nothing. */
-  readonly #active = new Set<CoordinatedMembership>();
+  readonly #tickedMemberships = new Set<CoordinatedMembership>();
   #mayStartLeases: boolean;
-  #announcing: Promise<void> | undefined;
+  #announcementInFlight: Promise<void> | undefined;
   #slackMs = 0;
 
   constructor(options: NodeCoordinationOptions) {
@@ -105,7 +113,7 @@ export class NodeCoordination implements AsyncDisposable {
       peers,
       runtime,
       incarnation: this.#incarnation,
-      reachableSinceMs: () => this.#reachableSinceMs,
+      reachableSinceMs: () => this.#coordinatorReachableSinceMs,
       slackMs: () => this.#slackMs,
       onChanged: (nodeId) => this.#onNodeChanged(nodeId),
     });
@@ -113,7 +121,7 @@ export class NodeCoordination implements AsyncDisposable {
 
   start(): void {
     this.map.start();
-    this.#tickLater();
+    this.#scheduleTick();
   }
 
   /**
@@ -125,7 +133,7 @@ export class NodeCoordination implements AsyncDisposable {
     return this.#slackMs;
   }
 
-  get #reachableSinceMs(): number {
+  get #coordinatorReachableSinceMs(): number {
     const leases = [...this.#leases.values()];
     return leases.length === 0 ? -Infinity : Math.min(...leases.map(({ renewsSinceMs }) => renewsSinceMs));
   }
@@ -140,7 +148,7 @@ export class NodeCoordination implements AsyncDisposable {
     this.activate(membership);
     return {
       [Symbol.dispose]: () => {
-        this.#active.delete(membership);
+        this.#tickedMemberships.delete(membership);
         if (this.#memberships.get(database) === membership) {
           this.#memberships.delete(database);
         }
@@ -150,7 +158,7 @@ export class NodeCoordination implements AsyncDisposable {
 
   /** Gives ticks to a membership whose database was opened. */
   activate(membership: CoordinatedMembership): void {
-    this.#active.add(membership);
+    this.#tickedMemberships.add(membership);
   }
 
   /**
@@ -198,10 +206,10 @@ export class NodeCoordination implements AsyncDisposable {
 
   /** Publishes this node in the coordinator, unless the map shows that already. Failures are retried in the background. */
   async announce(): Promise<void> {
-    this.#announcing ??= this.#announce().finally(() => {
-      this.#announcing = undefined;
+    this.#announcementInFlight ??= this.#announce().finally(() => {
+      this.#announcementInFlight = undefined;
     });
-    await this.#announcing;
+    await this.#announcementInFlight;
   }
 
   async #announce(): Promise<void> {
@@ -230,7 +238,7 @@ export class NodeCoordination implements AsyncDisposable {
       this.#memberships.get(database)?.wake();
     }
     if (isComplete) {
-      this.#retry([...this.#memberships.values()]);
+      this.#retryMemberships([...this.#memberships.values()]);
       void this.announce();
     }
     if (isComplete || databases.size > 0) {
@@ -239,18 +247,18 @@ export class NodeCoordination implements AsyncDisposable {
   }
 
   #onNodeChanged(nodeId: string): void {
-    this.#retry([...this.#memberships.values()].filter((membership) => membership.dependsOn(nodeId)));
+    this.#retryMemberships([...this.#memberships.values()].filter((membership) => membership.dependsOn(nodeId)));
   }
 
   /** Under overload, this runs after each late renewal, so it must not wake idle databases. */
   #retryOpenGroups(): void {
-    this.#retry([...this.#memberships.values()].filter(({ isIdle }) => !isIdle));
+    this.#retryMemberships([...this.#memberships.values()].filter(({ isIdle }) => !isIdle));
   }
 
-  #retry(memberships: readonly CoordinatedMembership[]): void {
+  #retryMemberships(memberships: readonly CoordinatedMembership[]): void {
     for (const membership of memberships) {
       if (membership.isIdle) {
-        this.#idleDue.add(membership);
+        this.#idleAwaitingRetry.add(membership);
       } else {
         membership.retryNow();
       }
@@ -260,11 +268,11 @@ export class NodeCoordination implements AsyncDisposable {
 
   #retryIdleGroups(): void {
     let count = 0;
-    for (const membership of this.#idleDue) {
-      if (count === idleStepsAtOnce) {
+    for (const membership of this.#idleAwaitingRetry) {
+      if (count === idleRetryBatchSize) {
         return this.#schedule.within(1, () => this.#retryIdleGroups(), 'idle');
       }
-      this.#idleDue.delete(membership);
+      this.#idleAwaitingRetry.delete(membership);
       membership.retryNow();
       count += 1;
     }
@@ -297,25 +305,28 @@ export class NodeCoordination implements AsyncDisposable {
     }
   }
 
-  #tickLater(): void {
+  #scheduleTick(): void {
     const { clock } = this.#options.runtime;
     const dueMs = clock.monotonicMs() + tickMs;
     this.#schedule.after(tickMs, () => {
-      const lateMs = Math.max(0, clock.monotonicMs() - dueMs - slack.ignoredMs);
-      this.#slackMs = Math.min(slack.maxMs, Math.max(slack.factor * lateMs, slack.decay * this.#slackMs));
-      this.#tickLater();
+      const lateMs = Math.max(0, clock.monotonicMs() - dueMs - slackPolicy.ignoredMs);
+      this.#slackMs = Math.min(
+        slackPolicy.maxMs,
+        Math.max(slackPolicy.factor * lateMs, slackPolicy.decay * this.#slackMs),
+      );
+      this.#scheduleTick();
       this.#tick();
     });
   }
 
   #tick(): void {
     const tick = {
-      ticksPerStep: Math.max(1, Math.ceil(this.#active.size / stepsPerTick)),
+      ticksPerStep: Math.max(1, Math.ceil(this.#tickedMemberships.size / reconcilesPerTick)),
       hasBusyWriter: this.#options.hasBusyWriter?.() ?? true,
     };
-    for (const membership of this.#active) {
+    for (const membership of this.#tickedMemberships) {
       if (!membership.tick(tick)) {
-        this.#active.delete(membership);
+        this.#tickedMemberships.delete(membership);
       }
     }
   }

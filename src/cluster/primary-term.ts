@@ -1,3 +1,8 @@
+/**
+ * What the primary of a failover group can do during its term: change the members or the write quorum, switch over to another member, or
+ * resign because nobody uses the database. Where needed, it pauses writes until other members have caught up, so that no acknowledged write
+ * is lost.
+ */
 import { isDeepStrictEqual } from 'node:util';
 import { asQuorateError, isQuorateError, QuorateError } from '../errors/interface.ts';
 import { answerInTime, holdsInTime, type Runtime } from '../runtime/interface.ts';
@@ -12,7 +17,7 @@ export interface SwitchoverRequest {
   readonly to: string;
   /** Only check whether it is possible. */
   readonly dryRun: boolean;
-  /** See `PlannedSwitch`. */
+  /** Why the primary gives up its role; absent if somebody has asked for the switchover. */
   readonly reason?: string | undefined;
 }
 
@@ -28,6 +33,7 @@ export interface SwitchoverReport {
 interface PrimaryTermOptions {
   readonly store: GroupStore;
   readonly peers: GroupPeers;
+  /** This node's copy of the database. */
   readonly local: MemberDatabase;
   readonly runtime: Runtime;
   readonly nodeId: string;
@@ -36,26 +42,26 @@ interface PrimaryTermOptions {
 }
 
 /** How long a primary that becomes idle waits until everything is committed and replicated, and how often it checks, in milliseconds. */
-const idleWaits = { limitMs: 1_000, tickMs: 5 };
+const idlePolling = { limitMs: 1_000, tickMs: 5 };
 /** How long writes may be paused while the group or its primary changes, and how often progress is checked, in milliseconds. */
-const changeWaits = { limitMs: 5_000, tickMs: 2 };
+const changePolling = { limitMs: 5_000, tickMs: 2 };
 /** Maximum time in milliseconds until the target of a switchover is connected. */
-const connectLimitMs = 2_000;
+const connectTimeoutMs = 2_000;
 /** Milliseconds for which the other members leave the role to the target. */
-const plannedMs = 5_000;
+const targetReservationMs = 5_000;
 /** Maximum number of transactions that the target may lack at the start; it catches up on them while writes are paused. */
-const maxLag = 10_000;
+const maxTargetLagTransactions = 10_000;
 
 /** The term of this member as primary: changes the group, and hands the role over or gives it up. */
 export class PrimaryTerm {
   readonly #options: PrimaryTermOptions;
   /** The acknowledgement settings last passed to the database; undefined while a change is running or has failed. */
-  #acks: unknown;
+  #appliedAcks: unknown;
 
   /** @param config with which the database begins to lead */
   constructor(options: PrimaryTermOptions, config: GroupConfig) {
     this.#options = options;
-    this.#acks = leaderAcks(config, options.nodeId);
+    this.#appliedAcks = leaderAcks(config, options.nodeId);
   }
 
   get lease(): PrimaryLease {
@@ -84,7 +90,7 @@ export class PrimaryTerm {
 
   /** Applies changes of the group. */
   async refresh(config: GroupConfig): Promise<void> {
-    if (!this.hasEnded && !isDeepStrictEqual(leaderAcks(config, this.#options.nodeId), this.#acks)) {
+    if (!this.hasEnded && !isDeepStrictEqual(leaderAcks(config, this.#options.nodeId), this.#appliedAcks)) {
       await this.#configureAcks(config);
     }
   }
@@ -92,9 +98,9 @@ export class PrimaryTerm {
   async #configureAcks(config: GroupConfig): Promise<void> {
     const { local, nodeId } = this.#options;
     const acks = leaderAcks(config, nodeId);
-    this.#acks = undefined;
+    this.#appliedAcks = undefined;
     await local.configureAcks(acks);
-    this.#acks = acks;
+    this.#appliedAcks = acks;
   }
 
   /** Gives up the role in the coordinator. Stops all commits immediately. */
@@ -109,13 +115,13 @@ export class PrimaryTerm {
   async becomeIdle(): Promise<void> {
     const { local, runtime, config } = this.#options;
     try {
-      const txId = await local.pauseWrites(idleWaits.limitMs, 'committed');
+      const txId = await local.pauseWrites(idlePolling.limitMs, 'committed');
       const isBehind = ({ nodeId }: GroupMember) => {
-        const heldTxId = local.heldBy(nodeId);
-        return heldTxId > 0 && heldTxId < txId;
+        const durableTxId = local.heldBy(nodeId);
+        return durableTxId > 0 && durableTxId < txId;
       };
       const hasAll = () => config()?.members.some(isBehind) !== true;
-      if (!(await holdsInTime(runtime, idleWaits, hasAll))) {
+      if (!(await holdsInTime(runtime, idlePolling, hasAll))) {
         throw new QuorateError('WAIT_TIMEOUT', 'a member has not caught up, so the database stays open');
       }
     } catch (error) {
@@ -139,18 +145,18 @@ export class PrimaryTerm {
     const { leaseMs } = next.failover;
     // A shorter lease applies before the other members know about it, a longer one afterwards.
     lease.changeDuration(Math.min(leaseMs, lease.leaseMs));
-    if (isDeepStrictEqual(rulesOf(before), rulesOf(next))) {
+    if (isDeepStrictEqual(ackRulesOf(before), ackRulesOf(next))) {
       await store.configure(this.acquiredRevision, state, next);
     } else {
       try {
-        const txId = await local.pauseWrites(changeWaits.limitMs, 'logged');
-        await this.#waitForHolders(next, txId);
-        if (this.#countsIn(next)) {
-          await this.#configureAcks(await this.#configure(state, next));
+        const txId = await local.pauseWrites(changePolling.limitMs, 'logged');
+        await this.#waitForWriteQuorum(next, txId);
+        if (this.#countsForAcksIn(next)) {
+          await this.#configureAcks(await this.#storeConfig(state, next));
         } else {
           // The copy of this primary no longer counts, so it resigns: elections would assume one more holder of each write than it waits
           // for.
-          await this.#configure(state, next).finally(() => this.resign().catch(() => {}));
+          await this.#storeConfig(state, next).finally(() => this.resign().catch(() => {}));
         }
       } finally {
         await local.resumeWrites();
@@ -161,17 +167,17 @@ export class PrimaryTerm {
   }
 
   /** Whether the copy of this member counts for acknowledgements in a group. */
-  #countsIn({ members }: GroupConfig): boolean {
+  #countsForAcksIn({ members }: GroupConfig): boolean {
     return members.some((member) => member.nodeId === this.#options.nodeId && countsForAcks(member));
   }
 
-  async #waitForHolders(next: GroupConfig, txId: number): Promise<void> {
+  async #waitForWriteQuorum(next: GroupConfig, txId: number): Promise<void> {
     const { local, runtime, nodeId } = this.#options;
     const { holders } = promotionNumbers(next);
     const others = next.members.filter((member) => countsForAcks(member) && member.nodeId !== nodeId);
-    const own = this.#countsIn(next) ? 1 : 0;
-    const held = () => others.filter((member) => local.heldBy(member.nodeId) >= txId).length + own;
-    if (!(await holdsInTime(runtime, changeWaits, () => held() >= holders))) {
+    const ownCopies = this.#countsForAcksIn(next) ? 1 : 0;
+    const held = () => others.filter((member) => local.heldBy(member.nodeId) >= txId).length + ownCopies;
+    if (!(await holdsInTime(runtime, changePolling, () => held() >= holders))) {
       throw new QuorateError('WAIT_TIMEOUT', `only ${held()} of the required ${holders} members have caught up`, {
         hint: 'The group was not changed. Check the lag of its members: quorate status',
         details: { holders, held: held(), txId },
@@ -183,7 +189,7 @@ export class PrimaryTerm {
    * Stores the new configuration, and returns the one that candidates now see. If the outcome of the commit is unknown, writes stay paused
    * until a read of the coordinator shows it; if none succeeds, the lease expires.
    */
-  async #configure(state: GroupState, next: GroupConfig): Promise<GroupConfig> {
+  async #storeConfig(state: GroupState, next: GroupConfig): Promise<GroupConfig> {
     const { store, runtime } = this.#options;
     try {
       await store.configure(this.acquiredRevision, state, next);
@@ -194,7 +200,7 @@ export class PrimaryTerm {
         if (found !== undefined) {
           return found.config ?? next;
         }
-        await runtime.timers.sleep(changeWaits.tickMs);
+        await runtime.timers.sleep(changePolling.tickMs);
       }
       throw error;
     }
@@ -214,8 +220,8 @@ export class PrimaryTerm {
       return { ...report, pauseMs: 0 };
     }
     const startMs = runtime.clock.monotonicMs();
-    const txId = await this.#pauseFor(target);
-    const untilMs = runtime.clock.nowMs() + plannedMs;
+    const txId = await this.#pauseUntilCaughtUp(target);
+    const untilMs = runtime.clock.nowMs() + targetReservationMs;
     await this.resign({ from: nodeId, to: target.nodeId, txId, untilMs, reason });
     await Promise.all([this.end(), peers.takeOver(target, database)]);
     return { ...report, pauseMs: Math.round(runtime.clock.monotonicMs() - startMs) };
@@ -230,12 +236,12 @@ export class PrimaryTerm {
     });
     const view = await answerInTime(runtime.timers, 1_000, `the answer of ${target.name}`, answer);
     // After the group was idle, its members need a moment to connect again.
-    const waits = { ...changeWaits, limitMs: connectLimitMs };
+    const waits = { ...changePolling, limitMs: connectTimeoutMs };
     const isConnected = await holdsInTime(runtime, waits, () => local.heldBy(target.nodeId) > 0);
     const tip = local.position()?.durable.txId ?? 0;
     // The target may even be ahead, because records are sent before they are on disk here.
     const lag = Math.max(0, tip - (view.position?.durable.txId ?? 0));
-    if (lag > maxLag || !isConnected) {
+    if (lag > maxTargetLagTransactions || !isConnected) {
       const reason = isConnected ? `lags by ${lag} transactions` : 'is not connected to the current primary';
       throw new QuorateError('WRONG_ROLE', `${target.name} ${reason}`, {
         hint: `Wait until it has caught up; check with: quorate status ${database} --watch`,
@@ -246,9 +252,9 @@ export class PrimaryTerm {
   }
 
   /** Pauses writes until the target has everything; resumes them if that takes too long. */
-  async #pauseFor(target: GroupMember): Promise<number> {
+  async #pauseUntilCaughtUp(target: GroupMember): Promise<number> {
     const { local, runtime } = this.#options;
-    const { limitMs, tickMs } = changeWaits;
+    const { limitMs, tickMs } = changePolling;
     const untilMs = runtime.clock.monotonicMs() + limitMs;
     try {
       const txId = await local.pauseWrites(limitMs, 'committed');
@@ -277,7 +283,7 @@ export class PrimaryTerm {
 }
 
 /** The settings that decide how many members, and which, must have a transaction. */
-function rulesOf(config: GroupConfig): unknown {
+function ackRulesOf(config: GroupConfig): unknown {
   return { acks: config.acks, counted: config.members.filter(countsForAcks).map(({ nodeId }) => nodeId) };
 }
 

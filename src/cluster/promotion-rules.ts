@@ -1,6 +1,9 @@
 /**
  * The rules of an election as pure functions: which members count, how large the quorums are, and which candidate is better. Also the types
  * in which the result of an election is recorded. `election.ts` explains how they are used.
+ *
+ * A failover group is the set of copies of one database (its members) that elect a primary. A learner is a member that is still copying,
+ * and a witness votes but has no data.
  */
 import { isDeepStrictEqual } from 'node:util';
 import { type AckSettings, type Position, replicaIdOf } from '../database/interface.ts';
@@ -42,17 +45,17 @@ export function mayBeElected(member: GroupMember): boolean {
   return countsForAcks(member) && !member.nofailover;
 }
 
-/** Why a member cannot become primary now; undefined if it can. @param isRequested whether a person has asked for it */
+/** Why a member cannot become primary now; undefined if it can. `isManual` is true for every election that is not automatic. */
 export function whyIneligible(
   member: GroupMember,
   { lacksSource }: Pick<MemberDatabase, 'lacksSource'>,
-  isRequested: boolean,
+  { isManual }: { readonly isManual: boolean },
 ): string | undefined {
   const { name, nofailover } = member;
   if (lacksSource) {
     return `${name} has only a part of a database, so it cannot become primary`;
   }
-  const isEligible = isRequested ? countsForAcks(member) : mayBeElected(member);
+  const isEligible = isManual ? countsForAcks(member) : mayBeElected(member);
   return isEligible ? undefined : `${name} cannot become primary${nofailover ? ' automatically' : ''}`;
 }
 
@@ -61,15 +64,19 @@ export function whyIneligible(
  * The entry of a primary with a node lease does not show its later transactions, so then only that primary itself may be elected with an
  * empty log.
  */
-export function lacksData(own: MemberPosition | undefined, last: LeaderEntry | undefined, nodeId: string): boolean {
+export function lacksData(
+  ownPosition: MemberPosition | undefined,
+  last: LeaderEntry | undefined,
+  nodeId: string,
+): boolean {
   const mayHaveWritten =
     last !== undefined && (last.tipTxId > 0 || (last.lease !== undefined && last.nodeId !== nodeId));
-  return own === undefined || (own.durable.txId === 0 && mayHaveWritten);
+  return ownPosition === undefined || (ownPosition.durable.txId === 0 && mayHaveWritten);
 }
 
 export function promotionNumbers({ members, acks }: Pick<GroupConfig, 'members' | 'acks'>): PromotionNumbers {
   const dataMembers = members.filter(isHolder).length;
-  const holders = holdersOf(acks, dataMembers);
+  const holders = writeQuorumOf(acks, dataMembers);
   const votes = members.length > 2 ? Math.floor(members.length / 2) + 1 : 1;
   return { dataMembers, holders, answers: dataMembers - holders + 1, votes };
 }
@@ -89,7 +96,7 @@ export function numbersAfter(
 }
 
 /** With `degrade`, a transaction may at times be on a single member only. */
-function holdersOf({ level, whenShort }: GroupConfig['acks'], dataMembers: number): number {
+function writeQuorumOf({ level, whenShort }: GroupConfig['acks'], dataMembers: number): number {
   if (whenShort === 'degrade' || level.kind === 'async') {
     return 1;
   }
@@ -243,9 +250,9 @@ export interface Decision {
  * election that replaced it.
  */
 export function withDecision(journal: readonly Decision[], decision: Decision): readonly Decision[] {
-  const isLate = ({ refusal, previousTerm }: Decision) =>
+  const supersedesDecision = ({ refusal, previousTerm }: Decision) =>
     decision.refusal !== undefined && refusal === undefined && decision.previousTerm <= previousTerm;
-  const place = journal.findLastIndex(isLate) + 1;
+  const place = journal.findLastIndex(supersedesDecision) + 1;
   return [...journal.slice(0, place), decision, ...journal.slice(place)];
 }
 

@@ -1,6 +1,11 @@
+/**
+ * The data model of failover groups, and the interfaces through which elections reach other nodes and the local database. A failover group
+ * is the set of copies of one database (its members) that elect a primary; they record it in the coordinator (etcd or a shared folder). A
+ * database is idle while it is closed because nobody uses it.
+ */
 import type { AckSettings, PauseUntil, Position } from '../database/interface.ts';
 
-/** A node of a group. */
+/** A node that belongs to a failover group. */
 export interface GroupMember {
   /** Unique in the group. */
   readonly nodeId: string;
@@ -23,7 +28,7 @@ export interface GroupMember {
   readonly witness: boolean;
   /** Still copying the database; becomes a full member when it has caught up. */
   readonly learner: boolean;
-  /** Set for a learner that had a vote, and may have lost transactions that it has acknowledged. */
+  /** Set for a learner that had a vote, until its folder was rolled back: it may have lost transactions that it has acknowledged. */
   readonly hasForgotten?: boolean | undefined;
 }
 
@@ -121,7 +126,7 @@ export interface MemberView {
   readonly hears?: { readonly term: number; readonly ageMs: number } | undefined;
   /** Set on a primary with a valid lease. */
   readonly leads?: { readonly term: number } | undefined;
-  /** See `MemberDatabase.unusedMs`. Previous releases do not send it. */
+  /** Milliseconds for which nobody has used its database. Previous releases do not send it. */
   readonly unusedMs?: number | undefined;
 }
 
@@ -147,10 +152,10 @@ export interface GroupPeers {
   ask(member: GroupMember, database: string, purpose?: AskPurpose): Promise<MemberView>;
   /** Makes a member promise a term: from then on it acknowledges no record of a lower one. @throws QuorateError STALE_TERM */
   promise(member: GroupMember, database: string, term: number, candidate: string): Promise<MemberPosition>;
-  /** Asks a member to endorse the primary of a term for some time while the coordinator is unreachable. @throws STALE_TERM */
+  /** Asks a member not to replace the primary of a term for some time while the coordinator is unreachable. @throws STALE_TERM */
   confirm(member: GroupMember, database: string, term: number, forMs: number): Promise<void>;
   /**
-   * Asks a node to endorse a node lease for its duration.
+   * Asks a node not to replace the primaries under a node lease for its duration.
    * @throws QuorateError STALE_TERM if the epoch has ended; COORDINATOR_UNAVAILABLE if the node has not seen any epoch since it started
    */
   confirmLease(node: NodeContact, confirmation: LeaseConfirmation): Promise<void>;

@@ -1,3 +1,7 @@
+/**
+ * Keeps the primary of one failover group in its role by periodic heartbeats to the coordinator (etcd or a shared folder). In failsafe
+ * mode, the coordinator is unreachable, and all other members of the group instead confirm that they will not replace this primary.
+ */
 import { asQuorateError, isQuorateError, type QuorateError } from '../../errors/interface.ts';
 import { answerInTime, type Runtime, Schedule } from '../../runtime/interface.ts';
 import { leaseEnd, renewalsPerLease, type TermLease } from './term-lease.ts';
@@ -12,9 +16,11 @@ export interface GroupHeartbeatOptions {
   readonly send: (count: number) => Promise<void>;
   /** Sends the batched heartbeats of this node at once. */
   readonly flush: () => void;
-  /** Resolves when all other members endorse this primary for some milliseconds. */
+  /** Resolves when all other members have agreed not to replace this primary for some milliseconds. */
   readonly confirm: (forMs: number) => Promise<unknown>;
+  /** Whether the writer of the database has stopped making progress. */
   readonly isStalled: () => boolean;
+  /** Called when the end of the lease has moved. */
   readonly onChanged: () => void;
   readonly onExpired: () => void;
   /** Called when another member has become primary. */
@@ -31,10 +37,10 @@ export class GroupHeartbeat implements TermLease {
   #leaseMs: number;
   #untilMs: number;
   #isFailsafe = false;
-  #count = 0;
+  #heartbeatCount = 0;
   /** Whether the coordinator is known to have a heartbeat. Until then, it may name the lease of the node, which does not expire. */
-  #isPublished = false;
-  #sending: Promise<void> = Promise.resolve();
+  #hasReachedCoordinator = false;
+  #heartbeatInFlight: Promise<void> = Promise.resolve();
 
   constructor(options: GroupHeartbeatOptions) {
     this.#options = options;
@@ -52,7 +58,7 @@ export class GroupHeartbeat implements TermLease {
   }
 
   start(): void {
-    this.#sending = this.#sendHeartbeat();
+    this.#heartbeatInFlight = this.#sendHeartbeat();
   }
 
   changeDuration(leaseMs: number): void {
@@ -64,14 +70,14 @@ export class GroupHeartbeat implements TermLease {
   async stop(): Promise<void> {
     this.#schedule[Symbol.dispose]();
     this.#options.flush();
-    await this.#sending;
+    await this.#heartbeatInFlight;
   }
 
   async #sendHeartbeat(): Promise<void> {
     const { isStalled, onLost } = this.#options;
     try {
       // A primary with a stalled writer stops renewing its lease, so that another member takes over.
-      if (!isStalled() || !this.#isPublished) {
+      if (!isStalled() || !this.#hasReachedCoordinator) {
         await this.#renew();
       }
     } catch (error) {
@@ -86,18 +92,18 @@ export class GroupHeartbeat implements TermLease {
   async #renew(): Promise<void> {
     const { runtime, send } = this.#options;
     const startMs = runtime.clock.monotonicMs();
-    this.#count += 1;
+    this.#heartbeatCount += 1;
     try {
-      await answerInTime(runtime.timers, this.#leaseMs / 2, 'the coordinator', send(this.#count));
+      await answerInTime(runtime.timers, this.#leaseMs / 2, 'the coordinator', send(this.#heartbeatCount));
     } catch (error) {
       if (isLeaseLost(error)) {
         throw error;
       }
       return await this.#requestConfirmations(asQuorateError(error));
     }
-    this.#isPublished = true;
+    this.#hasReachedCoordinator = true;
     this.#setFailsafe(undefined);
-    this.#extend(startMs);
+    this.#extendLease(startMs);
   }
 
   /** Extends the lease without the coordinator. All members must confirm it, because any one that does not could be elected. */
@@ -106,7 +112,7 @@ export class GroupHeartbeat implements TermLease {
     const startMs = runtime.clock.monotonicMs();
     await answerInTime(runtime.timers, this.#leaseMs / 4, 'confirmation by all members', confirm(this.#leaseMs));
     this.#setFailsafe(reason);
-    this.#extend(startMs);
+    this.#extendLease(startMs);
   }
 
   /** @param reason why the coordinator is unreachable; undefined if it has answered */
@@ -122,19 +128,23 @@ export class GroupHeartbeat implements TermLease {
     }
   }
 
-  #extend(startMs: number): void {
+  #extendLease(startMs: number): void {
     if (!this.#schedule.hasEnded) {
       this.#untilMs = leaseEnd(startMs, this.#leaseMs);
       this.#options.onChanged();
-      this.#awaitExpiry();
+      this.#scheduleExpiry();
     }
   }
 
   /** Calls `onExpired` at the end of the lease. It checks the time again, because a timer can fire a fraction of a millisecond early. */
-  #awaitExpiry(): void {
+  #scheduleExpiry(): void {
     const { runtime, onExpired } = this.#options;
-    const leftMs = () => this.#untilMs - runtime.clock.monotonicMs();
-    this.#schedule.after(Math.ceil(leftMs()), () => (leftMs() > 0 ? this.#awaitExpiry() : onExpired()), 'lease');
+    const remainingMs = () => this.#untilMs - runtime.clock.monotonicMs();
+    this.#schedule.after(
+      Math.ceil(remainingMs()),
+      () => (remainingMs() > 0 ? this.#scheduleExpiry() : onExpired()),
+      'lease',
+    );
   }
 }
 

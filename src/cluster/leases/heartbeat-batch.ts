@@ -1,3 +1,7 @@
+/**
+ * Batches the heartbeats with which primaries renew their role in the coordinator (etcd or a shared folder, where failover groups store who
+ * is primary).
+ */
 import { type Runtime, Schedule } from '../../runtime/interface.ts';
 import {
   type CommitAnswer,
@@ -8,7 +12,7 @@ import {
 } from '../coordinator.ts';
 
 /** How long a heartbeat waits for those of other groups, in milliseconds. Groups that have shared a commit then stay in phase. */
-const waitMs = 50;
+const batchWindowMs = 50;
 
 interface Heartbeat {
   /** Holds while this node is still the primary of the group. */
@@ -22,7 +26,7 @@ interface Heartbeat {
 export class HeartbeatBatch implements Disposable {
   readonly #coordinator: Pick<Coordinator, 'commit'>;
   readonly #schedule: Schedule;
-  #waiting: Heartbeat[] = [];
+  #pendingHeartbeats: Heartbeat[] = [];
 
   constructor(coordinator: Pick<Coordinator, 'commit'>, { timers }: Pick<Runtime, 'timers'>) {
     this.#coordinator = coordinator;
@@ -32,19 +36,19 @@ export class HeartbeatBatch implements Disposable {
   /** The answer is the same as for a commit of this heartbeat alone. */
   add(condition: CoordinatorCondition, change: CoordinatorChange): Promise<CommitAnswer> {
     return new Promise((resolve, reject) => {
-      this.#waiting.push({ condition, change, resolve, reject });
-      if (this.#waiting.length === maxCommitParts) {
+      this.#pendingHeartbeats.push({ condition, change, resolve, reject });
+      if (this.#pendingHeartbeats.length === maxCommitParts) {
         this.flush();
       } else {
-        this.#schedule.within(waitMs, () => this.flush());
+        this.#schedule.within(batchWindowMs, () => this.flush());
       }
     });
   }
 
   /** Sends the waiting heartbeats at once. */
   flush(): void {
-    const heartbeats = this.#waiting;
-    this.#waiting = [];
+    const heartbeats = this.#pendingHeartbeats;
+    this.#pendingHeartbeats = [];
     if (heartbeats.length > 0) {
       this.#commit(heartbeats).catch((error: unknown) => {
         for (const { reject } of heartbeats) {
@@ -58,10 +62,10 @@ export class HeartbeatBatch implements Disposable {
     const conditions = heartbeats.map(({ condition }) => condition);
     const changes = heartbeats.map(({ change }) => change);
     const answer = await this.#coordinator.commit(conditions, changes);
-    const isMixed = !answer.done && heartbeats.length > 1;
+    const mustResendSingly = !answer.done && heartbeats.length > 1;
     // A refused batch means that this node has lost at least one group. Each heartbeat is then sent alone, so that the others succeed.
     for (const { condition, change, resolve } of heartbeats) {
-      resolve(isMixed ? await this.#coordinator.commit([condition], [change]) : answer);
+      resolve(mustResendSingly ? await this.#coordinator.commit([condition], [change]) : answer);
     }
   }
 

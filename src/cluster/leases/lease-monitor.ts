@@ -1,3 +1,8 @@
+/**
+ * The failure detector for other nodes. Each node renews a lease for all its failover groups by writing beats to the coordinator; an epoch
+ * is a period in which that lease was never ended. When the beats stop, this monitor probes the node and ends its epoch, which lets its
+ * groups elect new primaries.
+ */
 import { asQuorateError, QuorateError } from '../../errors/interface.ts';
 import { answerInTime, type Runtime, Schedule } from '../../runtime/interface.ts';
 import type { ClusterMap } from '../cluster-map.ts';
@@ -16,7 +21,7 @@ export interface LeaseMonitorOptions {
   readonly reachableSinceMs: () => number;
   /** Extra milliseconds for answers, because this node is slow itself. */
   readonly slackMs: () => number;
-  /** Called when `statusOf` or `isAlive` may return something else for a node. */
+  /** Called when `epochStatus` or `isAlive` may return something else for a node. */
   readonly onChanged: (nodeId: string) => void;
 }
 
@@ -32,19 +37,19 @@ interface Observation {
   /** When this node first saw these revisions. The beat is older, so counting from here is safe. */
   seenAtMs: number;
   /** Until when this node has promised to replace no primary under the lease. */
-  endorsedUntilMs: number;
+  confirmedUntilMs: number;
   /** When this node last confirmed the lease while it still held for all groups of the other node. */
   confirmedAtMs: number;
 }
 
 /** Milliseconds for a suspected node to answer. */
-const probeLimitMs = 400;
+const probeTimeoutMs = 400;
 
 /**
- * For how many leases a node that still answers keeps its epoch without beats. It is probably overloaded, and elections in all its groups
- * would add to the load.
+ * For how many lease durations a node that still answers keeps its epoch without beats. It is probably overloaded, and elections in all its
+ * groups would add to the load.
  */
-const graceLeases = 3;
+const graceLeasePeriods = 3;
 
 /** Watches the leases of other nodes, and ends the epochs of those that have stopped renewing them. */
 export class LeaseMonitor implements Disposable {
@@ -75,7 +80,7 @@ export class LeaseMonitor implements Disposable {
       return lease.entry.releasedEpoch === epoch ? 'released' : 'ended';
     }
     // A node that has begun another epoch no longer relies on this one, nor on its confirmations.
-    return lease?.entry.state === 'held' || this.#nowMs >= this.#endorsedUntilMs({ nodeId, leaseMs })
+    return lease?.entry.state === 'held' || this.#nowMs >= this.#confirmedUntilMs({ nodeId, leaseMs })
       ? 'ended'
       : 'held';
   }
@@ -84,9 +89,9 @@ export class LeaseMonitor implements Disposable {
    * Until when this node must not replace a primary under a lease. That is at least one lease after its own start, because it may have
    * confirmed the lease just before a restart and forgotten it.
    */
-  #endorsedUntilMs(name: LeaseName): number {
-    const { endorsedUntilMs = -Infinity } = this.#observations.get(leaseKey(name)) ?? {};
-    return Math.max(endorsedUntilMs, this.#startedAtMs + name.leaseMs);
+  #confirmedUntilMs(name: LeaseName): number {
+    const { confirmedUntilMs = -Infinity } = this.#observations.get(leaseKey(name)) ?? {};
+    return Math.max(confirmedUntilMs, this.#startedAtMs + name.leaseMs);
   }
 
   /** Milliseconds since the last sign that a lease holds. */
@@ -103,8 +108,8 @@ export class LeaseMonitor implements Disposable {
   }
 
   /**
-   * Endorses the lease of a node that cannot reach the coordinator. A member is elected only after it has seen the end of the epoch, so one
-   * that has not seen it knows that it has not replaced that node.
+   * Agrees not to replace, for one lease, the primaries of a node that cannot reach the coordinator. A member is elected only after it has
+   * seen the end of the epoch, so one that has not seen it knows that it has not replaced that node.
    * @throws QuorateError STALE_TERM, COORDINATOR_UNAVAILABLE
    */
   confirm(confirmation: LeaseConfirmation): void {
@@ -119,7 +124,7 @@ export class LeaseMonitor implements Disposable {
     if (lease.revision > epoch) {
       throw new QuorateError('STALE_TERM', `epoch ${epoch} of node ${nodeId} has ended`);
     }
-    observation.endorsedUntilMs = this.#nowMs + leaseMs;
+    observation.confirmedUntilMs = this.#nowMs + leaseMs;
     if (isHeld) {
       observation.confirmedAtMs = this.#nowMs;
     }
@@ -139,37 +144,37 @@ export class LeaseMonitor implements Disposable {
       revision,
       beatRevision,
       seenAtMs: isHeld ? this.#nowMs : (before?.seenAtMs ?? this.#nowMs),
-      endorsedUntilMs: before?.endorsedUntilMs ?? -Infinity,
+      confirmedUntilMs: before?.confirmedUntilMs ?? -Infinity,
       confirmedAtMs: before?.confirmedAtMs ?? -Infinity,
     });
     if (isHeld) {
-      this.#checkAfter(name, name.leaseMs);
+      this.#scheduleCheck(name, name.leaseMs);
     } else {
-      this.#reportWhenUnendorsed(name);
+      this.#reportWhenConfirmationExpires(name);
     }
     if (before?.revision !== revision) {
       onChanged(name.nodeId);
     }
   }
 
-  #reportWhenUnendorsed(name: LeaseName): void {
-    const leftMs = this.#endorsedUntilMs(name) - this.#nowMs;
+  #reportWhenConfirmationExpires(name: LeaseName): void {
+    const remainingMs = this.#confirmedUntilMs(name) - this.#nowMs;
     const report = () => {
-      this.#reportWhenUnendorsed(name);
+      this.#reportWhenConfirmationExpires(name);
       this.#options.onChanged(name.nodeId);
     };
-    if (leftMs > 0) {
-      this.#schedule.after(leftMs + 1, report, leaseKey(name));
+    if (remainingMs > 0) {
+      this.#schedule.after(remainingMs + 1, report, leaseKey(name));
     } else {
       this.#schedule.cancel(leaseKey(name));
     }
   }
 
-  #checkAfter(name: LeaseName, delayMs: number): void {
-    this.#schedule.after(delayMs + 1, () => void this.#check(name), leaseKey(name));
+  #scheduleCheck(name: LeaseName, delayMs: number): void {
+    this.#schedule.after(delayMs + 1, () => void this.#endEpochIfNodeFailed(name), leaseKey(name));
   }
 
-  async #check(name: LeaseName): Promise<void> {
+  async #endEpochIfNodeFailed(name: LeaseName): Promise<void> {
     const { map, store, runtime, incarnation } = this.#options;
     const lease = map.lease(name);
     if (lease?.entry.state !== 'held' || lease.entry.incarnation === incarnation) {
@@ -190,8 +195,8 @@ export class LeaseMonitor implements Disposable {
       runtime.logger.debug({ error: asQuorateError(error).message }, 'could not end the lease of a node');
     }
     if (isUnchanged()) {
-      const leftMs = name.leaseMs - this.silentMs(name);
-      this.#checkAfter(name, leftMs > 0 ? leftMs : name.leaseMs / renewalsPerLease / 2);
+      const remainingMs = name.leaseMs - this.silentMs(name);
+      this.#scheduleCheck(name, remainingMs > 0 ? remainingMs : name.leaseMs / renewalsPerLease / 2);
     }
   }
 
@@ -205,7 +210,7 @@ export class LeaseMonitor implements Disposable {
     }
     // While the coordinator was unreachable, that node could not have renewed its lease either.
     const silentMs = Math.min(this.silentMs(lease), this.#nowMs - this.#options.reachableSinceMs());
-    return silentMs > graceLeases * leaseMs;
+    return silentMs > graceLeasePeriods * leaseMs;
   }
 
   async #respondsToProbe({ nodeId, entry }: LeaseState): Promise<boolean> {
@@ -213,7 +218,7 @@ export class LeaseMonitor implements Disposable {
     if (entry.state !== 'held') {
       return false;
     }
-    const limitMs = probeLimitMs + slackMs();
+    const limitMs = probeTimeoutMs + slackMs();
     try {
       const probe = peers.probe({ nodeId, host: entry.host, port: entry.port }, limitMs);
       await answerInTime(runtime.timers, limitMs, 'the answer of a node', probe);

@@ -5,7 +5,11 @@
  * elections that follow delay more of them. Instead, a node renews one lease, and each of its groups names the epoch of that lease in
  * an entry that is written once. Another node that sees no beat for a whole lease ends the epoch (`LeaseMonitor`), which makes all these
  * groups vacant. Beats are conditional on the epoch, so the lease of an ended epoch never returns: the node begins a new epoch, and each
- * group must be attached to it by a commit that fails if another member has been elected (I5).
+ * group must be attached to it by a commit that fails if another member has been elected, so that two primaries never commit in one term
+ * (I5).
+ *
+ * A beat is one renewal in the coordinator (etcd or a shared folder), and an epoch is a period in which the lease was never ended. In
+ * failsafe mode, the coordinator is unreachable, and the other members of a group instead confirm that they will not replace its primary.
  */
 import { asQuorateError, isQuorateError, type QuorateError } from '../../errors/interface.ts';
 import { answerInTime, type Runtime, Schedule } from '../../runtime/interface.ts';
@@ -40,7 +44,7 @@ export interface LeaseHolder {
 }
 
 /** Maximum number of open groups that fall back to their own heartbeats when a member cannot confirm the lease of this node. */
-const maxFallbacks = 50;
+const maxHeartbeatFallbacks = 50;
 
 /** See the top of this file. */
 export class NodeLease {
@@ -50,24 +54,24 @@ export class NodeLease {
   /** The holders whose databases may be open. Only they are notified of renewals, so that idle ones cost nothing. */
   readonly #openHolders = new Set<LeaseHolder>();
   #epoch: number | undefined;
-  #hasBegunBefore = false;
+  #hasHeldAnEpoch = false;
   /** Revision of the first beat that was seen of another process with this node's id; Infinity once that is reported. */
-  #foreignBeat: number | undefined;
-  #count = 0;
+  #foreignBeatRevision: number | undefined;
+  #beatCount = 0;
   /** Revision of the last beat in this epoch. */
   #beatRevision = 0;
   /** The end of the lease according to the coordinator. Like the following times, by the monotonic clock. */
   #renewedUntilMs = -Infinity;
   /** The end of the lease without the coordinator: for groups without other members, and as each other node has confirmed it. */
-  #unopposedUntilMs = -Infinity;
+  #confirmationLimitMs = -Infinity;
   readonly #confirmedUntilMs = new Map<string, number>();
   /**
    * Earliest start of the next epoch. Until then, groups that have changed to a heartbeat may rely on confirmations of the last epoch,
    * which a new one would void.
    */
-  #nextEpochFromMs = -Infinity;
-  #renewsSinceMs = Infinity;
-  #isRunning = false;
+  #nextEpochNotBeforeMs = -Infinity;
+  #renewalsOnTimeSinceMs = Infinity;
+  #isRenewing = false;
   #isFailsafe = false;
   #isExpired = false;
 
@@ -77,7 +81,7 @@ export class NodeLease {
   }
 
   start(): void {
-    void this.#run();
+    void this.#renewOrBeginEpoch();
   }
 
   /** The current epoch while the coordinator's renewal holds. Only then can more groups be attached. */
@@ -94,7 +98,7 @@ export class NodeLease {
 
   /** Since when all renewals have reached the coordinator in time; Infinity after one that has not. */
   get renewsSinceMs(): number {
-    return this.#renewsSinceMs;
+    return this.#renewalsOnTimeSinceMs;
   }
 
   get #nowMs(): number {
@@ -111,10 +115,10 @@ export class NodeLease {
     const lease = this;
     return {
       get untilMs() {
-        return epoch === lease.#epoch ? lease.#untilMsOf(holder) : -Infinity;
+        return epoch === lease.#epoch ? lease.#leaseEndFor(holder) : -Infinity;
       },
       get isFailsafe() {
-        return lease.#isFailsafe && lease.#nowMs < lease.#untilMsOf(holder);
+        return lease.#isFailsafe && lease.#nowMs < lease.#leaseEndFor(holder);
       },
       stop: async () => {
         this.#holders.delete(holder);
@@ -131,17 +135,17 @@ export class NodeLease {
   }
 
   /** Without the coordinator, a group continues only if all its members confirm the lease, because then none of them can be elected. */
-  #untilMsOf(holder: LeaseHolder): number {
-    if (this.#unopposedUntilMs <= this.#renewedUntilMs) {
+  #leaseEndFor(holder: LeaseHolder): number {
+    if (this.#confirmationLimitMs <= this.#renewedUntilMs) {
       return this.#renewedUntilMs;
     }
     const confirmed = holder.others().map(({ nodeId }) => this.#confirmedUntilMs.get(nodeId) ?? -Infinity);
-    return Math.max(this.#renewedUntilMs, Math.min(this.#unopposedUntilMs, ...confirmed));
+    return Math.max(this.#renewedUntilMs, Math.min(this.#confirmationLimitMs, ...confirmed));
   }
 
-  get #isHeldByAll(): boolean {
+  get #isValidForAllHolders(): boolean {
     const nowMs = this.#nowMs;
-    return [...this.#holders].every((holder) => nowMs < this.#untilMsOf(holder));
+    return [...this.#holders].every((holder) => nowMs < this.#leaseEndFor(holder));
   }
 
   /** Call this when the map has another state of this lease. */
@@ -150,35 +154,35 @@ export class NodeLease {
     if (this.#epoch !== undefined && revision > this.#epoch) {
       this.#endEpoch(this.#epoch);
     }
-    if (this.#epoch === undefined && !this.#isRunning) {
-      this.#schedule.after(0, () => void this.#run());
+    if (this.#epoch === undefined && !this.#isRenewing) {
+      this.#schedule.after(0, () => void this.#renewOrBeginEpoch());
     }
   }
 
-  async #run(): Promise<void> {
-    this.#isRunning = true;
+  async #renewOrBeginEpoch(): Promise<void> {
+    this.#isRenewing = true;
     await (this.#epoch === undefined ? this.#beginEpoch() : this.#renew(this.#epoch));
-    this.#isRunning = false;
-    this.#schedule.within(this.#options.leaseMs / renewalsPerLease, () => void this.#run());
+    this.#isRenewing = false;
+    this.#schedule.within(this.#options.leaseMs / renewalsPerLease, () => void this.#renewOrBeginEpoch());
   }
 
   async #beginEpoch(): Promise<void> {
     const { store, map, runtime, incarnation, address } = this.#options;
-    const seen = map.lease(this.#options);
+    const storedLease = map.lease(this.#options);
     const startMs = this.#nowMs;
     try {
-      if (!map.isLoaded || startMs < this.#nextEpochFromMs) {
+      if (!map.isLoaded || startMs < this.#nextEpochNotBeforeMs) {
         return;
       }
-      if (!this.#mayReplace(seen)) {
-        return this.#reportOtherHolder(seen);
+      if (!this.#mayReplaceEpoch(storedLease)) {
+        return this.#reportDuplicateNode(storedLease);
       }
       const { host, port } = address();
-      const epoch = await store.replaceEpoch(this.#options, seen, { state: 'held', host, port, incarnation });
+      const epoch = await store.replaceEpoch(this.#options, storedLease, { state: 'held', host, port, incarnation });
       if (epoch !== undefined && !this.#schedule.hasEnded) {
         this.#epoch = epoch;
-        this.#hasBegunBefore = true;
-        this.#extend(epoch, startMs);
+        this.#hasHeldAnEpoch = true;
+        this.#extendLease(epoch, startMs);
       }
     } catch (error) {
       runtime.logger.debug({ error: asQuorateError(error).message }, 'could not begin the lease of this node');
@@ -189,27 +193,27 @@ export class NodeLease {
    * Whether this process may replace an epoch by its own. One that another process holds is left to `LeaseMonitor`, because a copy of the
    * data folder may be running with the same node id. The exception is a predecessor at this node's own address, which must have ended.
    */
-  #mayReplace(seen: LeaseState | undefined): boolean {
+  #mayReplaceEpoch(storedLease: LeaseState | undefined): boolean {
     const { incarnation, address } = this.#options;
-    if (seen?.entry.state !== 'held' || seen.entry.incarnation === incarnation) {
+    if (storedLease?.entry.state !== 'held' || storedLease.entry.incarnation === incarnation) {
       return true;
     }
     const { host, port } = address();
-    return !this.#hasBegunBefore && seen.entry.host === host && seen.entry.port === port;
+    return !this.#hasHeldAnEpoch && storedLease.entry.host === host && storedLease.entry.port === port;
   }
 
   /**
    * Logs once that another process uses this node's id. It waits for a new beat first, because a crashed process leaves its epoch behind,
    * too.
    */
-  #reportOtherHolder(seen: LeaseState | undefined): void {
-    if (seen?.entry.state !== 'held') {
+  #reportDuplicateNode(storedLease: LeaseState | undefined): void {
+    if (storedLease?.entry.state !== 'held') {
       return;
     }
-    this.#foreignBeat ??= seen.beatRevision;
-    if (seen.beatRevision > this.#foreignBeat) {
-      this.#foreignBeat = Infinity;
-      const { host, port } = seen.entry;
+    this.#foreignBeatRevision ??= storedLease.beatRevision;
+    if (storedLease.beatRevision > this.#foreignBeatRevision) {
+      this.#foreignBeatRevision = Infinity;
+      const { host, port } = storedLease.entry;
       this.#options.runtime.logger.error(
         { code: 'NODE_ID_IN_USE', hint: 'Probably a data folder was copied. Stop the copy, and delete its node.json.' },
         `another process at ${host}:${port} holds the lease of this node, so this one cannot become primary`,
@@ -220,23 +224,23 @@ export class NodeLease {
   async #renew(epoch: number): Promise<void> {
     const { runtime, leaseMs } = this.#options;
     const startMs = this.#nowMs;
-    this.#count += 1;
+    this.#beatCount += 1;
     const lastRevision = this.#beatRevision;
     // An answer that comes after the time limit still extends the lease, from the time at which the beat was sent.
-    const beat = this.#beat(epoch).then((revision) => {
+    const beat = this.#sendBeat(epoch).then((revision) => {
       // A coordinator whose revisions have gone back was restored. It may know this epoch, but not the terms that were attached since.
       if (revision === undefined || revision <= lastRevision) {
         return this.#endEpoch(epoch);
       }
-      this.#extend(epoch, startMs);
+      this.#extendLease(epoch, startMs);
       this.#beatRevision = epoch === this.#epoch ? Math.max(this.#beatRevision, revision) : this.#beatRevision;
     });
     try {
       await answerInTime(runtime.timers, leaseMs / 2, 'the coordinator', beat);
-      this.#renewsSinceMs = Math.min(this.#renewsSinceMs, this.#nowMs);
+      this.#renewalsOnTimeSinceMs = Math.min(this.#renewalsOnTimeSinceMs, this.#nowMs);
       this.#setFailsafe(undefined);
     } catch (error) {
-      this.#renewsSinceMs = Infinity;
+      this.#renewalsOnTimeSinceMs = Infinity;
       await this.#requestConfirmations(epoch, asQuorateError(error));
     }
   }
@@ -245,16 +249,16 @@ export class NodeLease {
    * Sends a beat. After a long silence, it first checks that the epoch is still its own: a restored coordinator reuses revisions, and may
    * have written the end of the epoch at the very revision that the beat's condition names.
    */
-  #beat(epoch: number): Promise<number | undefined> {
+  #sendBeat(epoch: number): Promise<number | undefined> {
     const { store, leaseMs, incarnation } = this.#options;
-    const beat = () => store.beat(this.#options, epoch, this.#count);
+    const beat = () => store.beat(this.#options, epoch, this.#beatCount);
     const wasSilent = this.#nowMs - this.#renewedUntilMs > leaseMs;
     return wasSilent
       ? store.isHeldBy(this.#options, incarnation).then((isHeld) => (isHeld ? beat() : undefined))
       : beat();
   }
 
-  #extend(epoch: number, startMs: number): void {
+  #extendLease(epoch: number, startMs: number): void {
     if (epoch !== this.#epoch) {
       return;
     }
@@ -273,9 +277,9 @@ export class NodeLease {
       return;
     }
     const others = new Map([...this.#holders].flatMap((holder) => holder.others()).map((node) => [node.nodeId, node]));
-    const confirmation = { nodeId, leaseMs, epoch, isHeld: this.#isHeldByAll };
+    const confirmation = { nodeId, leaseMs, epoch, isHeld: this.#isValidForAllHolders };
     const untilMs = leaseEnd(this.#nowMs, leaseMs);
-    this.#unopposedUntilMs = untilMs;
+    this.#confirmationLimitMs = untilMs;
     const calls = [...others.values()].map(async (node) => {
       await peers.confirmLease(node, confirmation).catch((error: unknown) => this.#onConfirmationRefused(error));
       if (epoch === this.#epoch) {
@@ -287,7 +291,7 @@ export class NodeLease {
     );
     if (epoch === this.#epoch) {
       this.#notifyHolders();
-      const isConfirmed = [...this.#holders].some((holder) => this.#untilMsOf(holder) >= untilMs);
+      const isConfirmed = [...this.#holders].some((holder) => this.#leaseEndFor(holder) >= untilMs);
       isConfirmed && this.#setFailsafe(reason);
     }
   }
@@ -299,7 +303,7 @@ export class NodeLease {
   #onConfirmationRefused(error: unknown): never {
     if (isQuorateError(error) && error.code === 'COORDINATOR_UNAVAILABLE') {
       const open = [...this.#holders].filter(({ isOpen }) => isOpen);
-      for (const holder of open.length <= maxFallbacks ? open : []) {
+      for (const holder of open.length <= maxHeartbeatFallbacks ? open : []) {
         holder.useHeartbeat();
       }
     }
@@ -314,10 +318,10 @@ export class NodeLease {
         this.#openHolders.delete(holder);
       }
     }
-    const latestMs = Math.max(this.#renewedUntilMs, this.#unopposedUntilMs);
+    const latestMs = Math.max(this.#renewedUntilMs, this.#confirmationLimitMs);
     const isConfirming = latestMs > this.#renewedUntilMs;
-    this.#setExpired(isConfirming ? !this.#isHeldByAll : this.#nowMs >= latestMs);
-    this.#schedule.after(latestMs - this.#nowMs + 1, () => this.#setExpired(!this.#isHeldByAll), 'expiry');
+    this.#setExpired(isConfirming ? !this.#isValidForAllHolders : this.#nowMs >= latestMs);
+    this.#schedule.after(latestMs - this.#nowMs + 1, () => this.#setExpired(!this.#isValidForAllHolders), 'expiry');
   }
 
   #setExpired(isExpired: boolean): void {
@@ -359,11 +363,11 @@ export class NodeLease {
   }
 
   #forgetEpoch(): void {
-    this.#nextEpochFromMs = Math.max(this.#renewedUntilMs, ...this.#confirmedUntilMs.values());
+    this.#nextEpochNotBeforeMs = Math.max(this.#renewedUntilMs, ...this.#confirmedUntilMs.values());
     this.#epoch = undefined;
     this.#beatRevision = 0;
     this.#renewedUntilMs = -Infinity;
-    this.#unopposedUntilMs = -Infinity;
+    this.#confirmationLimitMs = -Infinity;
     this.#confirmedUntilMs.clear();
     this.#holders.clear();
     this.#openHolders.clear();

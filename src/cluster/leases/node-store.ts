@@ -1,4 +1,8 @@
-/** The entries of nodes in the coordinator: their descriptions, and the epochs and beats of their leases. */
+/**
+ * Reads and writes the entries of nodes in the coordinator (etcd or a shared folder, where failover groups store who is primary). A node
+ * holds one lease for many groups and renews it by writing beats. An epoch is a period in which that lease was never ended, and is numbered
+ * by the revision at which it began.
+ */
 import * as v from 'valibot';
 import type { Coordinator, CoordinatorCondition, CoordinatorEntry } from '../coordinator.ts';
 import { parseEntry } from '../group-state.ts';
@@ -79,17 +83,21 @@ export class NodeStore {
   }
 
   /**
-   * Replaces the epoch of a lease that has had no beat since it was `seen`. This one commit takes the lease from all groups that name
+   * Replaces the epoch of a lease that has had no beat since it was `observed`. This one commit takes the lease from all groups that name
    * the old epoch. Returns its revision, or undefined if the lease has changed.
    */
-  async replaceEpoch(name: LeaseName, seen: LeaseState | undefined, entry: EpochEntry): Promise<number | undefined> {
-    const beat = { key: beatsPrefix + leaseKey(name), changedRevision: seen?.beatRevision ?? 0 };
-    return await this.#writeEpoch(name, [epochIs(name, seen?.revision ?? 0), beat], entry);
+  async replaceEpoch(
+    name: LeaseName,
+    observed: LeaseState | undefined,
+    entry: EpochEntry,
+  ): Promise<number | undefined> {
+    const beat = { key: beatsPrefix + leaseKey(name), changedRevision: observed?.beatRevision ?? 0 };
+    return await this.#writeEpoch(name, [epochCondition(name, observed?.revision ?? 0), beat], entry);
   }
 
   /** Ends an epoch of this node, so that the others need not wait for its lease to expire. */
   async release(name: LeaseName, epoch: number): Promise<void> {
-    await this.#writeEpoch(name, [epochIs(name, epoch)], { state: 'released', releasedEpoch: epoch });
+    await this.#writeEpoch(name, [epochCondition(name, epoch)], { state: 'released', releasedEpoch: epoch });
   }
 
   async #writeEpoch(
@@ -112,11 +120,11 @@ export class NodeStore {
   /** Renews a lease of this node. Returns the revision of the beat; undefined if the epoch has ended. */
   async beat(name: LeaseName, epoch: number, count: number): Promise<number | undefined> {
     const change = { key: beatsPrefix + leaseKey(name), value: String(count) };
-    const { done, revision } = await this.#coordinator.renew([epochIs(name, epoch)], [change]);
+    const { done, revision } = await this.#coordinator.renew([epochCondition(name, epoch)], [change]);
     return done ? revision : undefined;
   }
 }
 
-function epochIs(name: LeaseName, changedRevision: number): CoordinatorCondition {
+function epochCondition(name: LeaseName, changedRevision: number): CoordinatorCondition {
   return { key: epochsPrefix + leaseKey(name), changedRevision };
 }

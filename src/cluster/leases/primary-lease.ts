@@ -1,3 +1,8 @@
+/**
+ * The lease of the primary of one failover group during one term. It comes from the node lease, which covers many groups and is valid for
+ * one epoch (a period in which it was never ended), or from heartbeats for this group alone. Attaching a term means writing the current
+ * epoch into its entry in the coordinator.
+ */
 import type { Position } from '../../database/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import type { Runtime } from '../../runtime/interface.ts';
@@ -11,6 +16,7 @@ import { fixedLease, leaseEnd, type TermLease } from './term-lease.ts';
 export interface PrimaryLeaseOptions {
   readonly store: GroupStore;
   readonly peers: Pick<GroupPeers, 'confirm'>;
+  /** This node's copy of the database. */
   readonly local: MemberDatabase;
   readonly runtime: Runtime;
   readonly nodeId: string;
@@ -22,7 +28,7 @@ export interface PrimaryLeaseOptions {
   readonly sinceMs: number;
   readonly leaseMs: number;
   readonly config: () => GroupConfig | undefined;
-  /** See `NodeCoordination.slackMs`. */
+  /** Extra milliseconds for timeouts while this node is short of processor time. */
   readonly slackMs: () => number;
   /** Called when another member has become primary, or the epoch of the node has ended. */
   readonly onLost: () => void;
@@ -40,11 +46,12 @@ export class PrimaryLease implements LeaseHolder {
   #acquiredRevision: number;
   #leaseMs: number;
   #isWithdrawn = false;
+  /** The last transaction of the log before this term, as far as known. */
   #startTxId: number | undefined;
   /** Resolves when the renewals of earlier leases have ended. */
-  #stopped: Promise<unknown> = Promise.resolve();
+  #earlierRenewalsEnded: Promise<unknown> = Promise.resolve();
 
-  /** Call `useHeartbeat`, `hold` or `attach` next. */
+  /** Call `useHeartbeat`, `useNodeLease` or `attach` next. */
   constructor(options: PrimaryLeaseOptions) {
     this.#options = options;
     this.#acquiredRevision = options.acquiredRevision;
@@ -133,7 +140,7 @@ export class PrimaryLease implements LeaseHolder {
         onLost();
       },
     });
-    this.#replace(heartbeat);
+    this.#replaceLease(heartbeat);
     heartbeat.start();
   }
 
@@ -150,30 +157,30 @@ export class PrimaryLease implements LeaseHolder {
     if (wasSilent && !(this.recognizes(await store.read()) && this.#lease === lease)) {
       throw new QuorateError('LEASE_LOST', 'another member has become primary');
     }
-    await store.heartbeat(this.#acquiredRevision, { ...this.#entry(), count });
+    await store.heartbeat(this.#acquiredRevision, { ...this.#leaderEntry(), count });
   }
 
   /** Commits under an epoch that the entry in the coordinator names. It must not hold a node lease yet. */
   hold(nodeLease: NodeLease, epoch: number): void {
     const lease = this.#isWithdrawn ? undefined : nodeLease.hold(epoch, this);
-    this.#replace(lease ?? fixedLease(-Infinity));
+    this.#replaceLease(lease ?? fixedLease(-Infinity));
     this.#nodeLease = lease && nodeLease;
   }
 
   /**
-   * Changes to the current epoch of a node lease, if the role has not changed since `seen`. If that fails, nothing renews the lease
+   * Changes to the current epoch of a node lease, if the role has not changed since `observed`. If that fails, nothing renews the lease
    * until the next attempt or `useHeartbeat`.
    * @throws QuorateError COORDINATOR_UNAVAILABLE
    */
-  async attach(seen: GroupState, nodeLease: NodeLease): Promise<void> {
+  async attach(observed: GroupState, nodeLease: NodeLease): Promise<void> {
     const lease = nodeLease.current;
     if (lease === undefined || this.#isWithdrawn) {
       return;
     }
-    this.#replace(fixedLease(Math.min(this.#lease.untilMs, nodeLease.renewedUntilMs)));
-    await this.#stopped;
-    const { nodeId, term, tipTxId, atMs } = this.#entry();
-    const revision = await this.#options.store.attachLease(seen, { nodeId, lease, term, tipTxId, atMs });
+    this.#replaceLease(fixedLease(Math.min(this.#lease.untilMs, nodeLease.renewedUntilMs)));
+    await this.#earlierRenewalsEnded;
+    const { nodeId, term, tipTxId, atMs } = this.#leaderEntry();
+    const revision = await this.#options.store.attachLease(observed, { nodeId, lease, term, tipTxId, atMs });
     if (revision !== undefined) {
       this.#acquiredRevision = revision;
       this.hold(nodeLease, lease.epoch);
@@ -191,25 +198,25 @@ export class PrimaryLease implements LeaseHolder {
   /** Stops all commits immediately and for good. */
   withdraw(): void {
     this.#isWithdrawn = true;
-    this.#replace(fixedLease(-Infinity));
+    this.#replaceLease(fixedLease(-Infinity));
   }
 
   /** Withdraws, and gives up the role in the coordinator. @throws QuorateError LEASE_LOST, COORDINATOR_UNAVAILABLE */
   async resign({ planned, idleAt }: Resignation = {}): Promise<void> {
-    const last = { ...this.#entry(), idleAt };
+    const last = { ...this.#leaderEntry(), idleAt };
     this.withdraw();
-    await this.#stopped;
+    await this.#earlierRenewalsEnded;
     await this.#options.store.resign(this.#acquiredRevision, last, planned);
   }
 
-  #replace(lease: TermLease): void {
-    this.#stopped = Promise.all([this.#stopped, this.#lease.stop()]);
+  #replaceLease(lease: TermLease): void {
+    this.#earlierRenewalsEnded = Promise.all([this.#earlierRenewalsEnded, this.#lease.stop()]);
     this.#lease = lease;
     this.#nodeLease = undefined;
     this.#options.local.setLease(lease.untilMs);
   }
 
-  #entry(): LeaderEntry {
+  #leaderEntry(): LeaderEntry {
     const { nodeId, term, local, runtime } = this.#options;
     const tip = local.position()?.durable ?? { txId: 0, term };
     if (tip.term < term) {
@@ -243,13 +250,13 @@ export class PrimaryLease implements LeaseHolder {
   }
 
   onEpochEnded(): void {
-    this.#replace(fixedLease(-Infinity));
+    this.#replaceLease(fixedLease(-Infinity));
     this.#options.onLost();
   }
 }
 
 interface Resignation {
   readonly planned?: PlannedSwitch | undefined;
-  /** See `LeaderEntry`. */
+  /** The last transaction, if the primary resigns because nobody uses the database. */
   readonly idleAt?: Position | undefined;
 }

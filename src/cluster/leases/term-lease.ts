@@ -1,4 +1,7 @@
-/** What both kinds of lease have in common: that of a node, and the heartbeat of a single group. */
+/**
+ * What both kinds of lease of a primary have in common: the lease of its node, which covers many failover groups, and the heartbeat of a
+ * single group. Both are renewed in the coordinator (etcd or a shared folder).
+ */
 
 /** Until when the primary of one group may commit. */
 export interface TermLease {
@@ -13,11 +16,11 @@ export interface TermLease {
 export const renewalsPerLease = 4;
 
 /** Unused fraction of a lease, because clocks may run at different speeds. */
-const clockMargin = 0.1;
+const clockDriftMargin = 0.1;
 
 /** The end of a lease whose renewal was sent at `startMs`. Other nodes measure from the time at which they see it, which is later. */
 export function leaseEnd(startMs: number, leaseMs: number): number {
-  return startMs + leaseMs * (1 - clockMargin);
+  return startMs + leaseMs * (1 - clockDriftMargin);
 }
 
 /** A lease that nothing extends. */

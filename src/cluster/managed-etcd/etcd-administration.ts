@@ -1,3 +1,7 @@
+/**
+ * The administrative requests for the managed etcd, which the nodes run themselves: changes of its members, status, compaction, alarms and
+ * snapshots. "Member" here means a server of that etcd cluster.
+ */
 import { Metadata } from '@grpc/grpc-js';
 import type { etcd } from '../../proto/interface.ts';
 import type { Runtime } from '../../runtime/interface.ts';
@@ -12,20 +16,20 @@ import {
 } from '../etcd-session.ts';
 
 /** Milliseconds for a change that needs a majority, over all members. */
-const changeMs = 5_000;
+const changeTimeoutMs = 5_000;
 /** Milliseconds for a member to answer about itself. */
-const statusMs = 1_000;
+const statusTimeoutMs = 1_000;
 /** Milliseconds for a member to remove old entries, to rewrite its file, or to send a copy of it. */
-const fileMs = 300_000;
+const storageTimeoutMs = 300_000;
 
-/** See `generation.ts`. It is outside the prefix of the coordinator. */
+/** The key of the `Lineage`. It is outside the prefix of the coordinator. */
 const generationKey = Buffer.from('quorate-generation');
 
 /** Values of etcd's enums AlarmType and AlarmAction. */
-const noSpace = 1;
-const deactivate = 2;
+const noSpaceAlarm = 1;
+const deactivateAction = 2;
 
-/** What etcd stores about its origin; see `generation.ts`. */
+/** What etcd stores about its origin. Each recovery from a lost majority raises the generation; see `generation.ts`. */
 export interface Lineage {
   /** 0 before the first recovery. */
   readonly generation: number;
@@ -48,7 +52,7 @@ export class EtcdAdministration implements Disposable {
 
   /** @param addresses see `EtcdSessionOptions` */
   constructor(addresses: () => readonly EtcdAddress[], runtime: Runtime) {
-    this.#session = new EtcdSession({ addresses, timeoutMs: changeMs }, runtime);
+    this.#session = new EtcdSession({ addresses, timeoutMs: changeTimeoutMs }, runtime);
     this.#runtime = runtime;
   }
 
@@ -61,48 +65,55 @@ export class EtcdAdministration implements Disposable {
   /** Adds a member without a vote. Returns all members. */
   async add(peerUrl: string): Promise<readonly etcd.Member[]> {
     const member = { peerUrls: [peerUrl], isLearner: true };
-    return (await this.#change<etcd.MemberAddResponse>(({ cluster }, ...call) => cluster.memberAdd(member, ...call)))
-      .members;
+    return (
+      await this.#sendChangeOnce<etcd.MemberAddResponse>(({ cluster }, ...call) => cluster.memberAdd(member, ...call))
+    ).members;
   }
 
   async promote(id: bigint): Promise<void> {
-    await this.#change<etcd.MemberPromoteResponse>(({ cluster }, ...call) =>
+    await this.#sendChangeOnce<etcd.MemberPromoteResponse>(({ cluster }, ...call) =>
       cluster.memberPromote({ ID: id }, ...call),
     );
   }
 
   async remove(id: bigint): Promise<void> {
-    await this.#change<etcd.MemberRemoveResponse>(({ cluster }, ...call) => cluster.memberRemove({ ID: id }, ...call));
+    await this.#sendChangeOnce<etcd.MemberRemoveResponse>(({ cluster }, ...call) =>
+      cluster.memberRemove({ ID: id }, ...call),
+    );
   }
 
   async move(id: bigint, peerUrl: string): Promise<void> {
     const member = { ID: id, peerUrls: [peerUrl] };
-    await this.#change<etcd.MemberUpdateResponse>(({ cluster }, ...call) => cluster.memberUpdate(member, ...call));
+    await this.#sendChangeOnce<etcd.MemberUpdateResponse>(({ cluster }, ...call) =>
+      cluster.memberUpdate(member, ...call),
+    );
   }
 
   /** Sends a change once, to a member that has just answered: without an answer, it may have been made. */
-  async #change<Response>(request: EtcdRequest<Response>): Promise<Response> {
+  async #sendChangeOnce<Response>(request: EtcdRequest<Response>): Promise<Response> {
     await this.list();
-    return await this.#session.attempt(this.#session.member, changeMs, (to) => to.send(request));
+    return await this.#session.attempt(this.#session.member, changeTimeoutMs, (to) => to.send(request));
   }
 
   status(address: EtcdAddress): Promise<etcd.StatusResponse> {
-    return this.#ask(address, statusMs, ({ maintenance }, ...call) => maintenance.status({}, ...call));
+    return this.#sendToMember(address, statusTimeoutMs, ({ maintenance }, ...call) => maintenance.status({}, ...call));
   }
 
   /** The revision of one member, after it has applied all that the cluster has committed. This needs a majority. */
   async revision(address: EtcdAddress): Promise<Pick<etcd.ResponseHeader, 'clusterId' | 'revision'>> {
-    const { header } = await this.#ask(address, statusMs, range({ key: generationKey, limit: 1n }));
+    const { header } = await this.#sendToMember(address, statusTimeoutMs, range({ key: generationKey, limit: 1n }));
     return { clusterId: header?.clusterId ?? 0n, revision: header?.revision ?? 0n };
   }
 
   /** What one member knows of its cluster. This needs no majority. */
   async describe(address: EtcdAddress): Promise<FoundCluster> {
-    const { members } = await this.#ask<etcd.MemberListResponse>(address, statusMs, ({ cluster }, ...call) =>
-      cluster.memberList({}, ...call),
+    const { members } = await this.#sendToMember<etcd.MemberListResponse>(
+      address,
+      statusTimeoutMs,
+      ({ cluster }, ...call) => cluster.memberList({}, ...call),
     );
     const request = range({ key: generationKey, limit: 1n, serializable: true });
-    const { header, kvs } = await this.#ask(address, statusMs, request);
+    const { header, kvs } = await this.#sendToMember(address, statusTimeoutMs, request);
     const [generation, owner = ''] = Buffer.from(kvs[0]?.value ?? '0')
       .toString()
       .split(' ');
@@ -111,23 +122,25 @@ export class EtcdAdministration implements Disposable {
 
   async storeLineage({ generation, owner }: Lineage): Promise<void> {
     const put = { key: generationKey, value: Buffer.from(`${generation} ${owner}`) };
-    await this.#change<etcd.TxnResponse>(({ kv }, ...call) =>
+    await this.#sendChangeOnce<etcd.TxnResponse>(({ kv }, ...call) =>
       kv.txn({ compare: [], success: [{ request: { $case: 'requestPut', value: put } }] }, ...call),
     );
   }
 
   /** Members that have reached their size limit: etcd refuses writes until their alarms are disarmed. */
   async spaceAlarms(address: EtcdAddress): Promise<readonly bigint[]> {
-    const request = { action: 0, memberId: 0n, alarm: noSpace };
-    const { alarms } = await this.#ask<etcd.AlarmResponse>(address, statusMs, ({ maintenance }, ...call) =>
-      maintenance.alarm(request, ...call),
+    const request = { action: 0, memberId: 0n, alarm: noSpaceAlarm };
+    const { alarms } = await this.#sendToMember<etcd.AlarmResponse>(
+      address,
+      statusTimeoutMs,
+      ({ maintenance }, ...call) => maintenance.alarm(request, ...call),
     );
-    return alarms.filter(({ alarm }) => alarm === noSpace).map(({ memberId }) => memberId);
+    return alarms.filter(({ alarm }) => alarm === noSpaceAlarm).map(({ memberId }) => memberId);
   }
 
   async disarm(address: EtcdAddress, memberId: bigint): Promise<void> {
-    const request = { action: deactivate, memberId, alarm: noSpace };
-    await this.#ask<etcd.AlarmResponse>(address, changeMs, ({ maintenance }, ...call) =>
+    const request = { action: deactivateAction, memberId, alarm: noSpaceAlarm };
+    await this.#sendToMember<etcd.AlarmResponse>(address, changeTimeoutMs, ({ maintenance }, ...call) =>
       maintenance.alarm(request, ...call),
     );
   }
@@ -137,9 +150,11 @@ export class EtcdAdministration implements Disposable {
     const { header } = await this.status(address);
     const request = { revision: header?.revision ?? 0n, physical: true };
     try {
-      await this.#ask<etcd.CompactionResponse>(address, fileMs, ({ kv }, ...call) => kv.compact(request, ...call));
+      await this.#sendToMember<etcd.CompactionResponse>(address, storageTimeoutMs, ({ kv }, ...call) =>
+        kv.compact(request, ...call),
+      );
     } catch (error) {
-      if (!isCompacted.test(reasonOf(error as EtcdError))) {
+      if (!alreadyCompactedPattern.test(reasonOf(error as EtcdError))) {
         throw error;
       }
     }
@@ -147,7 +162,7 @@ export class EtcdAdministration implements Disposable {
 
   /** Makes the file of a member as small as its content. */
   async defragment(address: EtcdAddress): Promise<void> {
-    await this.#ask<etcd.DefragmentResponse>(address, fileMs, ({ maintenance }, ...call) =>
+    await this.#sendToMember<etcd.DefragmentResponse>(address, storageTimeoutMs, ({ maintenance }, ...call) =>
       maintenance.defragment({}, ...call),
     );
   }
@@ -155,23 +170,27 @@ export class EtcdAdministration implements Disposable {
   /** A copy of a member's data, as `etcdctl snapshot restore` reads it. */
   async *snapshot(address: EtcdAddress): AsyncGenerator<Uint8Array, void, undefined> {
     using member = new EtcdMember(address, this.#runtime.clock);
-    const deadline = this.#runtime.clock.nowMs() + fileMs;
+    const deadline = this.#runtime.clock.nowMs() + storageTimeoutMs;
     const parts: AsyncIterable<etcd.SnapshotResponse> = member.clients.maintenance.snapshot({}, { deadline });
     for await (const { blob } of parts) {
       yield blob;
     }
   }
 
-  async #ask<Response>(address: EtcdAddress, limitMs: number, request: EtcdRequest<Response>): Promise<Response> {
+  async #sendToMember<Response>(
+    address: EtcdAddress,
+    timeoutMs: number,
+    request: EtcdRequest<Response>,
+  ): Promise<Response> {
     const name = `${address.host} ${address.port}`;
     const member = this.#connections.get(name) ?? new EtcdMember(address, this.#runtime.clock);
     this.#connections.set(name, member);
     try {
-      return await member.send(request, new Metadata(), limitMs);
+      return await member.send(request, new Metadata(), timeoutMs);
     } catch (error) {
       // Disconnecting makes the next request use the current certificate. A refusal by a learner is no reason: its connection is good, and
       // other requests may be using it.
-      if (!isForVoters.test(reasonOf(error as EtcdError))) {
+      if (!refusedByLearnerPattern.test(reasonOf(error as EtcdError))) {
         member.disconnect();
         this.#connections.delete(name);
       }
@@ -188,6 +207,6 @@ export class EtcdAdministration implements Disposable {
 }
 
 /** etcd's error for a revision that was already compacted. */
-const isCompacted = /required revision has been compacted/;
+const alreadyCompactedPattern = /required revision has been compacted/;
 
-const isForVoters = /not supported for learner/;
+const refusedByLearnerPattern = /not supported for learner/;

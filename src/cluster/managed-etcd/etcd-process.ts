@@ -1,3 +1,7 @@
+/**
+ * Supervises the etcd child process of this node: restarts it with backoff, kills it when it hangs, and derives from its log why it has
+ * ended. "Member" here means a server of the etcd cluster.
+ */
 import { type ChildProcess, execFile, spawn } from 'node:child_process';
 import { addAbortListener, once } from 'node:events';
 import process from 'node:process';
@@ -9,9 +13,9 @@ import { type Backoff, createBackoff, type Runtime, Schedule } from '../../runti
 import { minorVersionIn } from './etcd-version.ts';
 
 /** Delay before a process that has ended starts again, in milliseconds. */
-const restartMs = { first: 100, longest: 10_000 } as const;
+const restartBackoffMs = { initial: 100, max: 10_000 } as const;
 /** Milliseconds between two checks whether the process answers: until it does, and afterwards. */
-const checkMs = { starting: 100, running: 2_000 } as const;
+const checkIntervalMs = { starting: 100, running: 2_000 } as const;
 /** A process that does not answer this many checks in a row counts as hung, and is killed. Each check has a time limit. */
 const maxSilentChecks = 5;
 /** This many failed starts in a row end the wait for the first answer. The predecessor may need a moment to free its ports. */
@@ -19,15 +23,16 @@ const maxFailedStarts = 5;
 /** Replaces `maxFailedStarts` while a joining member cannot reach the others, which may be busy or restarting. */
 const maxFailedJoins = 12;
 /** Milliseconds for a process to end by itself. */
-const stopMs = 10_000;
+const stopTimeoutMs = 10_000;
 
 /**
  * Ensures that etcd never outlives this process. The shell is replaced by etcd, so both have one process id. A background job reads from a
  * pipe, which closes however this process ends, and then kills etcd. A line on the pipe says that etcd has already ended.
  */
-const script = '{ read -r line <&3 || kill -KILL $$; } & exec etcd "$@" 3<&-';
+const killWithParentScript = '{ read -r line <&3 || kill -KILL $$; } & exec etcd "$@" 3<&-';
 
 export interface EtcdProcessOptions {
+  /** Command-line flags of etcd. */
   readonly flags: readonly string[];
   /** Called before each start, because the installed program can change at any time. Returns why it must not start now. */
   readonly refuseStart: () => Promise<QuorateError | undefined>;
@@ -37,7 +42,7 @@ export interface EtcdProcessOptions {
   readonly onRemoved: () => void;
 }
 
-/** `closed`: it does not listen yet, or not any more. `silent`: nothing came in time. */
+/** `closed`: it does not listen yet, or not any more. `silentChecks`: nothing came in time. */
 export type ProcessAnswer = 'answers' | 'closed' | 'silent';
 
 /** An etcd process, started again whenever it ends or hangs. */
@@ -46,35 +51,35 @@ export class EtcdProcess implements AsyncDisposable {
   readonly #runtime: Runtime;
   readonly #schedule: Schedule;
   readonly #backoff: Backoff;
-  readonly #begun = Promise.withResolvers<QuorateError | undefined>();
+  readonly #startOutcome = Promise.withResolvers<QuorateError | undefined>();
   #child: ChildProcess | undefined;
   #problem: QuorateError | undefined;
   #damage: QuorateError | undefined;
-  #lastingFailure: QuorateError | undefined;
+  #persistentFailure: QuorateError | undefined;
   #failedStarts = 0;
-  #running: Promise<void> | undefined;
+  #supervision: Promise<void> | undefined;
 
   private constructor(options: EtcdProcessOptions, runtime: Runtime) {
     this.#options = options;
     this.#runtime = runtime;
     this.#schedule = new Schedule(runtime.timers);
-    this.#backoff = createBackoff(runtime.random, restartMs.first, restartMs.longest);
+    this.#backoff = createBackoff(runtime.random, restartBackoffMs.initial, restartBackoffMs.max);
   }
 
   static start(options: EtcdProcessOptions, runtime: Runtime): EtcdProcess {
     const started = new EtcdProcess(options, runtime);
-    started.#running = started.#run();
+    started.#supervision = started.#supervise();
     return started;
   }
 
   /** Resolves when the process has answered for the first time, or with the reason why it repeatedly has not. */
   get begun(): Promise<QuorateError | undefined> {
-    return this.#begun.promise;
+    return this.#startOutcome.promise;
   }
 
-  /** Like `begun`, but resolves with CANCELLED as soon as the signal aborts. */
+  /** Like `startOutcome`, but resolves with CANCELLED as soon as the signal aborts. */
   async begunUnless(signal: AbortSignal | undefined): Promise<QuorateError | undefined> {
-    const cancel = () => this.#begun.resolve(new QuorateError('CANCELLED', 'the start of etcd was cancelled'));
+    const cancel = () => this.#startOutcome.resolve(new QuorateError('CANCELLED', 'the start of etcd was cancelled'));
     if (signal?.aborted) {
       cancel();
     }
@@ -92,28 +97,30 @@ export class EtcdProcess implements AsyncDisposable {
    * many messages for damage, so any reason without a known remedy also counts, as long as it makes every start fail.
    */
   get damage(): QuorateError | undefined {
-    return this.#damage ?? this.#lastingFailure;
+    return this.#damage ?? this.#persistentFailure;
   }
 
   get processId(): number | undefined {
     return this.#child?.pid;
   }
 
-  async #run(): Promise<void> {
+  async #supervise(): Promise<void> {
     do {
       const refusal = await this.#options.refuseStart();
-      const problem = refusal ?? (this.#schedule.hasEnded ? stopped() : await this.#runOnce());
+      const problem = refusal ?? (this.#schedule.hasEnded ? stoppedError() : await this.#runOnce());
       if (this.#schedule.hasEnded) {
         return;
       }
       this.#problem = problem;
-      if (wasRemoved.test(problem.message)) {
-        this.#begun.resolve(problem);
+      if (removedMemberPattern.test(problem.message)) {
+        this.#startOutcome.resolve(problem);
         this.#options.onRemoved();
         return;
       }
       this.#recordFailure(problem, { isRefused: refusal !== undefined });
-    } while (await this.#schedule.pause(this.#damage === undefined ? this.#backoff.nextDelayMs() : restartMs.longest));
+    } while (
+      await this.#schedule.pause(this.#damage === undefined ? this.#backoff.nextDelayMs() : restartBackoffMs.max)
+    );
   }
 
   #recordFailure(problem: QuorateError, { isRefused }: { readonly isRefused: boolean }): void {
@@ -122,11 +129,11 @@ export class EtcdProcess implements AsyncDisposable {
     this.#runtime.logger.warn({ code, reason, hint }, message);
     this.#damage ??= code === 'DATABASE_CORRUPT' ? problem : undefined;
     this.#failedStarts += 1;
-    const maxStarts = hasNotReachedOthers.test(reason) ? maxFailedJoins : maxFailedStarts;
-    const isLasting = this.#failedStarts >= maxStarts;
-    this.#lastingFailure = isLasting && !isRefused && code === 'COORDINATOR_UNAVAILABLE' ? problem : undefined;
-    if (isRefused || this.#damage !== undefined || isLasting) {
-      this.#begun.resolve(problem);
+    const maxStarts = peersUnreachablePattern.test(reason) ? maxFailedJoins : maxFailedStarts;
+    const isPersistent = this.#failedStarts >= maxStarts;
+    this.#persistentFailure = isPersistent && !isRefused && code === 'COORDINATOR_UNAVAILABLE' ? problem : undefined;
+    if (isRefused || this.#damage !== undefined || isPersistent) {
+      this.#startOutcome.resolve(problem);
     }
   }
 
@@ -134,10 +141,10 @@ export class EtcdProcess implements AsyncDisposable {
   async #runOnce(): Promise<QuorateError> {
     const flags = [...this.#options.flags, await anySourceAddressFlag()];
     if (this.#schedule.hasEnded) {
-      return stopped();
+      return stoppedError();
     }
-    const child = spawn('sh', ['-c', script, 'etcd', ...flags], {
-      env: environment(),
+    const child = spawn('sh', ['-c', killWithParentScript, 'etcd', ...flags], {
+      env: etcdEnvironment(),
       // etcd gets its own session, so that Ctrl-C in a terminal reaches only this process, which stops etcd last.
       detached: true,
       stdio: ['ignore', 'ignore', 'pipe', 'pipe'],
@@ -149,28 +156,28 @@ export class EtcdProcess implements AsyncDisposable {
     const lifeline = child.stdio[3] as Writable;
     // The other end is closed when the shell was killed.
     lifeline.on('error', () => {});
-    const watch = new Schedule(this.#runtime.timers);
-    void this.#runWatchdog(child, watch);
+    const watchdogSchedule = new Schedule(this.#runtime.timers);
+    void this.#runWatchdog(child, watchdogSchedule);
     const reason = await new Promise<string>((resolve) => {
       child.once('exit', (code, signal) => resolve(signal ?? `exit code ${code}`));
       child.once('error', ({ message }) => resolve(message));
     });
-    watch[Symbol.dispose]();
+    watchdogSchedule[Symbol.dispose]();
     lifeline.end('\n');
     await logEnd;
     this.#child = undefined;
     return problemOf(errors.last ?? reason);
   }
 
-  async #runWatchdog(child: ChildProcess, watch: Schedule): Promise<void> {
+  async #runWatchdog(child: ChildProcess, watchdogSchedule: Schedule): Promise<void> {
     let hasAnswered = false;
-    for (let silent = 0; silent < maxSilentChecks; ) {
-      if (!(await watch.pause(hasAnswered ? checkMs.running : checkMs.starting))) {
+    for (let silentChecks = 0; silentChecks < maxSilentChecks; ) {
+      if (!(await watchdogSchedule.pause(hasAnswered ? checkIntervalMs.running : checkIntervalMs.starting))) {
         return;
       }
       const answer = await this.#options.check();
-      silent = answer === 'silent' ? silent + 1 : 0;
-      if (answer === 'answers' && !hasAnswered && !watch.hasEnded) {
+      silentChecks = answer === 'silent' ? silentChecks + 1 : 0;
+      if (answer === 'answers' && !hasAnswered && !watchdogSchedule.hasEnded) {
         hasAnswered = true;
         this.#markHealthy();
       }
@@ -181,10 +188,10 @@ export class EtcdProcess implements AsyncDisposable {
 
   #markHealthy(): void {
     this.#problem = undefined;
-    this.#lastingFailure = undefined;
+    this.#persistentFailure = undefined;
     this.#failedStarts = 0;
     this.#backoff.reset();
-    this.#begun.resolve(undefined);
+    this.#startOutcome.resolve(undefined);
   }
 
   /** Forwards etcd's log to the debug log. `last` in the result is its latest error, which says why the process has ended. */
@@ -194,7 +201,7 @@ export class EtcdProcess implements AsyncDisposable {
       const text = textOfLine(line);
       this.#runtime.logger.debug({ text }, 'etcd');
       // Errors after a removal are only its consequences, and must not hide it.
-      if (isError.test(line) && !wasRemoved.test(errors.last ?? '')) {
+      if (errorLinePattern.test(line) && !removedMemberPattern.test(errors.last ?? '')) {
         errors.last = text;
       }
     });
@@ -204,11 +211,11 @@ export class EtcdProcess implements AsyncDisposable {
   /** Ends the process, and resolves when it is gone. */
   async [Symbol.asyncDispose](): Promise<void> {
     this.#schedule[Symbol.dispose]();
-    this.#begun.resolve(stopped());
+    this.#startOutcome.resolve(stoppedError());
     const child = this.#child;
     child?.kill('SIGTERM');
-    const timer = this.#runtime.timers.after(stopMs, () => child?.kill('SIGKILL'));
-    await this.#running;
+    const timer = this.#runtime.timers.after(stopTimeoutMs, () => child?.kill('SIGKILL'));
+    await this.#supervision;
     timer.cancel();
   }
 }
@@ -219,16 +226,16 @@ export class EtcdProcess implements AsyncDisposable {
  */
 async function anySourceAddressFlag(): Promise<string> {
   const name = 'peer-skip-client-san-verification';
-  const help = await promisify(execFile)('etcd', ['--help'], { env: environment() }).catch(() => undefined);
+  const help = await promisify(execFile)('etcd', ['--help'], { env: etcdEnvironment() }).catch(() => undefined);
   return `${help?.stdout}${help?.stderr}`.includes(`--${name}`) ? `--${name}` : `--experimental-${name}`;
 }
 
-function stopped(): QuorateError {
+function stoppedError(): QuorateError {
   return new QuorateError('CANCELLED', 'etcd was stopped');
 }
 
 /** Lines that can name the reason why etcd ends. The last one does. */
-const isError = /^panic:|"level":"(error|dpanic|panic|fatal)"|"msg":"server error"/;
+const errorLinePattern = /^panic:|"level":"(error|dpanic|panic|fatal)"|"msg":"server error"/;
 
 /** The text of a line of etcd's log: JSON, or what the program itself prints. */
 function textOfLine(line: string): string {
@@ -240,13 +247,13 @@ function textOfLine(line: string): string {
   }
 }
 
-const wasRemoved = /permanently removed/;
-const hasNotReachedOthers = /cannot fetch cluster info/;
+const removedMemberPattern = /permanently removed/;
+const peersUnreachablePattern = /cannot fetch cluster info/;
 
 /**
  * Known reasons why etcd does not run, with their error codes and hints. Others are reported with etcd's own message and a general hint.
  */
-const problems: readonly (readonly [text: RegExp, code: ErrorCode, hint: string])[] = [
+const knownProblems: readonly (readonly [text: RegExp, code: ErrorCode, hint: string])[] = [
   [
     /address already in use/,
     'ADDRESS_IN_USE',
@@ -254,7 +261,7 @@ const problems: readonly (readonly [text: RegExp, code: ErrorCode, hint: string]
   ],
   [/cannot assign requested address/, 'INVALID_ARGUMENT', 'Use an address of this machine.'],
   [/no space left|quota exceeded/, 'DISK_FULL', 'Free up space; etcd then starts again by itself.'],
-  [wasRemoved, 'COORDINATOR_UNAVAILABLE', 'This node is no member any more. Let it join the cluster again.'],
+  [removedMemberPattern, 'COORDINATOR_UNAVAILABLE', 'This node is no member any more. Let it join the cluster again.'],
   [
     /downgrade|minimum required version|incompatible/,
     'FORMAT_VERSION',
@@ -268,7 +275,7 @@ const problems: readonly (readonly [text: RegExp, code: ErrorCode, hint: string]
 ];
 
 function problemOf(text: string): QuorateError {
-  const [, code, hint] = problems.find(([pattern]) => pattern.test(text)) ?? [
+  const [, code, hint] = knownProblems.find(([pattern]) => pattern.test(text)) ?? [
     undefined,
     'COORDINATOR_UNAVAILABLE' as const,
     'The log has more with --log-level debug.',
@@ -277,7 +284,7 @@ function problemOf(text: string): QuorateError {
 }
 
 /** The environment for etcd, without variables named ETCD_…: they act as flags, and may be meant for another etcd on this machine. */
-function environment(): NodeJS.ProcessEnv {
+function etcdEnvironment(): NodeJS.ProcessEnv {
   const others = Object.entries(process.env).filter(([name]) => !name.startsWith('ETCD_'));
   // Version 3.4 refuses to start on ARM without this variable, although it is only less tested there.
   return { ...Object.fromEntries(others), ETCD_UNSUPPORTED_ARCH: process.arch };
@@ -286,7 +293,7 @@ function environment(): NodeJS.ProcessEnv {
 /** The minor version of the installed etcd, such as `3.4`. @throws QuorateError COORDINATOR_UNAVAILABLE if there is none */
 export async function installedEtcd(): Promise<string> {
   try {
-    const { stdout } = await promisify(execFile)('etcd', ['--version'], { env: environment() });
+    const { stdout } = await promisify(execFile)('etcd', ['--version'], { env: etcdEnvironment() });
     const version = minorVersionIn(stdout);
     if (version === undefined) {
       throw new Error('it does not tell its version');

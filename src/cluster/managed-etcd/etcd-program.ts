@@ -1,4 +1,4 @@
-/** Everything that a node does with the program etcd: processes and connections. A simulation replaces it. */
+/** The interface through which a node starts etcd processes and talks to them, so that a simulation can replace the real program. */
 import type { Runtime } from '../../runtime/interface.ts';
 import type { EtcdAddress } from '../etcd-session.ts';
 import { EtcdAdministration } from './etcd-administration.ts';

@@ -1,3 +1,7 @@
+/**
+ * Storage maintenance for the managed etcd, which the nodes run themselves, so that no administrator has to do it. "Member" here means a
+ * server of that etcd cluster.
+ */
 import path from 'node:path';
 import type { etcd } from '../../proto/interface.ts';
 import { isoTime, type Runtime } from '../../runtime/interface.ts';
@@ -9,7 +13,7 @@ const minDefragmentBytes = 64 * 1024 * 1024;
 /** Cooldown in milliseconds after space was freed. If the data really is that large, repeating it at once would be in vain. */
 const freeSpaceCooldownMs = 60_000;
 /** Milliseconds between two snapshots, and how many are kept. */
-const snapshots = { everyMs: 6 * 60 * 60_000, kept: 4 } as const;
+const snapshotPolicy = { intervalMs: 6 * 60 * 60_000, keepCount: 4 } as const;
 const partialSuffix = '.partial';
 
 interface OtherMember {
@@ -36,29 +40,29 @@ export class EtcdUpkeep {
    * Frees space on all members, one at a time, because a member serves no requests meanwhile. Only the node of the leader does this.
    * @param others the other members
    */
-  async freeSpace(own: EtcdAddress, others: readonly OtherMember[]): Promise<void> {
+  async freeSpace(ownAddress: EtcdAddress, others: readonly OtherMember[]): Promise<void> {
     const { clock, logger } = this.#runtime;
-    const alarms = await this.#administration.spaceAlarms(own);
+    const alarms = await this.#administration.spaceAlarms(ownAddress);
     if (clock.monotonicMs() < this.#spaceFreedAtMs + freeSpaceCooldownMs) {
       return;
     }
     if (alarms.length > 0) {
       this.#spaceFreedAtMs = clock.monotonicMs();
       logger.warn({ members: alarms.length }, 'etcd has reached its size limit; freeing space');
-      await this.#administration.compact(own);
+      await this.#administration.compact(ownAddress);
     }
     // The leader comes last, so that leadership changes at most once. Errors are ignored, so that an absent member does not keep the others
     // full.
     for (const { address } of others.filter(({ learner }) => !learner)) {
       await this.#defragment(address, alarms).catch(() => {});
     }
-    await this.#defragment(own, alarms);
+    await this.#defragment(ownAddress, alarms);
     // etcd refuses to defragment a learner, which would raise the alarm again. Its node starts a new member with a small copy.
     for (const { id } of others.filter(({ learner }) => learner && alarms.length > 0)) {
       await this.#administration.remove(id);
     }
     for (const alarm of alarms) {
-      await this.#administration.disarm(own, alarm);
+      await this.#administration.disarm(ownAddress, alarm);
     }
   }
 
@@ -75,13 +79,13 @@ export class EtcdUpkeep {
   }
 
   /** Keeps a few copies of the member's data, for when all members have lost or damaged theirs. */
-  async keepSnapshots(own: EtcdAddress): Promise<void> {
+  async keepSnapshots(ownAddress: EtcdAddress): Promise<void> {
     const { clock, files } = this.#runtime;
     const names = files.listSync(this.#directory).filter((name) => !name.endsWith(partialSuffix));
     const name = `${isoTime(clock.nowMs()).replaceAll(':', '-')}.db`;
-    const due = `${isoTime(clock.nowMs() - snapshots.everyMs).replaceAll(':', '-')}.db`;
+    const dueThresholdName = `${isoTime(clock.nowMs() - snapshotPolicy.intervalMs).replaceAll(':', '-')}.db`;
     // A name in the future comes from a wrong clock, and must not prevent new snapshots.
-    if (names.some((one) => one > due && one <= name)) {
+    if (names.some((one) => one > dueThresholdName && one <= name)) {
       return;
     }
     files.makeDirectorySync(this.#directory);
@@ -89,18 +93,18 @@ export class EtcdUpkeep {
       files.removeSync(path.join(this.#directory, old));
     }
     const partial = path.join(this.#directory, name + partialSuffix);
-    await this.#copy(own, partial);
+    await this.#writeSnapshot(ownAddress, partial);
     files.renameSync(partial, path.join(this.#directory, name));
     files.syncDirectorySync(this.#directory);
-    for (const old of names.slice(0, -(snapshots.kept - 1))) {
+    for (const old of names.slice(0, -(snapshotPolicy.keepCount - 1))) {
       files.removeSync(path.join(this.#directory, old));
     }
   }
 
-  async #copy(own: EtcdAddress, target: string): Promise<void> {
+  async #writeSnapshot(ownAddress: EtcdAddress, target: string): Promise<void> {
     using file = this.#runtime.files.openSync(target, 'create');
     let sizeBytes = 0;
-    for await (const part of this.#administration.snapshot(own)) {
+    for await (const part of this.#administration.snapshot(ownAddress)) {
       await file.write(part, sizeBytes);
       sizeBytes += part.length;
     }

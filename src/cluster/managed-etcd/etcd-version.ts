@@ -12,10 +12,10 @@ import { socketSecurity } from '../../tls/interface.ts';
 import type { EtcdAddress } from '../etcd-session.ts';
 
 /** The first version with learners. */
-const oldestVersion = '3.4';
+const oldestSupportedVersion = '3.4';
 
 /** Milliseconds for a member to tell the version of its cluster. */
-const answerMs = 1_000;
+const answerTimeoutMs = 1_000;
 
 const versionsSchema = v.object({ etcdcluster: v.string() });
 
@@ -35,14 +35,14 @@ function rankOf(version: string): number {
  * @param cluster the lowest version among the members; undefined for a new cluster, or if nobody knows it
  */
 export function versionProblem(installed: string, cluster: string | undefined): QuorateError | undefined {
-  const needed = cluster ?? oldestVersion;
-  const ahead = rankOf(installed) - rankOf(needed);
-  if (ahead >= 0 && (ahead <= 1 || cluster === undefined)) {
+  const needed = cluster ?? oldestSupportedVersion;
+  const minorVersionsAhead = rankOf(installed) - rankOf(needed);
+  if (minorVersionsAhead >= 0 && (minorVersionsAhead <= 1 || cluster === undefined)) {
     return undefined;
   }
   const reason =
-    cluster === undefined ? `is older than ${oldestVersion}` : `cannot run in a cluster of etcd ${cluster}`;
-  const upgrade = ahead > 0 ? ' Upgrade all machines by one minor version at a time.' : '';
+    cluster === undefined ? `is older than ${oldestSupportedVersion}` : `cannot run in a cluster of etcd ${cluster}`;
+  const upgrade = minorVersionsAhead > 0 ? ' Upgrade all machines by one minor version at a time.' : '';
   return new QuorateError('FORMAT_VERSION', `etcd ${installed} ${reason}`, {
     hint: `Install etcd ${needed} on this machine.${upgrade}`,
     details: { installed, needed },
@@ -54,7 +54,7 @@ export function clusterVersionIn(answer: string): string | undefined {
   try {
     // A member that has not heard from the others reports 3.0, or no number at all.
     const version = minorVersionIn(v.parse(versionsSchema, JSON.parse(answer)).etcdcluster);
-    return version !== undefined && rankOf(version) >= rankOf(oldestVersion) ? version : undefined;
+    return version !== undefined && rankOf(version) >= rankOf(oldestSupportedVersion) ? version : undefined;
   } catch {
     return undefined;
   }
@@ -75,7 +75,7 @@ function askMember({ host, port, security }: EtcdAddress): Promise<string> {
       port,
       path: '/version',
       agent: false,
-      timeout: answerMs,
+      timeout: answerTimeoutMs,
     };
     const request = https.get(options, (response) => resolve(text(response)));
     request.on('timeout', () => request.destroy(new Error('no answer')));

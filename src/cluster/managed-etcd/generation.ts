@@ -18,7 +18,7 @@ export function nextGeneration(last: number, nowMs: number): number {
   return Math.max(last + 1, Math.floor(nowMs));
 }
 
-interface Search {
+interface ClusterSearch {
   /** Addresses at which the node knows a member. Nodes of earlier versions store no owner, so there an etcd without one counts. */
   readonly members: readonly EtcdAddress[];
   /** Addresses of the other machines of the cluster. */
@@ -28,15 +28,18 @@ interface Search {
 }
 
 /** The etcd clusters of this cluster of nodes, the latest generation first. Learners list no members, and are left out. */
-export async function findClusters(administration: Administration, search: Search): Promise<readonly FoundCluster[]> {
+export async function findClusters(
+  administration: Administration,
+  search: ClusterSearch,
+): Promise<readonly FoundCluster[]> {
   const { members, others, owner } = search;
   const describeAll = async (addresses: readonly EtcdAddress[]) => {
     const answers = await Promise.allSettled(addresses.map((address) => administration.describe(address)));
     return answers.flatMap((answer) => (answer.status === 'fulfilled' ? answer.value : []));
   };
-  const [known, unknown] = await Promise.all([describeAll(members), describeAll(others)]);
+  const [atMemberAddresses, unknown] = await Promise.all([describeAll(members), describeAll(others)]);
   const found = [
-    ...known.filter((one) => owner === undefined || one.owner === '' || one.owner === owner),
+    ...atMemberAddresses.filter((one) => owner === undefined || one.owner === '' || one.owner === owner),
     ...unknown.filter((one) => one.owner === owner),
   ];
   return found.toSorted((a, b) => b.generation - a.generation);

@@ -1,3 +1,4 @@
+/** The health probe with which a node detects that its etcd child process hangs. "Member" here means a server of the etcd cluster. */
 import https from 'node:https';
 import { text } from 'node:stream/consumers';
 import { socketSecurity } from '../../tls/interface.ts';
@@ -5,7 +6,7 @@ import type { ProcessAnswer } from './etcd-process.ts';
 import { listeningHost, type ManagedEtcdOptions, securityOf, urlOf } from './member-options.ts';
 
 /** Milliseconds for the process to say that it is alive. */
-const answerMs = 1_000;
+const answerTimeoutMs = 1_000;
 
 /** Asks the etcd process of this node for its version at the port for members, which also answers while there is no majority. */
 export class LivenessCheck implements Disposable {
@@ -24,7 +25,7 @@ export class LivenessCheck implements Disposable {
     return new Promise((resolve) => {
       try {
         this.#agent ??= new https.Agent({ ...socketSecurity(host, securityOf(this.#options)), keepAlive: true });
-        const options = { timeout: answerMs, agent: this.#agent };
+        const options = { timeout: answerTimeoutMs, agent: this.#agent };
         // The advertised address may lead elsewhere.
         const local = listeningHost(host) === host ? host : '127.0.0.1';
         const request = https.get(`${urlOf(local, peerPort)}/version`, options, (response) => {

@@ -2,6 +2,9 @@
  * Runs an etcd member as a child process of the node, and does the work of its administrator. A maintenance round every two seconds
  * promotes learners, frees space, takes snapshots, replaces a member that is damaged or has diverged, and starts one when the cluster has a
  * vacancy. In this folder, "member" means a member of etcd, not of a group.
+ *
+ * A vacancy is a free place while etcd has fewer members than `maxVoters`. A generation is a number that each recovery from a lost majority
+ * raises, so that returning members can tell the current etcd cluster from an abandoned one.
  */
 import path from 'node:path';
 import { asQuorateError, QuorateError } from '../../errors/interface.ts';
@@ -52,13 +55,13 @@ interface NewMember {
 /** Milliseconds between two maintenance rounds. */
 const maintenanceIntervalMs = 2_000;
 /** How long a change of the members is retried while others join or leave, and the delay between attempts, in milliseconds. */
-const memberChangeWaits = { limitMs: 30_000, tickMs: 200 } as const;
+const memberChangePolling = { limitMs: 30_000, tickMs: 200 } as const;
 /** A node without a member fills a vacancy only after this many rounds in a row, so that a new node that is joining comes first. */
 const minVacantRounds = 3;
 /**
  * A member is replaced when it is missing from this many lists in a row. One list proves nothing, because the member that answers may lag.
  */
-const maxAbsences = 3;
+const maxListsWithoutOwnMember = 3;
 /** A member is stuck if it runs but serves no client for this many rounds in a row, while the others have a leader. */
 const maxStuckRounds = 15;
 /** A member is compared with the others once in this many rounds. */
@@ -81,7 +84,7 @@ const writesUntilSnapshot = 3;
 export class ManagedEtcd implements AsyncDisposable {
   readonly #options: ManagedEtcdOptions;
   readonly #runtime: Runtime;
-  readonly #file: MemberFile;
+  readonly #memberFile: MemberFile;
   readonly #schedule: Schedule;
   readonly #administration: Administration;
   readonly #upkeep: EtcdUpkeep;
@@ -93,33 +96,33 @@ export class ManagedEtcd implements AsyncDisposable {
   #isJoining = false;
   #vacantRounds = 0;
   /** How many lists of the members in a row have lacked the member of this node. */
-  #absences = 0;
+  #listsWithoutOwnMember = 0;
   /** Rounds in a row in which this node's member seemed stuck. Undefined once it has served a client, or was replaced. */
   #stuckRounds: number | undefined = 0;
-  #rounds = 0;
-  #nextFillAtMs = -Infinity;
+  #comparisonRounds = 0;
+  #nextVacancyFillAtMs = -Infinity;
   #addresses: readonly EtcdAddress[];
 
   private constructor(
     options: ManagedEtcdOptions,
     file: MemberFile,
     runtime: Runtime,
-    moreFlags: readonly string[] = [],
+    extraFlags: readonly string[] = [],
   ) {
     this.#options = options;
     this.#runtime = runtime;
-    this.#file = file;
+    this.#memberFile = file;
     this.#schedule = new Schedule(runtime.timers);
     this.#liveness = new LivenessCheck(options, (answer) => this.#storeClusterVersion(answer));
     this.#addresses = this.#currentAddresses();
     this.#administration = programOf(options).administer(() => this.#addresses, runtime);
     this.#upkeep = new EtcdUpkeep(this.#administration, path.join(options.directory, 'snapshots'), runtime);
-    this.#process = file.content?.removed ? undefined : this.#start(moreFlags);
+    this.#process = file.content?.removed ? undefined : this.#startProcess(extraFlags);
   }
 
-  #start(moreFlags: readonly string[] = []): RunningEtcd {
+  #startProcess(extraFlags: readonly string[] = []): RunningEtcd {
     const process = {
-      flags: [...flagsOf(this.#options, this.#file.content?.begin), ...moreFlags],
+      flags: [...flagsOf(this.#options, this.#memberFile.content?.begin), ...extraFlags],
       refuseStart: () => this.#installedVersionProblem(),
       check: () => this.#liveness.run(),
       onRemoved: () => this.#markRemoved(),
@@ -135,19 +138,19 @@ export class ManagedEtcd implements AsyncDisposable {
   static async open(options: ManagedEtcdOptions, runtime: Runtime): Promise<ManagedEtcd> {
     warnIfAddressMissing(options.host, runtime);
     const file = new MemberFile(options.directory, runtime);
-    const isNew = prepare(options, file, runtime);
+    const isNew = prepareMemberFolder(options, file, runtime);
     if (!file.content?.removed) {
       await programOf(options).version();
     }
-    const opened = new ManagedEtcd(options, file, runtime);
-    const problem = await opened.#process?.begunUnless(options.signal);
+    const managed = new ManagedEtcd(options, file, runtime);
+    const problem = await managed.#process?.begunUnless(options.signal);
     if (problem !== undefined && (isNew || isConfigurationError(problem) || problem.code === 'CANCELLED')) {
-      await opened[Symbol.asyncDispose]();
+      await managed[Symbol.asyncDispose]();
       throw problem;
     }
-    opened.#schedule.every(maintenanceIntervalMs, () => void opened.#runMaintenance());
-    await opened.#runMaintenance();
-    return opened;
+    managed.#schedule.every(maintenanceIntervalMs, () => void managed.#runMaintenance());
+    await managed.#runMaintenance();
+    return managed;
   }
 
   /**
@@ -176,7 +179,7 @@ export class ManagedEtcd implements AsyncDisposable {
     const hosts = otherHosts.map((host) => ({ name: host, clientUrl: urlOf(host, clientPort) }));
     await requireNoMajority(options, [...(file.content?.members ?? []), ...hosts], runtime);
     try {
-      await ManagedEtcd.#continueAlone(options, file, runtime);
+      await ManagedEtcd.#restartAsOnlyMember(options, file, runtime);
       return undefined;
     } catch (thrown) {
       const problem = asQuorateError(thrown);
@@ -187,12 +190,12 @@ export class ManagedEtcd implements AsyncDisposable {
       setDataAside(dataFolder(directory), runtime);
       // With the default token, the founder of the old cluster would get its old id again, and the old members would overwrite its log.
       file.write({ members: [], begin: { found: true, token: newClusterToken(runtime) } });
-      await ManagedEtcd.#runUntilAlone(options, file, runtime);
+      await ManagedEtcd.#runUntilOnlyMember(options, file, runtime);
       return problem;
     }
   }
 
-  static async #continueAlone(options: ManagedEtcdOptions, file: MemberFile, runtime: Runtime): Promise<void> {
+  static async #restartAsOnlyMember(options: ManagedEtcdOptions, file: MemberFile, runtime: Runtime): Promise<void> {
     const { directory, name } = options;
     if (!hasData(directory, runtime) || file.content?.removed) {
       throw dataMissing(directory);
@@ -204,11 +207,11 @@ export class ManagedEtcd implements AsyncDisposable {
       await programOf(options).restoreData(dataFolder(directory), member, runtime);
     }
     file.write({ members: [] });
-    await ManagedEtcd.#runUntilAlone(options, file, runtime, isLearner ? [] : forcedRestartFlags);
+    await ManagedEtcd.#runUntilOnlyMember(options, file, runtime, isLearner ? [] : forcedRestartFlags);
   }
 
   /** Runs the member until it is the healthy leader of itself alone. */
-  static async #runUntilAlone(...parameters: [ManagedEtcdOptions, MemberFile, Runtime, string[]?]): Promise<void> {
+  static async #runUntilOnlyMember(...parameters: [ManagedEtcdOptions, MemberFile, Runtime, string[]?]): Promise<void> {
     await using recovered = new ManagedEtcd(...parameters);
     const problem = await recovered.#process?.begun;
     if (problem !== undefined) {
@@ -228,13 +231,13 @@ export class ManagedEtcd implements AsyncDisposable {
     }
     await this.#upkeep.freeSpace(this.#ownAddress, []);
     const stored = await this.#administration.describe(this.#ownAddress);
-    const last = Math.max(stored.generation, this.#file.content?.generation ?? 0);
+    const last = Math.max(stored.generation, this.#memberFile.content?.generation ?? 0);
     const generation = nextGeneration(last, this.#runtime.clock.nowMs());
     const owner = this.#options.cluster?.()?.id ?? stored.owner;
     for (let written = 0; written < writesUntilSnapshot; written += 1) {
       await this.#administration.storeLineage({ generation, owner });
     }
-    this.#file.setGeneration(generation);
+    this.#memberFile.setGeneration(generation);
     return { answer: undefined };
   }
 
@@ -255,9 +258,9 @@ export class ManagedEtcd implements AsyncDisposable {
 
   /** All members with their health. Also answers while there is no majority. */
   async members(): Promise<EtcdMemberStatus[]> {
-    await this.#refresh();
-    const members = this.#file.content?.members ?? [];
-    const found = await Promise.all(members.map((member) => this.#examine(member)));
+    await this.#refreshMembers();
+    const members = this.#memberFile.content?.members ?? [];
+    const found = await Promise.all(members.map((member) => this.#checkMemberHealth(member)));
     const leader = found.find(({ status }) => status !== undefined && status.leader !== 0n)?.status?.leader;
     return found.map(({ member, status, problem }) => ({
       name: member.name,
@@ -270,7 +273,7 @@ export class ManagedEtcd implements AsyncDisposable {
     }));
   }
 
-  async #examine(
+  async #checkMemberHealth(
     member: KnownMember,
   ): Promise<{ member: KnownMember; status?: etcd.StatusResponse; problem?: string | undefined }> {
     if (member.clientUrl === '') {
@@ -292,11 +295,11 @@ export class ManagedEtcd implements AsyncDisposable {
    * @throws QuorateError MEMBER_EXISTS if that one still runs; COORDINATOR_UNAVAILABLE
    */
   async addMember(member: NewMember): Promise<EtcdInvitation> {
-    return await this.#retryUntilDone(`no place for ${member.name}`, async (isLate) => {
+    return await this.#retryUntilDone(`no place for ${member.name}`, async (isPastHalfTime) => {
       const members = await this.#administration.list();
       const former = members.find(({ name, peerUrls }) => name === member.name || peerUrls.includes(member.peerUrl));
       if (former !== undefined) {
-        await this.#requireDead(former);
+        await this.#requireNotRunning(former);
         await this.#administration.remove(former.ID);
         return undefined;
       }
@@ -306,13 +309,13 @@ export class ManagedEtcd implements AsyncDisposable {
       const learner = members.find(({ isLearner }) => isLearner);
       if (learner === undefined) {
         return {
-          answer: this.#invitation(member.name, member.peerUrl, await this.#administration.add(member.peerUrl)),
+          answer: this.#buildInvitation(member.name, member.peerUrl, await this.#administration.add(member.peerUrl)),
         };
       }
       // etcd has only one learner at a time. One that does not run has nothing to lose, and its node can take a free place later.
       if (await this.#isFollowingLeader(knownMember(learner))) {
         await this.#administration.promote(learner.ID);
-      } else if (isLate()) {
+      } else if (isPastHalfTime()) {
         await this.#administration.remove(learner.ID);
       }
       return undefined;
@@ -345,7 +348,7 @@ export class ManagedEtcd implements AsyncDisposable {
     try {
       const program = programOf(this.#options);
       const [installed, reported] = await Promise.all([program.version(), program.askClusterVersion(others)]);
-      return versionProblem(installed, reported ?? this.#file.content?.clusterVersion);
+      return versionProblem(installed, reported ?? this.#memberFile.content?.clusterVersion);
     } catch (error) {
       return asQuorateError(error);
     }
@@ -361,21 +364,21 @@ export class ManagedEtcd implements AsyncDisposable {
       await this.#administration.remove(found.ID);
       return { answer: undefined };
     });
-    await this.#refresh();
+    await this.#refreshMembers();
   }
 
   /** Retries an attempt until it has an answer or the time is up, because etcd refuses changes while members join or have just started. */
   async #retryUntilDone<Answer>(
     failure: string,
-    attempt: (isLate: () => boolean) => Promise<{ readonly answer: Answer } | undefined>,
+    attempt: (isPastHalfTime: () => boolean) => Promise<{ readonly answer: Answer } | undefined>,
   ): Promise<Answer> {
     const { clock, timers } = this.#runtime;
-    const endMs = clock.monotonicMs() + memberChangeWaits.limitMs;
-    const isLate = () => clock.monotonicMs() > endMs - memberChangeWaits.limitMs / 2;
+    const endMs = clock.monotonicMs() + memberChangePolling.limitMs;
+    const isPastHalfTime = () => clock.monotonicMs() > endMs - memberChangePolling.limitMs / 2;
     for (;;) {
       let cause: unknown;
       try {
-        const found = await attempt(isLate);
+        const found = await attempt(isPastHalfTime);
         if (found !== undefined) {
           return found.answer;
         }
@@ -386,14 +389,14 @@ export class ManagedEtcd implements AsyncDisposable {
         cause = error;
       }
       if (clock.monotonicMs() > endMs) {
-        throw unavailable(failure, cause as EtcdError | undefined);
+        throw unavailableError(failure, cause as EtcdError | undefined);
       }
-      await timers.sleep(memberChangeWaits.tickMs, this.#schedule.signal);
+      await timers.sleep(memberChangePolling.tickMs, this.#schedule.signal);
     }
   }
 
   /** @throws QuorateError MEMBER_EXISTS */
-  async #requireDead(member: etcd.Member): Promise<void> {
+  async #requireNotRunning(member: etcd.Member): Promise<void> {
     if (await this.#isRunning(member)) {
       const message = `${member.name} is a member of the managed etcd and runs, at ${member.clientUrls[0]}`;
       throw new QuorateError('MEMBER_EXISTS', message);
@@ -405,18 +408,18 @@ export class ManagedEtcd implements AsyncDisposable {
    * would cost the cluster its majority.
    */
   async #isFollowingLeader({ id, clientUrl }: KnownMember): Promise<boolean> {
-    const asked = clientUrl === '' ? undefined : this.#administration.status(this.#addressOf(clientUrl));
-    const status = await asked?.catch(() => undefined);
+    const statusRequest = clientUrl === '' ? undefined : this.#administration.status(this.#addressOf(clientUrl));
+    const status = await statusRequest?.catch(() => undefined);
     return status?.header?.memberId.toString(16) === id && status.leader !== 0n;
   }
 
   /** Whether a member runs. The id in the answer is compared, because another member may have taken over its address. */
   async #isRunning({ ID, clientUrls: [clientUrl] }: etcd.Member): Promise<boolean> {
-    const asked = clientUrl === undefined ? undefined : this.#administration.status(this.#addressOf(clientUrl));
-    return (await asked?.catch(() => undefined))?.header?.memberId === ID;
+    const statusRequest = clientUrl === undefined ? undefined : this.#administration.status(this.#addressOf(clientUrl));
+    return (await statusRequest?.catch(() => undefined))?.header?.memberId === ID;
   }
 
-  #invitation(name: string, peerUrl: string, members: readonly etcd.Member[]): EtcdInvitation {
+  #buildInvitation(name: string, peerUrl: string, members: readonly etcd.Member[]): EtcdInvitation {
     const initialCluster = members.flatMap((member) =>
       member.peerUrls.map((url) => `${url === peerUrl ? name : member.name}=${url}`),
     );
@@ -431,7 +434,7 @@ export class ManagedEtcd implements AsyncDisposable {
     this.#runtime.logger.warn({}, 'this node is no member of the managed etcd any more, and only uses the others');
     this.#process = undefined;
     this.#stuckRounds = undefined;
-    this.#file.write({ members: this.#file.content?.members ?? [], removed: true });
+    this.#memberFile.write({ members: this.#memberFile.content?.members ?? [], removed: true });
     this.#addresses = this.#currentAddresses();
   }
 
@@ -442,15 +445,15 @@ export class ManagedEtcd implements AsyncDisposable {
     }
     this.#isMaintaining = true;
     try {
-      const isAnswered = await this.#refresh();
-      if (!isAnswered || this.#file.content?.generation === undefined) {
-        await this.#searchCluster();
+      const isAnswered = await this.#refreshMembers();
+      if (!isAnswered || this.#memberFile.content?.generation === undefined) {
+        await this.#adoptLatestGeneration();
       }
       if (this.#process === undefined) {
         return await this.#fillVacancy();
       }
       const reason = this.#reasonToReplace;
-      await (reason === undefined ? this.#maintainMember() : this.#giveUpMember(reason));
+      await (reason === undefined ? this.#maintainMember() : this.#discardOwnMember(reason));
     } catch (error) {
       // Errors are normal while there is no majority, or a member has not caught up. The next round tries again.
       this.#runtime.logger.debug({ reason: reasonOf(error as EtcdError) }, 'cannot look after etcd now');
@@ -464,30 +467,32 @@ export class ManagedEtcd implements AsyncDisposable {
     const { leader, header } = await this.#ownStatus(own);
     const isLeader = leader !== 0n && leader === header?.memberId;
     if (isLeader || leader === 0n) {
-      await this.#searchCluster(header?.clusterId);
+      await this.#adoptLatestGeneration(header?.clusterId);
     }
     if (this.#process === undefined) {
       return;
     }
     await this.#announceAddress();
-    if (leader !== 0n && (await this.#isFoundDiverged())) {
-      return await this.#giveUpMember('its content differs from that of the other members');
+    if (leader !== 0n && (await this.#detectDivergence())) {
+      return await this.#discardOwnMember('its content differs from that of the other members');
     }
     if (isLeader) {
       await this.#maintainCluster(own);
     }
-    if (!this.#own?.learner) {
+    if (!this.#ownMember?.learner) {
       await this.#upkeep.keepSnapshots(own);
     }
   }
 
   /** Compares this node's member with the others. False in rounds without a comparison, and if the member does not answer. */
-  async #isFoundDiverged(): Promise<boolean> {
-    this.#rounds += 1;
-    if (this.#rounds % roundsPerComparison !== 0 || this.#own?.learner !== false) {
+  async #detectDivergence(): Promise<boolean> {
+    this.#comparisonRounds += 1;
+    if (this.#comparisonRounds % roundsPerComparison !== 0 || this.#ownMember?.learner !== false) {
       return false;
     }
-    const voters = this.#others.filter(({ learner }) => !learner).map(({ clientUrl }) => this.#addressOf(clientUrl));
+    const voters = this.#otherMembers
+      .filter(({ learner }) => !learner)
+      .map(({ clientUrl }) => this.#addressOf(clientUrl));
     return await hasDiverged(this.#administration, this.#ownAddress, voters).catch(() => false);
   }
 
@@ -510,21 +515,23 @@ export class ManagedEtcd implements AsyncDisposable {
   }
 
   async #othersHaveLeader(): Promise<boolean> {
-    const asked = this.#others.map(({ clientUrl }) => this.#administration.status(this.#addressOf(clientUrl)));
-    const answers = await Promise.allSettled(asked);
+    const statusRequest = this.#otherMembers.map(({ clientUrl }) =>
+      this.#administration.status(this.#addressOf(clientUrl)),
+    );
+    const answers = await Promise.allSettled(statusRequest);
     return answers.some(
       (answer) => answer.status === 'fulfilled' && answer.value.leader === answer.value.header?.memberId,
     );
   }
 
-  get #own(): KnownMember | undefined {
-    return this.#file.content?.members.find(({ name }) => name === this.#options.name);
+  get #ownMember(): KnownMember | undefined {
+    return this.#memberFile.content?.members.find(({ name }) => name === this.#options.name);
   }
 
   /** Why the member of this node must begin again without data; undefined if it can continue. */
   get #reasonToReplace(): string | undefined {
     const { host, peerPort } = this.#options;
-    if (this.#absences >= maxAbsences) {
+    if (this.#listsWithoutOwnMember >= maxListsWithoutOwnMember) {
       // Without a majority, its own etcd answers no client, and another cluster sends it no removal.
       return 'the others have founded a cluster without it';
     }
@@ -532,14 +539,14 @@ export class ManagedEtcd implements AsyncDisposable {
       // This happens when a majority from old disk images has forgotten entries that this member has committed.
       return 'it runs, but does not follow the leader';
     }
-    const own = this.#own;
+    const own = this.#ownMember;
     // etcd 3.4 lists a learner whose address is changed as a voter, but never gives it a vote.
     const hasMoved = own?.learner === true && own.peerUrl !== urlOf(host, peerPort);
     return this.#process?.damage?.message ?? (hasMoved ? 'its address has changed' : undefined);
   }
 
   /** Removes the member of this node, which needs a majority of the others. `#fillVacancy` then starts a new one. */
-  async #giveUpMember(reason: string): Promise<void> {
+  async #discardOwnMember(reason: string): Promise<void> {
     await this.#removeOwnMember();
     this.#runtime.logger.warn({ reason }, 'this node gives up its member of the managed etcd');
     await this.#process?.[Symbol.asyncDispose]();
@@ -562,14 +569,14 @@ export class ManagedEtcd implements AsyncDisposable {
 
   /** Starts a member on this node when the cluster has fewer than it may have, to restore its fault tolerance. */
   async #fillVacancy(): Promise<void> {
-    const members = this.#file.content?.members ?? [];
+    const members = this.#memberFile.content?.members ?? [];
     const hasVacancy =
       members.length > 0 && members.length < this.#maxVoters && !members.some(({ learner }) => learner);
     // A node without a process can still be listed, if its folder is an old copy that lacks the member that it has had since.
-    const isListed = this.#own !== undefined;
-    const mayServe = (hasVacancy || isListed) && (await this.#mayServe());
+    const isListed = this.#ownMember !== undefined;
+    const mayServe = (hasVacancy || isListed) && (await this.#belongsToCluster());
     this.#vacantRounds = mayServe ? this.#vacantRounds + 1 : 0;
-    if (this.#vacantRounds < minVacantRounds || this.#runtime.clock.monotonicMs() < this.#nextFillAtMs) {
+    if (this.#vacantRounds < minVacantRounds || this.#runtime.clock.monotonicMs() < this.#nextVacancyFillAtMs) {
       return;
     }
     if (isListed) {
@@ -577,22 +584,22 @@ export class ManagedEtcd implements AsyncDisposable {
     }
     const incompatibility = await this.#installedVersionProblem();
     if (incompatibility !== undefined) {
-      return this.#postponeFill(incompatibility);
+      return this.#postponeVacancyFill(incompatibility);
     }
     const { name, host, peerPort, directory } = this.#options;
     const peerUrl = urlOf(host, peerPort);
-    const begin = this.#invitation(name, peerUrl, await this.#administration.add(peerUrl));
+    const begin = this.#buildInvitation(name, peerUrl, await this.#administration.add(peerUrl));
     this.#isJoining = true;
     try {
       this.#runtime.files.removeSync(dataFolder(directory));
-      this.#file.write({ members, begin });
+      this.#memberFile.write({ members, begin });
       if (this.#schedule.hasEnded) {
         return;
       }
-      this.#process = this.#start();
+      this.#process = this.#startProcess();
       const problem = await this.#process.begun;
       if (problem !== undefined && !this.#schedule.hasEnded) {
-        await this.#undoFill(peerUrl, problem);
+        await this.#undoVacancyFill(peerUrl, problem);
       }
     } finally {
       this.#isJoining = false;
@@ -600,7 +607,7 @@ export class ManagedEtcd implements AsyncDisposable {
   }
 
   /** Whether this node still belongs to the cluster of nodes; false if that cannot be determined now. */
-  async #mayServe(): Promise<boolean> {
+  async #belongsToCluster(): Promise<boolean> {
     try {
       return (await this.#options.mayServe?.()) === true;
     } catch {
@@ -608,16 +615,16 @@ export class ManagedEtcd implements AsyncDisposable {
     }
   }
 
-  #postponeFill({ code, message, hint }: QuorateError): void {
+  #postponeVacancyFill({ code, message, hint }: QuorateError): void {
     this.#runtime.logger.warn({ code, hint }, `cannot run a member of the managed etcd here: ${message}`);
-    this.#nextFillAtMs = this.#runtime.clock.monotonicMs() + vacancyRetryMs;
+    this.#nextVacancyFillAtMs = this.#runtime.clock.monotonicMs() + vacancyRetryMs;
   }
 
-  async #undoFill(peerUrl: string, problem: QuorateError): Promise<void> {
-    this.#postponeFill(problem);
+  async #undoVacancyFill(peerUrl: string, problem: QuorateError): Promise<void> {
+    this.#postponeVacancyFill(problem);
     await this.#process?.[Symbol.asyncDispose]();
     this.#process = undefined;
-    this.#file.write({ members: this.#file.content?.members ?? [], removed: true });
+    this.#memberFile.write({ members: this.#memberFile.content?.members ?? [], removed: true });
     const added = (await this.#administration.list()).find(({ peerUrls }) => peerUrls.includes(peerUrl));
     if (added !== undefined) {
       await this.#administration.remove(added.ID);
@@ -625,8 +632,8 @@ export class ManagedEtcd implements AsyncDisposable {
   }
 
   /** The other members that have started. */
-  get #others(): readonly KnownMember[] {
-    const members = this.#file.content?.members ?? [];
+  get #otherMembers(): readonly KnownMember[] {
+    const members = this.#memberFile.content?.members ?? [];
     return members.filter(({ name, clientUrl }) => name !== this.#options.name && clientUrl !== '');
   }
 
@@ -634,8 +641,8 @@ export class ManagedEtcd implements AsyncDisposable {
    * Asks all machines of the cluster for their etcd, and continues with the latest generation; see `generation.ts`.
    * @param ownClusterId of the member of this node, if that answers
    */
-  async #searchCluster(ownClusterId?: bigint): Promise<void> {
-    const known = this.#file.content?.generation ?? 0;
+  async #adoptLatestGeneration(ownClusterId?: bigint): Promise<void> {
+    const known = this.#memberFile.content?.generation ?? 0;
     const found = await this.#findClusters();
     // A recovery by an earlier version has stored no generation.
     const isNewer = ({ generation, clusterId }: FoundCluster) =>
@@ -649,7 +656,7 @@ export class ManagedEtcd implements AsyncDisposable {
       await this.#process[Symbol.asyncDispose]();
       this.#markRemoved();
     }
-    this.#file.setGeneration(latest.generation);
+    this.#memberFile.setGeneration(latest.generation);
     if (newer !== undefined || ownClusterId === undefined) {
       this.#updateMembers(latest.members);
     }
@@ -657,7 +664,7 @@ export class ManagedEtcd implements AsyncDisposable {
 
   #findClusters(): Promise<readonly FoundCluster[]> {
     const { id: owner, hosts = [] } = this.#options.cluster?.() ?? {};
-    const members = new Set([...this.endpoints(), ...this.#others.map(({ clientUrl }) => clientUrl)]);
+    const members = new Set([...this.endpoints(), ...this.#otherMembers.map(({ clientUrl }) => clientUrl)]);
     const others = hosts.map((host) => urlOf(host, this.#options.clientPort)).filter((url) => !members.has(url));
     const addressesOf = (urls: Iterable<string>) => [...urls].map((url) => this.#addressOf(url));
     return findClusters(this.#administration, { members: addressesOf(members), others: addressesOf(others), owner });
@@ -665,15 +672,15 @@ export class ManagedEtcd implements AsyncDisposable {
 
   /** Whether a cluster lists this node's member: by id, or by address if the member has just begun and does not know its id yet. */
   #isListedIn({ members }: FoundCluster): boolean {
-    const own = this.#own;
+    const own = this.#ownMember;
     const peerUrl = urlOf(this.#options.host, this.#options.peerPort);
     return members.map(knownMember).some((member) => (own ? member.id === own.id : member.peerUrl === peerUrl));
   }
 
   /** Does the maintenance for the whole cluster, which only the node of etcd's leader does. */
   async #maintainCluster(own: EtcdAddress): Promise<void> {
-    await this.#promote().catch(() => {});
-    const others = this.#others.map(({ id, clientUrl, learner }) => ({
+    await this.#promoteLearner().catch(() => {});
+    const others = this.#otherMembers.map(({ id, clientUrl, learner }) => ({
       id: BigInt(`0x${id}`),
       address: this.#addressOf(clientUrl),
       learner,
@@ -687,7 +694,7 @@ export class ManagedEtcd implements AsyncDisposable {
   }
 
   /** Reads the list of members. Returns false if no member answers; the stored list then stays. */
-  async #refresh(): Promise<boolean> {
+  async #refreshMembers(): Promise<boolean> {
     const members = await this.#administration.list().catch(() => undefined);
     if (members !== undefined && !this.#schedule.hasEnded && !this.#isJoining) {
       this.#updateMembers(members);
@@ -697,10 +704,10 @@ export class ManagedEtcd implements AsyncDisposable {
 
   #updateMembers(members: readonly etcd.Member[]): void {
     const known = members.map(knownMember);
-    this.#file.setMembers(known);
+    this.#memberFile.setMembers(known);
     const { name, host, peerPort } = this.#options;
     const isListed = known.some((member) => member.name === name || member.peerUrl === urlOf(host, peerPort));
-    this.#absences = isListed || this.#process === undefined ? 0 : this.#absences + 1;
+    this.#listsWithoutOwnMember = isListed || this.#process === undefined ? 0 : this.#listsWithoutOwnMember + 1;
     const addresses = this.#currentAddresses();
     if (JSON.stringify(addresses) !== JSON.stringify(this.#addresses)) {
       this.#addresses = addresses;
@@ -713,15 +720,15 @@ export class ManagedEtcd implements AsyncDisposable {
    */
   async #announceAddress(): Promise<void> {
     const { host, peerPort } = this.#options;
-    const own = this.#own;
+    const own = this.#ownMember;
     if (own !== undefined && own.peerUrl !== urlOf(host, peerPort)) {
       await this.#administration.move(BigInt(`0x${own.id}`), urlOf(host, peerPort));
     }
   }
 
   /** Gives learners a vote when that makes the cluster survive more. Fails until they have caught up. */
-  async #promote(): Promise<void> {
-    const members = this.#file.content?.members ?? [];
+  async #promoteLearner(): Promise<void> {
+    const members = this.#memberFile.content?.members ?? [];
     const learner = members.find((member) => member.learner && member.name !== '');
     const voters = members.filter((member) => !member.learner).length;
     if (
@@ -735,7 +742,7 @@ export class ManagedEtcd implements AsyncDisposable {
 
   /** The client addresses of the voters. Learners are left out, because they do not serve clients. */
   #currentAddresses(): readonly EtcdAddress[] {
-    const { begin, members = [], removed = false } = this.#file.content ?? {};
+    const { begin, members = [], removed = false } = this.#memberFile.content ?? {};
     const { host, clientPort, name } = this.#options;
     const voters = members.filter(({ clientUrl, learner }) => clientUrl !== '' && !learner);
     const others = voters.filter((member) => member.name !== name).map(({ clientUrl }) => clientUrl);
@@ -753,7 +760,7 @@ export class ManagedEtcd implements AsyncDisposable {
   #storeClusterVersion(answer: string): void {
     const version = clusterVersionIn(answer);
     if (version !== undefined && !this.#schedule.hasEnded) {
-      this.#file.setClusterVersion(version);
+      this.#memberFile.setClusterVersion(version);
     }
   }
 
@@ -791,7 +798,7 @@ async function requireNoMajority(
 }
 
 /** Stores how a member without data begins. Returns whether it has none. @throws QuorateError MEMBER_NOT_FOUND */
-function prepare({ directory, begin }: ManagedEtcdOptions, file: MemberFile, runtime: Runtime): boolean {
+function prepareMemberFolder({ directory, begin }: ManagedEtcdOptions, file: MemberFile, runtime: Runtime): boolean {
   runtime.files.makeDirectorySync(directory);
   const { removed = false, begin: earlier } = file.content ?? {};
   const joinsAgain = removed && begin !== undefined && 'initialCluster' in begin;
@@ -825,7 +832,7 @@ function usefulVoters(members: number, maxVoters: number): number {
   return Math.min(members - ((members + 1) % 2), maxVoters);
 }
 
-function unavailable(what: string, cause: EtcdError | undefined): QuorateError {
+function unavailableError(what: string, cause: EtcdError | undefined): QuorateError {
   const reason = cause === undefined ? 'the members are not ready' : reasonOf(cause);
   return new QuorateError('COORDINATOR_UNAVAILABLE', `${what}: ${reason}`, {
     cause,

@@ -14,16 +14,16 @@ import type { Administration } from './etcd-program.ts';
 /**
  * A member that does not answer, or belongs to another cluster, counts as equal.
  * @param others the other members with a vote
- * @throws errors of etcd if `own` does not answer
+ * @throws errors of etcd if `ownAddress` does not answer
  */
 export async function hasDiverged(
   administration: Pick<Administration, 'revision'>,
-  own: EtcdAddress,
+  ownAddress: EtcdAddress,
   others: readonly EtcdAddress[],
 ): Promise<boolean> {
-  const before = await administration.revision(own);
+  const before = await administration.revision(ownAddress);
   const answers = await Promise.allSettled(others.map((address) => administration.revision(address)));
-  const after = await administration.revision(own);
+  const after = await administration.revision(ownAddress);
   const differing = answers.filter((answer) => {
     const other = answer.status === 'fulfilled' ? answer.value : before;
     return (

@@ -1,3 +1,7 @@
+/**
+ * Stores on disk what a node knows about the managed etcd, which the nodes run themselves: its members (the etcd servers), and whether this
+ * node is to found or join that cluster.
+ */
 import path from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import * as v from 'valibot';
@@ -5,37 +9,37 @@ import { QuorateError } from '../../errors/interface.ts';
 import type { etcd } from '../../proto/interface.ts';
 import { OptionalFile, type Runtime } from '../../runtime/interface.ts';
 
-const text = v.pipe(v.string(), v.maxLength(10_000));
+const textSchema = v.pipe(v.string(), v.maxLength(10_000));
 
 const memberSchema = v.object({
   /** Hexadecimal, like etcdctl. */
-  id: text,
+  id: textSchema,
   /** Empty until the member has started, like `clientUrl`. */
-  name: text,
-  peerUrl: text,
-  clientUrl: text,
+  name: textSchema,
+  peerUrl: textSchema,
+  clientUrl: textSchema,
   learner: v.boolean(),
 });
 
 const invitationSchema = v.object({
   /** What etcd needs to join: all members with their addresses. Empty for a node that only uses them. */
-  initialCluster: text,
+  initialCluster: textSchema,
   /** Client addresses of the members. */
-  endpoints: v.array(text),
+  endpoints: v.array(textSchema),
 });
 
 /** What a node needs to become a member. Plain JSON. */
 export type EtcdInvitation = v.InferOutput<typeof invitationSchema>;
 
 const contentSchema = v.looseObject({
-  /** How the member begins, until it has data. */
-  begin: v.optional(v.union([v.object({ found: v.literal(true), token: v.optional(text) }), invitationSchema])),
+  /** How the member bootstraps until it has data: it founds a new cluster (`found`), or joins one by invitation. */
+  begin: v.optional(v.union([v.object({ found: v.literal(true), token: v.optional(textSchema) }), invitationSchema])),
   members: v.pipe(v.array(memberSchema), v.maxLength(100)),
   /** True if the node is no member, or not any more, and only uses the others. Its etcd data is then obsolete. */
   removed: v.optional(v.boolean()),
   /** The lowest minor version among the members, as this node's member has last reported it. */
-  clusterVersion: v.optional(text),
-  /** See `generation.ts`. Absent until a member has reported it. */
+  clusterVersion: v.optional(textSchema),
+  /** The number that each recovery of etcd raises; see `generation.ts`. Absent until a member has reported it. */
   generation: v.optional(v.number()),
 });
 
@@ -67,8 +71,8 @@ export class MemberFile {
   }
 
   /** Replaces the content durably. The generation stays unless it is given. @throws QuorateError DISK_FULL, IO_ERROR */
-  write(given: MemberFileContent): void {
-    const content = { ...this.#generation, ...given };
+  write(newContent: MemberFileContent): void {
+    const content = { ...this.#generationField, ...newContent };
     this.#runtime.files.writeFileAtomicSync(this.#path, Buffer.from(`${JSON.stringify(content, null, 2)}\n`));
     this.#content = content;
   }
@@ -76,24 +80,24 @@ export class MemberFile {
   /** Stores the current members. A failed write is tolerated, because the node needs the file only while no member answers. */
   setMembers(members: readonly KnownMember[]): void {
     const { removed, clusterVersion } = this.#content ?? {};
-    const kept = { ...(removed && { removed }), ...(clusterVersion && { clusterVersion }), ...this.#generation };
-    this.#update({ ...kept, members: [...members] });
+    const kept = { ...(removed && { removed }), ...(clusterVersion && { clusterVersion }), ...this.#generationField };
+    this.#writeIfChanged({ ...kept, members: [...members] });
   }
 
   setClusterVersion(clusterVersion: string): void {
-    this.#update({ members: [], ...this.#content, clusterVersion });
+    this.#writeIfChanged({ members: [], ...this.#content, clusterVersion });
   }
 
   setGeneration(generation: number): void {
-    this.#update({ members: [], ...this.#content, generation });
+    this.#writeIfChanged({ members: [], ...this.#content, generation });
   }
 
-  get #generation(): Pick<MemberFileContent, 'generation'> {
+  get #generationField(): Pick<MemberFileContent, 'generation'> {
     const { generation } = this.#content ?? {};
     return generation === undefined ? {} : { generation };
   }
 
-  #update(content: MemberFileContent): void {
+  #writeIfChanged(content: MemberFileContent): void {
     if (!isDeepStrictEqual(content, this.#content)) {
       this.#content = content;
       this.#file.write(content);

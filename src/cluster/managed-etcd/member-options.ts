@@ -1,4 +1,6 @@
-/** The options of a member of the managed etcd, and the addresses, paths and flags that follow from them. */
+/**
+ * The options of the etcd server (member) that a node runs itself, and the addresses, paths and command-line flags that follow from them.
+ */
 import net from 'node:net';
 import path from 'node:path';
 import type { Runtime } from '../../runtime/interface.ts';

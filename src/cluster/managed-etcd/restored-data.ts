@@ -1,3 +1,7 @@
+/**
+ * Turns the data of one etcd server (member) into that of a new cluster with only this server, by `snapshot restore`. A recovery needs this
+ * when the survivor is a learner, which etcd cannot make the only member.
+ */
 import { execFile } from 'node:child_process';
 import path from 'node:path';
 import process from 'node:process';
@@ -7,7 +11,7 @@ import type { Runtime } from '../../runtime/interface.ts';
 import { minorVersionIn } from './etcd-version.ts';
 
 /** Programs that can restore, the one of newer versions first. */
-const programs = ['etcdutl', 'etcdctl'] as const;
+const restorePrograms = ['etcdutl', 'etcdctl'] as const;
 
 /**
  * Rewrites the data of a member for a new cluster in which it is the only member. The old data is kept beside it.
@@ -22,7 +26,7 @@ export async function restoreData(
   const { files } = runtime;
   const restored = `${folder}-restored`;
   files.removeSync(restored);
-  await runAny([
+  await runMatchingRestoreProgram([
     ...['snapshot', 'restore', path.join(folder, 'member', 'snap', 'db'), '--skip-hash-check', '--data-dir', restored],
     ...['--name', name, '--initial-cluster', `${name}=${peerUrl}`, '--initial-advertise-peer-urls', peerUrl],
     ...['--initial-cluster-token', newClusterToken(runtime)],
@@ -47,10 +51,10 @@ export function newClusterToken({ random }: Runtime): string {
 }
 
 /** Runs the first program that has the version of etcd: another one can write data that etcd does not read. */
-async function runAny(args: readonly string[]): Promise<void> {
+async function runMatchingRestoreProgram(args: readonly string[]): Promise<void> {
   const needed = await versionOf('etcd', '--version');
   const failures: string[] = [];
-  for (const program of programs) {
+  for (const program of restorePrograms) {
     try {
       const version = await versionOf(program, 'version');
       if (version === needed) {

@@ -1,6 +1,9 @@
 /**
  * Startup with `--join`: the first node creates a failover group for each of its databases, and later nodes join all of these groups. A
  * node that has data of its own is refused, because the cluster's databases would replace it.
+ *
+ * A failover group is the set of copies of one database (its members) that elect a primary. `systemdb` is the built-in database that holds
+ * the users.
  */
 import type { DatabaseSettings } from '../../database/interface.ts';
 import { asQuorateError, errorCodes, QuorateError } from '../../errors/interface.ts';
@@ -54,10 +57,10 @@ const firstRetryMs = 200;
 const maxRetryMs = 5_000;
 
 /** Maximum number of databases that are copied before the node joins the next group: each copy keeps a database open on all members. */
-const maxCopies = 8;
+const maxConcurrentCopies = 8;
 
-/** After this time, unfinished copies no longer count against `maxCopies`, so that a slow one cannot block joining. */
-const copyWait = { limitMs: 60_000, tickMs: 20 };
+/** After this time, unfinished copies no longer count against `maxConcurrentCopies`, so that a slow one cannot block joining. */
+const copySlotPolling = { limitMs: 60_000, tickMs: 20 };
 
 /**
  * Makes this node a member of the groups of all databases, as the commands do with `--all`. The first node creates the groups, the
@@ -74,7 +77,7 @@ export async function joinCluster(node: JoiningNode, signal: AbortSignal | undef
     try {
       hasCreated ||= await createGroups(node, signal);
       await joinGroups(node, signal, () => backoff.reset());
-      await checkReplicas(node);
+      await requireBuiltInReplicas(node);
       await warnOfAbsentMembers(node);
       return hasCreated;
     } catch (thrown) {
@@ -99,19 +102,19 @@ export async function joinCluster(node: JoiningNode, signal: AbortSignal | undef
 async function createGroups(node: JoiningNode, signal: AbortSignal | undefined): Promise<boolean> {
   const { databases, identity, runtime } = node;
   const groups = node.requireGroups();
-  const known = await groups.listAll();
-  const taken = new Set(known.map(({ database }) => database));
-  if (taken.has(systemDatabaseName)) {
+  const existingGroups = await groups.listAll();
+  const groupedNames = new Set(existingGroups.map(({ database }) => database));
+  if (groupedNames.has(systemDatabaseName)) {
     return false;
   }
-  if (known.some((group) => group.database === defaultDatabaseName && !memberOf(group, identity))) {
+  if (existingGroups.some((group) => group.database === defaultDatabaseName && !findOwnMember(group, identity))) {
     throw new QuorateError('UNAVAILABLE', 'another node is creating the cluster');
   }
   const own = databases
     .list()
     .filter(({ name, specification }) => specification.mayGetGroup && !builtInDatabases.has(name));
   const create = async (database: string) => {
-    if (!taken.has(database)) {
+    if (!groupedNames.has(database)) {
       const newDatabases = database === systemDatabaseName || undefined;
       await groups.create({ database, newDatabases, leaseMs: 0 });
     }
@@ -125,17 +128,18 @@ async function createGroups(node: JoiningNode, signal: AbortSignal | undefined):
 async function joinGroups(node: JoiningNode, signal: AbortSignal | undefined, onJoined: () => void): Promise<void> {
   const { identity, runtime } = node;
   const groups = node.requireGroups();
-  const copies = new RunningCopies(node, signal);
+  const copies = new CopiesInProgress(node, signal);
   const join = async (database: string) => {
     await copies.awaitSlot();
-    await groups.join({ database, self: undefined, replace: true }, true);
+    await groups.join({ database, self: undefined, replace: true }, { isSysadmin: true });
     copies.add(database);
     onJoined();
   };
-  const missing = async () => (await groups.listAll()).filter((group) => !group.deleted && !memberOf(group, identity));
+  const missing = async () =>
+    (await groups.listAll()).filter((group) => !group.deleted && !findOwnMember(group, identity));
   // Repeat, because databases can be created meanwhile. Once this node is in the group of `systemdb`, new groups include it from the start.
   for (let found = await missing(); found.length > 0; found = await missing()) {
-    await checkOwnData(node);
+    await requireNoLocalData(node);
     checkDatabaseLimit(node, found);
     const names = found.map(({ database }) => database);
     await forEachGroup({ runtime, signal, activity: 'joining the groups of the cluster' }, names, join);
@@ -143,7 +147,7 @@ async function joinGroups(node: JoiningNode, signal: AbortSignal | undefined, on
 }
 
 /** The groups that this node has joined, and in which it is still a learner. */
-class RunningCopies {
+class CopiesInProgress {
   readonly #node: JoiningNode;
   readonly #signal: AbortSignal | undefined;
   #databases: readonly string[] = [];
@@ -162,9 +166,9 @@ class RunningCopies {
     const hasRoom = () => {
       this.#signal?.throwIfAborted();
       this.#databases = this.#databases.filter((database) => this.#isCopying(database));
-      return this.#databases.length < maxCopies;
+      return this.#databases.length < maxConcurrentCopies;
     };
-    if (!(await holdsInTime(this.#node.runtime, copyWait, hasRoom))) {
+    if (!(await holdsInTime(this.#node.runtime, copySlotPolling, hasRoom))) {
       this.#databases = [];
     }
   }
@@ -194,12 +198,16 @@ function checkDatabaseLimit({ databases, identity, options }: JoiningNode, missi
 /**
  * A node that was killed while it joined is a member already, but may still have its own built-in databases. Nobody can log in
  * before the users are copied.
- * @throws QuorateError UNAVAILABLE until `OwnGroups` has replaced them and the users are here
+ * @throws QuorateError UNAVAILABLE until `GroupReconciler` has replaced them and the users are here
  */
-async function checkReplicas(node: JoiningNode): Promise<void> {
+async function requireBuiltInReplicas(node: JoiningNode): Promise<void> {
   for (const group of await node.requireGroups().listAll()) {
-    const isOwn = !node.databases.isInGroup(group.database);
-    if (isOwn && builtInDatabases.has(group.database) && memberOf(group, node.identity)?.witness === false) {
+    const isOutsideGroup = !node.databases.isInGroup(group.database);
+    if (
+      isOutsideGroup &&
+      builtInDatabases.has(group.database) &&
+      findOwnMember(group, node.identity)?.witness === false
+    ) {
       throw new QuorateError('UNAVAILABLE', `this node has no replica of ${group.database} yet`);
     }
   }
@@ -221,12 +229,12 @@ async function warnOfAbsentMembers(node: JoiningNode): Promise<void> {
   }
 }
 
-function memberOf({ members }: Group, { nodeId }: NodeIdentity): GroupMember | undefined {
+function findOwnMember({ members }: Group, { nodeId }: NodeIdentity): GroupMember | undefined {
   return members.find((member) => member.nodeId === nodeId);
 }
 
 /** @throws QuorateError WRONG_DATABASE if this node has databases or users that the cluster does not have */
-async function checkOwnData({ databases, security }: JoiningNode): Promise<void> {
+async function requireNoLocalData({ databases, security }: JoiningNode): Promise<void> {
   const found: string[] = [];
   const isEmpty = async (name: string) =>
     name === systemDatabaseName

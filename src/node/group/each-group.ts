@@ -1,8 +1,12 @@
+/**
+ * Applies a change to the failover groups of many databases, with bounded concurrency and progress logging. `systemdb` is the built-in
+ * database that holds the users.
+ */
 import { mapConcurrently, type Runtime, Schedule } from '../../runtime/interface.ts';
 import { systemDatabaseName } from '../auth/permissions.ts';
 
 /** Maximum number of concurrent group changes. Each opens a database on all members, and may need an election. */
-const maxChanges = 4;
+const maxConcurrentChanges = 4;
 
 /** Milliseconds between two log lines about the progress. */
 const progressIntervalMs = 5_000;
@@ -41,7 +45,7 @@ export async function forEachGroup(
     }
   };
   const others = databases.filter((database) => database !== systemDatabaseName);
-  await mapConcurrently(others, maxChanges, changeOne);
+  await mapConcurrently(others, maxConcurrentChanges, changeOne);
   if (databases.includes(systemDatabaseName)) {
     await changeOne(systemDatabaseName);
   }

@@ -11,7 +11,11 @@ export interface ExportRequest {
 }
 
 /** The member to which a replica belongs. Its node can have other replicas of the database, such as one that collects its rows. */
-function memberOf(config: Pick<GroupConfig, 'members'>, database: string, replicaId: string): GroupMember | undefined {
+function memberOwningReplica(
+  config: Pick<GroupConfig, 'members'>,
+  database: string,
+  replicaId: string,
+): GroupMember | undefined {
   return config.members.find(({ nodeId }) => replicaIdOf(nodeId, database) === replicaId);
 }
 
@@ -24,7 +28,7 @@ function memberOf(config: Pick<GroupConfig, 'members'>, database: string, replic
 export function checkExport({ database, membership, replicaId }: ExportRequest): void {
   const { config, isLeading } = membership;
   const { role } = database.settings;
-  const isMember = config === undefined || memberOf(config, database.name, replicaId) !== undefined;
+  const isMember = config === undefined || memberOwningReplica(config, database.name, replicaId) !== undefined;
   const isCandidate = database.leadership.promisedTo === nodeIdOf(replicaId);
   const isServed = role === 'primary' ? isLeading : !isMember || isCandidate;
   if (!isServed) {
@@ -40,7 +44,7 @@ export function checkExport({ database, membership, replicaId }: ExportRequest):
  * @throws QuorateError PERMISSION_DENIED
  */
 export function checkMemberId(config: GroupConfig | undefined, replicaId: string, user: ReplicaUser): void {
-  const member = config && memberOf(config, config.database, replicaId);
+  const member = config && memberOwningReplica(config, config.database, replicaId);
   if (member !== undefined && !user.isNode) {
     throw new QuorateError(
       'PERMISSION_DENIED',

@@ -1,4 +1,14 @@
-import type { Decision, GroupConfig, Membership, SwitchoverReport } from '../../cluster/interface.ts';
+/**
+ * Runs the commands of an administrator on a failover group: switchover, failover, changes of its configuration, and queries of its state.
+ * A failover group is the set of copies of one database (its members) that elect a primary.
+ */
+import type {
+  Decision,
+  GroupConfig,
+  Membership,
+  SwitchoverReport,
+  SwitchoverRequest,
+} from '../../cluster/interface.ts';
 import { replicaIdOf } from '../../database/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import type * as wire from '../../proto/interface.ts';
@@ -47,8 +57,11 @@ export class GroupAdministration {
     if (databases.length > maxViews) {
       throw new QuorateError('INVALID_ARGUMENT', `at most ${maxViews} views can be requested at once`);
     }
-    const none = wireView({ nodeId: '', role: 'replica', position: undefined }, { quorum: undefined, diskFull: false });
-    return await Promise.all(databases.map((database) => this.view(database).catch(() => none)));
+    const emptyView = wireView(
+      { nodeId: '', role: 'replica', position: undefined },
+      { quorum: undefined, diskFull: false },
+    );
+    return await Promise.all(databases.map((database) => this.view(database).catch(() => emptyView)));
   }
 
   /** This member's view of its group. An idle database stays closed. @throws QuorateError NOT_IN_GROUP */
@@ -67,7 +80,7 @@ export class GroupAdministration {
   }
 
   /** Moves the primary role to another member. @throws QuorateError WRONG_ROLE, WAIT_TIMEOUT, INVALID_ARGUMENT … */
-  async switchOver(database: string, to: string, dryRun: boolean, reason?: string): Promise<SwitchoverReport> {
+  async switchOver(database: string, { to, dryRun, reason }: SwitchoverRequest): Promise<SwitchoverReport> {
     const { peers, lead } = this.#options;
     const membership = await lead(database);
     const { leader } = membership;
@@ -104,7 +117,7 @@ export class GroupAdministration {
         hint: `To move the primary role to another member: quorate switchover ${database} --to NODE`,
       });
     }
-    return await membership.takeOver(force ? 'forced' : 'failover', dryRun);
+    return await membership.takeOver(force ? 'forced' : 'failover', { dryRun });
   }
 }
 
@@ -135,16 +148,16 @@ export async function changeGroup(context: ChangeContext, request: wire.ChangeGr
     return wireGroup(paused, leader);
   }
   const local = context.local();
-  const gone = request.onlyIfGone ? config?.members.find(({ nodeId }) => nodeId === request.remove) : undefined;
-  if (gone !== undefined) {
-    await requireGone(peers, local, name, gone);
+  const lostMember = request.onlyIfGone ? config?.members.find(({ nodeId }) => nodeId === request.remove) : undefined;
+  if (lostMember !== undefined) {
+    await requireGone(peers, local, name, lostMember);
   }
   const changed = await membership.asPrimary((term, state) =>
     term.reconfigure(state, (before) => changedConfig(before, request, nowMs)),
   );
-  if (gone !== undefined) {
+  if (lostMember !== undefined) {
     // Stop retaining the log for the removed member.
-    databases.require(name).knownReplicas.forget(replicaIdOf(gone.nodeId, name));
+    databases.require(name).knownReplicas.forget(replicaIdOf(lostMember.nodeId, name));
   }
   return wireGroup(changed, membership.leader);
 }

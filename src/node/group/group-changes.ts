@@ -1,4 +1,7 @@
-/** Builds and validates the configuration of a failover group from the requests to create or change it. Nothing here does I/O. */
+/**
+ * Builds and validates the configuration of a failover group from the requests to create or change it. Nothing here does I/O. A learner is
+ * a member of the group that is still copying the database; a witness votes but has no data.
+ */
 import type { GroupConfig, GroupMember } from '../../cluster/interface.ts';
 import type { Database } from '../../database/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
@@ -8,7 +11,7 @@ import { refuseBuiltIn } from '../databases/database-names.ts';
 import { groupAcks, memberOf } from './group-wire.ts';
 
 /** Limits of the lease: milliseconds for which a primary may go without a heartbeat. */
-const leaseLimits = { min: 500, default: 1_500, max: 60_000 };
+const leaseLimitsMs = { min: 500, default: 1_500, max: 60_000 };
 
 const maxPauseMs = 7 * 24 * 3_600_000;
 
@@ -16,19 +19,21 @@ const maxPauseMs = 7 * 24 * 3_600_000;
 export const noChange: ChangeGroupRequest = { database: '', remove: '', clearMaxLag: false, leaseMs: 0 };
 
 /** Returns the new name of a renamed member, or its old name if another member uses the new one. */
-export function freeName({ members }: GroupConfig, own: GroupMember, wanted: string): string {
-  return members.some(({ nodeId, name }) => nodeId !== own.nodeId && name === wanted) ? own.name : wanted;
+export function freeName({ members }: GroupConfig, ownMember: GroupMember, wantedName: string): string {
+  return members.some(({ nodeId, name }) => nodeId !== ownMember.nodeId && name === wantedName)
+    ? ownMember.name
+    : wantedName;
 }
 
 /** Placeholder configuration without members, for answers about a group that no longer exists. */
 export function noGroup(database: string): GroupConfig {
-  const failover = { automatic: false, leaseMs: leaseLimits.default };
+  const failover = { automatic: false, leaseMs: leaseLimitsMs.default };
   return { database, databaseId: '', termBase: 0, members: [], acks: groupAcks(undefined), failover };
 }
 
 /** The rules of a group that was created without options. */
 export function defaultRules(): Pick<GroupConfig, 'acks' | 'failover'> {
-  return { acks: groupAcks(undefined), failover: { automatic: true, leaseMs: leaseLimits.default } };
+  return { acks: groupAcks(undefined), failover: { automatic: true, leaseMs: leaseLimitsMs.default } };
 }
 
 /** Whether a request only pauses failover, which is possible without a primary. */
@@ -41,37 +46,42 @@ export function hexId({ databaseId = new Uint8Array() }: Pick<Database, 'databas
   return Buffer.from(databaseId).toString('hex');
 }
 
-type OwnMember = Pick<GroupMember, 'nodeId' | 'name' | 'host' | 'port' | 'httpUrl' | 'zone'>;
+type NodeDescription = Pick<GroupMember, 'nodeId' | 'name' | 'host' | 'port' | 'httpUrl' | 'zone'>;
 
 /** Configuration of a new group with this node as its only member. @throws QuorateError INVALID_ARGUMENT */
-export function newConfig(request: CreateGroupRequest, own: OwnMember, database: Database): GroupConfig {
+export function newConfig(request: CreateGroupRequest, ownMember: NodeDescription, database: Database): GroupConfig {
   const { self, acks, automatic = true, maxLag, leaseMs, newDatabases } = request;
-  checkNewDatabases(request.database, newDatabases);
+  checkNewDatabases({ database: request.database, newDatabases });
   const { priority = 0, nofailover = false } = self ?? {};
   return {
     database: request.database,
     databaseId: hexId(database),
     termBase: database.positions().term,
-    members: [{ ...own, priority, nofailover, nosync: false, witness: false, learner: false }],
+    members: [{ ...ownMember, priority, nofailover, nosync: false, witness: false, learner: false }],
     acks: groupAcks(acks),
-    failover: { automatic, maxLag, leaseMs: checkLease(leaseMs || leaseLimits.default) },
+    failover: { automatic, maxLag, leaseMs: checkLease(leaseMs || leaseLimitsMs.default) },
     newDatabases,
   };
 }
 
 /**
- * Configuration for a new database that inherits the members and rules of `all`, the group of `systemdb`. The other members are learners
+ * Configuration for a new database that inherits the members and rules of the group of `systemdb`. The other members are learners
  * until they have copied the database.
  */
-export function inheritedConfig(all: GroupConfig, own: GroupMember, database: Database, name: string): GroupConfig {
-  const others = all.members.filter(({ nodeId }) => nodeId !== own.nodeId);
+export function inheritedConfig(
+  systemGroup: GroupConfig,
+  ownMember: GroupMember,
+  database: Database,
+  name: string,
+): GroupConfig {
+  const others = systemGroup.members.filter(({ nodeId }) => nodeId !== ownMember.nodeId);
   return {
     database: name,
     databaseId: hexId(database),
     termBase: database.positions().term,
-    members: [own, ...others.map((member) => ({ ...member, learner: !member.witness }))],
-    acks: all.acks,
-    failover: all.failover,
+    members: [ownMember, ...others.map((member) => ({ ...member, learner: !member.witness }))],
+    acks: systemGroup.acks,
+    failover: systemGroup.failover,
   };
 }
 
@@ -80,7 +90,7 @@ export function changedConfig(config: GroupConfig, request: ChangeGroupRequest, 
   const { member, remove, acks, automatic, maxLag, clearMaxLag, leaseMs, pauseMs, newDatabases, deleteDatabase } =
     request;
   const { failover, pausedUntilMs } = config;
-  checkNewDatabases(config.database, newDatabases);
+  checkNewDatabases({ database: config.database, newDatabases });
   if (deleteDatabase) {
     refuseBuiltIn(config.database);
   }
@@ -100,7 +110,7 @@ export function changedConfig(config: GroupConfig, request: ChangeGroupRequest, 
   };
 }
 
-function checkNewDatabases(database: string, newDatabases: boolean | undefined): void {
+function checkNewDatabases({ database, newDatabases }: Pick<GroupConfig, 'database' | 'newDatabases'>): void {
   if (newDatabases !== undefined && database !== systemDatabaseName) {
     throw new QuorateError('INVALID_ARGUMENT', `only the group of ${systemDatabaseName} can include new databases`);
   }
@@ -125,10 +135,10 @@ function changedMembers(
 }
 
 function checkLease(leaseMs: number): number {
-  if (leaseMs < leaseLimits.min || leaseMs > leaseLimits.max) {
+  if (leaseMs < leaseLimitsMs.min || leaseMs > leaseLimitsMs.max) {
     throw new QuorateError(
       'INVALID_ARGUMENT',
-      `the lease must be between ${leaseLimits.min} and ${leaseLimits.max} ms`,
+      `the lease must be between ${leaseLimitsMs.min} and ${leaseLimitsMs.max} ms`,
     );
   }
   return leaseMs;

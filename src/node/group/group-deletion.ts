@@ -10,7 +10,7 @@ import { type GroupHealthCheck, outdatedMembers } from './group-health.ts';
 import { wireGroup } from './group-wire.ts';
 import type { OwnGroupsOptions } from './own-groups.ts';
 
-interface Context extends Pick<OwnGroupsOptions, 'coordinator' | 'databases' | 'identity'> {
+interface LocalDeletionContext extends Pick<OwnGroupsOptions, 'coordinator' | 'databases' | 'identity'> {
   /** Called when this node has deleted its copy. */
   readonly onDeleted: (database: string) => Promise<void>;
 }
@@ -19,7 +19,7 @@ interface Context extends Pick<OwnGroupsOptions, 'coordinator' | 'databases' | '
  * Timeouts of a deletion in milliseconds, from its start: while this node still has its copy, and once only others do. `tickMs` is the
  * polling interval.
  */
-const waits = { ownMs: 10_000, othersMs: 2_000, tickMs: 20 } as const;
+const deletionTimeouts = { ownCopyMs: 10_000, otherCopiesMs: 2_000, tickMs: 20 } as const;
 
 type DeletionContext = Pick<OwnGroupsOptions, 'coordinator' | 'databases' | 'identity' | 'runtime'>;
 
@@ -43,18 +43,18 @@ export async function deleteOnAllMembers(context: DeletionContext, deletion: Del
   const startMs = clock.monotonicMs();
   const store = new GroupStore(coordinator, database);
   await requireUpgraded(deletion, (await store.read()).config);
-  await markDeleted(context, deletion, store, startMs + waits.ownMs);
+  await markDeleted(context, deletion, store, startMs + deletionTimeouts.ownCopyMs);
   if (!databases.has(database)) {
     await store.forget(({ nodeId }) => nodeId === identity.nodeId);
   }
   for (;;) {
     const { config } = await store.read();
     const pending = config?.deleted ? config.members.map(({ name }) => name) : [];
-    const limitMs = databases.has(database) ? waits.ownMs : waits.othersMs;
+    const limitMs = databases.has(database) ? deletionTimeouts.ownCopyMs : deletionTimeouts.otherCopiesMs;
     if (pending.length === 0 || clock.monotonicMs() - startMs > limitMs) {
       return pending;
     }
-    await timers.sleep(waits.tickMs);
+    await timers.sleep(deletionTimeouts.tickMs);
   }
 }
 
@@ -63,11 +63,11 @@ async function requireUpgraded({ database, health }: Deletion, config: GroupConf
   const groups = await health.examine(config === undefined ? [] : [wireGroup(config, undefined)]);
   const names = groups.flatMap(outdatedMembers);
   if (names.length > 0) {
-    throw notUpgraded(database, names);
+    throw notUpgradedError(database, names);
   }
 }
 
-function notUpgraded(database: string, names: readonly string[]): QuorateError {
+function notUpgradedError(database: string, names: readonly string[]): QuorateError {
   const message = `members with an earlier version cannot delete ${database}: ${names.join(', ')}`;
   return new QuorateError('NOT_IMPLEMENTED', message, { hint: 'Upgrade them, then try again.' });
 }
@@ -81,7 +81,7 @@ async function deleteViaPrimary({ database, change }: Deletion): Promise<void> {
   const { deleted, members, leader } = await change({ database, deleteDatabase: true });
   if (!deleted) {
     const primary = members.filter(({ nodeId }) => nodeId === leader);
-    throw notUpgraded(
+    throw notUpgradedError(
       database,
       primary.map(({ name }) => name),
     );
@@ -117,7 +117,7 @@ async function markDeleted(
         return;
       }
     }
-    await runtime.timers.sleep(waits.tickMs);
+    await runtime.timers.sleep(deletionTimeouts.tickMs);
   }
 }
 
@@ -127,12 +127,12 @@ async function markDeleted(
  * @param wasMember whether the database here was certainly the copy, even if it was still empty
  */
 export async function deleteOwnCopy(
-  { coordinator, databases, identity, onDeleted }: Context,
+  { coordinator, databases, identity, onDeleted }: LocalDeletionContext,
   { database, databaseId }: Pick<GroupConfig, 'database' | 'databaseId'>,
   { wasMember = false } = {},
 ): Promise<void> {
-  const own = databases.find(database);
-  if (own !== undefined && (wasMember || hexId(own) === databaseId)) {
+  const localDatabase = databases.find(database);
+  if (localDatabase !== undefined && (wasMember || hexId(localDatabase) === databaseId)) {
     await databases.delete(database).catch(ignoreMissing);
     await onDeleted(database);
   }
@@ -145,13 +145,13 @@ interface Departure {
   readonly forgotten: Promise<void>;
   /** The group if its database is deleted. */
   readonly deleted: GroupConfig | undefined;
-  /** See `deleteOwnCopy`. */
+  /** Whether the local database was certainly the copy of this group, even if it was still empty. */
   readonly wasMember: boolean;
 }
 
 /** Cleans up after others have removed this node from a group or deleted the database. Errors are logged. */
 export async function cleanUpAfterRemoval(
-  context: Context & Pick<OwnGroupsOptions, 'runtime'>,
+  context: LocalDeletionContext & Pick<OwnGroupsOptions, 'runtime'>,
   departure: Departure,
 ): Promise<void> {
   const { database, forgotten, deleted, wasMember } = departure;

@@ -1,4 +1,7 @@
-/** Adds this node to an existing failover group, as a learner or a witness, optionally in place of a lost member with the same name. */
+/**
+ * Adds this node to an existing failover group, optionally in place of a lost member with the same name. It joins as a learner, which has
+ * no vote until it has copied the database, or as a witness, which votes but has no data.
+ */
 import { isDeepStrictEqual } from 'node:util';
 import { type GroupConfig, type GroupMember, GroupStore } from '../../cluster/interface.ts';
 import { asQuorateError, QuorateError } from '../../errors/interface.ts';
@@ -40,7 +43,7 @@ export async function enterGroup(context: GroupEntryContext, request: wire.JoinG
       hint: `Create the group on the primary: quorate group create ${name}`,
     });
   }
-  const contact = await findContact(context, config, lastLeader?.nodeId);
+  const contact = await findReachableMember(context, config, lastLeader?.nodeId);
   context.checkLeader(contact);
   const { member, replaced, undo } = await planJoin(context, config, request);
   if (replaced !== undefined) {
@@ -89,7 +92,7 @@ async function undoJoin(
  * so in that case another member gets the change: it starts the election, and forwards the change to the winner.
  * @throws QuorateError UNAVAILABLE, or why the first member has not answered
  */
-async function findContact(
+async function findReachableMember(
   { peers, identity, isAlive }: GroupEntryContext,
   { database, members }: GroupConfig,
   leaderId: string | undefined,
@@ -114,26 +117,26 @@ async function findContact(
 async function planJoin(
   { identity, peers, self }: GroupEntryContext,
   config: GroupConfig,
-  { self: asked, replace = false }: wire.JoinGroupRequest,
+  { self: requestedOptions, replace = false }: wire.JoinGroupRequest,
 ): Promise<JoinPlan> {
-  const own = { nodeId: identity.nodeId, name: identity.nodeName, ...self() };
-  const known = config.members.find(({ nodeId }) => nodeId === own.nodeId);
-  const refusal = known && (await nodeIdInUse(peers, config.database, known, own));
+  const thisNode = { nodeId: identity.nodeId, name: identity.nodeName, ...self() };
+  const existingEntry = config.members.find(({ nodeId }) => nodeId === thisNode.nodeId);
+  const refusal = existingEntry && (await nodeIdInUse(peers, config.database, existingEntry, thisNode));
   if (refusal !== undefined) {
     throw refusal;
   }
-  const replaced = config.members.find(({ nodeId, name }) => name === own.name && nodeId !== own.nodeId);
+  const replaced = config.members.find(({ nodeId, name }) => name === thisNode.name && nodeId !== thisNode.nodeId);
   if (replaced !== undefined && !replace) {
-    throw new QuorateError('INVALID_ARGUMENT', `the group already has a member named ${own.name}`, {
+    throw new QuorateError('INVALID_ARGUMENT', `the group already has a member named ${thisNode.name}`, {
       hint: 'If that node is gone for good, add --replace. Otherwise rename this one with --node-name.',
       details: { nodeId: replaced.nodeId, host: replaced.host, port: replaced.port },
     });
   }
-  const { priority = 0, nofailover = false, nosync = false, witness = false } = asked ?? replaced ?? {};
+  const { priority = 0, nofailover = false, nosync = false, witness = false } = requestedOptions ?? replaced ?? {};
   return {
-    member: { ...own, priority, nofailover, nosync, witness, learner: !witness },
+    member: { ...thisNode, priority, nofailover, nosync, witness, learner: !witness },
     replaced,
-    undo: known === undefined ? { remove: own.nodeId, member: replaced } : { member: known },
+    undo: existingEntry === undefined ? { remove: thisNode.nodeId, member: replaced } : { member: existingEntry },
   };
 }
 

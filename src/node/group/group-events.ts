@@ -1,3 +1,4 @@
+/** Reports the results of elections in failover groups, and changes of their primaries ("leader" means the same). */
 import type { Decision, GroupStore, KnownLeader } from '../../cluster/interface.ts';
 import { asQuorateError } from '../../errors/interface.ts';
 import type { Runtime } from '../../runtime/interface.ts';

@@ -3,6 +3,8 @@
  *
  * Some facts are unknown, such as the state of members that were not asked. Each question is therefore answered twice, for the best and
  * for the worst case, and the verdict is `unknown` if the answers differ.
+ *
+ * A member is a copy in a failover group, unless etcd is named. A group is idle while its database is closed because nobody uses it.
  */
 import {
   countsForAcks,
@@ -69,19 +71,20 @@ export interface GroupForecast {
 }
 
 /** How many more voters of the managed etcd may fail; negative without a majority, and infinite if the nodes run no etcd. */
-export function spareVoters(members: readonly EtcdMember[], failed: readonly string[] = []): number {
+export function spareVoters(members: readonly EtcdMember[], failedNodes: readonly string[] = []): number {
   const voters = members.filter(({ role }) => role !== 'learner');
-  const healthy = voters.filter(({ name, healthy }) => healthy && !failed.includes(name)).length;
+  const healthy = voters.filter(({ name, healthy }) => healthy && !failedNodes.includes(name)).length;
   return members.length === 0 ? Number.POSITIVE_INFINITY : healthy - (Math.floor(voters.length / 2) + 1);
 }
 
-interface Member extends GroupMember {
+interface MemberWithState extends GroupMember {
   readonly state: MemberState | undefined;
 }
 
 interface Situation extends Surroundings {
   readonly group: Group;
-  readonly members: readonly Member[];
+  readonly members: readonly MemberWithState[];
+  /** The quorums of the group: `holders` for a write, `answers` and `votes` for an election. */
   readonly numbers: PromotionNumbers;
 }
 
@@ -95,9 +98,9 @@ const worstCase: Assumption = { isBestCase: false };
 
 interface Scenario extends Situation, Assumption {
   /** Names of the nodes that fail. */
-  readonly failed: readonly string[];
+  readonly failedNodes: readonly string[];
   /** The members that run afterwards. */
-  readonly up: readonly Member[];
+  readonly runningMembers: readonly MemberWithState[];
 }
 
 export function groupForecast(group: Group, surroundings: Surroundings): GroupForecast {
@@ -105,37 +108,43 @@ export function groupForecast(group: Group, surroundings: Surroundings): GroupFo
   const stateOf = (id: string) =>
     health === undefined ? surroundings.nodes?.get(id) : health.members.find(({ nodeId }) => nodeId === id);
   const members = group.members.map((member) => ({ ...member, state: stateOf(member.nodeId) }));
-  const numbers = numbersOf(group);
+  const numbers = quorumSizesOf(group);
   const situation = { ...surroundings, group, members, numbers };
-  const present = scenario(situation, [], bestCase);
-  const writesProblem = health?.writesProblem || obstacle(present);
+  const currentScenario = buildScenario(situation, [], bestCase);
+  const writesProblem = health?.writesProblem || writeObstacle(currentScenario);
   // The primary of a group with health has just confirmed that it accepts writes.
-  const writes = writesProblem !== '' ? 'no' : health === undefined ? verdict(situation, []) : 'yes';
+  const writes = writesProblem !== '' ? 'no' : health === undefined ? writesVerdict(situation, []) : 'yes';
   const names = new Set([...members, ...surroundings.coordinator.etcd].map(({ name }) => name));
-  const without = new Map([...names].map((name) => [name, verdict(situation, [name])]));
+  const without = new Map([...names].map((name) => [name, writesVerdict(situation, [name])]));
   const primary = members.filter(({ nodeId }) => nodeId === leader).map(({ name }) => name);
-  const survivesAnyOne = writes === 'yes' && [...without.values()].every((one) => one === 'yes');
+  const survivesAnyOne = writes === 'yes' && [...without.values()].every((verdict) => verdict === 'yes');
   const copies = members.filter(({ witness, learner, state }) => !witness && !learner && !state?.lacksData);
   return {
     writes,
     writesProblem,
-    failoverProblem: failoverObstacle(scenario(situation, primary, bestCase)),
+    failoverProblem: failoverObstacle(buildScenario(situation, primary, bestCase)),
     isPaused: group.pausedUntilMs > surroundings.nowMs,
     hasPrimary: members.some(({ nodeId, state }) => nodeId === leader && state?.reachable),
-    candidate: members.find((member) => member.state?.reachable && mayBeElected(member) && acknowledges(member))?.name,
+    candidate: members.find((member) => member.state?.reachable && mayBeElected(member) && canAcknowledge(member))
+      ?.name,
     without,
-    spareNodes: survivesAnyOne ? Math.min(spareMembers(situation), spareVoters(surroundings.coordinator.etcd)) : 0,
+    spareNodes: survivesAnyOne
+      ? Math.min(toleratedMemberFailures(situation), spareVoters(surroundings.coordinator.etcd))
+      : 0,
     away: members.filter(({ state }) => state?.reachable === false).map(({ name }) => name),
-    forcedRemovals: forcedRemovals(present),
-    mayBeFailsafe: leader !== '' && present.up.length === members.length && coordinatorObstacle(present) !== '',
-    lacksVoters: electionObstacle(present) !== '',
+    forcedRemovals: forcedRemovals(currentScenario),
+    mayBeFailsafe:
+      leader !== '' &&
+      currentScenario.runningMembers.length === members.length &&
+      coordinatorObstacle(currentScenario) !== '',
+    lacksVoters: electionObstacle(currentScenario) !== '',
     copies: copies.some(({ state }) => state === undefined)
       ? undefined
       : copies.filter(({ state }) => state?.reachable).map(({ name }) => name),
   };
 }
 
-function numbersOf({ members, acks }: Pick<Group, 'members' | 'acks'>): PromotionNumbers {
+function quorumSizesOf({ members, acks }: Pick<Group, 'members' | 'acks'>): PromotionNumbers {
   return promotionNumbers({ members, acks: groupAcks(acks) });
 }
 
@@ -143,121 +152,126 @@ function numbersOf({ members, acks }: Pick<Group, 'members' | 'acks'>): Promotio
  * Names the unreachable members that only a forced removal can remove. A normal removal needs a primary, and enough remaining members that
  * have all of its writes.
  */
-function forcedRemovals(one: Scenario): string[] {
-  const { group, members, up } = one;
-  const hasPrimary = up.some(({ nodeId }) => nodeId === group.leader) && !group.vacant;
-  const lacksHolders = (lost: Member) =>
-    up.filter(hasData).length < numbersOf({ ...group, members: members.filter((other) => other !== lost) }).holders;
-  const away = members.filter((member) => !up.includes(member));
-  const lacksPrimary = !hasPrimary && electionObstacle(one) !== '';
-  return away.filter((lost) => lacksPrimary || lacksHolders(lost)).map(({ name }) => name);
+function forcedRemovals(scenario: Scenario): string[] {
+  const { group, members, runningMembers } = scenario;
+  const hasPrimary = runningMembers.some(({ nodeId }) => nodeId === group.leader) && !group.vacant;
+  const lacksWriteQuorumWithout = (lost: MemberWithState) =>
+    runningMembers.filter(hasData).length <
+    quorumSizesOf({ ...group, members: members.filter((other) => other !== lost) }).holders;
+  const away = members.filter((member) => !runningMembers.includes(member));
+  const lacksPrimary = !hasPrimary && electionObstacle(scenario) !== '';
+  return away.filter((lost) => lacksPrimary || lacksWriteQuorumWithout(lost)).map(({ name }) => name);
 }
 
-function scenario(situation: Situation, failed: readonly string[], { isBestCase }: Assumption): Scenario {
-  const up = situation.members.filter(({ name, state }) => !failed.includes(name) && (state?.reachable ?? isBestCase));
-  return { ...situation, failed, isBestCase, up };
+function buildScenario(situation: Situation, failedNodes: readonly string[], { isBestCase }: Assumption): Scenario {
+  const runningMembers = situation.members.filter(
+    ({ name, state }) => !failedNodes.includes(name) && (state?.reachable ?? isBestCase),
+  );
+  return { ...situation, failedNodes, isBestCase, runningMembers };
 }
 
-function verdict(situation: Situation, failed: readonly string[]): Verdict {
-  if (obstacle(scenario(situation, failed, worstCase)) === '') {
+function writesVerdict(situation: Situation, failedNodes: readonly string[]): Verdict {
+  if (writeObstacle(buildScenario(situation, failedNodes, worstCase)) === '') {
     return 'yes';
   }
-  return obstacle(scenario(situation, failed, bestCase)) === '' ? 'unknown' : 'no';
+  return writeObstacle(buildScenario(situation, failedNodes, bestCase)) === '' ? 'unknown' : 'no';
 }
 
 /**
  * How many members can fail while writes certainly continue. Only the worst order of failures is tried: the primary, then candidates, then
  * other members with data, then mere voters. Each of these also counts as all later kinds, so no other order is worse.
  */
-function spareMembers(situation: Situation): number {
-  const weight = (member: Member) =>
-    member.nodeId === situation.group.leader ? 3 : acknowledges(member) ? 1 + Number(mayBeElected(member)) : 0;
-  const { up } = scenario(situation, [], worstCase);
-  const order = up.toSorted((a, b) => weight(b) - weight(a)).map(({ name }) => name);
+function toleratedMemberFailures(situation: Situation): number {
+  const importanceOf = (member: MemberWithState) =>
+    member.nodeId === situation.group.leader ? 3 : canAcknowledge(member) ? 1 + Number(mayBeElected(member)) : 0;
+  const { runningMembers } = buildScenario(situation, [], worstCase);
+  const order = runningMembers.toSorted((a, b) => importanceOf(b) - importanceOf(a)).map(({ name }) => name);
   // The primary needs its connected replicas if it is not among those that fail.
   const others = order.slice(1);
   const survives = (count: number) =>
-    [order, others].every((names) => obstacle(scenario(situation, names.slice(0, count), worstCase)) === '');
+    [order, others].every((names) => writeObstacle(buildScenario(situation, names.slice(0, count), worstCase)) === '');
   return order.findIndex((_, index) => !survives(index + 1));
 }
 
-function hasData(member: Member): boolean {
+function hasData(member: MemberWithState): boolean {
   return countsForAcks(member) && !member.state?.lacksData;
 }
 
-function acknowledges(member: Member): boolean {
+function canAcknowledge(member: MemberWithState): boolean {
   return isHolder(member) && !member.state?.lacksData && !member.state?.diskFull;
 }
 
 /** Why writes fail; empty if they work. */
-function obstacle(one: Scenario): string {
-  const { group, members, numbers, up, isBestCase } = one;
-  if (!up.some(({ nodeId }) => nodeId === group.leader) || (group.vacant && !isBestCase)) {
-    return failoverObstacle(one);
+function writeObstacle(scenario: Scenario): string {
+  const { group, members, numbers, runningMembers, isBestCase } = scenario;
+  if (!runningMembers.some(({ nodeId }) => nodeId === group.leader) || (group.vacant && !isBestCase)) {
+    return failoverObstacle(scenario);
   }
-  const holders = up.filter((member) => acknowledges(member) && (isBestCase || !member.state?.disconnected));
+  const holders = runningMembers.filter(
+    (member) => canAcknowledge(member) && (isBestCase || !member.state?.disconnected),
+  );
   if (holders.length < numbers.holders) {
     const missing = members.filter((member) => isHolder(member) && !holders.includes(member));
     return `too few members can acknowledge; missing: ${missing.map(({ name }) => name).join(', ')}`;
   }
   // The last primary of an idle group may have lost its term, and then needs answers like any candidate.
   const mayNeedAnswers = group.health === undefined && !isBestCase && numbers.holders > 1;
-  const problem = mayNeedAnswers ? answersObstacle(one) : '';
+  const problem = mayNeedAnswers ? answersObstacle(scenario) : '';
   // Without a coordinator, a primary continues while all members confirm it.
-  return problem || (isBestCase && up.length === members.length ? '' : coordinatorObstacle(one));
+  return problem || (isBestCase && runningMembers.length === members.length ? '' : coordinatorObstacle(scenario));
 }
 
 /** Why none of the remaining members becomes a primary that accepts writes; empty if one does. */
-function failoverObstacle(one: Scenario): string {
-  const { group, numbers, up, nowMs } = one;
+function failoverObstacle(scenario: Scenario): string {
+  const { group, numbers, runningMembers, nowMs } = scenario;
   if (!group.automatic) {
     return 'automatic failover is off';
   }
   if (group.pausedUntilMs > nowMs) {
     return 'failover is paused';
   }
-  const holders = up.filter(acknowledges).length;
+  const holders = runningMembers.filter(canAcknowledge).length;
   return (
-    electionObstacle(one) ||
+    electionObstacle(scenario) ||
     (holders < numbers.holders
       ? `a new primary needs ${numbers.holders} members for a write, and has ${holders}`
       : '') ||
-    coordinatorObstacle(one)
+    coordinatorObstacle(scenario)
   );
 }
 
 /** Why the remaining members are too few to elect a primary; empty if they are enough. */
-function electionObstacle(one: Scenario): string {
-  const { numbers, up } = one;
-  if (!up.some((member) => mayBeElected(member) && acknowledges(member))) {
+function electionObstacle(scenario: Scenario): string {
+  const { numbers, runningMembers } = scenario;
+  if (!runningMembers.some((member) => mayBeElected(member) && canAcknowledge(member))) {
     return 'no other member that could become primary is reachable';
   }
-  return answersObstacle(one) || shortage(one, numbers.votes, up.length);
+  return answersObstacle(scenario) || describeShortage(scenario, numbers.votes, runningMembers.length);
 }
 
 /** Why too few members with data can answer a candidate to guarantee that one has every acknowledged write; empty if enough can. */
-function answersObstacle(one: Scenario): string {
-  const { group, numbers, up, isBestCase } = one;
+function answersObstacle(scenario: Scenario): string {
+  const { group, numbers, runningMembers, isBestCase } = scenario;
   const { maxLag, idle } = group;
-  const answering = up.filter(hasData);
+  const answering = runningMembers.filter(hasData);
   const isWithinLag =
     maxLag !== undefined && (isBestCase || answering.some(({ state }) => (state?.lagTransactions ?? 0) <= maxLag));
-  // The primary of an idle group has recorded its last transaction in the coordinator; see `numbersAfter`.
-  const needsNone = numbers.holders === 1 && (isWithinLag || (idle && isBestCase));
-  return needsNone ? '' : shortage(one, numbers.answers, answering.length);
+  // The primary of an idle group has recorded its last transaction in the coordinator; see `quorumSizesToReplace`.
+  const needsNoAnswers = numbers.holders === 1 && (isWithinLag || (idle && isBestCase));
+  return needsNoAnswers ? '' : describeShortage(scenario, numbers.answers, answering.length);
 }
 
-function shortage({ group }: Scenario, needed: number, found: number): string {
+function describeShortage({ group }: Scenario, needed: number, found: number): string {
   const which = group.leader === '' ? '' : ' besides the primary';
   return found < needed ? `${needed} members${which} must be reachable, now ${found}` : '';
 }
 
-function coordinatorObstacle({ coordinator: { etcd, isLost }, failed }: Scenario): string {
+function coordinatorObstacle({ coordinator: { etcd, isLost }, failedNodes }: Scenario): string {
   if (spareVoters(etcd) < 0) {
     return 'etcd has no majority';
   }
   if (isLost) {
     return 'the coordinator does not answer';
   }
-  return spareVoters(etcd, failed) < 0 ? `etcd has no majority without ${failed.join(', ')}` : '';
+  return spareVoters(etcd, failedNodes) < 0 ? `etcd has no majority without ${failedNodes.join(', ')}` : '';
 }

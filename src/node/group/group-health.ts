@@ -1,3 +1,7 @@
+/**
+ * Builds the health report of a failover group for the status commands. It asks each member of the group for its view: its role, its log
+ * position, and the primary that it knows.
+ */
 import { countsForAcks, promotionNumbers } from '../../cluster/interface.ts';
 import type * as wire from '../../proto/interface.ts';
 import { inTime, type Runtime } from '../../runtime/interface.ts';
@@ -27,27 +31,27 @@ export class GroupHealthCheck {
 
   /** Adds their health to the groups that are not idle. */
   async examine(groups: readonly wire.Group[], coordinator?: Promise<CoordinatorState>): Promise<wire.Group[]> {
-    const examined = async (group: wire.Group) => {
+    const withHealth = async (group: wire.Group) => {
       const [answers, state] = await Promise.all([this.#viewsOf(group), coordinator]);
       const views = group.members.map(({ nodeId }) => answers.get(nodeId));
       return { ...group, health: groupHealth(group, views, this.#options.runtime.clock.nowMs(), state) };
     };
     // Skip idle groups, because asking their members could open the database.
-    return await Promise.all(groups.map(async (group) => (group.idle ? group : await examined(group))));
+    return await Promise.all(groups.map(async (group) => (group.idle ? group : await withHealth(group))));
   }
 
   #viewsOf(group: wire.Group): Promise<Views> {
     const key = [group.database, ...group.members.map(({ nodeId }) => nodeId)].join(' ');
-    const asking = this.#inFlight.get(key) ?? this.#requestViews(group).finally(() => this.#inFlight.delete(key));
-    this.#inFlight.set(key, asking);
-    return asking;
+    const request = this.#inFlight.get(key) ?? this.#requestViews(group).finally(() => this.#inFlight.delete(key));
+    this.#inFlight.set(key, request);
+    return request;
   }
 
   async #requestViews(group: wire.Group): Promise<Views> {
     const { runtime, view } = this.#options;
-    const late = () => new Error('no answer');
+    const timeoutError = () => new Error('no answer');
     const answers = group.members.map(async (member) => {
-      const answer = inTime(runtime.timers, answerTimeoutMs, view(member, group.database), late);
+      const answer = inTime(runtime.timers, answerTimeoutMs, view(member, group.database), timeoutError);
       return [member.nodeId, await answer.catch(() => undefined)] as const;
     });
     return new Map(await Promise.all(answers));
@@ -65,6 +69,7 @@ export interface CountedAbsence {
   readonly names: readonly string[];
   /** How many members must have a write, of all that count. */
   readonly holders: number;
+  /** Number of members whose acknowledgements count. */
   readonly dataMembers: number;
 }
 
@@ -73,14 +78,17 @@ export interface CountedAbsence {
  * which they will soon be.
  */
 export function countedAbsence({ members, acks, health }: wire.Group): CountedAbsence | undefined {
-  const settled = members.map((member) => ({ ...member, learner: false }));
-  const isAway = ({ nodeId }: wire.GroupMember) =>
+  const fullMembers = members.map((member) => ({ ...member, learner: false }));
+  const isUnreachable = ({ nodeId }: wire.GroupMember) =>
     health?.members.some((one) => one.nodeId === nodeId && !one.reachable) === true;
-  const away = settled.filter((member) => countsForAcks(member) && isAway(member));
-  const numbersOf = (some: readonly wire.GroupMember[]) => promotionNumbers({ members: some, acks: groupAcks(acks) });
-  const { holders, dataMembers } = numbersOf(settled);
-  const isCheaper = away.length < dataMembers && numbersOf(settled.filter((one) => !isAway(one))).holders < holders;
-  return isCheaper ? { names: away.map(({ name }) => name), holders, dataMembers } : undefined;
+  const unreachable = fullMembers.filter((member) => countsForAcks(member) && isUnreachable(member));
+  const quorumSizesOf = (some: readonly wire.GroupMember[]) =>
+    promotionNumbers({ members: some, acks: groupAcks(acks) });
+  const { holders, dataMembers } = quorumSizesOf(fullMembers);
+  const removalLowersQuorum =
+    unreachable.length < dataMembers &&
+    quorumSizesOf(fullMembers.filter((one) => !isUnreachable(one))).holders < holders;
+  return removalLowersQuorum ? { names: unreachable.map(({ name }) => name), holders, dataMembers } : undefined;
 }
 
 /** @param views of the members, in their order; undefined for members that did not answer */
@@ -92,7 +100,7 @@ export function groupHealth(
 ): wire.GroupHealth {
   const leader = views.find((view) => (view?.leadsTerm ?? 0) > 0);
   const members = group.members.map((member, index) => memberHealth(member, views[index], leader));
-  const observed = { members, writesProblem: refusalOf(group, leader), failoverProblem: '', spareMembers: 0 };
+  const observed = { members, writesProblem: writesProblemOf(group, leader), failoverProblem: '', spareMembers: 0 };
   const forecast = groupForecast({ ...group, health: observed }, { nowMs, coordinator });
   const { writesProblem, failoverProblem, spareNodes } = forecast;
   return { members, writesProblem, failoverProblem, spareMembers: spareNodes };
@@ -122,10 +130,10 @@ function memberHealth(
 }
 
 /** Why writes fail according to the primary's own view, or because no primary has answered; empty if they work. */
-function refusalOf({ acks, members, leader }: wire.Group, view: wire.MemberView | undefined): string {
+function writesProblemOf({ acks, members, leader }: wire.Group, view: wire.MemberView | undefined): string {
   if (view === undefined) {
-    const known = members.find(({ nodeId }) => nodeId === leader);
-    return known === undefined ? 'there is no primary' : `the primary, ${known.name}, is not reachable`;
+    const primary = members.find(({ nodeId }) => nodeId === leader);
+    return primary === undefined ? 'there is no primary' : `the primary, ${primary.name}, is not reachable`;
   }
   if (view.diskFull) {
     return 'the disk of the primary is full';

@@ -14,7 +14,7 @@ import { hexId } from './group-changes.ts';
 import type { GrpcGroupPeers } from './group-peers.ts';
 
 /** How long creating a database waits for the other members of its group, and how often it checks, in milliseconds. */
-const majorityWaits = { limitMs: 10_000, tickMs: 4 };
+const majorityPolling = { limitMs: 10_000, tickMs: 4 };
 
 /**
  * Returns the configuration of the group of `systemdb`, which new databases can inherit. Waits until it is loaded; undefined if this node
@@ -26,7 +26,7 @@ export async function clusterGroupConfig(
   config: () => GroupConfig | undefined,
 ): Promise<GroupConfig | undefined> {
   const isMember = databases.isInGroup(systemDatabaseName);
-  await holdsInTime(runtime, majorityWaits, () => !isMember || config() !== undefined);
+  await holdsInTime(runtime, majorityPolling, () => !isMember || config() !== undefined);
   if (isMember && config() === undefined) {
     throw new QuorateError('UNAVAILABLE', 'this node does not know its groups yet', {
       hint: 'Check that the coordinator can be reached, and try again.',
@@ -38,36 +38,36 @@ export async function clusterGroupConfig(
 /**
  * Waits until a new group has as many members that count for acknowledgements as make a majority of the given configuration, or until the
  * time limit.
- * @param present returns the current configuration of the new group
+ * @param currentConfig returns the current configuration of the new group
  */
 export async function awaitMajority(
   runtime: Runtime,
   { members }: GroupConfig,
-  present: () => GroupConfig | undefined,
+  currentConfig: () => GroupConfig | undefined,
 ): Promise<void> {
   const majority = Math.floor(members.filter(countsForAcks).length / 2) + 1;
-  const isReached = () => (present()?.members.filter(countsForAcks).length ?? 0) >= majority;
-  await holdsInTime(runtime, majorityWaits, isReached);
+  const isReached = () => (currentConfig()?.members.filter(countsForAcks).length ?? 0) >= majority;
+  await holdsInTime(runtime, majorityPolling, isReached);
 }
 
 /** Checks that this node can create the replica. @throws QuorateError WRONG_DATABASE, OVERLOADED, DISK_FULL */
 export async function checkReplica(databases: DatabaseCatalog, name: string, config: GroupConfig): Promise<void> {
   databases.checkDisk();
   if (databases.has(name)) {
-    isReplaced(await databases.wake(name), name, config);
+    mustReplaceLocalDatabase(await databases.wake(name), name, config);
   } else {
     databases.checkNew(name);
   }
 }
 
 /** Whether the group's database replaces a local one. @throws QuorateError WRONG_DATABASE for a database created by a user */
-function isReplaced(own: Database, name: string, { databaseId }: GroupConfig): boolean {
-  const isOther = own.databaseId !== undefined && hexId(own) !== databaseId;
-  if (isOther && builtInDatabases.has(name)) {
+function mustReplaceLocalDatabase(localDatabase: Database, name: string, { databaseId }: GroupConfig): boolean {
+  const isDifferentDatabase = localDatabase.databaseId !== undefined && hexId(localDatabase) !== databaseId;
+  if (isDifferentDatabase && builtInDatabases.has(name)) {
     // Every server creates its own built-in databases, so they always differ from those of the group.
     return true;
   }
-  if (own.settings.role === 'primary' || isOther) {
+  if (localDatabase.settings.role === 'primary' || isDifferentDatabase) {
     throw new QuorateError('WRONG_DATABASE', `this node already has a different database named ${name}`, {
       hint: `Export what you need from it, delete it (quorate database delete ${name}), and join again.`,
     });
@@ -92,7 +92,7 @@ export async function prepareReplica(
     return;
   }
   const managed = databases.get(name);
-  if (isReplaced(await managed.wake(), name, config)) {
+  if (mustReplaceLocalDatabase(await managed.wake(), name, config)) {
     const replication = { enabled: true, upstream: peers.upstream(leader, name) };
     await managed.becomeReplica((current) => ({ ...current, role: 'replica', replication, group }));
   } else {

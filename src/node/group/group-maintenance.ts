@@ -1,3 +1,7 @@
+/**
+ * The periodic duties of the primary of a failover group. A learner is a member of the group that is still copying the database, and has no
+ * vote yet.
+ */
 import {
   type Candidate,
   compareCandidates,
@@ -18,20 +22,20 @@ export interface GroupMaintenanceOptions
   readonly local: (database: string) => LocalMember;
   /** Changes a group as its primary. */
   readonly reconfigure: (database: string, change: (config: GroupConfig) => GroupConfig) => Promise<unknown>;
-  /** See `LeaseMonitor.isAlive`. */
+  /** Whether a node holds its lease; undefined if it uses none. */
   readonly isAlive: (nodeId: string) => boolean | undefined;
   /** Moves the primary role to another member. The reason appears in the history. */
   readonly switchOver: (database: string, to: string, reason: string) => Promise<unknown>;
 }
 
 /** How many transactions a learner may lag when it becomes a full member. */
-const maxLearnerLag = 100;
+const maxLearnerLagTransactions = 100;
 /** Milliseconds for which a learner that has caught up waits for the others, so that one change promotes all. */
 const promotionDelayMs = 50;
 /** Milliseconds between two checks for members that are not connected, and for a full disk. */
 const checkIntervalMs = 2_000;
 /** Milliseconds for which the primary's disk must be full before a switchover, and between two attempts at it. */
-const fullDiskMs = 10_000;
+const fullDiskGraceMs = 10_000;
 
 /**
  * Periodic work of a primary for its groups: it promotes learners that have caught up, wakes disconnected members, and hands its role to
@@ -39,9 +43,9 @@ const fullDiskMs = 10_000;
  */
 export class GroupMaintenance {
   readonly #options: GroupMaintenanceOptions;
-  readonly #promoting = new Set<string>();
+  readonly #groupsPromotingLearners = new Set<string>();
   /** Since when some learners of a database have been ready, in milliseconds of the monotonic clock. */
-  readonly #readySinceMs = new Map<string, number>();
+  readonly #learnersReadySinceMs = new Map<string, number>();
   /** The time of the last check, by database, in milliseconds of the monotonic clock. */
   readonly #checkedAtMs = new Map<string, number>();
 
@@ -69,7 +73,7 @@ export class GroupMaintenance {
   /** Call this when this node has left a group, or has closed its database. */
   forget(name: string): void {
     this.#checkedAtMs.delete(name);
-    this.#readySinceMs.delete(name);
+    this.#learnersReadySinceMs.delete(name);
     this.#diskFull.delete(name);
   }
 
@@ -78,19 +82,19 @@ export class GroupMaintenance {
     const { databases, runtime, local, reconfigure } = this.#options;
     const { opened } = databases.find(name) ?? {};
     const learners = config.members.filter((member) => member.learner && !member.witness);
-    if (opened === undefined || learners.length === 0 || this.#promoting.has(name)) {
+    if (opened === undefined || learners.length === 0 || this.#groupsPromotingLearners.has(name)) {
       return;
     }
     const hasCaughtUp = ({ nodeId, learner, witness }: GroupMember) => {
-      const heldTxId = learner && !witness ? local(name).heldBy(nodeId) : 0;
-      return heldTxId > 0 && heldTxId + maxLearnerLag >= opened.positions().durable;
+      const durableTxId = learner && !witness ? local(name).heldBy(nodeId) : 0;
+      return durableTxId > 0 && durableTxId + maxLearnerLagTransactions >= opened.positions().durable;
     };
     const ready = learners.filter(hasCaughtUp);
-    if (ready.length === 0 || (ready.length < learners.length && this.#waitsForOthers(name))) {
+    if (ready.length === 0 || (ready.length < learners.length && this.#shouldWaitForOtherLearners(name))) {
       return;
     }
-    this.#readySinceMs.delete(name);
-    this.#promoting.add(name);
+    this.#learnersReadySinceMs.delete(name);
+    this.#groupsPromotingLearners.add(name);
     const promoted = (member: GroupMember) => (hasCaughtUp(member) ? withVote(member) : member);
     reconfigure(name, (current) => ({ ...current, members: current.members.map(promoted) }))
       .catch((error: unknown) => {
@@ -98,13 +102,13 @@ export class GroupMaintenance {
         const names = ready.map((member) => member.name).join(', ');
         runtime.logger.warn({ database: name, code }, `${names} stays a learner: ${message}`);
       })
-      .finally(() => this.#promoting.delete(name));
+      .finally(() => this.#groupsPromotingLearners.delete(name));
   }
 
-  #waitsForOthers(name: string): boolean {
+  #shouldWaitForOtherLearners(name: string): boolean {
     const nowMs = this.#options.runtime.clock.monotonicMs();
-    const sinceMs = this.#readySinceMs.get(name) ?? nowMs;
-    this.#readySinceMs.set(name, sinceMs);
+    const sinceMs = this.#learnersReadySinceMs.get(name) ?? nowMs;
+    this.#learnersReadySinceMs.set(name, sinceMs);
     return nowMs - sinceMs < promotionDelayMs;
   }
 
@@ -127,19 +131,19 @@ export class GroupMaintenance {
     const full = this.#diskFull.get(name) ?? { sinceMs: nowMs };
     if (!local(name).isDiskFull || !failover.automatic || pausedUntilMs > runtime.clock.nowMs()) {
       this.#diskFull.delete(name);
-    } else if (nowMs - full.sinceMs < fullDiskMs) {
+    } else if (nowMs - full.sinceMs < fullDiskGraceMs) {
       this.#diskFull.set(name, full);
     } else {
       // The next attempt follows after the same time.
       this.#diskFull.set(name, { ...full, sinceMs: nowMs });
-      const refused = (error: unknown) => {
+      const onHandOverFailed = (error: unknown) => {
         const { code, message } = asQuorateError(error);
         if (message !== full.refusal) {
           runtime.logger.warn({ database: name, code }, `the disk is full, and no other member takes over: ${message}`);
         }
         this.#diskFull.set(name, { sinceMs: nowMs, refusal: message });
       };
-      this.#handOver(name, config).then(() => this.#diskFull.delete(name), refused);
+      this.#handOver(name, config).then(() => this.#diskFull.delete(name), onHandOverFailed);
     }
   }
 
@@ -151,15 +155,15 @@ export class GroupMaintenance {
       const { position, diskFull } = await peers.view(member, name);
       return position === undefined || diskFull ? [] : [{ member, position: positionOf(position) }];
     });
-    const found = (await Promise.allSettled(answers)).flatMap((answer) =>
+    const membersWithSpace = (await Promise.allSettled(answers)).flatMap((answer) =>
       answer.status === 'fulfilled' ? answer.value : [],
     );
-    const [best] = found.filter(({ member }) => mayBeElected(member)).toSorted(compareCandidates);
+    const [best] = membersWithSpace.filter(({ member }) => mayBeElected(member)).toSorted(compareCandidates);
     const { holders } = promotionNumbers(config);
-    if (best === undefined || found.length < holders) {
+    if (best === undefined || membersWithSpace.length < holders) {
       throw new QuorateError(
         'DISK_FULL',
-        `writes need ${holders} members with free space, and ${found.length} have it`,
+        `writes need ${holders} members with free space, and ${membersWithSpace.length} have it`,
       );
     }
     await switchOver(name, best.member.nodeId, `The disk of ${identity.nodeName} was full`);

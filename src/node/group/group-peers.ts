@@ -1,3 +1,7 @@
+/**
+ * The gRPC calls from this node to the other members of its failover groups: for elections, lease confirmations, health reports and
+ * forwarded commands. A member's view is its role, its log position, and the primary that it knows.
+ */
 import { Metadata } from '@grpc/grpc-js';
 import type {
   AskPurpose,
@@ -60,7 +64,7 @@ interface Connection {
 }
 
 /** Starts a call with the metadata and deadline that every call needs. */
-type Start<Client, Response> = (
+type StartCall<Client, Response> = (
   client: Client,
   metadata: Metadata,
   options: { readonly deadline: number },
@@ -70,9 +74,9 @@ type Start<Client, Response> = (
  * Ensures that the node at a member's address is that member; otherwise one node could answer for two.
  * @throws QuorateError UNAVAILABLE
  */
-export function checkMember(wanted: string, nodeId: string): void {
-  if (wanted !== nodeId) {
-    throw new QuorateError('UNAVAILABLE', `the address of member ${wanted} belongs to another node, ${nodeId}`);
+export function checkMember(expectedNodeId: string, nodeId: string): void {
+  if (expectedNodeId !== nodeId) {
+    throw new QuorateError('UNAVAILABLE', `the address of member ${expectedNodeId} belongs to another node, ${nodeId}`);
   }
 }
 
@@ -82,7 +86,7 @@ export class GrpcGroupPeers implements GroupPeers, Disposable {
   readonly #clock: Clock;
   readonly #secret: string;
   readonly #connections = new Map<string, Connection>();
-  readonly #batches = new ViewBatches((node, databases) => this.#views(node, databases, queryTimeoutMs));
+  readonly #viewBatches = new ViewBatches((node, databases) => this.#requestViews(node, databases, queryTimeoutMs));
 
   constructor(transport: GrpcReplicationTransport, clock: Clock, secret: string) {
     this.#transport = transport;
@@ -98,23 +102,23 @@ export class GrpcGroupPeers implements GroupPeers, Disposable {
   async ask(member: GroupMember, database: string, purpose?: AskPurpose): Promise<MemberView> {
     const isCandidate = purpose === 'election';
     return viewOf(
-      await (purpose === 'status' ? this.view(member, database) : this.#ask(member, { database, isCandidate })),
+      await (purpose === 'status' ? this.view(member, database) : this.#requestView(member, { database, isCandidate })),
     );
   }
 
   /** A member's own view in its wire form, for display. It leaves an idle database closed, unless the member has an earlier version. */
   async view(member: GroupMember, database: string): Promise<WireView> {
     try {
-      return await this.#batches.view(member, database);
+      return await this.#viewBatches.view(member, database);
     } catch (error) {
       if (isQuorateError(error) && error.code === 'NOT_IMPLEMENTED') {
-        return await this.#ask(member, { database });
+        return await this.#requestView(member, { database });
       }
       throw error;
     }
   }
 
-  async #ask(member: GroupMember, request: MemberRequest): Promise<WireView> {
+  async #requestView(member: GroupMember, request: MemberRequest): Promise<WireView> {
     const view = await this.#call<WireView>(
       member,
       queryTimeoutMs,
@@ -124,7 +128,7 @@ export class GrpcGroupPeers implements GroupPeers, Disposable {
     return view;
   }
 
-  async #views(node: NodeContact, databases: string[], limitMs: number): Promise<WireView[]> {
+  async #requestViews(node: NodeContact, databases: string[], limitMs: number): Promise<WireView[]> {
     return (await this.#askNode(node, { databases }, limitMs)).views;
   }
 
@@ -155,7 +159,7 @@ export class GrpcGroupPeers implements GroupPeers, Disposable {
   }
 
   async probe(node: NodeContact, limitMs: number): Promise<void> {
-    await this.#views(node, [], limitMs);
+    await this.#requestViews(node, [], limitMs);
   }
 
   async confirmLease(node: NodeContact, confirmation: LeaseConfirmation): Promise<void> {
@@ -205,14 +209,14 @@ export class GrpcGroupPeers implements GroupPeers, Disposable {
 
   /** Forwards a command to the member that can execute it. */
   async switchOver(member: GroupMember, request: SwitchoverRequest): Promise<SwitchoverResponse> {
-    return await this.#command<SwitchoverResponse>(
+    return await this.#callGroupsService<SwitchoverResponse>(
       member,
       (client, metadata, options) => (callback) => client.switchover(request, metadata, options, callback),
     );
   }
 
   async failOver(member: GroupMember, request: FailoverRequest): Promise<Decision> {
-    const { decision } = await this.#command<DecisionResponse>(
+    const { decision } = await this.#callGroupsService<DecisionResponse>(
       member,
       (client, metadata, options) => (callback) => client.failover(request, metadata, options, callback),
     );
@@ -229,7 +233,7 @@ export class GrpcGroupPeers implements GroupPeers, Disposable {
     );
   }
 
-  async #command<Response>(member: GroupMember, start: Start<GroupsClient, Response>): Promise<Response> {
+  async #callGroupsService<Response>(member: GroupMember, start: StartCall<GroupsClient, Response>): Promise<Response> {
     return await this.#call<Response>(member, commandTimeoutMs, (_client, metadata, options) =>
       start(this.#connection(member).groups, metadata, options),
     );
@@ -238,7 +242,7 @@ export class GrpcGroupPeers implements GroupPeers, Disposable {
   async #call<Response>(
     member: NodeContact,
     limitMs: number,
-    start: Start<MembershipClient, Response>,
+    start: StartCall<MembershipClient, Response>,
   ): Promise<Response> {
     const upstream = this.upstream(member, '');
     const token = await this.#transport.tokens.get(upstream);
@@ -260,11 +264,11 @@ export class GrpcGroupPeers implements GroupPeers, Disposable {
 
   #connection({ nodeId, host, port }: NodeContact): Connection {
     const address = `${host.includes(':') ? `[${host}]` : host}:${port}`;
-    const known = this.#connections.get(nodeId);
-    if (known?.address === address) {
-      return known;
+    const existing = this.#connections.get(nodeId);
+    if (existing?.address === address) {
+      return existing;
     }
-    known?.client.close();
+    existing?.client.close();
     const { credentials, options } = channelSecurity(host, this.#transport.security);
     const client = new MembershipClient(address, credentials, { ...channelOptions, ...options });
     const groups = new GroupsClient(address, credentials, { ...channelOptions, channelOverride: client.getChannel() });
@@ -292,7 +296,7 @@ export class GrpcGroupPeers implements GroupPeers, Disposable {
 type MemberQueries = Pick<GrpcGroupPeers, 'ask'>;
 
 /** Whether a member answers at its known address, which may belong to another node by now. */
-async function answers(peers: MemberQueries, database: string, member: GroupMember): Promise<boolean> {
+async function isReachable(peers: MemberQueries, database: string, member: GroupMember): Promise<boolean> {
   const view = await peers.ask(member, database, 'status').catch(() => undefined);
   return view?.nodeId === member.nodeId;
 }
@@ -305,7 +309,7 @@ export async function requireGone(
   member: GroupMember,
 ): Promise<void> {
   const { name, nodeId, host, port } = member;
-  if (local.heldBy(nodeId) > 0 || (await answers(peers, database, member))) {
+  if (local.heldBy(nodeId) > 0 || (await isReachable(peers, database, member))) {
     throw new QuorateError('WRONG_ROLE', `member ${name} is still running at ${host}:${port}`, {
       hint: 'To replace it, stop its server first. To keep both, rename the new node with --node-name.',
       details: { nodeId, host, port },
@@ -316,20 +320,20 @@ export async function requireGone(
 /**
  * Returns an error if another node uses this node's id, that is, if a node with that id answers at the address known to the
  * group. Two nodes with one id would count as one member.
- * @param own the member with that id, as known to the group
- * @param present current address of this node
+ * @param listedMember the member with that id, as known to the group
+ * @param currentAddress current address of this node
  */
 export async function nodeIdInUse(
   peers: MemberQueries,
   database: string,
-  own: GroupMember,
-  present: Pick<GroupMember, 'host' | 'port'>,
+  listedMember: GroupMember,
+  currentAddress: Pick<GroupMember, 'host' | 'port'>,
 ): Promise<QuorateError | undefined> {
-  const { nodeId, host, port } = own;
-  if (host === present.host && port === present.port) {
+  const { nodeId, host, port } = listedMember;
+  if (host === currentAddress.host && port === currentAddress.port) {
     return undefined;
   }
-  if (!(await answers(peers, database, own))) {
+  if (!(await isReachable(peers, database, listedMember))) {
     return undefined;
   }
   return new QuorateError('NODE_ID_IN_USE', `another node at ${host}:${port} uses the same node id, ${nodeId}`, {

@@ -1,10 +1,14 @@
+/**
+ * Replaces the whole content of a database that is in a failover group, such as for a restore. The other members become learners (copies
+ * without a vote) until they have the new content, so that none of them can be elected with the old one.
+ */
 import type { GroupConfig } from '../../cluster/interface.ts';
 import { holdsInTime } from '../../runtime/interface.ts';
 import type { Node } from '../node.ts';
 import { awaitMajority } from './group-joining.ts';
 
 /** How long this member may take to become primary, and how often that is checked, in milliseconds. */
-const waits = { limitMs: 10_000, tickMs: 10 };
+const takeOverPolling = { limitMs: 10_000, tickMs: 10 };
 
 export interface NewContent {
   /** 32 hexadecimal digits. */
@@ -15,32 +19,32 @@ export interface NewContent {
 
 /**
  * Replaces the database of a group on this member, which becomes its primary. The others copy the new content, also those that are away
- * now. If this is interrupted before `swap`, the group continues with the old content.
- * @param swap replaces the content here
+ * now. If this is interrupted before `replaceContent`, the group continues with the old content.
+ * @param replaceContent replaces the content here
  * @throws QuorateError WRONG_ROLE, LEASE_LOST …
  */
 export async function replaceInGroup(
   { databases, groups, identity: { nodeId }, runtime }: Node,
   name: string,
   { databaseId, term }: NewContent,
-  swap: () => Promise<void>,
+  replaceContent: () => Promise<void>,
 ): Promise<void> {
   if (groups === undefined || !databases.isInGroup(name)) {
-    return await swap();
+    return await replaceContent();
   }
   const membership = await groups.lead(name);
   if (!membership.isLeading) {
-    await groups.commands.switchOver(name, nodeId, false);
-    await holdsInTime(runtime, waits, () => membership.isLeading);
+    await groups.commands.switchOver(name, { to: nodeId, dryRun: false });
+    await holdsInTime(runtime, takeOverPolling, () => membership.isLeading);
   }
-  const before = await membership.asPrimary(async (own, state) => {
+  const before = await membership.asPrimary(async (primaryTerm, state) => {
     const config = state.config as GroupConfig;
     // Nobody else can become primary until it has the new content.
     const members = config.members.map((one) => (one.nodeId === nodeId ? one : { ...one, learner: !one.witness }));
     const next = { ...config, databaseId, members, termBase: Math.max(config.termBase, term) };
-    await membership.store.configure(own.acquiredRevision, state, next);
-    await own.resign();
-    await swap();
+    await membership.store.configure(primaryTerm.acquiredRevision, state, next);
+    await primaryTerm.resign();
+    await replaceContent();
     return config;
   });
   await awaitMajority(runtime, before, () => groups.find(name)?.config);

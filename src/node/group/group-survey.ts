@@ -1,3 +1,7 @@
+/**
+ * Collects the state of the whole cluster for the status: the health of failover groups, a report from each other node, and whether the
+ * coordinator (etcd or a shared folder) answers. A group is idle while its database is closed because nobody uses it.
+ */
 import { type CoordinatorClient, type GroupConfig, GroupStore, type Membership } from '../../cluster/interface.ts';
 import type * as wire from '../../proto/interface.ts';
 import { inTime, type Runtime } from '../../runtime/interface.ts';
@@ -26,7 +30,10 @@ export interface GroupSurveyorOptions {
 /** Maximum number of names in each list of `UnsharedDatabases`. */
 const maxNames = 100;
 
-/** Collects what a prediction needs to know about the groups of a node, the other nodes and the coordinator. It opens no database. */
+/**
+ * Collects what a forecast of availability needs to know about the groups of a node, the other nodes and the coordinator. It opens no
+ * database.
+ */
 export class GroupSurveyor {
   readonly #options: GroupSurveyorOptions;
 
@@ -36,7 +43,7 @@ export class GroupSurveyor {
 
   /** Adds a health report to each group, taking the state of the coordinator into account. @param etcd members of the managed etcd */
   examine(groups: readonly wire.Group[], etcd: Promise<readonly wire.EtcdMember[]>): Promise<wire.Group[]> {
-    return this.#options.health.examine(groups, this.#coordinator(etcd));
+    return this.#options.health.examine(groups, this.#readCoordinatorState(etcd));
   }
 
   /**
@@ -53,25 +60,25 @@ export class GroupSurveyor {
       (listed.length > 0 ? listed : (groups.rememberedCluster()?.members ?? [])).map((one) => [one.nodeId, one]),
     );
     members.delete(nodeId);
-    const coordinator = this.#coordinator(etcd);
+    const coordinator = this.#readCoordinatorState(etcd);
     const [examined, nodes, { isLost }] = await Promise.all([
       health.examine(active, coordinator),
-      Promise.all([...members.values()].map((member) => this.#report(member))),
+      Promise.all([...members.values()].map((member) => this.#requestNodeReport(member))),
       coordinator,
     ]);
     return {
       groups: examined,
-      survey: { idleGroups, nodes, coordinatorLost: isLost, transactions: this.#transactions },
+      survey: { idleGroups, nodes, coordinatorLost: isLost, transactions: this.#durableTransactionTotal },
     };
   }
 
   /** This node's part of the survey that another node collects. */
   reportFor(nodeId: string): Pick<wire.NodeReport, 'unshared' | 'transactions'> {
-    return { unshared: this.#unsharedWith(nodeId), transactions: this.#transactions };
+    return { unshared: this.#unsharedWith(nodeId), transactions: this.#durableTransactionTotal };
   }
 
   /** Total of durable transactions in all databases of groups. The node with the highest total loses the least if it continues alone. */
-  get #transactions(): number {
+  get #durableTransactionTotal(): number {
     const grouped = this.#options.databases.list().filter(({ specification }) => specification.isInGroup);
     return grouped.reduce((sum, { opened, idle }) => sum + ((opened?.positions() ?? idle?.positions)?.durable ?? 0), 0);
   }
@@ -90,17 +97,17 @@ export class GroupSurveyor {
     return { ungrouped: namesOf(ungrouped), inOtherGroups: namesOf(inOtherGroups) };
   }
 
-  async #report(member: wire.GroupMember): Promise<wire.NodeReport> {
+  async #requestNodeReport(member: wire.GroupMember): Promise<wire.NodeReport> {
     const { peers, nodeId: own } = this.#options;
     const { nodeId, name } = member;
-    return await this.#inTime(peers.report(member, own)).then(
+    return await this.#withTimeout(peers.report(member, own)).then(
       (report) => ({ ...report, nodeId, name, reachable: true }),
       () => ({ nodeId, name, reachable: false, unshared: undefined }),
     );
   }
 
-  async #coordinator(members: Promise<readonly wire.EtcdMember[]>): Promise<CoordinatorState> {
-    const read = this.#inTime(new GroupStore(this.#options.coordinator, systemDatabaseName).read());
+  async #readCoordinatorState(members: Promise<readonly wire.EtcdMember[]>): Promise<CoordinatorState> {
+    const read = this.#withTimeout(new GroupStore(this.#options.coordinator, systemDatabaseName).read());
     const isLost = await read.then(
       () => false,
       () => true,
@@ -108,7 +115,7 @@ export class GroupSurveyor {
     return { etcd: await members, isLost };
   }
 
-  #inTime<T>(answer: Promise<T>): Promise<T> {
+  #withTimeout<T>(answer: Promise<T>): Promise<T> {
     return inTime(this.#options.runtime.timers, answerTimeoutMs, answer, () => new Error('no answer'));
   }
 }

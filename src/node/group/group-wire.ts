@@ -1,4 +1,7 @@
-/** Converts groups, members, positions and views between the types of the `cluster` layer and their gRPC messages. */
+/**
+ * Converts failover groups, their members, and the positions and views (role and known primary) that members report, between the types of
+ * the `cluster` layer and their gRPC messages.
+ */
 import type { GroupAcks, GroupConfig, GroupMember, MemberPosition, MemberView } from '../../cluster/interface.ts';
 import { promotionNumbers } from '../../cluster/interface.ts';
 import { defaultAckSettings } from '../../database/interface.ts';
@@ -49,25 +52,25 @@ function wireAcks({ level, whenShort, degradeAfterMs, timeoutMs }: GroupAcks): w
 }
 
 /** Merges the requested settings into the current ones. @throws QuorateError INVALID_ARGUMENT */
-export function groupAcks(asked: wire.GroupAcks | undefined, before?: GroupAcks): GroupAcks {
+export function groupAcks(requested: wire.GroupAcks | undefined, before?: GroupAcks): GroupAcks {
   const { level, whenShort, degradeAfterMs, timeoutMs } = before ?? {
     ...defaultAckSettings,
     level: { kind: 'quorum' },
   };
-  if (asked === undefined) {
+  if (requested === undefined) {
     return { level, whenShort, degradeAfterMs, timeoutMs };
   }
-  if (asked.whenShort !== '' && asked.whenShort !== 'block' && asked.whenShort !== 'degrade') {
+  if (requested.whenShort !== '' && requested.whenShort !== 'block' && requested.whenShort !== 'degrade') {
     throw new QuorateError(
       'INVALID_ARGUMENT',
-      `invalid policy for missing replicas: ${JSON.stringify(asked.whenShort)}; use block or degrade`,
+      `invalid policy for missing replicas: ${JSON.stringify(requested.whenShort)}; use block or degrade`,
     );
   }
   return {
-    level: ackLevelOf(asked) ?? level,
-    whenShort: asked.whenShort === '' ? whenShort : asked.whenShort,
-    degradeAfterMs: asked.degradeAfterMs || degradeAfterMs,
-    timeoutMs: asked.timeoutMs || timeoutMs,
+    level: ackLevelOf(requested) ?? level,
+    whenShort: requested.whenShort === '' ? whenShort : requested.whenShort,
+    degradeAfterMs: requested.degradeAfterMs || degradeAfterMs,
+    timeoutMs: requested.timeoutMs || timeoutMs,
   };
 }
 

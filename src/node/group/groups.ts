@@ -1,6 +1,10 @@
 /**
  * The failover groups of one node. Elections and leases are in the `cluster` layer; this file connects them to the node's databases. It
  * keeps one `Membership` for each group, and implements creating, joining, leaving, changing and listing groups.
+ *
+ * A failover group is the set of copies of one database (its members) that elect a primary; the coordinator (etcd or a shared folder)
+ * records the result. A database is idle while it is closed because nobody uses it. `systemdb` is the built-in database whose group new
+ * databases can inherit.
  */
 import {
   type CloseRule,
@@ -54,7 +58,7 @@ export interface GroupsOptions {
   readonly self: () => Pick<GroupMember, 'host' | 'port' | 'httpUrl' | 'zone'>;
   readonly hooks: RoleHooks;
   readonly history: Pick<NodeHistory, 'record'>;
-  /** See `NodeCoordinationOptions`. */
+  /** Whether this node renews one lease for many groups, instead of sending a heartbeat for each. */
   readonly nodeLease: boolean;
   /**
    * The data folder, if the nodes run the coordinator themselves. It then also stores what recovery needs after a folder or etcd was lost
@@ -76,9 +80,9 @@ interface LeaveOptions {
  * Milliseconds to wait for the primary of a group that was idle, and for the promotion of a learner that delays the copies of other
  * databases.
  */
-const wakeLimitMs = 5_000;
+const groupWaitTimeoutMs = 5_000;
 /** Milliseconds between two checks of such a wait, unless the group changes. */
-const wakeTickMs = 250;
+const groupWaitPollMs = 250;
 
 /** Memberships of this node in its groups, whether their databases are open or idle. */
 export class Groups implements AsyncDisposable {
@@ -87,7 +91,7 @@ export class Groups implements AsyncDisposable {
   /** Why this node does not take part in groups that list it as a member. */
   readonly #refusals = new Map<string, QuorateError>();
   /** Groups that this node was removed from, until it has cleaned up. */
-  readonly #leaving = new Set<string>();
+  readonly #groupsBeingLeft = new Set<string>();
   /** Pending departures from groups, by membership. */
   readonly #departures = new WeakMap<Membership, Promise<void>>();
   readonly #reconciler: OwnGroups;
@@ -95,8 +99,8 @@ export class Groups implements AsyncDisposable {
   readonly #coordination: NodeCoordination;
   readonly #events: GroupEvents;
   readonly #rollbackGuard: RollbackGuard | undefined;
-  readonly #remembered: RememberedGroups | undefined;
-  readonly #leftBehind: LeftBehindWrites | undefined;
+  readonly #rememberedGroups: RememberedGroups | undefined;
+  readonly #leftBehindWrites: LeftBehindWrites | undefined;
 
   /** Throttles the writes to all databases of groups, so that overload does not delay the renewal of leases. */
   readonly pacer: WritePacer;
@@ -115,7 +119,7 @@ export class Groups implements AsyncDisposable {
       hasBusyWriter: () => options.threads.hasBusyWriter,
       onGroupsChanged: (change) => {
         this.#reconciler.changed(change);
-        this.#remember(change.databases);
+        this.#rememberConfigs(change.databases);
       },
     });
     const { managedDirectory: directory, coordinator } = options;
@@ -128,19 +132,19 @@ export class Groups implements AsyncDisposable {
         runtime,
         isDuplicateNode,
       });
-      this.#remembered = new RememberedGroups(directory, runtime);
-      this.#leftBehind = new LeftBehindWrites({ ...options, map: this.#coordination.map });
+      this.#rememberedGroups = new RememberedGroups(directory, runtime);
+      this.#leftBehindWrites = new LeftBehindWrites({ ...options, map: this.#coordination.map });
     }
     this.#events = new GroupEvents(options);
     this.pacer = new WritePacer(runtime);
-    const local = (database: string) => this.#local(database);
+    const local = (database: string) => this.#localMemberOf(database);
     this.#reconciler = new OwnGroups({
       ...options,
       coordination: this.#coordination,
-      takesPart: (name) => [this.#memberships, this.#refusals, this.#leaving].some((names) => names.has(name)),
+      takesPart: (name) => [this.#memberships, this.#refusals, this.#groupsBeingLeft].some((names) => names.has(name)),
       awaitPromotion: (name) => this.#awaitPromotion(name),
-      join: (name) => void this.#join(name),
-      exclude: (name, refusal) => this.#exclude(name, refusal),
+      join: (name) => void this.#startMembership(name),
+      exclude: (name, refusal) => this.#excludeFromGroup(name, refusal),
       deleted: (config) => deleteOwnCopy(options, config),
     });
     this.#maintenance = new GroupMaintenance({
@@ -148,7 +152,7 @@ export class Groups implements AsyncDisposable {
       local,
       reconfigure: (database, change) => this.get(database).asPrimary((term, state) => term.reconfigure(state, change)),
       isAlive: (nodeId) => this.isAlive(nodeId),
-      switchOver: (database, to, reason) => this.commands.switchOver(database, to, false, reason),
+      switchOver: (database, to, reason) => this.commands.switchOver(database, { to, dryRun: false, reason }),
     });
     const config = (database: string) => this.find(database)?.config;
     this.commands = new GroupAdministration({
@@ -167,7 +171,7 @@ export class Groups implements AsyncDisposable {
   /** Joins the groups of this node's databases, and those where it is a witness. */
   start(): void {
     for (const { name } of this.#options.databases.list().filter(({ specification }) => specification.isInGroup)) {
-      this.#join(name);
+      this.#startMembership(name);
     }
     const start = () => this.#coordination.start();
     this.#rollbackGuard === undefined ? start() : this.#rollbackGuard.start(start);
@@ -181,18 +185,18 @@ export class Groups implements AsyncDisposable {
     return listed !== undefined && (await nodeIdInUse(peers, systemDatabaseName, listed, self())) !== undefined;
   }
 
-  #remember(names: Iterable<string>): void {
-    for (const name of this.#remembered === undefined ? [] : names) {
+  #rememberConfigs(names: Iterable<string>): void {
+    for (const name of this.#rememberedGroups === undefined ? [] : names) {
       try {
-        this.#remembered?.set(name, this.#coordination.map.group(name).config);
+        this.#rememberedGroups?.set(name, this.#coordination.map.group(name).config);
       } catch {
-        // `OwnGroups` reports a configuration that cannot be read.
+        // `GroupReconciler` reports a configuration that cannot be read.
       }
     }
   }
 
   /** Stops taking part in a group because another node uses this node's id, or because it has no usable replica. */
-  async #exclude(database: string, refusal: QuorateError): Promise<void> {
+  async #excludeFromGroup(database: string, refusal: QuorateError): Promise<void> {
     const { code, message, hint } = refusal;
     const { runtime, databases } = this.#options;
     if (this.#refusals.has(database)) {
@@ -207,15 +211,15 @@ export class Groups implements AsyncDisposable {
       this.#coordination.abandonLeases();
     }
     if (databases.isInGroup(database)) {
-      await this.#local(database).unfollow();
+      await this.#localMemberOf(database).unfollow();
     }
   }
 
-  #join(name: string): Membership {
+  #startMembership(name: string): Membership {
     const { peers, databases, identity, runtime } = this.#options;
-    const known = this.#memberships.get(name);
-    if (known !== undefined) {
-      return known;
+    const existing = this.#memberships.get(name);
+    if (existing !== undefined) {
+      return existing;
     }
     const membership: Membership = new Membership({
       database: name,
@@ -224,11 +228,11 @@ export class Groups implements AsyncDisposable {
       peers,
       runtime,
       mayVote: () => this.#rollbackGuard?.mayVote ?? true,
-      local: databases.isInGroup(name) ? this.#local(name) : undefined,
+      local: databases.isInGroup(name) ? this.#localMemberOf(name) : undefined,
       onDecision: (decision) => this.#events.electionDecided(membership.store, decision),
       onLeading: (config) => this.#maintenance.run(name, config),
       onLeader: (leader) => this.#onLeader(name, membership, leader),
-      onRemoved: () => this.#removed(name, membership),
+      onRemoved: () => this.#onRemovedFromGroup(name, membership),
       onIdle: () => void this.#closeWithGroup(name, membership),
     });
     this.#memberships.set(name, membership);
@@ -254,45 +258,45 @@ export class Groups implements AsyncDisposable {
     }
   }
 
-  /** See `GroupsOfDatabases`. */
+  /** Call this when a database of a group was opened. Starts its membership if needed. */
   opened(name: string): void {
     // Leaving a group opens an idle database to change its settings. That must not make this node join again.
-    if (!this.#refusals.has(name) && !this.#leaving.has(name)) {
-      const membership = this.#join(name);
+    if (!this.#refusals.has(name) && !this.#groupsBeingLeft.has(name)) {
+      const membership = this.#startMembership(name);
       membership.opened();
       membership.leader && this.#events.leaderChanged(name, membership.leader);
       this.#reconciler.prioritize(name);
     }
   }
 
-  /** See `GroupsOfDatabases`. */
+  /** Call this when a database was closed, or could not be opened. */
   closed(name: string): void {
     this.#maintenance.forget(name);
     this.find(name)?.wake();
   }
 
-  /** See `GroupsOfDatabases`. */
+  /** How a database may be closed when nobody uses it; undefined if this node takes part in no group of it. */
   closeRule(name: string): CloseRule | undefined {
     return this.find(name)?.closeRule;
   }
 
-  /** See `GroupsOfDatabases`. */
+  /** Whether the primary of a group sends heartbeats for it alone, instead of using the lease of its node. */
   hasHeartbeat(name: string): boolean {
     const membership = this.find(name);
     return membership?.leader !== undefined && !membership.hasNodeLease;
   }
 
-  /** See `GroupsOfDatabases`. */
+  /** Lets all members close a database whose primary is here, if none has used it for `unusedMs`. Returns whether they may. */
   async becomeIdle(name: string, unusedMs: number): Promise<boolean> {
     return (await this.find(name)?.becomeIdle(unusedMs)) === true;
   }
 
-  /** See `LeaseMonitor.isAlive`. */
+  /** Whether a node holds its lease; undefined if it uses none. */
   isAlive(nodeId: string): boolean | undefined {
     return this.#coordination.monitor.isAlive(nodeId);
   }
 
-  /** See `LeaseMonitor.confirm`. */
+  /** Agrees not to replace the primaries of a node that cannot reach the coordinator, for one lease. */
   confirmLease(confirmation: LeaseConfirmation): void {
     this.#coordination.monitor.confirm(confirmation);
   }
@@ -353,38 +357,38 @@ export class Groups implements AsyncDisposable {
 
   async #waitUntil(name: string, condition: (membership: Membership) => boolean): Promise<void> {
     const { clock } = this.#options.runtime;
-    const untilMs = clock.monotonicMs() + wakeLimitMs;
+    const untilMs = clock.monotonicMs() + groupWaitTimeoutMs;
     for (let membership = this.find(name); membership !== undefined; membership = this.find(name)) {
       if (condition(membership) || clock.monotonicMs() >= untilMs) {
         return;
       }
-      await membership.changed(wakeTickMs);
+      await membership.changed(groupWaitPollMs);
     }
   }
 
   /** The memberships whose databases are not idle. */
-  get #active(): [string, Membership][] {
+  get #activeMemberships(): [string, Membership][] {
     return [...this.#memberships].filter(([, { isIdle }]) => !isIdle);
   }
 
   /** Another member has removed this node from the group or deleted the database, perhaps while this node was offline. */
-  #removed(database: string, membership: Membership): void {
+  #onRemovedFromGroup(database: string, membership: Membership): void {
     if (!this.#departures.has(membership)) {
       const deleted = membership.config?.deleted === true ? membership.config : undefined;
       const what = deleted ? 'the database was deleted' : 'this node was removed from the group and stops replicating';
       this.#options.runtime.logger.warn({ database }, what);
-      this.#leaving.add(database);
+      this.#groupsBeingLeft.add(database);
       const wasMember = this.#options.databases.isInGroup(database);
       const forgotten = this.#leaveOnce(database, membership, { becomesPrimary: false });
       void cleanUpAfterRemoval(this.#options, { database, forgotten, deleted, wasMember }).then(() => {
         // A new database may have taken the name meanwhile.
-        this.#leaving.delete(database);
+        this.#groupsBeingLeft.delete(database);
         this.#reconciler.recheck(database);
       });
     }
   }
 
-  /** See `deleteOnAllMembers`. */
+  /** Deletes a database on all members of its group. Returns the names of members that have not done it yet. */
   async delete(database: string): Promise<readonly string[]> {
     const hasPrimary = () => this.find(database)?.leader !== undefined;
     const { health } = this.commands;
@@ -392,7 +396,7 @@ export class Groups implements AsyncDisposable {
     return await deleteOnAllMembers(this.#options, { database, change, hasPrimary, health });
   }
 
-  #local(name: string): LocalMember {
+  #localMemberOf(name: string): LocalMember {
     const { databases, identity, peers } = this.#options;
     const upstream = (member: GroupMember) => peers.upstream(member, name);
     return new LocalMember({ managed: databases.get(name), nodeId: identity.nodeId, upstream });
@@ -400,7 +404,7 @@ export class Groups implements AsyncDisposable {
 
   /** State of the groups, the hooks and the coordinator, for metrics. */
   report(): GroupsReport {
-    const groups = this.#active.map(([database, membership]) => ({
+    const groups = this.#activeMemberships.map(([database, membership]) => ({
       database,
       term: membership.leader?.term ?? 0,
       members: membership.config?.members.length ?? 0,
@@ -414,7 +418,7 @@ export class Groups implements AsyncDisposable {
 
   /** The role of this node in each group that is in use. */
   roles(): readonly RoleEvent[] {
-    return this.#active.map(([database, { leader }]) => roleEvent(database, leader));
+    return this.#activeMemberships.map(([database, { leader }]) => roleEvent(database, leader));
   }
 
   /** @throws QuorateError NOT_IN_GROUP, NODE_ID_IN_USE */
@@ -467,8 +471,8 @@ export class Groups implements AsyncDisposable {
 
   /** Checks that a new database can get its group, before a long creation. @throws QuorateError GROUP_EXISTS; UNAVAILABLE */
   async checkNew(name: string): Promise<void> {
-    const all = await clusterGroupConfig(this.#options, () => this.find(systemDatabaseName)?.config);
-    await (all?.newDatabases ? requireNoGroup(this.#options, name) : undefined);
+    const systemGroup = await clusterGroupConfig(this.#options, () => this.find(systemDatabaseName)?.config);
+    await (systemGroup?.newDatabases ? requireNoGroup(this.#options, name) : undefined);
   }
 
   /**
@@ -478,10 +482,10 @@ export class Groups implements AsyncDisposable {
    */
   async include(name: string): Promise<void> {
     const { databases, identity, runtime } = this.#options;
-    const all = await clusterGroupConfig(this.#options, () => this.find(systemDatabaseName)?.config);
-    const own = all?.members.find(({ nodeId }) => nodeId === identity.nodeId);
+    const systemGroup = await clusterGroupConfig(this.#options, () => this.find(systemDatabaseName)?.config);
+    const own = systemGroup?.members.find(({ nodeId }) => nodeId === identity.nodeId);
     const database = await databases.wake(name);
-    if (all?.newDatabases !== true || own === undefined || !databases.get(name).specification.mayGetGroup) {
+    if (systemGroup?.newDatabases !== true || own === undefined || !databases.get(name).specification.mayGetGroup) {
       return;
     }
     if (!countsForAcks(own)) {
@@ -489,8 +493,8 @@ export class Groups implements AsyncDisposable {
         hint: `Create it on another member of the group ${systemDatabaseName}.`,
       });
     }
-    await this.#createAndLead(inheritedConfig(all, own, database, name));
-    await awaitMajority(runtime, all, () => {
+    await this.#createAndLead(inheritedConfig(systemGroup, own, database, name));
+    await awaitMajority(runtime, systemGroup, () => {
       const { config } = this.find(name) ?? {};
       config && this.#maintenance.run(name, config);
       return config;
@@ -504,19 +508,19 @@ export class Groups implements AsyncDisposable {
     const acquiredRevision = await createGroup(this.#options, config);
     // From here on, the group decides who is primary: this node, in a term of the group.
     await databases.get(name).update((current) => ({ ...current, role: 'replica', group: { id: name } }));
-    await this.#join(name).begin(acquiredRevision, sinceMs);
-    return this.#wireGroup(name);
+    await this.#startMembership(name).begin(acquiredRevision, sinceMs);
+    return this.#describeLoadedGroup(name);
   }
 
   /** Adds this node to a group on request of a user. @throws QuorateError as `enterGroup` does; OVERLOADED, PERMISSION_DENIED */
-  async join(request: wire.JoinGroupRequest, isSysadmin: boolean): Promise<wire.Group> {
+  async join(request: wire.JoinGroupRequest, { isSysadmin }: { readonly isSysadmin: boolean }): Promise<wire.Group> {
     await this.#coordination.announce();
     const checkLeader = (leader: GroupMember) =>
       isSysadmin || checkSharedUsers(this.#memberships.get(systemDatabaseName)?.config, leader);
     const context = { ...this.#options, checkLeader, isAlive: (nodeId: string) => this.isAlive(nodeId) };
-    // `OwnGroups` would otherwise start the same copy as soon as the map lists this node.
+    // `GroupReconciler` would otherwise start the same copy as soon as the map lists this node.
     const group = await this.#reconciler.runExclusive(request.database, () => enterGroup(context, request));
-    this.#join(request.database).reload();
+    this.#startMembership(request.database).reload();
     return group;
   }
 
@@ -537,7 +541,7 @@ export class Groups implements AsyncDisposable {
     const isMember = config?.members.some(({ nodeId }) => nodeId === identity.nodeId) === true;
     const isLast = isSelf && isMember && config.members.length === 1;
     if (isLast) {
-      await this.#dissolve(name, membership);
+      await this.#dissolveGroup(name, membership);
       return wireGroup(noGroup(name), undefined);
     }
     const group =
@@ -554,14 +558,14 @@ export class Groups implements AsyncDisposable {
    * Deletes a group whose last member is this node. The database becomes a standalone primary before the group is removed from the
    * coordinator, so that after a crash in between this node finds that it is still a member.
    */
-  async #dissolve(name: string, membership: Membership): Promise<void> {
+  async #dissolveGroup(name: string, membership: Membership): Promise<void> {
     const acquiredRevision = await membership.asPrimary(async (term) => term.acquiredRevision);
-    this.#leaving.add(name);
+    this.#groupsBeingLeft.add(name);
     try {
       await this.#leaveOnce(name, membership, { becomesPrimary: true });
       await new GroupStore(this.#options.coordinator, name).remove(acquiredRevision);
     } finally {
-      this.#leaving.delete(name);
+      this.#groupsBeingLeft.delete(name);
       this.#reconciler.recheck(name);
     }
   }
@@ -581,7 +585,7 @@ export class Groups implements AsyncDisposable {
     // A witness can have a different database with that name.
     const database = databases.isInGroup(name) ? databases.get(name) : undefined;
     if (database !== undefined && membership.config !== undefined) {
-      await this.#leftBehind?.save(database, membership.config);
+      await this.#leftBehindWrites?.save(database, membership.config);
     }
     await database?.update(withoutGroup);
     if (becomesPrimary) {
@@ -594,20 +598,20 @@ export class Groups implements AsyncDisposable {
   /** Changes a group; forwards the change to its primary. */
   async change(change: Partial<wire.ChangeGroupRequest> & { readonly database: string }): Promise<wire.Group> {
     const membership = await this.lead(change.database);
-    const local = () => this.#local(change.database);
+    const local = () => this.#localMemberOf(change.database);
     return await changeGroup({ ...this.#options, membership, local }, { ...noChange, ...change });
   }
 
   /** The group of a database or, if the name is empty, all that are not idle. */
   async list(name: string): Promise<wire.Group[]> {
-    const wanted = name === '' ? this.#active.map(([database]) => database).sort() : [name];
-    return wanted.flatMap((one) => (this.get(one).config === undefined ? [] : [this.#wireGroup(one)]));
+    const wanted = name === '' ? this.#activeMemberships.map(([database]) => database).sort() : [name];
+    return wanted.flatMap((one) => (this.get(one).config === undefined ? [] : [this.#describeLoadedGroup(one)]));
   }
 
   /** The groups of this node that `list` leaves out. */
   listIdle(): wire.Group[] {
     return [...this.#memberships.values()].flatMap(({ isIdle, config }) =>
-      isIdle && config !== undefined ? this.#describe(config) : [],
+      isIdle && config !== undefined ? this.#describeGroup(config) : [],
     );
   }
 
@@ -616,14 +620,14 @@ export class Groups implements AsyncDisposable {
    * answers.
    */
   rememberedCluster(): GroupConfig | undefined {
-    return this.#remembered?.get(systemDatabaseName);
+    return this.#rememberedGroups?.get(systemDatabaseName);
   }
 
   /** The other nodes in the groups of this one. */
   others(): readonly GroupMember[] {
-    const all = this.#active.flatMap(([, { config }]) => config?.members ?? []);
+    const members = this.#activeMemberships.flatMap(([, { config }]) => config?.members ?? []);
     const { nodeId: own } = this.#options.identity;
-    return [...new Map(all.map((one) => [one.nodeId, one])).values()].filter(({ nodeId }) => nodeId !== own);
+    return [...new Map(members.map((one) => [one.nodeId, one])).values()].filter(({ nodeId }) => nodeId !== own);
   }
 
   /** Lets another node run a method for a user of this one. @throws QuorateError INVALID_ARGUMENT, and those of the method */
@@ -650,12 +654,12 @@ export class Groups implements AsyncDisposable {
       .sort()
       .flatMap((name) => {
         const { config } = map.group(name);
-        return config === undefined ? [] : [this.#describe(config)];
+        return config === undefined ? [] : [this.#describeGroup(config)];
       });
   }
 
   /** An idle group is shown with its last primary. */
-  #describe(config: GroupConfig): wire.Group {
+  #describeGroup(config: GroupConfig): wire.Group {
     const membership = this.find(config.database);
     const { leader } = this.#coordination.map.group(config.database);
     const isIdle = membership?.isIdle ?? leader?.idleAt !== undefined;
@@ -667,20 +671,20 @@ export class Groups implements AsyncDisposable {
     return { ...wireGroup(config, last, { idle: true }), vacant };
   }
 
-  #wireGroup(name: string): wire.Group {
+  #describeLoadedGroup(name: string): wire.Group {
     const { config } = this.get(name);
     if (config === undefined) {
       throw new QuorateError('UNAVAILABLE', `the group ${name} is still loading`, {
         hint: 'Try again in a moment.',
       });
     }
-    return this.#describe(config);
+    return this.#describeGroup(config);
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
     this.#rollbackGuard?.[Symbol.dispose]();
-    this.#remembered?.[Symbol.dispose]();
-    this.#leftBehind?.[Symbol.dispose]();
+    this.#rememberedGroups?.[Symbol.dispose]();
+    this.#leftBehindWrites?.[Symbol.dispose]();
     this.#reconciler[Symbol.dispose]();
     await this.#coordination.release();
     await Promise.all([...this.#memberships.values()].map((membership) => membership[Symbol.asyncDispose]()));
@@ -709,14 +713,17 @@ export interface GroupsReport {
   readonly coordinator: CoordinatorUsage;
 }
 
-type Context = Pick<OwnGroupsOptions, 'coordinator' | 'identity'>;
+type GroupCreationContext = Pick<OwnGroupsOptions, 'coordinator' | 'identity'>;
 
 /**
  * Checks that no live group has this name, and returns the coordinator's state for it. That may be the group of a deleted database that
  * still lists offline members: when they return, they copy the new database.
  * @throws QuorateError GROUP_EXISTS
  */
-async function requireNoGroup({ coordinator }: Pick<Context, 'coordinator'>, database: string): Promise<GroupState> {
+async function requireNoGroup(
+  { coordinator }: Pick<GroupCreationContext, 'coordinator'>,
+  database: string,
+): Promise<GroupState> {
   const state = await new GroupStore(coordinator, database).read();
   if (state.config !== undefined && !state.config.deleted) {
     throw new QuorateError('GROUP_EXISTS', `a group for database ${database} already exists`, {
@@ -730,14 +737,14 @@ async function requireNoGroup({ coordinator }: Pick<Context, 'coordinator'>, dat
  * Creates a group with this node as primary. Returns the coordinator's revision at which it acquired that role.
  * @throws QuorateError as `requireNoGroup` does
  */
-async function createGroup(context: Context, config: GroupConfig): Promise<number> {
+async function createGroup(context: GroupCreationContext, config: GroupConfig): Promise<number> {
   const { coordinator, identity } = context;
   const store = new GroupStore(coordinator, config.database);
   for (;;) {
-    const former = await requireNoGroup(context, config.database);
+    const deletedGroup = await requireNoGroup(context, config.database);
     // Offline members may have promised terms of the deleted group, and refuse lower ones (I5), so the new terms must not start below them.
-    const termBase = Math.max(config.termBase, former.config?.termBase ?? 0);
-    const acquiredRevision = await store.create({ ...config, termBase }, identity.nodeId, former);
+    const termBase = Math.max(config.termBase, deletedGroup.config?.termBase ?? 0);
+    const acquiredRevision = await store.create({ ...config, termBase }, identity.nodeId, deletedGroup);
     if (acquiredRevision !== undefined) {
       return acquiredRevision;
     }

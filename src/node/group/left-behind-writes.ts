@@ -17,7 +17,7 @@ import type { GrpcGroupPeers } from './group-peers.ts';
 const maxComparisons = 4;
 
 /** Backoff in milliseconds while no member answers. That can take long, because the survivor of a recovery is started by hand. */
-const retryMs = { first: 200, longest: 5_000 } as const;
+const retryBackoffMs = { initial: 200, max: 5_000 } as const;
 
 interface LeftBehindWritesOptions {
   readonly identity: NodeIdentity;
@@ -27,11 +27,11 @@ interface LeftBehindWritesOptions {
   readonly runtime: Runtime;
 }
 
-/** Saves the transactions that the cluster lacks to a file before a removed node leaves a group (I6). */
+/** Saves the transactions that the cluster lacks to a file before a removed node leaves a group, so that none is dropped silently (I6). */
 export class LeftBehindWrites implements Disposable {
   readonly #options: LeftBehindWritesOptions;
   readonly #schedule: Schedule;
-  readonly #slots = new Slots(maxComparisons);
+  readonly #comparisonSlots = new Slots(maxComparisons);
 
   constructor(options: LeftBehindWritesOptions) {
     this.#options = options;
@@ -48,12 +48,12 @@ export class LeftBehindWrites implements Disposable {
     if (config.deleted || config.members.some(({ nodeId }) => nodeId === identity.nodeId)) {
       return;
     }
-    const backoff = createBackoff(runtime.random, retryMs.first, retryMs.longest);
+    const backoff = createBackoff(runtime.random, retryBackoffMs.initial, retryBackoffMs.max);
     for (let attempt = 0; ; attempt += 1) {
       const members = this.#options.map.group(database.name).config?.members.filter(countsForAcks) ?? [];
       const member = members[attempt % members.length];
       try {
-        return await (member && this.#saveAgainst(database, member));
+        return await (member && this.#saveWritesMissingOn(database, member));
       } catch (thrown) {
         const { code, message: error } = asQuorateError(thrown);
         if (errorCodes[code].retry === undefined && !this.#schedule.hasEnded) {
@@ -65,8 +65,8 @@ export class LeftBehindWrites implements Disposable {
     }
   }
 
-  async #saveAgainst(database: ManagedDatabase, member: GroupMember): Promise<void> {
-    using _slot = await this.#slots.take(this.#schedule.signal);
+  async #saveWritesMissingOn(database: ManagedDatabase, member: GroupMember): Promise<void> {
+    using _slot = await this.#comparisonSlots.take(this.#schedule.signal);
     const { peers, history, runtime } = this.#options;
     const { name } = database;
     const { transactions, file } = await database.saveDivergence(peers.upstream(member, name));

@@ -1,3 +1,7 @@
+/**
+ * This node's copy of a database, as its failover group controls it. A database is idle while it is closed because nobody uses it; a
+ * promise is a durable vote for a term, after which the copy refuses records of lower terms.
+ */
 import { isDeepStrictEqual } from 'node:util';
 import type { GroupMember, MemberDatabase, MemberPosition } from '../../cluster/interface.ts';
 import {
@@ -175,23 +179,23 @@ export class LocalMember implements MemberDatabase {
     if (isDeepStrictEqual(this.#managed.specification.upstream, upstream)) {
       return;
     }
-    const following = (current: DatabaseSettings): DatabaseSettings => ({
+    const withUpstream = (current: DatabaseSettings): DatabaseSettings => ({
       ...current,
       replication: { ...current.replication, enabled: true, upstream },
     });
-    if (!(await this.#managed.updateIdle((current) => ({ ...following(current), role: 'replica' })))) {
-      await this.#managed.update(following);
+    if (!(await this.#managed.updateIdle((current) => ({ ...withUpstream(current), role: 'replica' })))) {
+      await this.#managed.update(withUpstream);
     }
   }
 
   async unfollow(): Promise<void> {
-    const alone = (current: DatabaseSettings): DatabaseSettings => ({
+    const withoutUpstream = (current: DatabaseSettings): DatabaseSettings => ({
       ...current,
       replication: { ...current.replication, enabled: false, upstream: undefined },
     });
-    const wasIdle = await this.#managed.updateIdle(alone);
+    const wasIdle = await this.#managed.updateIdle(withoutUpstream);
     if (!wasIdle && this.isOpen && this.#managed.specification.upstream !== undefined) {
-      await this.#managed.update(alone);
+      await this.#managed.update(withoutUpstream);
     }
   }
 
@@ -216,17 +220,17 @@ export class LocalMember implements MemberDatabase {
     return replicatorStatus?.state === 'diverged' && opened?.differences.own === undefined;
   }
 
-  get #isRefused(): boolean {
+  get #isRefusedAsWrongDatabase(): boolean {
     return this.#managed.replicatorStatus?.lastError?.code === 'WRONG_DATABASE';
   }
 
   isFormer(databaseId: string): boolean {
     const { opened } = this.#managed;
-    return this.#isRefused && opened !== undefined && hexId(opened) !== databaseId;
+    return this.#isRefusedAsWrongDatabase && opened !== undefined && hexId(opened) !== databaseId;
   }
 
   async rejoin(): Promise<{ transactions: number; file: string | undefined }> {
-    const { transactions, file } = await this.#managed.rejoin(this.#isRefused);
+    const { transactions, file } = await this.#managed.rejoin(this.#isRefusedAsWrongDatabase);
     return { transactions, file };
   }
 }

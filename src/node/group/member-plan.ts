@@ -1,3 +1,8 @@
+/**
+ * A pure function that decides what this node must do about one database, by comparing its local copy with the failover group in the
+ * coordinator. A learner is a member of the group that is still copying; a witness votes but has no data; an idle database is closed
+ * because nobody uses it.
+ */
 import { isDeepStrictEqual } from 'node:util';
 import type { GroupConfig, GroupMember } from '../../cluster/interface.ts';
 import type { Position } from '../../database/interface.ts';
@@ -55,33 +60,36 @@ export type MemberStep =
  */
 export function nextMemberStep(input: MemberPlanInput): MemberStep {
   const { nodeId, config, local, creation, takesPart } = input;
-  const own = config?.members.find((member) => member.nodeId === nodeId);
+  const ownMember = config?.members.find((member) => member.nodeId === nodeId);
   if (creation === 'interrupted') {
-    return afterInterruptedCreation(input, own);
+    return stepAfterInterruptedCreation(input, ownMember);
   }
-  if (config === undefined || own === undefined) {
+  if (config === undefined || ownMember === undefined) {
     return 'nothing';
   }
   if (config.deleted && local?.isInGroup !== true) {
     return 'delete the copy';
   }
-  if (local?.idleAt !== undefined && !own.witness) {
-    const isCurrent = input.hasNodeLease ? !own.learner : isDeepStrictEqual(local.idleAt, input.idleAt);
+  if (local?.idleAt !== undefined && !ownMember.witness) {
+    const isCurrent = input.hasNodeLease ? !ownMember.learner : isDeepStrictEqual(local.idleAt, input.idleAt);
     return isCurrent && local.isInGroup && !config.deleted ? 'stay idle' : 'open';
   }
-  return takesPart ? 'nothing' : entryStep(input, own);
+  return takesPart ? 'nothing' : stepToEnterGroup(input, ownMember);
 }
 
-function afterInterruptedCreation({ config, local }: MemberPlanInput, own: GroupMember | undefined): MemberStep {
+function stepAfterInterruptedCreation(
+  { config, local }: MemberPlanInput,
+  ownMember: GroupMember | undefined,
+): MemberStep {
   if (local === undefined) {
     return 'forget the creation';
   }
   // In a new group, all others are learners until they have a copy.
-  const isCreator = own !== undefined && !own.learner && config?.deleted !== true;
+  const isCreator = ownMember !== undefined && !ownMember.learner && config?.deleted !== true;
   return local.isInGroup || isCreator ? 'complete the creation' : 'undo the creation';
 }
 
-function entryStep({ config, local, creation }: MemberPlanInput, { witness, learner }: GroupMember): MemberStep {
+function stepToEnterGroup({ config, local, creation }: MemberPlanInput, { witness, learner }: GroupMember): MemberStep {
   if (witness || config?.deleted) {
     return 'take part';
   }

@@ -1,3 +1,7 @@
+/**
+ * Builds the failover machinery of a node from its options at startup: the connection to the coordinator (etcd or a shared folder, where
+ * failover groups store who is primary), the clients for other nodes, and the role-change hooks.
+ */
 import { type ManagedEtcd, openCoordinator } from '../../cluster/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import type { GrpcReplicationTransport } from '../../replication/interface.ts';

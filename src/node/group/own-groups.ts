@@ -1,3 +1,7 @@
+/**
+ * Keeps this node in step with the failover groups that list it as a member in the coordinator (etcd or a shared folder), also after a
+ * crash or a long absence: it copies, opens or deletes local databases as needed.
+ */
 import type {
   Coordinator,
   GroupConfig,
@@ -26,7 +30,7 @@ export interface OwnGroupsOptions {
   readonly runtime: Runtime;
   /** Addresses of this node, for other nodes and clients. */
   readonly self: () => Pick<GroupMember, 'host' | 'port' | 'httpUrl' | 'zone'>;
-  /** Whether this node takes part in the group of a database. */
+  /** Whether this node has a membership in the group of a database, is leaving it, or was excluded from it. */
   readonly takesPart: (database: string) => boolean;
   /** Resolves when a new copy has become a full member, or after a time limit. */
   readonly awaitPromotion: (database: string) => Promise<void>;
@@ -42,7 +46,7 @@ export interface OwnGroupsOptions {
 const retryMs = 1_000;
 
 /** A check starts only while fewer checks than this are running. After a start or a long absence, thousands of groups may need one. */
-const maxChecks = { urgent: 8, background: 4 } as const;
+const maxConcurrentChecks = { urgent: 8, background: 4 } as const;
 
 /** Steps that change nothing. */
 const passiveSteps: ReadonlySet<MemberStep> = new Set(['nothing', 'stay idle', 'wait']);
@@ -56,15 +60,15 @@ export class OwnGroups implements Disposable {
   readonly #options: OwnGroupsOptions;
   readonly #schedule: Schedule;
   /** Databases that wait for a check. Urgent ones are open, or have just changed. */
-  readonly #due = { urgent: new Set<string>(), background: new Set<string>() };
+  readonly #pendingChecks = { urgent: new Set<string>(), background: new Set<string>() };
   readonly #awaitingRetry = new Set<string>();
   /** The last check or exclusive action of each database that has one running. */
-  readonly #running = new Map<string, Promise<unknown>>();
+  readonly #lastActionByDatabase = new Map<string, Promise<unknown>>();
   #runningChecks = 0;
-  /** For each database, the `versionOf` its group at the last check. */
-  readonly #checkedVersions = new Map<string, string>();
+  /** For each database, the fingerprint of its group at the last check. */
+  readonly #checkedFingerprints = new Map<string, string>();
   /** Groups in which this node has reported that it cannot have its name. */
-  readonly #reportedNames = new Set<string>();
+  readonly #reportedNameConflicts = new Set<string>();
 
   constructor(options: OwnGroupsOptions) {
     this.#options = options;
@@ -76,8 +80,8 @@ export class OwnGroups implements Disposable {
     const { databases } = this.#options;
     for (const name of isComplete ? [...databases.creations.interrupted, ...names] : names) {
       const isUrgent = !isComplete || databases.find(name)?.opened !== undefined;
-      if (this.#checkedVersions.get(name) !== this.#versionOf(name)) {
-        this.#due[isUrgent ? 'urgent' : 'background'].add(name);
+      if (this.#checkedFingerprints.get(name) !== this.#fingerprintOf(name)) {
+        this.#pendingChecks[isUrgent ? 'urgent' : 'background'].add(name);
       }
     }
     this.#startChecks();
@@ -85,66 +89,66 @@ export class OwnGroups implements Disposable {
 
   /** Moves the pending check of a database ahead of the background checks, because the database is needed now. */
   prioritize(name: string): void {
-    if (this.#due.background.has(name)) {
-      this.#due.urgent.add(name);
+    if (this.#pendingChecks.background.has(name)) {
+      this.#pendingChecks.urgent.add(name);
       this.#startChecks();
     }
   }
 
   /** Checks the group of a database that this node has left. */
   recheck(name: string): void {
-    this.#due.urgent.add(name);
+    this.#pendingChecks.urgent.add(name);
     this.#startChecks();
   }
 
   /** Runs an action after any running check or action for this database, and keeps new checks from starting meanwhile. */
   async runExclusive<T>(name: string, action: () => Promise<T>): Promise<T> {
-    const done = (this.#running.get(name) ?? Promise.resolve()).then(action);
+    const done = (this.#lastActionByDatabase.get(name) ?? Promise.resolve()).then(action);
     const settled = done.catch(() => {});
-    this.#running.set(name, settled);
+    this.#lastActionByDatabase.set(name, settled);
     try {
       return await done;
     } finally {
-      this.#running.get(name) === settled && this.#running.delete(name);
+      this.#lastActionByDatabase.get(name) === settled && this.#lastActionByDatabase.delete(name);
       this.#startChecks();
     }
   }
 
   /** A fingerprint of the group that changes whenever a check could have another result, but not with each heartbeat. */
-  #versionOf(name: string): string {
+  #fingerprintOf(name: string): string {
     try {
       const { revisions, leader } = this.#options.coordination.map.group(name);
       return `${revisions.config} ${leader?.lease !== undefined} ${leader?.idleAt?.txId}`;
     } catch {
-      // `#check` fails on the same entry, and logs the error.
+      // `#reconcileGroup` fails on the same entry, and logs the error.
       return 'unreadable';
     }
   }
 
   #startChecks(): void {
     for (const priority of ['urgent', 'background'] as const) {
-      for (const name of this.#due[priority]) {
+      for (const name of this.#pendingChecks[priority]) {
         if (
-          this.#runningChecks >= maxChecks[priority] ||
+          this.#runningChecks >= maxConcurrentChecks[priority] ||
           this.#schedule.hasEnded ||
           !this.#options.coordination.map.isLoaded
         ) {
           return;
         }
-        if (!this.#running.has(name)) {
-          this.#due.urgent.delete(name);
-          this.#due.background.delete(name);
-          void this.#run(name);
+        if (!this.#lastActionByDatabase.has(name)) {
+          this.#pendingChecks.urgent.delete(name);
+          this.#pendingChecks.background.delete(name);
+          void this.#checkOrRetryLater(name);
         }
       }
     }
   }
 
   /** Checks one group, and retries later after an error: one damaged database must not keep this node out of other groups. */
-  async #run(name: string): Promise<void> {
+  async #checkOrRetryLater(name: string): Promise<void> {
     this.#runningChecks += 1;
     try {
-      await this.runExclusive(name, () => this.#check(name));
+      await this.runExclusive(name, () => this.#reconcileGroup(name));
     } catch (thrown) {
       const { code, message } = asQuorateError(thrown);
       if (!this.#schedule.hasEnded) {
@@ -157,27 +161,27 @@ export class OwnGroups implements Disposable {
     this.#startChecks();
   }
 
-  async #check(name: string): Promise<void> {
+  async #reconcileGroup(name: string): Promise<void> {
     const { coordination, databases } = this.#options;
-    const mapped = coordination.map.group(name);
-    mapped.config === undefined
-      ? this.#checkedVersions.delete(name)
-      : this.#checkedVersions.set(name, this.#versionOf(name));
-    const expected = this.#nextStep(name, mapped);
-    if (passiveSteps.has(expected) && this.#outdatedSelf(mapped) === undefined) {
-      return await this.#execute(expected, name, mapped);
+    const cachedState = coordination.map.group(name);
+    cachedState.config === undefined
+      ? this.#checkedFingerprints.delete(name)
+      : this.#checkedFingerprints.set(name, this.#fingerprintOf(name));
+    const expected = this.#nextStep(name, cachedState);
+    if (passiveSteps.has(expected) && this.#outdatedOwnEntry(cachedState) === undefined) {
+      return await this.#executeStep(expected, name, cachedState);
     }
     // Read the coordinator directly: the map may be stale, and some steps delete a database.
     const store = coordination.storeOf(name);
     const state = await store.read();
     while (databases.creations.of(name) === 'interrupted' && !this.#schedule.hasEnded) {
-      await this.#execute(this.#nextStep(name, state), name, state);
+      await this.#executeStep(this.#nextStep(name, state), name, state);
     }
     await this.#publishAddress(store, state);
     const step = this.#schedule.hasEnded ? 'nothing' : this.#nextStep(name, state);
-    await this.#execute(step, name, state);
+    await this.#executeStep(step, name, state);
     if (step === 'open') {
-      await this.#execute(this.#nextStep(name, state), name, state);
+      await this.#executeStep(this.#nextStep(name, state), name, state);
     }
     if (step === 'open' || step === 'copy from the primary') {
       await this.#options.awaitPromotion(name);
@@ -202,7 +206,7 @@ export class OwnGroups implements Disposable {
     });
   }
 
-  async #execute(step: MemberStep, name: string, { config, leader }: GroupState): Promise<void> {
+  async #executeStep(step: MemberStep, name: string, { config, leader }: GroupState): Promise<void> {
     const { databases, join, deleted } = this.#options;
     switch (step) {
       case 'wait':
@@ -215,7 +219,7 @@ export class OwnGroups implements Disposable {
         await databases.get(name).update((current) => ({ ...current, group: { id: name } }));
         return join(name);
       case 'copy from the primary':
-        return config && (await this.#copy(config, leader?.nodeId)) ? join(name) : undefined;
+        return config && (await this.#startCopy(config, leader?.nodeId)) ? join(name) : undefined;
       case 'delete the copy':
         return config && (await deleted(config));
       case 'complete the creation':
@@ -241,36 +245,38 @@ export class OwnGroups implements Disposable {
   /**
    * Returns this node's entry in the group and the entry that it should have; undefined if they match or the group does not list this node.
    */
-  #outdatedSelf({ config }: GroupState): { readonly listed: GroupMember; readonly present: GroupMember } | undefined {
+  #outdatedOwnEntry({
+    config,
+  }: GroupState): { readonly listed: GroupMember; readonly desired: GroupMember } | undefined {
     const { self, identity } = this.#options;
     const listed = config?.members.find(({ nodeId }) => nodeId === identity.nodeId);
     if (config === undefined || listed === undefined || config.deleted) {
       return undefined;
     }
-    const present: GroupMember = { ...listed, ...self(), name: freeName(config, listed, identity.nodeName) };
-    const mustReportName = present.name !== identity.nodeName && !this.#reportedNames.has(config.database);
-    return mustReportName || JSON.stringify(present) !== JSON.stringify(listed) ? { listed, present } : undefined;
+    const desired: GroupMember = { ...listed, ...self(), name: freeName(config, listed, identity.nodeName) };
+    const mustReportName = desired.name !== identity.nodeName && !this.#reportedNameConflicts.has(config.database);
+    return mustReportName || JSON.stringify(desired) !== JSON.stringify(listed) ? { listed, desired } : undefined;
   }
 
   /** Publishes this node's address in the group, unless another node uses the same id. */
   async #publishAddress(store: GroupStore, state: GroupState): Promise<void> {
     const { identity, peers, runtime, exclude } = this.#options;
     const { config } = state;
-    const { listed, present } = this.#outdatedSelf(state) ?? {};
-    if (config === undefined || listed === undefined || present === undefined) {
+    const { listed, desired } = this.#outdatedOwnEntry(state) ?? {};
+    if (config === undefined || listed === undefined || desired === undefined) {
       return;
     }
     const { database } = config;
-    if (present.name !== identity.nodeName && !this.#reportedNames.has(database)) {
-      this.#reportedNames.add(database);
-      const message = `another member is already named ${identity.nodeName}; in this group, this node keeps the name ${present.name}`;
+    if (desired.name !== identity.nodeName && !this.#reportedNameConflicts.has(database)) {
+      this.#reportedNameConflicts.add(database);
+      const message = `another member is already named ${identity.nodeName}; in this group, this node keeps the name ${desired.name}`;
       runtime.logger.warn({ database }, message);
     }
-    const refusal = await nodeIdInUse(peers, database, listed, present);
+    const refusal = await nodeIdInUse(peers, database, listed, desired);
     if (refusal !== undefined) {
       return await exclude(database, refusal);
     }
-    if (JSON.stringify(present) !== JSON.stringify(listed) && !(await store.amendMember(state, listed, present))) {
+    if (JSON.stringify(desired) !== JSON.stringify(listed) && !(await store.amendMember(state, listed, desired))) {
       runtime.logger.info(
         { database },
         'the group changed at the same time; publishing the address of this node again',
@@ -280,7 +286,7 @@ export class OwnGroups implements Disposable {
   }
 
   /** Copies the database as a learner. Returns whether this node can take part in the group. */
-  async #copy(config: GroupConfig, leaderId: string | undefined): Promise<boolean> {
+  async #startCopy(config: GroupConfig, leaderId: string | undefined): Promise<boolean> {
     const { database: name, members } = config;
     const { exclude } = this.#options;
     const primary = members.find(({ nodeId }) => nodeId === leaderId) ?? members[0];
@@ -300,7 +306,7 @@ export class OwnGroups implements Disposable {
     this.#awaitingRetry.add(name);
     this.#schedule.within(retryMs, () => {
       for (const failed of this.#awaitingRetry) {
-        this.#due.background.add(failed);
+        this.#pendingChecks.background.add(failed);
       }
       this.#awaitingRetry.clear();
       this.#startChecks();

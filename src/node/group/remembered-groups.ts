@@ -1,4 +1,7 @@
-/** The last configuration of each group, kept in a node's folder. `quorate cluster recover` needs it when all data of etcd is unusable. */
+/**
+ * Keeps the last configuration of each failover group in the node's data folder. The groups normally live in etcd; `quorate cluster
+ * recover` creates them again from this file when all data of etcd is unusable.
+ */
 import path from 'node:path';
 import * as v from 'valibot';
 import { configSchema, type GroupConfig } from '../../cluster/interface.ts';
@@ -6,7 +9,7 @@ import { asQuorateError } from '../../errors/interface.ts';
 import { OptionalFile, type Runtime, Schedule } from '../../runtime/interface.ts';
 
 /** Milliseconds for which changes are collected: the file has all groups, and thousands of them can change in a row. */
-const saveMs = 5_000;
+const saveDelayMs = 5_000;
 
 function fileOf(directory: string): string {
   return path.join(directory, 'groups.json');
@@ -40,12 +43,12 @@ export class RememberedGroups implements Disposable {
 
   /** @param config undefined: the group has ended */
   set(database: string, config: GroupConfig | undefined): void {
-    const present = config?.deleted ? undefined : config;
+    const liveConfig = config?.deleted ? undefined : config;
     // Comparing by identity is enough: the map parses each configuration once, so a heartbeat yields the same object.
-    if (present !== this.#configs.get(database)) {
-      present === undefined ? this.#configs.delete(database) : this.#configs.set(database, present);
+    if (liveConfig !== this.#configs.get(database)) {
+      liveConfig === undefined ? this.#configs.delete(database) : this.#configs.set(database, liveConfig);
       this.#hasChanged = true;
-      this.#schedule.within(saveMs, () => this.#save());
+      this.#schedule.within(saveDelayMs, () => this.#save());
     }
   }
 
@@ -56,7 +59,7 @@ export class RememberedGroups implements Disposable {
       this.#hasChanged = false;
     } catch (error) {
       logger.warn({ error: asQuorateError(error).message }, 'cannot save the last groups');
-      this.#schedule.within(saveMs, () => this.#save());
+      this.#schedule.within(saveDelayMs, () => this.#save());
     }
   }
 

@@ -1,3 +1,4 @@
+/** Tells the operator when the primary of a failover group changes, by a shell command, a webhook or a listener in this process. */
 import { spawn } from 'node:child_process';
 import process from 'node:process';
 import { isoTime, type Logger, type Runtime } from '../../runtime/interface.ts';
@@ -33,8 +34,8 @@ export class RoleHooks {
   readonly #options: RoleHooksOptions;
   readonly #queue: { readonly event: RoleEvent; readonly at: string }[] = [];
   #isRunning = false;
-  #dropped = 0;
-  #failed = 0;
+  #droppedEvents = 0;
+  #failedHooks = 0;
 
   constructor(options: RoleHooksOptions) {
     this.#options = options;
@@ -42,7 +43,12 @@ export class RoleHooks {
 
   /** Number of queued events, dropped events and failed hooks. */
   counts(): { readonly waiting: number; readonly limit: number; readonly dropped: number; readonly failed: number } {
-    return { waiting: this.#queue.length, limit: maxQueuedEvents, dropped: this.#dropped, failed: this.#failed };
+    return {
+      waiting: this.#queue.length,
+      limit: maxQueuedEvents,
+      dropped: this.#droppedEvents,
+      failed: this.#failedHooks,
+    };
   }
 
   notify(event: RoleEvent): void {
@@ -54,7 +60,7 @@ export class RoleHooks {
     this.#queue.push({ event, at: isoTime(runtime.clock.nowMs()) });
     if (this.#queue.length > maxQueuedEvents) {
       this.#queue.shift();
-      this.#dropped += 1;
+      this.#droppedEvents += 1;
     }
     void this.#drain();
   }
@@ -67,18 +73,18 @@ export class RoleHooks {
     for (let next = this.#queue.shift(); next !== undefined; next = this.#queue.shift()) {
       const { event, at } = next;
       await Promise.all([
-        this.#attempt('command', () => this.#runCommand(event, at)),
-        this.#attempt('webhook', () => this.#post(event, at)),
+        this.#runHook('command', () => this.#runCommand(event, at)),
+        this.#runHook('webhook', () => this.#postWebhook(event, at)),
       ]);
     }
     this.#isRunning = false;
   }
 
-  async #attempt(hook: string, action: () => Promise<void>): Promise<void> {
+  async #runHook(hook: string, action: () => Promise<void>): Promise<void> {
     try {
       await action();
     } catch (error) {
-      this.#failed += 1;
+      this.#failedHooks += 1;
       const logger: Logger = this.#options.runtime.logger;
       logger.warn({ hook, error: (error as Error).message }, 'a role change hook failed');
     }
@@ -102,7 +108,7 @@ export class RoleHooks {
       const child = spawn(command, {
         shell: true,
         stdio: 'ignore',
-        env: { ...ownEnvironment(), ...variables },
+        env: { ...environmentForHook(), ...variables },
         timeout: hookTimeoutMs,
       });
       child.once('error', reject);
@@ -112,7 +118,7 @@ export class RoleHooks {
     });
   }
 
-  async #post(event: RoleEvent, at: string): Promise<void> {
+  async #postWebhook(event: RoleEvent, at: string): Promise<void> {
     const { webhook, nodeName } = this.#options;
     if (webhook === undefined) {
       return;
@@ -133,6 +139,6 @@ export class RoleHooks {
 }
 
 /** Excludes this server's own options, which may contain secrets. */
-function ownEnvironment(): Record<string, string | undefined> {
+function environmentForHook(): Record<string, string | undefined> {
   return Object.fromEntries(Object.entries(process.env).filter(([name]) => !name.startsWith('QUORATE_')));
 }

@@ -2,10 +2,13 @@
  * Detects that a node was started from an old copy of its folder, such as a disk image, before it votes in any group.
  *
  * Such a node has forgotten promises and acknowledgements. Together with a member that lags, it could elect a primary that lacks writes
- * which it has acknowledged itself (I1, I5). Its own files cannot reveal this, because they were all rolled back together. So the node
- * increments a counter periodically, first in its folder and then in the coordinator. A folder whose counter is behind the coordinator's
- * was rolled back, and its node becomes a learner in all groups until it has caught up. A coordinator that was rolled back is behind the
- * folders, which needs no action here.
+ * which it has acknowledged itself, or follow a lower term than it has promised. Neither may happen (I1, I5). Its own files cannot reveal
+ * this, because they were all rolled back together. So the node increments a counter periodically, first in its folder and then in the
+ * coordinator. A folder whose counter is behind the coordinator's was rolled back, and its node becomes a learner in all groups until it
+ * has caught up. A coordinator that was rolled back is behind the folders, which needs no action here.
+ *
+ * A promise is a durable vote for a term, a learner is a member of a failover group without a vote, and the coordinator is the etcd that
+ * records the groups.
  */
 import path from 'node:path';
 import * as v from 'valibot';
@@ -14,7 +17,7 @@ import { asQuorateError } from '../../errors/interface.ts';
 import { OptionalFile, type Runtime, Schedule } from '../../runtime/interface.ts';
 
 /** Milliseconds between two increments. A rollback to a copy that was taken since the last increment is not detected. */
-const advanceMs = 10_000;
+const incrementIntervalMs = 10_000;
 
 /** Milliseconds between attempts while the coordinator is unavailable. */
 const retryMs = 200;
@@ -58,12 +61,12 @@ export class RollbackGuard implements Disposable {
 
   /** Checks the folder as soon as the coordinator answers, and then calls `onChecked`. */
   start(onChecked: () => void): void {
-    this.#check().then(
+    this.#checkForRollback().then(
       (isOriginal) => {
         if (!this.#schedule.hasEnded) {
           this.#mayVote = true;
           onChecked();
-          void (isOriginal ? this.#keepAdvancing() : undefined);
+          void (isOriginal ? this.#keepIncrementing() : undefined);
         }
       },
       (error: unknown) => {
@@ -77,22 +80,22 @@ export class RollbackGuard implements Disposable {
    * Withdraws this node's votes if its folder was rolled back; returns false for a duplicate node. The local counter catches up only after
    * all votes are withdrawn, so a crash in between repeats the withdrawal.
    */
-  async #check(): Promise<boolean> {
+  async #checkForRollback(): Promise<boolean> {
     const { coordinator, nodeId, runtime, isDuplicateNode } = this.#options;
-    const published = Number((await coordinator.get(this.#key))?.value ?? 0);
+    const publishedCounter = Number((await coordinator.get(this.#key))?.value ?? 0);
     if (await isDuplicateNode()) {
       return false;
     }
-    if (published > this.#counter) {
+    if (publishedCounter > this.#counter) {
       const { length: groups } = await withdrawVotes(coordinator, nodeId);
       const message = 'the folder of this node is an old copy; it votes again in each group when it has caught up';
       runtime.logger.warn({ groups }, message);
-      this.#counter = published;
+      this.#counter = publishedCounter;
     }
     return true;
   }
 
-  async #keepAdvancing(): Promise<void> {
+  async #keepIncrementing(): Promise<void> {
     const { coordinator, runtime } = this.#options;
     do {
       try {
@@ -103,7 +106,7 @@ export class RollbackGuard implements Disposable {
         // A full disk and a missing coordinator are reported elsewhere.
         runtime.logger.debug({ error: asQuorateError(error).message }, 'cannot publish the progress of this node');
       }
-    } while (await this.#schedule.pause(advanceMs));
+    } while (await this.#schedule.pause(incrementIntervalMs));
   }
 
   [Symbol.dispose](): void {

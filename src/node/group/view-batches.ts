@@ -1,3 +1,7 @@
+/**
+ * Batches the requests for another node's views of its failover groups. A view is that node's role and log position in one group, and the
+ * primary that it knows.
+ */
 import type { NodeContact } from '../../cluster/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import type { MemberView } from '../../proto/interface.ts';
@@ -14,7 +18,7 @@ interface Batch {
 export class ViewBatches {
   readonly #send: (node: NodeContact, databases: string[]) => Promise<MemberView[]>;
   /** The batches that are not sent yet, by node and address. */
-  readonly #pending = new Map<string, Batch>();
+  readonly #unsentBatches = new Map<string, Batch>();
 
   constructor(send: (node: NodeContact, databases: string[]) => Promise<MemberView[]>) {
     this.#send = send;
@@ -33,17 +37,17 @@ export class ViewBatches {
 
   #batchFor(node: NodeContact): Batch {
     const key = `${node.nodeId} ${node.host} ${node.port}`;
-    const known = this.#pending.get(key);
-    if (known !== undefined && known.databases.length < maxViews) {
-      return known;
+    const openBatch = this.#unsentBatches.get(key);
+    if (openBatch !== undefined && openBatch.databases.length < maxViews) {
+      return openBatch;
     }
     const databases: string[] = [];
     const send = () => {
-      this.#pending.delete(key);
+      this.#unsentBatches.delete(key);
       return this.#send(node, databases);
     };
     const batch = { databases, views: Promise.resolve().then(send) };
-    this.#pending.set(key, batch);
+    this.#unsentBatches.set(key, batch);
     return batch;
   }
 }

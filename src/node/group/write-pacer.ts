@@ -14,16 +14,16 @@ import { type Runtime, Schedule } from '../../runtime/interface.ts';
 
 const tickMs = 10;
 
-/** Thresholds for the delay of the timer in milliseconds: up to `good`, the limit on writes grows; beyond `bad`, it shrinks. */
-const lateMs = { good: 30, bad: 80 } as const;
+/** Thresholds for the delay of the timer in milliseconds: up to `growUpTo`, the limit on writes grows; beyond `shrinkAbove`, it shrinks. */
+const timerDelayMs = { growUpTo: 30, shrinkAbove: 80 } as const;
 
 /** Limits of the number of writes that start between two ticks. */
 const writesPerTick = { min: 4, max: 100_000 } as const;
 
-const growth = 1.1;
+const limitGrowthFactor = 1.1;
 
 /** When writes have had to wait for `afterMs` without a break, those that have waited longer than `maxWaitMs` are refused. */
-const shedding = { afterMs: 20_000, maxWaitMs: 1_000 } as const;
+const loadShedding = { afterMs: 20_000, maxWaitMs: 1_000 } as const;
 
 interface WaitingWrite {
   /** By the monotonic clock. */
@@ -36,12 +36,12 @@ interface WaitingWrite {
 export class WritePacer {
   readonly #runtime: Pick<Runtime, 'clock' | 'timers'>;
   readonly #schedule: Schedule;
-  readonly #waiting: WaitingWrite[] = [];
+  readonly #waitingWrites: WaitingWrite[] = [];
   /** When the queue was last empty, by the monotonic clock. */
-  #emptyAtMs = 0;
-  #limit: number = writesPerTick.max;
+  #queueEmptyAtMs = 0;
+  #writesPerTickLimit: number = writesPerTick.max;
   /** Writes that have started since the last tick. */
-  #started = 0;
+  #startedThisTick = 0;
 
   constructor(runtime: Pick<Runtime, 'clock' | 'timers'>) {
     this.#runtime = runtime;
@@ -50,7 +50,7 @@ export class WritePacer {
 
   /** Starts a write at once, or queues it if the limit of this tick is reached. @throws QuorateError OVERLOADED */
   run<T>(start: () => Promise<T>): Promise<T> {
-    if (this.#started >= this.#limit) {
+    if (this.#startedThisTick >= this.#writesPerTickLimit) {
       return this.#enqueue().then(start);
     }
     this.#countStart();
@@ -59,41 +59,41 @@ export class WritePacer {
 
   #enqueue(): Promise<void> {
     const sinceMs = this.#runtime.clock.monotonicMs();
-    if (this.#waiting.length === 0) {
-      this.#emptyAtMs = sinceMs;
+    if (this.#waitingWrites.length === 0) {
+      this.#queueEmptyAtMs = sinceMs;
     }
-    return new Promise((start, refuse) => this.#waiting.push({ sinceMs, start, refuse }));
+    return new Promise((start, refuse) => this.#waitingWrites.push({ sinceMs, start, refuse }));
   }
 
   #countStart(): void {
-    this.#started += 1;
-    if (this.#started === 1) {
+    this.#startedThisTick += 1;
+    if (this.#startedThisTick === 1) {
       const dueMs = this.#runtime.clock.monotonicMs() + tickMs;
       this.#schedule.after(tickMs, () => this.#tick(this.#runtime.clock.monotonicMs() - dueMs));
     }
   }
 
   #tick(delayMs: number): void {
-    if (delayMs > lateMs.bad) {
-      this.#limit = Math.max(writesPerTick.min, Math.floor(this.#started / 2));
-    } else if (delayMs <= lateMs.good) {
-      this.#limit = Math.min(writesPerTick.max, Math.ceil(this.#limit * growth));
+    if (delayMs > timerDelayMs.shrinkAbove) {
+      this.#writesPerTickLimit = Math.max(writesPerTick.min, Math.floor(this.#startedThisTick / 2));
+    } else if (delayMs <= timerDelayMs.growUpTo) {
+      this.#writesPerTickLimit = Math.min(writesPerTick.max, Math.ceil(this.#writesPerTickLimit * limitGrowthFactor));
     }
-    this.#started = 0;
-    this.#shed();
-    for (const { start } of this.#waiting.splice(0, this.#limit)) {
+    this.#startedThisTick = 0;
+    this.#shedLoad();
+    for (const { start } of this.#waitingWrites.splice(0, this.#writesPerTickLimit)) {
       this.#countStart();
       start();
     }
   }
 
-  #shed(): void {
+  #shedLoad(): void {
     const nowMs = this.#runtime.clock.monotonicMs();
-    if (nowMs - this.#emptyAtMs < shedding.afterMs) {
+    if (nowMs - this.#queueEmptyAtMs < loadShedding.afterMs) {
       return;
     }
-    const firstKept = this.#waiting.findIndex(({ sinceMs }) => nowMs - sinceMs <= shedding.maxWaitMs);
-    const refused = this.#waiting.splice(0, firstKept < 0 ? this.#waiting.length : firstKept);
+    const firstKept = this.#waitingWrites.findIndex(({ sinceMs }) => nowMs - sinceMs <= loadShedding.maxWaitMs);
+    const refused = this.#waitingWrites.splice(0, firstKept < 0 ? this.#waitingWrites.length : firstKept);
     if (refused.length > 0) {
       const error = new QuorateError(
         'OVERLOADED',

@@ -11,7 +11,7 @@ export function groupsService({ node }: RpcContext): Methods<GroupsServer> {
     join: {
       may,
       audit: 'group.join',
-      run: (request, { identity }) => node.requireGroups().join(request, identity.isSysadmin),
+      run: (request, { identity }) => node.requireGroups().join(request, { isSysadmin: identity.isSysadmin }),
     },
     leave: {
       may,
@@ -35,7 +35,7 @@ export function groupsService({ node }: RpcContext): Methods<GroupsServer> {
     switchover: {
       may,
       audit: 'group.switchover',
-      run: ({ database, to, dryRun }) => node.requireGroups().commands.switchOver(database, to, dryRun),
+      run: ({ database, to, dryRun }) => node.requireGroups().commands.switchOver(database, { to, dryRun }),
     },
     failover: {
       may,

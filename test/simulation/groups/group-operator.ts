@@ -102,7 +102,7 @@ export class GroupOperator {
   async #switchOver(): Promise<void> {
     const node = this.#pickNode();
     const to = this.#pickOther(node)?.name ?? '';
-    const run = ({ commands }: Groups) => commands.switchOver(this.#plan.name, to, false);
+    const run = ({ commands }: Groups) => commands.switchOver(this.#plan.name, { to, dryRun: false });
     this.switchovers += Number(await this.#ask(node, `a switchover to ${to}`, run));
   }
 
@@ -133,7 +133,9 @@ export class GroupOperator {
   }
 
   #join(self: wire.GroupMember): Promise<boolean> {
-    return this.#ask(self.name, 'joining', (groups) => groups.join({ database: this.#plan.name, self }, true));
+    return this.#ask(self.name, 'joining', (groups) =>
+      groups.join({ database: this.#plan.name, self }, { isSysadmin: true }),
+    );
   }
 
   #askForChange(node: string, change: Change): Promise<boolean> {
