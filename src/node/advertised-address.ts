@@ -1,3 +1,4 @@
+/** Determines the address under which other nodes and clients reach this node, which can differ from the address that it listens on. */
 import { createSocket } from 'node:dgram';
 import { isIPv6 } from 'node:net';
 import { etcdAddresses } from '../cluster/interface.ts';
@@ -16,8 +17,8 @@ export async function advertisedAddress(
   host: string,
   settings: ClusterSettings | undefined,
 ): Promise<string | undefined> {
-  const isEverywhere = host === '0.0.0.0' || host === '::';
-  if (settings?.advertiseAddress !== undefined || settings?.coordinator !== 'etcd' || !isEverywhere) {
+  const listensOnAllAddresses = host === '0.0.0.0' || host === '::';
+  if (settings?.advertiseAddress !== undefined || settings?.coordinator !== 'etcd' || !listensOnAllAddresses) {
     return settings?.advertiseAddress;
   }
   for (const etcd of etcdAddresses(settings)) {
@@ -45,8 +46,11 @@ async function sourceAddress(host: string): Promise<string> {
   }
 }
 
-/** HTTP address of a node for clients. @param advertised replaces the host that it listens on */
-export function httpUrlOf({ host, port }: NodeAddress, advertised: string | undefined, isSecure: boolean): string {
-  const name = advertised ?? host;
+/** HTTP address of a node for clients. `advertisedHost` replaces the host that the node listens on. */
+export function httpUrlOf(
+  { host, port }: NodeAddress,
+  { advertisedHost, isSecure }: { readonly advertisedHost: string | undefined; readonly isSecure: boolean },
+): string {
+  const name = advertisedHost ?? host;
   return `${isSecure ? 'https' : 'http'}://${name.includes(':') ? `[${name}]` : name}:${port}`;
 }

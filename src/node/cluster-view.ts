@@ -1,3 +1,8 @@
+/**
+ * Tells clients which nodes have a database and which of them is the primary, so that they can route their requests. A database in a
+ * failover group (copies that elect a primary) is described by the configuration of that group, any other by its replication links. A
+ * member is here any node that has the database under the same name.
+ */
 import type { MemberView } from '../client/interface.ts';
 import type { GroupMember, Membership } from '../cluster/interface.ts';
 import { nodeIdOf, replicaIdOf } from '../database/interface.ts';
@@ -65,14 +70,14 @@ interface CachedStatus {
   readonly isReachable: boolean;
 }
 
-const nothingKnown: CachedStatus = { status: undefined, askedAtMs: -Infinity, isReachable: false };
+const emptyCacheEntry: CachedStatus = { status: undefined, askedAtMs: -Infinity, isReachable: false };
 
 /** Cluster view for databases without a group: a primary knows its connected replicas, and a replica asks its upstream. */
 export class StandaloneView implements ClusterView {
   readonly #options: StandaloneViewOptions;
   /** By database; deleted databases are removed. */
   readonly #cache = new Map<string, CachedStatus>();
-  readonly #inFlight = new Map<string, Promise<void>>();
+  readonly #refreshesInFlight = new Map<string, Promise<void>>();
 
   constructor(options: StandaloneViewOptions) {
     this.#options = options;
@@ -84,19 +89,21 @@ export class StandaloneView implements ClusterView {
     const { role, replication } = databases.get(name).settings ?? {};
     const { database: upstreamName = name } = replication?.upstream ?? {};
     const standsForPrimary = role === 'replica' && upstreamName !== name;
-    const cached = role === 'replica' && !standsForPrimary ? await this.#upstreamStatus(name) : nothingKnown;
-    const own = status(name);
-    const views = cached.status === undefined ? [own] : [own, cached.status];
-    const best = views.reduce((a, b) => (termOf(b) >= termOf(a) ? b : a));
+    const cached = role === 'replica' && !standsForPrimary ? await this.#upstreamStatus(name) : emptyCacheEntry;
+    const localStatus = status(name);
+    const views = cached.status === undefined ? [localStatus] : [localStatus, cached.status];
+    const newestView = views.reduce((a, b) => (termOf(b) >= termOf(a) ? b : a));
     return {
       database: name,
-      databaseId: own.databases[0]?.databaseId.toString('hex') ?? '',
-      nodeId: own.nodeId,
-      term: termOf(best),
-      primary: best.databases[0]?.role === 'primary' ? best.nodeId : null,
+      databaseId: localStatus.databases[0]?.databaseId.toString('hex') ?? '',
+      nodeId: localStatus.nodeId,
+      term: termOf(newestView),
+      primary: newestView.databases[0]?.role === 'primary' ? newestView.nodeId : null,
       standsForPrimary,
       asOfMs: Math.floor(runtime.clock.nowMs()),
-      members: membersOf(own, cached).map((member) => (member.nodeId === own.nodeId ? { ...member, zone } : member)),
+      members: membersOf(localStatus, cached).map((member) =>
+        member.nodeId === localStatus.nodeId ? { ...member, zone } : member,
+      ),
     };
   }
 
@@ -112,15 +119,15 @@ export class StandaloneView implements ClusterView {
 
   async #upstreamStatus(name: string): Promise<CachedStatus> {
     const { clock, timers } = this.#options.runtime;
-    const known = this.#cache.get(name) ?? nothingKnown;
+    const known = this.#cache.get(name) ?? emptyCacheEntry;
     if (clock.monotonicMs() - known.askedAtMs < cacheTtlMs) {
       return known;
     }
-    const asking = this.#inFlight.get(name) ?? this.#refresh(name, known);
+    const refreshing = this.#refreshesInFlight.get(name) ?? this.#refresh(name, known);
     const stop = new AbortController();
-    await Promise.race([asking, timers.sleep(upstreamWaitMs, stop.signal).catch(() => {})]);
+    await Promise.race([refreshing, timers.sleep(upstreamWaitMs, stop.signal).catch(() => {})]);
     stop.abort();
-    return this.#cache.get(name) ?? nothingKnown;
+    return this.#cache.get(name) ?? emptyCacheEntry;
   }
 
   #refresh(name: string, known: CachedStatus): Promise<void> {
@@ -130,14 +137,16 @@ export class StandaloneView implements ClusterView {
     const ask = async () => {
       const database = databases.get(name);
       const { settings = database.require().settings } = database;
-      const status = await upstreams.use({ name, settings }, (client: NodeClient, there) => client.status(there));
+      const status = await upstreams.use({ name, settings }, (client: NodeClient, upstreamName) =>
+        client.status(upstreamName),
+      );
       store({ status, isReachable: true });
     };
-    const asking = ask()
+    const refreshing = ask()
       .catch(() => void store({ status: known.status, isReachable: false }))
-      .finally(() => this.#inFlight.delete(name));
-    this.#inFlight.set(name, asking);
-    return asking;
+      .finally(() => this.#refreshesInFlight.delete(name));
+    this.#refreshesInFlight.set(name, refreshing);
+    return refreshing;
   }
 
   #forgetDeleted(): void {
@@ -154,9 +163,13 @@ function termOf({ databases }: StatusResponse): number {
 }
 
 /** A node's own view takes precedence over the views of others. */
-function membersOf(own: StatusResponse, { status, isReachable }: CachedStatus): ClusterMember[] {
+function membersOf(localStatus: StatusResponse, { status, isReachable }: CachedStatus): ClusterMember[] {
   const members = new Map<string, ClusterMember>();
-  for (const [view, reachable] of [[status, isReachable] as const, [own, true] as const]) {
+  const views = [
+    { view: status, reachable: isReachable },
+    { view: localStatus, reachable: true },
+  ];
+  for (const { view, reachable } of views) {
     const [database] = view?.databases ?? [];
     if (view === undefined || database === undefined) {
       continue;
@@ -165,13 +178,13 @@ function membersOf(own: StatusResponse, { status, isReachable }: CachedStatus): 
     for (const member of database.publication === undefined ? attachedMembers(database) : []) {
       members.set(member.nodeId, member);
     }
-    members.set(view.nodeId, selfMember(view, database, { reachable }));
+    members.set(view.nodeId, reportingMember(view, database, { reachable }));
   }
   return [...members.values()];
 }
 
-/** Describes this node as a member. */
-function selfMember(
+/** Describes the node that has reported a status as a member. */
+function reportingMember(
   { nodeId, nodeName, httpUrl }: StatusResponse,
   status: DatabaseStatus,
   { reachable }: { readonly reachable: boolean },
@@ -254,16 +267,16 @@ export class GroupView implements ClusterView {
       // The client may need a primary, which an idle group elects only on first use.
       await wake(name).catch(() => {});
     }
-    const own = status(name);
+    const localStatus = status(name);
     return {
       database: name,
       databaseId: config.databaseId,
-      nodeId: own.nodeId,
+      nodeId: localStatus.nodeId,
       term: leader?.term ?? 0,
       primary: leader?.member.nodeId ?? null,
       standsForPrimary: false,
       asOfMs: Math.floor(runtime.clock.nowMs()),
-      members: config.members.map((member) => memberOf(member, own, leader?.member.nodeId)),
+      members: config.members.map((member) => memberOf(member, localStatus, leader?.member.nodeId)),
     };
   }
 
@@ -274,21 +287,21 @@ export class GroupView implements ClusterView {
 
 function memberOf(
   { nodeId, name, httpUrl, zone, witness, nosync }: GroupMember,
-  own: StatusResponse,
+  localStatus: StatusResponse,
   leaderId: string | undefined,
 ): ClusterMember {
   const role = witness ? 'witness' : nodeId === leaderId ? 'primary' : 'replica';
   const unknown = { state: '', lagMs: null, lagTransactions: null, txId: 0, isSync: false };
   const identity = { nodeId, name, httpUrl, zone, role } as const;
-  const known = knownOf(nodeId, own) ?? unknown;
+  const known = observedMember(nodeId, localStatus) ?? unknown;
   return { ...known, ...identity, isSync: known.isSync && !nosync };
 }
 
 /** This node knows its own state and that of its connected replicas. */
-function knownOf(nodeId: string, own: StatusResponse): ClusterMember | undefined {
-  const [status] = own.databases;
-  if (status === undefined || nodeId === own.nodeId) {
-    return status && selfMember(own, status, { reachable: true });
+function observedMember(nodeId: string, localStatus: StatusResponse): ClusterMember | undefined {
+  const [status] = localStatus.databases;
+  if (status === undefined || nodeId === localStatus.nodeId) {
+    return status && reportingMember(localStatus, status, { reachable: true });
   }
   return attachedMembers(status).find((member) => member.nodeId === nodeId);
 }

@@ -1,3 +1,7 @@
+/**
+ * Keeps a list of the TCP connections of a node, so that they can be listed and closed, and so that the node can tell whether a client
+ * reads its responses.
+ */
 import type { Socket } from 'node:net';
 import type { Clock } from '../runtime/interface.ts';
 
@@ -38,7 +42,7 @@ export class Connections {
   readonly #clock: Clock;
   readonly #byKey = new Map<string, Connection>();
   /** Cache by the socket or session object of a request, because reading its addresses is slow. */
-  readonly #byLayer = new WeakMap<ConnectionEnds, Connection>();
+  readonly #bySocketOrSession = new WeakMap<ConnectionEnds, Connection>();
   #lastId = 0;
 
   constructor(clock: Clock) {
@@ -57,13 +61,13 @@ export class Connections {
 
   /** Records the user of a connection. */
   use(ends: ConnectionEnds, user: string): void {
-    let connection = this.#byLayer.get(ends);
+    let connection = this.#bySocketOrSession.get(ends);
     if (connection === undefined) {
       connection = this.#byKey.get(connectionKey(ends));
       if (connection === undefined) {
         return;
       }
-      this.#byLayer.set(ends, connection);
+      this.#bySocketOrSession.set(ends, connection);
     }
     connection.user = user;
   }

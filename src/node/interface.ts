@@ -1,4 +1,4 @@
-/** Interface of the `node` layer: the databases of a node, its users, and its part in replication groups. */
+/** What the `node` layer exports to the layers above it: the databases of a node, its users, and its part in failover groups. */
 
 export { VisibleActivity } from './activity/visible-activity.ts';
 export { admissionRequest } from './admission/admission.ts';

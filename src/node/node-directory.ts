@@ -1,3 +1,7 @@
+/**
+ * The layout of the data folder of a node: its lock, the identity of the node, one folder for each database, and the markers that make
+ * creating and deleting a database safe against crashes. An idle database is one that was closed because nobody used it.
+ */
 import os from 'node:os';
 import path from 'node:path';
 import * as v from 'valibot';
@@ -16,7 +20,7 @@ import { FileLock } from '../sqlite/interface.ts';
  * The format of the data folder as a whole. Its upgrade steps get the folder's path; files with a version of their own are upgraded
  * separately.
  */
-const dataFolder: StoredFormat<(root: string) => void> = { name: 'data folder', first: 1, steps: [] };
+const dataFolderFormat: StoredFormat<(root: string) => void> = { name: 'data folder', first: 1, steps: [] };
 
 /**
  * Marker file in `work` that says that the `idle` files of databases are valid. Versions without idle databases open all databases without
@@ -65,8 +69,8 @@ export class NodeDirectory implements Disposable {
   readonly #runtime: Runtime;
   readonly #lock: FileLock;
   readonly creations: CreationMarks;
-  #nextWorkName = 1;
-  #free = { bytes: 0, untilMs: Number.NEGATIVE_INFINITY };
+  #nextWorkNumber = 1;
+  #freeSpaceCache = { bytes: 0, untilMs: Number.NEGATIVE_INFINITY };
 
   private constructor(root: string, runtime: Runtime, lock: FileLock) {
     this.#root = root;
@@ -82,15 +86,15 @@ export class NodeDirectory implements Disposable {
   static open(directory: string, runtime: Runtime): NodeDirectory {
     const root = path.resolve(directory);
     runtime.files.makeDirectorySync(root);
-    const opened = new NodeDirectory(root, runtime, FileLock.acquire(path.join(root, 'lock')));
+    const folder = new NodeDirectory(root, runtime, FileLock.acquire(path.join(root, 'lock')));
     try {
-      opened.#upgrade();
-      opened.#emptyWork();
-      runtime.files.makeDirectorySync(opened.#workPath);
-      runtime.files.makeDirectorySync(opened.databasesPath);
-      return opened;
+      folder.#upgrade();
+      folder.#emptyWorkFolder();
+      runtime.files.makeDirectorySync(folder.#workPath);
+      runtime.files.makeDirectorySync(folder.databasesPath);
+      return folder;
     } catch (error) {
-      opened[Symbol.dispose]();
+      folder[Symbol.dispose]();
       throw error;
     }
   }
@@ -101,16 +105,16 @@ export class NodeDirectory implements Disposable {
     const file = path.join(this.#root, 'format');
     const save = (version: number) => files.writeFileAtomicSync(file, Buffer.from(`${version}\n`));
     if (!files.existsSync(this.databasesPath)) {
-      return save(latestVersion(dataFolder));
+      return save(latestVersion(dataFolderFormat));
     }
     const version = files.existsSync(file)
       ? Number(Buffer.from(files.readFileSync(file)).toString())
-      : dataFolder.first;
-    upgradeStored(dataFolder, { version, place: this.#root, target: this.#root, save });
+      : dataFolderFormat.first;
+    upgradeStored(dataFolderFormat, { version, place: this.#root, target: this.#root, save });
   }
 
   /** Removes temporary files but keeps the folder, because a full disk may have no room to create it again. */
-  #emptyWork(): void {
+  #emptyWorkFolder(): void {
     const { files, logger } = this.#runtime;
     try {
       for (const name of files.listSync(this.#workPath).filter((one) => one !== idleMarker)) {
@@ -190,10 +194,10 @@ export class NodeDirectory implements Disposable {
   freeBytes(): number {
     const { files, clock } = this.#runtime;
     const nowMs = clock.monotonicMs();
-    if (nowMs >= this.#free.untilMs) {
-      this.#free = { bytes: files.freeBytesSync(this.databasesPath), untilMs: nowMs + 1_000 };
+    if (nowMs >= this.#freeSpaceCache.untilMs) {
+      this.#freeSpaceCache = { bytes: files.freeBytesSync(this.databasesPath), untilMs: nowMs + 1_000 };
     }
-    return this.#free.bytes;
+    return this.#freeSpaceCache.bytes;
   }
 
   isUnloaded(name: string): boolean {
@@ -228,8 +232,8 @@ export class NodeDirectory implements Disposable {
 
   /** Returns a new path for temporary files; the caller removes them. */
   newWorkPath(): string {
-    const name = String(this.#nextWorkName);
-    this.#nextWorkName += 1;
+    const name = String(this.#nextWorkNumber);
+    this.#nextWorkNumber += 1;
     return path.join(this.#workPath, name);
   }
 
@@ -250,11 +254,11 @@ export class NodeDirectory implements Disposable {
 
   /** Deletes atomically: after a crash, the database exists or not, but is never half deleted. */
   deleteDatabase(name: string): void {
-    const doomed = this.newWorkPath();
-    this.#runtime.files.renameSync(this.databasePath(name), doomed);
+    const trashPath = this.newWorkPath();
+    this.#runtime.files.renameSync(this.databasePath(name), trashPath);
     this.#runtime.files.syncDirectorySync(this.databasesPath);
     this.creations.delete(name);
-    this.#runtime.files.removeSync(doomed);
+    this.#runtime.files.removeSync(trashPath);
   }
 
   /** Removes the remains of a failed creation. */
@@ -271,7 +275,7 @@ export class NodeDirectory implements Disposable {
 export type Creation = 'running' | 'interrupted';
 
 /**
- * Markers on disk for new databases that may still lack their group. After a crash, no user was told that such a database exists, and
+ * Markers on disk for new databases that may still lack their failover group. After a crash, no user was told that such a database exists, and
  * another member may have created one with the same name. So this node keeps it closed until it knows the groups.
  */
 export class CreationMarks {
@@ -302,7 +306,7 @@ export class CreationMarks {
     }
   }
 
-  /** @param name a valid name of a database @throws QuorateError DISK_FULL, IO_ERROR; UNAVAILABLE as `requireDone` does */
+  /** @param name a valid name of a database @throws QuorateError DISK_FULL, IO_ERROR; UNAVAILABLE as `requireNotRunning` does */
   add(name: string): void {
     this.requireDone(name);
     this.#files.makeDirectorySync(this.#directory);

@@ -1,3 +1,7 @@
+/**
+ * The options of a node, and the replication options of a new database. To follow a database is to be its replica; the followed database is
+ * the upstream. `systemdb` is the built-in database that holds the users.
+ */
 import type { CoordinatorSettings } from '../cluster/interface.ts';
 import type {
   backupOptions,
@@ -47,9 +51,9 @@ export interface NodeOptions {
   readonly transactionMode?: 'deferred' | 'immediate' | undefined;
   readonly adminPassword?: string | undefined;
   readonly security: SecurityLimits;
-  /** Replication groups; disabled if absent. */
+  /** Settings for failover groups, the copies of a database that elect a primary; groups are disabled if absent. */
   readonly cluster?: ClusterSettings | undefined;
-  /** Called when the role of this node in a group, or the primary of that, has changed. */
+  /** Called when the role of this node in a failover group has changed, or the group has another primary. */
   readonly onRole?: ((event: RoleEvent) => void) | undefined;
   /** Continuous backups; none if absent. */
   readonly backup?: Partial<BackupOptions> | undefined;
@@ -82,7 +86,7 @@ export interface FollowRequest {
   readonly forwardWrites?: boolean | undefined;
   /** Node id of the followed server if the database is created by following a whole server. */
   readonly followed?: string | undefined;
-  /** Id of the database's group. */
+  /** Id of the database's failover group. */
   readonly group?: string | undefined;
 }
 

@@ -1,3 +1,7 @@
+/**
+ * What the databases of a node get from the node: shared pools, limits and lookups. They depend on these interfaces instead of on `Node`,
+ * which contains them. A group is a failover group: the copies of a database, called members, that elect a primary.
+ */
 import type { CloseRule } from '../cluster/interface.ts';
 import type {
   Database,
@@ -39,9 +43,11 @@ export interface NodeServices {
   /** Run the writers of all databases. */
   readonly threads: DataThreads;
   readonly transport: GrpcReplicationTransport;
+  /** Sends the heartbeats of quiet replication streams to other nodes. */
   readonly heartbeats: CoalescedHeartbeats;
+  /** Limits direct connections, which link the thread of a writer to a replica and bypass the main thread. */
   readonly directBudget: DirectBudget;
-  /** The scrubbers of all replicas on this node. */
+  /** The scrubbers of all replicas on this node, which compare them with their upstreams in the background. */
   readonly scrubbers: Set<Scrubber>;
   /** Limits how many replicas copy a snapshot at the same time. */
   readonly copies: Slots;
@@ -78,7 +84,7 @@ export interface GroupsOfDatabases {
   opened(database: string): void;
   /** Call this when a database was closed, or could not be opened. */
   closed(database: string): void;
-  /** Undefined if this node takes part in no group of the database. */
+  /** How the database may be closed when nobody uses it; undefined if this node takes part in no group of it. */
   closeRule(database: string): CloseRule | undefined;
   /** Whether the database is in a group whose primary sends heartbeats for it alone. */
   hasHeartbeat(database: string): boolean;
@@ -93,13 +99,14 @@ export interface OtherNode {
   readonly upstream: Upstream;
 }
 
+/** A database of this node, as another database of the same node sees it. */
 export interface OtherDatabase {
   /** Undefined while it is not open. */
   readonly opened: Database | undefined;
   /** 16 bytes; undefined if unknown. */
   readonly databaseId: Uint8Array | undefined;
   readonly replicatorStatus: ReplicatorStatus | undefined;
-  /** How often it has rejoined its upstream since this node started. */
+  /** How often it was rewound or copied again to follow its upstream, since this node started. */
   readonly rejoins: number;
   /** Applies new settings. */
   update(change: (current: DatabaseSettings) => DatabaseSettings): Promise<void>;

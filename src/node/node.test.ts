@@ -168,9 +168,9 @@ test('a database is replaced by one restore at a time, and not after it has beco
   await using node = await start(folder(t));
   const { databases } = node;
   const { databaseId } = (await databases.create('shop', primary)).require();
-  const refused = databases.restore('shop', true, async () => {
+  const refused = databases.restore('shop', { replace: true }, async () => {
     await assert.rejects(
-      databases.restore('shop', true, async () => assert.fail('two restores use one folder')),
+      databases.restore('shop', { replace: true }, async () => assert.fail('two restores use one folder')),
       { code: 'OVERLOADED' },
     );
     await databases.change('shop', (_name, current) => ({ ...current, role: 'replica' }));

@@ -62,7 +62,11 @@ import { version, versions } from './version.ts';
 /** Default interval of polling a followed server for new databases, in milliseconds. */
 const defaultDiscoveryIntervalMs = 2_000;
 
-/** A node: the databases of one data folder and the services that they share. The network endpoints are separate. */
+/**
+ * A node: the databases of one data folder and the services that they share. This class builds those parts, and starts and stops them in
+ * the right order; the network endpoints are separate. `systemdb` is the built-in database with the users, and a group is a failover group:
+ * the copies of a database that elect a primary.
+ */
 export class Node implements AsyncDisposable {
   readonly identity: NodeIdentity;
   readonly options: NodeOptions;
@@ -74,7 +78,7 @@ export class Node implements AsyncDisposable {
   readonly activity: Activity;
   readonly series: NodeSeries;
   readonly history: NodeHistory;
-  readonly #problems: LastingProblems;
+  readonly #problemRecorder: LastingProblems;
   readonly threads: DataThreads;
   /** Milliseconds of the monotonic clock. */
   readonly startedAtMs: number;
@@ -102,13 +106,15 @@ export class Node implements AsyncDisposable {
   /** Certificate of its endpoints; undefined for plain text. */
   readonly certificate: ServerCertificate | undefined;
   readonly #directory: NodeDirectory;
-  readonly #isWanted: (name: string) => boolean;
+  /** Whether a database of the followed server matches the patterns of those to replicate. */
+  readonly #shouldFollow: (name: string) => boolean;
   #follower: ServerFollower | undefined;
   #address: NodeAddress | undefined;
   readonly #signal: AbortSignal | undefined;
   #httpAddress: NodeAddress | undefined;
   #groups: Groups | undefined;
   #etcd: ManagedEtcd | undefined;
+  /** Lets other nodes join the cluster; created on first use. */
   #admission: Admission | undefined;
   #isReady = false;
   #isJoining = false;
@@ -126,7 +132,7 @@ export class Node implements AsyncDisposable {
     this.options = options;
     this.runtime = runtime;
     this.#directory = directory;
-    this.#isWanted = namePatterns(options.replication.include, options.replication.exclude);
+    this.#shouldFollow = namePatterns(options.replication.include, options.replication.exclude);
     this.startedAtMs = runtime.clock.monotonicMs();
     this.identity = directory.identity(options.name);
     this.readers = new ReaderPool({
@@ -139,9 +145,9 @@ export class Node implements AsyncDisposable {
       maxPinnedByUser: limits.maxUserReadTransactions,
     });
     this.activity = new Activity(runtime, options.databaseLimits);
-    this.series = new NodeSeries(runtime, () => this.#state());
+    this.series = new NodeSeries(runtime, () => this.#sampleState());
     this.history = new NodeHistory(runtime, directory.historyPath);
-    this.#problems = new LastingProblems(runtime, this.history, () => this.#findProblems());
+    this.#problemRecorder = new LastingProblems(runtime, this.history, () => this.#findProblems());
     this.threads = new DataThreads(runtime, limits.dataThreads);
     this.backups = new NodeBackups(runtime, options.backup, () => this.databases.find(systemDatabaseName));
     this.certificate = openCertificate(runtime, options.tls, certificateNames(options));
@@ -165,7 +171,7 @@ export class Node implements AsyncDisposable {
     this.#upstreamChanges = new ChangesOfUpstreams({ runtime, transport: this.#transport, limits: replicationLimits });
     this.writers = this.#newWriterWatch();
     this.backupPeers = this.#newBackupPeers();
-    this.databases = new DatabaseCatalog(this.#services());
+    this.databases = new DatabaseCatalog(this.#newServices());
     this.backupTester = this.#newBackupTester();
     this.past = new PastStates({
       runtime,
@@ -205,7 +211,7 @@ export class Node implements AsyncDisposable {
   }
 
   /** Samples the node for its time series of the last hour. */
-  #state(): NodeState {
+  #sampleState(): NodeState {
     const lags = [...this.open].map(({ name }) => this.databases.find(name)?.replicatorStatus?.lagMs ?? 0);
     const lagMs = lags.reduce((most, lag) => Math.max(most, lag), 0);
     return { ...this.activity.counts, lagMs, freeDiskBytes: this.#directory.freeBytes() };
@@ -245,7 +251,7 @@ export class Node implements AsyncDisposable {
     });
   }
 
-  #services(): NodeServices {
+  #newServices(): NodeServices {
     const { runtime, options, identity, readers, threads, upstreams, writers, backups, open, waiting, copies } = this;
     return {
       runtime,
@@ -294,7 +300,8 @@ export class Node implements AsyncDisposable {
   /** Address of its HTTP endpoint for clients; undefined without one. */
   get httpUrl(): string | undefined {
     const { advertiseAddress } = this.options.cluster ?? {};
-    return this.#httpAddress && httpUrlOf(this.#httpAddress, advertiseAddress, this.certificate !== undefined);
+    const isSecure = this.certificate !== undefined;
+    return this.#httpAddress && httpUrlOf(this.#httpAddress, { advertisedHost: advertiseAddress, isSecure });
   }
 
   get authenticator(): Authenticator {
@@ -337,9 +344,9 @@ export class Node implements AsyncDisposable {
     await this.backups.check();
     const systemPath = this.#directory.databasePath(systemDatabaseName);
     const settings = this.databases.find(systemDatabaseName)?.settings;
-    const starting = { options, runtime, systemPath, settings, address };
-    await checkReplicationFlags(starting);
-    warnOfUnusedFlags(starting);
+    const startup = { options, runtime, systemPath, settings, address };
+    await checkReplicationFlags(startup);
+    warnOfUnusedFlags(startup);
     this.#isJoining = mustJoin(options, settings);
     if (!this.#isJoining && wasRemoved(options, settings)) {
       runtime.logger.warn(
@@ -348,9 +355,9 @@ export class Node implements AsyncDisposable {
       );
     }
     const isNew = !this.databases.has(systemDatabaseName) && options.replication.enabled === undefined;
-    let unrestored = isNew ? await unrestoredNodeWarnings(this.backups, this.databases) : [];
+    let unrestoredBackupWarnings = isNew ? await unrestoredNodeWarnings(this.backups, this.databases) : [];
     await this.databases.openAll();
-    const builtIn = { options, runtime, databases: this.databases, isWanted: this.#isWanted };
+    const builtIn = { options, runtime, databases: this.databases, isWanted: this.#shouldFollow };
     await ensureBuiltIn(builtIn, systemDatabaseName, systemDatabaseName);
     await ensureBuiltIn(builtIn, defaultDatabaseName, options.replication.database ?? defaultDatabaseName);
     this.#generatedPassword = await this.security.start(this.options.adminPassword);
@@ -358,13 +365,13 @@ export class Node implements AsyncDisposable {
     this.#groups = await this.#openGroups();
     this.#groups?.start();
     if (this.#isJoining) {
-      const isFirst = await joinCluster(this, this.#signal);
-      this.#generatedPassword = isFirst ? this.#generatedPassword : undefined;
+      const isFirstNode = await joinCluster(this, this.#signal);
+      this.#generatedPassword = isFirstNode ? this.#generatedPassword : undefined;
       // A node that joins gets its data from the cluster, so the cluster's backups need no warning.
-      unrestored = isFirst ? unrestored : [];
+      unrestoredBackupWarnings = isFirstNode ? unrestoredBackupWarnings : [];
       this.#isJoining = false;
     }
-    for (const warning of unrestored) {
+    for (const warning of unrestoredBackupWarnings) {
       runtime.logger.warn({}, warning);
     }
     this.backupTester.start();
@@ -446,7 +453,7 @@ export class Node implements AsyncDisposable {
       runtime: this.runtime,
       nodeId: this.identity.nodeId,
       upstream: () => this.#systemUpstream(),
-      isWanted: this.#isWanted,
+      isWanted: this.#shouldFollow,
       intervalMs: discoveryIntervalMs,
       maxIntervalMs: this.options.replicationLimits.backoffMaxMs,
     });
@@ -461,7 +468,7 @@ export class Node implements AsyncDisposable {
 
   /** The groups of this node. @throws QuorateError NOT_IN_GROUP without a coordinator, UNAVAILABLE during startup */
   requireGroups(): Groups {
-    return this.#groups ?? refuseGroups(this.#isReady);
+    return this.#groups ?? throwGroupsUnavailable(this.#isReady);
   }
 
   /** The groups of this node; undefined without a coordinator. */
@@ -553,7 +560,7 @@ export class Node implements AsyncDisposable {
     this.#isReady = false;
     this.writers[Symbol.dispose]();
     this.series[Symbol.dispose]();
-    this.#problems[Symbol.dispose]();
+    this.#problemRecorder[Symbol.dispose]();
     this.open[Symbol.dispose]();
     this.#upstreamChanges[Symbol.dispose]();
     await this.#follower?.[Symbol.asyncDispose]();
@@ -581,11 +588,11 @@ export class Node implements AsyncDisposable {
 
 /** What a certificate that this node makes for itself has to contain, besides the names of its own machine. */
 function certificateNames({ cluster, tls }: NodeOptions): string[] {
-  const others = tls.tlsNames?.split(',').map((name) => name.trim()) ?? [];
-  return [cluster?.advertiseAddress ?? '', ...others].filter((name) => name !== '');
+  const extraNames = tls.tlsNames?.split(',').map((name) => name.trim()) ?? [];
+  return [cluster?.advertiseAddress ?? '', ...extraNames].filter((name) => name !== '');
 }
 
-interface StartingNode {
+interface DatabaseLookup {
   readonly databases: DatabaseCatalog;
   readonly isReady: boolean;
   readonly follower: ServerFollower | undefined;
@@ -602,7 +609,7 @@ function requireReady(isReady: boolean): void {
 }
 
 /** @throws QuorateError NOT_IN_GROUP; UNAVAILABLE if the node is not ready */
-function refuseGroups(isReady: boolean): never {
+function throwGroupsUnavailable(isReady: boolean): never {
   requireReady(isReady);
   throw new QuorateError('NOT_IN_GROUP', 'this server has no coordinator, which groups need', {
     hint: 'Start it with --coordinator and --cluster-secret-file; see docs/failover.md.',
@@ -613,7 +620,7 @@ function refuseGroups(isReady: boolean): never {
  * A database that a client asks for.
  * @throws QuorateError DATABASE_NOT_FOUND; UNAVAILABLE while the node does not know all of its databases
  */
-export function databaseFor({ databases, isReady, follower }: StartingNode, name: string): ManagedDatabase {
+export function databaseFor({ databases, isReady, follower }: DatabaseLookup, name: string): ManagedDatabase {
   if (!databases.has(name)) {
     requireReady(isReady);
     follower?.requireComplete();

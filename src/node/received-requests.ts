@@ -6,7 +6,7 @@ import type { NodeLimits } from './node-options.ts';
  * Requests up to this size in bytes, such as acknowledgements of replicas, are still accepted when large ones have reached the
  * limit.
  */
-const smallBytes = 64 * 1024;
+const maxSmallRequestBytes = 64 * 1024;
 
 /** Accounts for the memory of one request. */
 export interface ReceivedRequest {
@@ -19,27 +19,27 @@ export interface ReceivedRequest {
 /** Limits the memory that a user can take with requests that are incomplete or wait for their answers. */
 export class ReceivedRequests {
   readonly #limits: Pick<NodeLimits, 'maxUserRequestBytes'>;
-  readonly #bytesOf = new Map<string, number>();
+  readonly #bytesByUser = new Map<string, number>();
 
   constructor(limits: Pick<NodeLimits, 'maxUserRequestBytes'>) {
     this.#limits = limits;
   }
 
-  /** Bytes of the user with the most. */
+  /** Bytes in the unanswered requests of the user who has the most. */
   get mostBytes(): number {
-    return [...this.#bytesOf.values()].reduce((most, bytes) => Math.max(most, bytes), 0);
+    return [...this.#bytesByUser.values()].reduce((most, bytes) => Math.max(most, bytes), 0);
   }
 
   begin(user: string): ReceivedRequest {
     let received = 0;
     return {
       add: (bytes) => {
-        this.#check(user, bytes, received + bytes <= smallBytes);
+        this.#requireRoom(user, bytes, received + bytes <= maxSmallRequestBytes ? 'small' : 'large');
         received += bytes;
-        this.#count(user, bytes);
+        this.#addBytes(user, bytes);
       },
       end: () => {
-        this.#count(user, -received);
+        this.#addBytes(user, -received);
         received = 0;
       },
     };
@@ -52,9 +52,9 @@ export class ReceivedRequests {
     return received.end;
   }
 
-  #check(user: string, bytes: number, isSmall: boolean): void {
+  #requireRoom(user: string, bytes: number, requestSize: 'small' | 'large'): void {
     const { maxUserRequestBytes: limitBytes } = this.#limits;
-    if ((this.#bytesOf.get(user) ?? 0) + bytes > limitBytes * (isSmall ? hardFactor : 1)) {
+    if ((this.#bytesByUser.get(user) ?? 0) + bytes > limitBytes * (requestSize === 'small' ? hardFactor : 1)) {
       throw new QuorateError('OVERLOADED', `the unanswered requests of this user exceed ${limitBytes} bytes`, {
         hint: 'Send fewer large requests at once, or raise max-user-request-bytes.',
         details: { limitBytes },
@@ -62,12 +62,12 @@ export class ReceivedRequests {
     }
   }
 
-  #count(user: string, change: number): void {
-    const bytes = (this.#bytesOf.get(user) ?? 0) + change;
+  #addBytes(user: string, deltaBytes: number): void {
+    const bytes = (this.#bytesByUser.get(user) ?? 0) + deltaBytes;
     if (bytes === 0) {
-      this.#bytesOf.delete(user);
+      this.#bytesByUser.delete(user);
     } else {
-      this.#bytesOf.set(user, bytes);
+      this.#bytesByUser.set(user, bytes);
     }
   }
 }

@@ -3,13 +3,13 @@ import type { QuorateError } from '../errors/interface.ts';
 /** Runs actions one at a time, in order, until it is ended. */
 export class SerialQueue {
   #tail: Promise<unknown> = Promise.resolve();
-  #refusal: QuorateError | undefined;
+  #endReason: QuorateError | undefined;
 
   /** @throws the error passed to `end` if the action has not started by then */
   run<T>(action: () => Promise<T>): Promise<T> {
     const result = this.#tail.then(() => {
-      if (this.#refusal !== undefined) {
-        throw this.#refusal;
+      if (this.#endReason !== undefined) {
+        throw this.#endReason;
       }
       return action();
     });
@@ -18,7 +18,7 @@ export class SerialQueue {
   }
 
   /** Rejects waiting and future actions. */
-  end(refusal: QuorateError): void {
-    this.#refusal = refusal;
+  end(reason: QuorateError): void {
+    this.#endReason = reason;
   }
 }

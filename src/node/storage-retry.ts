@@ -1,3 +1,6 @@
+/**
+ * Retries work that has failed on a full or read-only disk, so that a node recovers without a restart once the disk accepts writes again.
+ */
 import { type Runtime, refusesWrites, type Timer } from '../runtime/interface.ts';
 
 /** Interval of retries after a full or read-only disk, in milliseconds. */

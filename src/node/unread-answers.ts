@@ -4,13 +4,13 @@ import { type ConnectionEnds, Connections } from './connections.ts';
 import type { NodeLimits } from './node-options.ts';
 
 /** Interval of the checks, in milliseconds. */
-const intervalMs = 250;
+const checkIntervalMs = 250;
 
 /** Milliseconds without reading after which a peer may be disconnected to free memory. */
 const stallThresholdMs = 2_000;
 
 /** Responses up to this size in bytes are always allowed, so that errors arrive. */
-const smallBytes = 64 * 1024;
+const maxSmallResponseBytes = 64 * 1024;
 
 /** Minimum bytes that count as reading; pings may flow even if the peer reads nothing. */
 const minReadBytes = 4 * 1024;
@@ -19,16 +19,16 @@ const minReadBytes = 4 * 1024;
 export interface Peer {
   /** Whose limit applies: a user, or an address before login. */
   readonly owner: string;
-  /** Grows as the peer reads. Absent for data that waits until the peer asks for it, which has no time limit. */
+  /** Bytes sent so far, which grow as the peer reads. Absent for data that waits until the peer asks for it, which has no time limit. */
   readonly position?: () => number;
   readonly disconnect: () => void;
 }
 
-interface Unread {
+interface UnreadResponse {
   readonly peer: Peer;
   readonly bytes: number;
-  /** Position of the peer when it last made progress. */
-  position: number | undefined;
+  /** The value of `Peer.sentBytes` when the peer last made progress. */
+  sentBytesAtProgress: number | undefined;
   /** Time of the last progress, by the monotonic clock. */
   progressAtMs: number;
 }
@@ -51,11 +51,11 @@ export class UnreadAnswers {
   readonly connections: Connections;
   readonly #runtime: Runtime;
   readonly #limits: UnreadLimits;
-  readonly #unread = new Set<Unread>();
-  readonly #bytesOf = new Map<string, number>();
+  readonly #unread = new Set<UnreadResponse>();
+  readonly #bytesByOwner = new Map<string, number>();
   readonly #owners = new WeakMap<object, string>();
-  #bytes = 0;
-  #disconnected = 0;
+  #totalBytes = 0;
+  #disconnectedCount = 0;
   readonly #schedule: Schedule;
 
   constructor(runtime: Runtime, limits: UnreadLimits) {
@@ -66,8 +66,8 @@ export class UnreadAnswers {
   }
 
   usage(): UnreadUsage {
-    const mostBytes = [...this.#bytesOf.values()].reduce((most, bytes) => Math.max(most, bytes), 0);
-    return { bytes: this.#bytes, mostBytes, disconnected: this.#disconnected };
+    const mostBytes = [...this.#bytesByOwner.values()].reduce((most, bytes) => Math.max(most, bytes), 0);
+    return { bytes: this.#totalBytes, mostBytes, disconnected: this.#disconnectedCount };
   }
 
   /** Records the owner of a request; any object can represent the request. */
@@ -96,7 +96,7 @@ export class UnreadAnswers {
     if (this.#isOverLimit(owner)) {
       throw new QuorateError(
         'OVERLOADED',
-        `${this.#bytesOf.get(owner) ?? 0} bytes of earlier responses are still unread`,
+        `${this.#bytesByOwner.get(owner) ?? 0} bytes of earlier responses are still unread`,
         {
           hint: 'Read them or close their connections; see max-user-unread-bytes.',
         },
@@ -109,17 +109,22 @@ export class UnreadAnswers {
     if (bytes === 0) {
       return () => {};
     }
-    if (bytes > smallBytes && this.#isOverLimit(peer.owner)) {
+    if (bytes > maxSmallResponseBytes && this.#isOverLimit(peer.owner)) {
       this.#evictStalled();
       if (this.#isOverLimit(peer.owner)) {
         this.#disconnect(peer, 'too much unread data');
         return () => {};
       }
     }
-    const unread: Unread = { peer, bytes, position: undefined, progressAtMs: this.#runtime.clock.monotonicMs() };
+    const unread: UnreadResponse = {
+      peer,
+      bytes,
+      sentBytesAtProgress: undefined,
+      progressAtMs: this.#runtime.clock.monotonicMs(),
+    };
     this.#unread.add(unread);
-    this.#count(peer.owner, bytes);
-    this.#schedule.every(intervalMs, () => this.#check());
+    this.#addBytes(peer.owner, bytes);
+    this.#schedule.every(checkIntervalMs, () => this.#checkProgress());
     return () => this.#remove(unread);
   }
 
@@ -136,38 +141,38 @@ export class UnreadAnswers {
   #isOverLimit(owner: string): boolean {
     const { maxUserUnreadBytes, maxUnreadBytes } = this.#limits;
     return (
-      (this.#bytesOf.get(owner) ?? 0) >= maxUserUnreadBytes ||
-      exceedsShare(owner, this.#bytesOf, this.#bytes, maxUnreadBytes)
+      (this.#bytesByOwner.get(owner) ?? 0) >= maxUserUnreadBytes ||
+      exceedsShare(owner, this.#bytesByOwner, this.#totalBytes, maxUnreadBytes)
     );
   }
 
-  #count(owner: string, bytes: number): void {
-    this.#bytes += bytes;
-    const left = (this.#bytesOf.get(owner) ?? 0) + bytes;
-    if (left > 0) {
-      this.#bytesOf.set(owner, left);
+  #addBytes(owner: string, bytes: number): void {
+    this.#totalBytes += bytes;
+    const ownerBytes = (this.#bytesByOwner.get(owner) ?? 0) + bytes;
+    if (ownerBytes > 0) {
+      this.#bytesByOwner.set(owner, ownerBytes);
     } else {
-      this.#bytesOf.delete(owner);
+      this.#bytesByOwner.delete(owner);
     }
   }
 
-  #remove(unread: Unread): void {
+  #remove(unread: UnreadResponse): void {
     if (this.#unread.delete(unread)) {
-      this.#count(unread.peer.owner, -unread.bytes);
+      this.#addBytes(unread.peer.owner, -unread.bytes);
     }
   }
 
   /** Returns whether there is still something to check. */
-  #check(): boolean {
+  #checkProgress(): boolean {
     const nowMs = this.#runtime.clock.monotonicMs();
     for (const unread of this.#unread) {
-      const position = unread.peer.position?.();
-      if (position !== undefined && position - (unread.position ?? position) >= minReadBytes) {
+      const sentBytes = unread.peer.position?.();
+      if (sentBytes !== undefined && sentBytes - (unread.sentBytesAtProgress ?? sentBytes) >= minReadBytes) {
         unread.progressAtMs = nowMs;
-        unread.position = position;
+        unread.sentBytesAtProgress = sentBytes;
       }
-      unread.position ??= position;
-      if (position !== undefined && nowMs - unread.progressAtMs >= this.#limits.unreadTimeoutMs) {
+      unread.sentBytesAtProgress ??= sentBytes;
+      if (sentBytes !== undefined && nowMs - unread.progressAtMs >= this.#limits.unreadTimeoutMs) {
         this.#disconnect(unread.peer, 'the client does not read its responses');
       }
     }
@@ -177,12 +182,12 @@ export class UnreadAnswers {
 
   /** Disconnects the peers that have been stalled the longest, as long as their owners have too much unread data. */
   #evictStalled(): void {
-    if (![...this.#bytesOf.keys()].some((owner) => this.#isOverLimit(owner))) {
+    if (![...this.#bytesByOwner.keys()].some((owner) => this.#isOverLimit(owner))) {
       return;
     }
-    const untilMs = this.#runtime.clock.monotonicMs() - stallThresholdMs;
+    const stalledBeforeMs = this.#runtime.clock.monotonicMs() - stallThresholdMs;
     const stalled = [...this.#unread]
-      .filter(({ progressAtMs }) => progressAtMs <= untilMs)
+      .filter(({ progressAtMs }) => progressAtMs <= stalledBeforeMs)
       .sort((a, b) => a.progressAtMs - b.progressAtMs);
     for (const unread of stalled) {
       if (this.#unread.has(unread) && this.#isOverLimit(unread.peer.owner)) {
@@ -192,7 +197,7 @@ export class UnreadAnswers {
   }
 
   #disconnect(peer: Peer, reason: string): void {
-    this.#disconnected += 1;
+    this.#disconnectedCount += 1;
     this.forget(peer);
     this.#runtime.logger.info({ peer: peer.owner, reason }, 'closed a connection');
     peer.disconnect();

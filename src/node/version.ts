@@ -1,3 +1,4 @@
+/** The versions of Quorate, Node.js and SQLite that this node runs, which it reports in its status and to other nodes. */
 import type { NodeVersions } from '../proto/interface.ts';
 import { sqliteVersion } from '../sqlite/interface.ts';
 

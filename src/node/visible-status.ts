@@ -1,3 +1,4 @@
+/** Filters the status of a node by the permissions of the user who asks for it. */
 import { QuorateError } from '../errors/interface.ts';
 import type { DatabaseStatus, StatusResponse } from '../proto/interface.ts';
 import type { Identity } from './auth/authenticator.ts';
@@ -5,7 +6,7 @@ import type { Node } from './node.ts';
 
 /**
  * Status of the node and of one database or, if the name is empty, of all that the caller may read. Only super-admins see which
- * server is followed, the certificate, and the places of backups.
+ * server is followed, the certificate, and the locations of backups.
  * @throws QuorateError PERMISSION_DENIED, DATABASE_NOT_FOUND
  */
 export function visibleStatus(node: Node, identity: Identity, database = ''): StatusResponse {
@@ -22,11 +23,16 @@ export function visibleStatus(node: Node, identity: Identity, database = ''): St
       `${identity.user} has no read permission for any database on this server`,
     );
   }
-  const shown = identity.isSysadmin ? { following, certificate } : { following: undefined, certificate: undefined };
-  return { ...rest, databases: visible, ...shown };
+  const sysadminFields = identity.isSysadmin
+    ? { following, certificate }
+    : { following: undefined, certificate: undefined };
+  return { ...rest, databases: visible, ...sysadminFields };
 }
 
-/** What others than super-admins see of a database. */
+/**
+ * The status of a database for users who are not super-admins: without the locations of backups, and without the errors and test results
+ * that can reveal them.
+ */
 export function withoutPlaces({ backups, replicator, ...status }: DatabaseStatus): DatabaseStatus {
   const { snapshot } = replicator ?? {};
   return {

@@ -1,3 +1,7 @@
+/**
+ * Runs a long job in a child process and streams its results back. The parent calls `runInWorkProcess`, and the entry file of the child
+ * calls `serveWork`.
+ */
 import { fork } from 'node:child_process';
 import { once } from 'node:events';
 import process from 'node:process';
@@ -63,7 +67,7 @@ export async function* workResults<Result>(
   }
 }
 
-/** Makes this process do the work that `workResults` asks for. */
+/** Makes this process do the work that `runInWorkProcess` asks for. */
 export function serveWork<Request>(work: (request: Request) => AsyncIterable<unknown> | Iterable<unknown>): void {
   // Ctrl-C reaches all processes of a terminal, but the node decides when this one ends.
   process.on('SIGINT', () => {});

@@ -12,7 +12,7 @@ import { TrackedTransaction, type TransactionLimits } from './tracked-transactio
 const idsPerStart = 1_000;
 
 /** Errors of statements that were interrupted. Their time still counts in the statistics. */
-const stoppedCodes: ReadonlySet<ErrorCode> = new Set(['QUERY_TIMEOUT', 'QUERY_TOO_LARGE', 'QUERY_STOPPED']);
+const interruptionCodes: ReadonlySet<ErrorCode> = new Set(['QUERY_TIMEOUT', 'QUERY_TOO_LARGE', 'QUERY_STOPPED']);
 
 /**
  * Tracks the running statements and open transactions of a node's clients, so that they can be listed and stopped. The limits of each
@@ -35,7 +35,7 @@ export class Activity {
     this.#lastId = Math.floor(runtime.random.next() * idsPerStart) * idsPerStart;
   }
 
-  /** Registers running SQL. Call `answered` or `failed` when it ends. */
+  /** Registers running SQL. Call `recordAnswer` or `recordFailure` when it ends. */
   begin(
     source: SqlSource,
     statements: readonly Statement[],
@@ -54,7 +54,7 @@ export class Activity {
 
   failed(running: RunningSql, error: unknown): void {
     this.#statements.delete(running);
-    if (isQuorateError(error) && stoppedCodes.has(error.code)) {
+    if (isQuorateError(error) && interruptionCodes.has(error.code)) {
       this.statistics.stopped(running);
     }
   }
@@ -64,7 +64,7 @@ export class Activity {
     return this.#lastId;
   }
 
-  /** Registers an open transaction. Call its `close` when it ends. */
+  /** Registers an open transaction. Call its `unregister` when it ends. */
   open(source: SqlSource): TrackedTransaction {
     const transaction = new TrackedTransaction({
       id: this.#nextId(),

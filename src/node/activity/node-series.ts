@@ -26,18 +26,18 @@ type Sample = Omit<
  */
 export class NodeSeries implements Disposable {
   readonly #runtime: Pick<Runtime, 'clock' | 'timers' | 'logger'>;
-  readonly #sample: () => NodeState;
+  readonly #sampleNode: () => NodeState;
   readonly #schedule: Schedule;
   readonly #samples: Sample[] = [];
-  #last: Pick<NodeState, 'writes' | 'reads'> & { readonly atMs: number; readonly cpuMs: number };
-  #untilMs = 0;
+  #previousCounters: Pick<NodeState, 'writes' | 'reads'> & { readonly atMs: number; readonly cpuMs: number };
+  #lastSampleAtMs = 0;
 
-  /** @param look measures the node now */
+  /** @param sample measures the node now */
   constructor(runtime: Pick<Runtime, 'clock' | 'timers' | 'logger'>, sample: () => NodeState) {
     this.#runtime = runtime;
-    this.#sample = sample;
+    this.#sampleNode = sample;
     this.#schedule = new Schedule(runtime.timers);
-    this.#last = { writes: 0, reads: 0, atMs: runtime.clock.monotonicMs(), cpuMs: cpuMs() };
+    this.#previousCounters = { writes: 0, reads: 0, atMs: runtime.clock.monotonicMs(), cpuMs: cpuMs() };
     this.#schedule.every(intervalMs, () =>
       tryMeasuring(runtime.logger, 'the load of this node', () => this.#measure()),
     );
@@ -45,36 +45,36 @@ export class NodeSeries implements Disposable {
 
   #measure(): void {
     const { clock } = this.#runtime;
-    const { writes, reads, lagMs, freeDiskBytes } = this.#sample();
+    const { writes, reads, lagMs, freeDiskBytes } = this.#sampleNode();
     const now = { writes, reads, atMs: clock.monotonicMs(), cpuMs: cpuMs() };
-    const last = this.#last;
+    const last = this.#previousCounters;
     const seconds = (now.atMs - last.atMs) / 1_000;
     this.#samples.push({
-      writesPerSecond: rounded((writes - last.writes) / seconds),
-      readsPerSecond: rounded((reads - last.reads) / seconds),
+      writesPerSecond: roundToTenths((writes - last.writes) / seconds),
+      readsPerSecond: roundToTenths((reads - last.reads) / seconds),
       lagMs: Math.round(lagMs),
-      cpuPercent: rounded((now.cpuMs - last.cpuMs) / seconds / 10),
+      cpuPercent: roundToTenths((now.cpuMs - last.cpuMs) / seconds / 10),
       memoryBytes: process.memoryUsage.rss(),
       freeDiskBytes,
     });
     if (this.#samples.length > maxSamples) {
       this.#samples.shift();
     }
-    this.#last = now;
-    this.#untilMs = Math.round(clock.nowMs());
+    this.#previousCounters = now;
+    this.#lastSampleAtMs = Math.round(clock.nowMs());
   }
 
   read(): SeriesResponse {
-    const of = (name: keyof Sample) => this.#samples.map((sample) => sample[name]);
+    const seriesOf = (name: keyof Sample) => this.#samples.map((sample) => sample[name]);
     return {
-      untilMs: this.#untilMs,
+      untilMs: this.#lastSampleAtMs,
       intervalMs,
-      writesPerSecond: of('writesPerSecond'),
-      readsPerSecond: of('readsPerSecond'),
-      lagMs: of('lagMs'),
-      cpuPercent: of('cpuPercent'),
-      memoryBytes: of('memoryBytes'),
-      freeDiskBytes: of('freeDiskBytes'),
+      writesPerSecond: seriesOf('writesPerSecond'),
+      readsPerSecond: seriesOf('readsPerSecond'),
+      lagMs: seriesOf('lagMs'),
+      cpuPercent: seriesOf('cpuPercent'),
+      memoryBytes: seriesOf('memoryBytes'),
+      freeDiskBytes: seriesOf('freeDiskBytes'),
     };
   }
 
@@ -89,6 +89,6 @@ function cpuMs(): number {
   return (user + system) / 1_000;
 }
 
-function rounded(value: number): number {
+function roundToTenths(value: number): number {
   return Math.round(value * 10) / 10;
 }

@@ -1,3 +1,7 @@
+/**
+ * Describes SQL that is running for a client, so that users can list it and interrupt it. Only reads can be interrupted; they run in
+ * separate reader processes.
+ */
 import type { StopRead } from '../../database/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import type { Statement } from '../../sqlite/interface.ts';

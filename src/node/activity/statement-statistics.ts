@@ -8,8 +8,8 @@ import type { RunningSql, SqlSource } from './running-sql.ts';
 const maxEntries = 2_000;
 
 /** Limits of the cache of normalized statements: number of texts, and their total length. Beyond either, the cache is cleared. */
-const maxTexts = 5_000;
-const maxTextsLength = 4 * 1024 * 1024;
+const maxCachedTexts = 5_000;
+const maxCachedCharacters = 4 * 1024 * 1024;
 
 /** Only this many characters of a statement are used as its cache key. */
 const maxKeyLength = 16 * 1024;
@@ -21,7 +21,7 @@ const bucketCount = 27 * bucketsPerDoubling;
 /**
  * Matches most literals, for a cheap cache key. It need not be exact, as long as texts with the same key normalize to the same statement.
  */
-const literal = /'[^']*'|\b\d+(?:\.\d+)?\b/g;
+const literalPattern = /'[^']*'|\b\d+(?:\.\d+)?\b/g;
 
 /** What a normalized statement of one user on one database has cost. */
 class Entry implements StatementCost {
@@ -52,12 +52,12 @@ class Entry implements StatementCost {
   }
 
   get p99Ms(): number {
-    let left = Math.ceil(this.count * 0.99);
+    let remainingCount = Math.ceil(this.count * 0.99);
     const bucket = this.#buckets.findIndex((count) => {
-      left -= count;
-      return left <= 0;
+      remainingCount -= count;
+      return remainingCount <= 0;
     });
-    return Math.min(this.maxMs, endOf(bucket) / 1_000);
+    return Math.min(this.maxMs, bucketEndMicroseconds(bucket) / 1_000);
   }
 }
 
@@ -72,40 +72,43 @@ function bucketOf(microseconds: number): number {
 }
 
 /** Where the next bucket begins, in microseconds. */
-function endOf(bucket: number): number {
+function bucketEndMicroseconds(bucket: number): number {
   const next = bucket + 1;
   const doublings = Math.floor(next / bucketsPerDoubling) + 1;
   return next < bucketsPerDoubling ? next : 2 ** doublings * (1 + (next % bucketsPerDoubling) / bucketsPerDoubling);
 }
 
 /** The entries of a normalized statement, by database and user. */
-interface Shape {
+interface NormalizedStatement {
   readonly sql: string;
   readonly entries: Map<string, Map<string, Entry>>;
-  last: Entry | undefined;
+  lastUsedEntry: Entry | undefined;
 }
 
 type AnsweredSql = Pick<RunningSql, 'source' | 'statements' | 'sinceMs'>;
 
-/** Which statements of a node take the most time, as in `pg_stat_statements` of PostgreSQL, without values. */
+/**
+ * Counts which statements of a node take the most time, as `pg_stat_statements` does in PostgreSQL. Statements are normalized: those that
+ * differ only in their literal values count as one.
+ */
 export class StatementStatistics {
   readonly #clock: Clock;
-  readonly #sinceMs: number;
-  /** Caches the shape of a statement by its text, and by its text without literals, so that few statements must be normalized. */
-  readonly #shapeCache = new Map<string, Shape>();
-  #textsLength = 0;
-  /** All shapes that have entries, by normalized text. */
-  readonly #shapes = new Map<string, Shape>();
-  #size = 0;
+  readonly #countingSinceMs: number;
+  /** Caches the normalized form of a statement by its text, and by its text without literals, so that few statements must be normalized. */
+  readonly #normalizedByText = new Map<string, NormalizedStatement>();
+  #cachedCharacters = 0;
+  /** All normalized statements that have entries, by their text. */
+  readonly #normalizedStatements = new Map<string, NormalizedStatement>();
+  #entryCount = 0;
 
   constructor(clock: Clock) {
     this.#clock = clock;
-    this.#sinceMs = clock.monotonicMs();
+    this.#countingSinceMs = clock.monotonicMs();
   }
 
   /** How long it has counted, in milliseconds. */
   get durationMs(): number {
-    return this.#clock.monotonicMs() - this.#sinceMs;
+    return this.#clock.monotonicMs() - this.#countingSinceMs;
   }
 
   /** Counts answered statements with the time for which they waited. */
@@ -136,94 +139,98 @@ export class StatementStatistics {
   }
 
   #entryOf({ name, identity: { user } }: SqlSource, sql: string): Entry {
-    const shape = this.#shapeOf(sql);
-    const { last } = shape;
-    if (last !== undefined && last.database === name && last.user === user) {
-      return last;
+    const normalizedStatement = this.#lookUpNormalized(sql);
+    const { lastUsedEntry } = normalizedStatement;
+    if (lastUsedEntry !== undefined && lastUsedEntry.database === name && lastUsedEntry.user === user) {
+      return lastUsedEntry;
     }
-    let users = shape.entries.get(name);
+    let users = normalizedStatement.entries.get(name);
     if (users === undefined) {
       users = new Map();
-      shape.entries.set(name, users);
+      normalizedStatement.entries.set(name, users);
     }
     let entry = users.get(user);
     if (entry === undefined) {
-      entry = new Entry(name, user, shape.sql);
+      entry = new Entry(name, user, normalizedStatement.sql);
       users.set(user, entry);
-      this.#size += 1;
-      if (this.#size > maxEntries) {
+      this.#entryCount += 1;
+      if (this.#entryCount > maxEntries) {
         this.#evict(entry);
       }
     }
-    shape.last = entry;
+    normalizedStatement.lastUsedEntry = entry;
     return entry;
   }
 
-  #shapeOf(sql: string): Shape {
+  #lookUpNormalized(sql: string): NormalizedStatement {
     const text = sql.length > maxKeyLength ? sql.slice(0, maxKeyLength) : sql;
-    return this.#shapeCache.get(text) ?? this.#normalize(text, sql);
+    return this.#normalizedByText.get(text) ?? this.#normalize(text, sql);
   }
 
-  #normalize(text: string, sql: string): Shape {
-    const key = text.replace(literal, '?');
-    let shape = this.#shapeCache.get(key);
-    if (shape === undefined) {
+  #normalize(text: string, sql: string): NormalizedStatement {
+    const key = text.replace(literalPattern, '?');
+    let normalizedStatement = this.#normalizedByText.get(key);
+    if (normalizedStatement === undefined) {
       const plain = sqlWithoutValues(sql);
       const normalized = hasDashboardComment(sql) ? withDashboardComment(plain) : plain;
-      shape = this.#shapes.get(normalized) ?? { sql: normalized, entries: new Map(), last: undefined };
-      this.#shapes.set(normalized, shape);
-      this.#cache(key, shape);
+      normalizedStatement = this.#normalizedStatements.get(normalized) ?? {
+        sql: normalized,
+        entries: new Map(),
+        lastUsedEntry: undefined,
+      };
+      this.#normalizedStatements.set(normalized, normalizedStatement);
+      this.#cache(key, normalizedStatement);
     }
-    this.#cache(text, shape);
-    return shape;
+    this.#cache(text, normalizedStatement);
+    return normalizedStatement;
   }
 
-  #cache(text: string, shape: Shape): void {
-    this.#textsLength += text.length;
-    if (this.#shapeCache.size >= maxTexts || this.#textsLength > maxTextsLength) {
-      this.#shapeCache.clear();
-      this.#textsLength = text.length;
+  #cache(text: string, normalizedStatement: NormalizedStatement): void {
+    this.#cachedCharacters += text.length;
+    if (this.#normalizedByText.size >= maxCachedTexts || this.#cachedCharacters > maxCachedCharacters) {
+      this.#normalizedByText.clear();
+      this.#cachedCharacters = text.length;
     }
-    this.#shapeCache.set(text, shape);
+    this.#normalizedByText.set(text, normalizedStatement);
   }
 
   /** Evicts the tenth of the entries with the least total time, but never the one that was just added. */
   #evict(added: Entry): void {
     const kept = new Set(
-      this.#all()
+      this.#allEntries()
         .sort((one, other) => other.totalMs - one.totalMs)
         .slice(0, maxEntries * 0.9),
     );
     kept.add(added);
-    for (const [sql, shape] of this.#shapes) {
-      shape.last = undefined;
-      for (const [database, users] of shape.entries) {
+    for (const [sql, normalizedStatement] of this.#normalizedStatements) {
+      normalizedStatement.lastUsedEntry = undefined;
+      for (const [database, users] of normalizedStatement.entries) {
         for (const [user, entry] of users) {
           if (!kept.has(entry)) {
             users.delete(user);
           }
         }
         if (users.size === 0) {
-          shape.entries.delete(database);
+          normalizedStatement.entries.delete(database);
         }
       }
-      if (shape.entries.size === 0) {
-        this.#shapes.delete(sql);
+      if (normalizedStatement.entries.size === 0) {
+        this.#normalizedStatements.delete(sql);
       }
     }
-    this.#shapeCache.clear();
-    this.#textsLength = 0;
-    this.#size = kept.size;
+    this.#normalizedByText.clear();
+    this.#cachedCharacters = 0;
+    this.#entryCount = kept.size;
   }
 
-  #all(): Entry[] {
-    return [...this.#shapes.values()].flatMap(({ entries }) =>
+  #allEntries(): Entry[] {
+    return [...this.#normalizedStatements.values()].flatMap(({ entries }) =>
       [...entries.values()].flatMap((users) => [...users.values()]),
     );
   }
 
   /** Lists all entries, by descending total time. */
   list(): readonly StatementCost[] {
-    return this.#all().sort((one, other) => other.totalMs - one.totalMs);
+    return this.#allEntries().sort((one, other) => other.totalMs - one.totalMs);
   }
 }

@@ -17,7 +17,7 @@ interface TrackedOptions {
   readonly id: number;
   readonly source: SqlSource;
   readonly activity: {
-    begin(source: SqlSource, statements: readonly Statement[], of: Pick<RunningSql, 'transaction'>): RunningSql;
+    begin(source: SqlSource, statements: readonly Statement[], options: Pick<RunningSql, 'transaction'>): RunningSql;
     answered(running: RunningSql, results: readonly StatementResult[]): void;
     failed(running: RunningSql, error: unknown): void;
   };
@@ -45,13 +45,13 @@ export class TrackedTransaction {
   snapshot: ReadSnapshot | undefined;
   /** Gives up waiting for the write lock. */
   abandon: ((reason: QuorateError) => void) | undefined;
-  /** Rolls it back after the running statement. */
+  /** Rolls the transaction back after the running statement. Whoever runs the transaction sets this function. */
   rollBack = () => {};
-  /** Whether a statement ran here while it had the write lock. */
+  /** Whether a statement ran on this node under the write lock, instead of being forwarded to the primary. */
   hasWrittenHere = false;
-  #running: RunningSql | undefined;
-  #lockedMs = 0;
-  #answeredMs: number;
+  #runningStatement: RunningSql | undefined;
+  #lockedAtMs = 0;
+  #lastAnswerAtMs: number;
   #isCommitting = false;
   #endReason: QuorateError | undefined;
 
@@ -59,7 +59,7 @@ export class TrackedTransaction {
     this.#options = options;
     this.address = addressText(options.source.client);
     this.sinceMs = options.clock.monotonicMs();
-    this.#answeredMs = this.sinceMs;
+    this.#lastAnswerAtMs = this.sinceMs;
   }
 
   get id(): number {
@@ -72,18 +72,18 @@ export class TrackedTransaction {
 
   /** Milliseconds since the last answer; 0 while a statement runs or waits for the write lock. */
   get idleMs(): number {
-    return this.#running === undefined && this.lock !== 'awaited'
-      ? this.#options.clock.monotonicMs() - this.#answeredMs
+    return this.#runningStatement === undefined && this.lock !== 'awaited'
+      ? this.#options.clock.monotonicMs() - this.#lastAnswerAtMs
       : 0;
   }
 
   /** Whether a time limit or a request has ended it, which its client does not know yet. */
   get hasExpired(): boolean {
     const { clock, limits } = this.#options;
-    if (this.#endReason !== undefined && this.#running === undefined) {
+    if (this.#endReason !== undefined && this.#runningStatement === undefined) {
       return true;
     }
-    const sinceMs = this.lock === 'held' ? this.#lockedMs : this.sinceMs;
+    const sinceMs = this.lock === 'held' ? this.#lockedAtMs : this.sinceMs;
     return (
       clock.monotonicMs() - sinceMs > limits.transactionTotalTimeoutMs ||
       (this.lock === 'held' && this.idleMs > limits.transactionIdleTimeoutMs)
@@ -95,7 +95,7 @@ export class TrackedTransaction {
     return this.lock === 'none' ? this.snapshot && ((reason) => this.snapshot?.stop?.(reason)) : this.abandon;
   }
 
-  /** @throws QuorateError TRANSACTION_CLOSED after `end` */
+  /** @throws QuorateError TRANSACTION_CLOSED after `rollBackOnRequest` */
   requireOpen(): void {
     if (this.#endReason !== undefined) {
       throw this.#endReason;
@@ -107,7 +107,7 @@ export class TrackedTransaction {
     this.count += 1;
     this.sql = statement.sql.length < longSqlLength ? statement.sql : sqlWithoutValues(statement.sql);
     const running = activity.begin(source, [statement], { transaction: this });
-    this.#running = running;
+    this.#runningStatement = running;
     try {
       const result = await action();
       activity.answered(running, [result]);
@@ -120,8 +120,8 @@ export class TrackedTransaction {
       }
       throw error;
     } finally {
-      this.#running = undefined;
-      this.#answeredMs = clock.monotonicMs();
+      this.#runningStatement = undefined;
+      this.#lastAnswerAtMs = clock.monotonicMs();
     }
   }
 
@@ -131,8 +131,8 @@ export class TrackedTransaction {
     try {
       const result = await action();
       this.lock = 'held';
-      this.#lockedMs = this.#options.clock.monotonicMs();
-      this.#answeredMs = this.#lockedMs;
+      this.#lockedAtMs = this.#options.clock.monotonicMs();
+      this.#lastAnswerAtMs = this.#lockedAtMs;
       return result;
     } catch (error) {
       this.lock = 'none';
@@ -142,14 +142,14 @@ export class TrackedTransaction {
     }
   }
 
-  /** Runs the commit. Meanwhile, `end` has no effect. */
+  /** Runs the commit. Meanwhile, `rollBackOnRequest` has no effect. */
   async commit<Result>(action: () => Promise<Result>): Promise<Result> {
     this.#isCommitting = true;
     try {
       return await action();
     } catch (error) {
       this.#isCommitting = !leavesTransactionOpen(error);
-      this.#answeredMs = this.#options.clock.monotonicMs();
+      this.#lastAnswerAtMs = this.#options.clock.monotonicMs();
       throw error;
     }
   }
@@ -162,10 +162,10 @@ export class TrackedTransaction {
     this.#endReason = new QuorateError('TRANSACTION_CLOSED', 'the transaction was rolled back on request', {
       hint: 'An administrator can do this, and its user. Retry the whole transaction.',
     });
-    const endsAtOnce = this.#running === undefined || this.stopRead !== undefined;
+    const endsAtOnce = this.#runningStatement === undefined || this.stopRead !== undefined;
     if (this.lock === 'awaited') {
       this.abandon?.(this.#endReason);
-    } else if (this.#running !== undefined) {
+    } else if (this.#runningStatement !== undefined) {
       this.stopRead?.(stoppedOnRequest());
     }
     this.rollBack();

@@ -17,12 +17,12 @@ import { type Ending, type RunningSql, type SqlSource, stopOf, stoppedOnRequest 
 import type { TrackedTransaction } from './tracked-transaction.ts';
 
 /** Maximum number of entries in each list of an answer. */
-const maxListed = 1_000;
+const maxListLength = 1_000;
 
-const defaultStatements = 100;
+const defaultStatementLimit = 100;
 
 /** A statement or a transaction. Either can hold the write lock or wait for it. */
-type Work = RunningSql | TrackedTransaction;
+type StatementOrTransaction = RunningSql | TrackedTransaction;
 
 /**
  * The activity of a node, filtered for one user, who sees their own work and everything on databases where they have `admin`. Other work is
@@ -40,19 +40,20 @@ export class VisibleActivity {
   /** @param database only this one; empty for all */
   list(database: string, connections: Connections): ListActivityResponse {
     const nowMs = this.#node.runtime.clock.monotonicMs();
-    const isListed = ({ source }: Work) => database === '' || source.name === database;
+    const isListed = ({ source }: StatementOrTransaction) => database === '' || source.name === database;
     const statements = this.#node.activity.statements.filter(isListed);
     const transactions = this.#node.activity.transactions.filter(isListed);
     const holders = this.#lockHolders(statements, transactions);
-    const blockerOf = (work: Work) => {
-      const holder = isWaiting(work) ? holders.get(work.source.name) : undefined;
+    const blockerOf = (work: StatementOrTransaction) => {
+      const holder = isWaitingForLock(work) ? holders.get(work.source.name) : undefined;
       return holder === work ? undefined : holder;
     };
     const waiting = [...statements, ...transactions].filter((work) => blockerOf(work) !== undefined);
-    const blocked = new Map([...Map.groupBy(waiting, blockerOf)].map(([holder, those]) => [holder, those.length]));
-    const blocksOwn = new Set(waiting.filter(({ source }) => this.#maySeeSource(source)).map(blockerOf));
-    const isShown = (work: Work) => this.#maySeeSource(work.source) || blocksOwn.has(work);
-    const common = (work: Work) => ({
+    const blocked = new Map([...Map.groupBy(waiting, blockerOf)].map(([holder, waiters]) => [holder, waiters.length]));
+    const blockersOfVisibleWork = new Set(waiting.filter(({ source }) => this.#maySeeSource(source)).map(blockerOf));
+    const isShown = (work: StatementOrTransaction) =>
+      this.#maySeeSource(work.source) || blockersOfVisibleWork.has(work);
+    const commonFields = (work: StatementOrTransaction) => ({
       id: work.id,
       database: work.source.name,
       durationMs: Math.round(nowMs - work.sinceMs),
@@ -62,15 +63,15 @@ export class VisibleActivity {
     return {
       statements: statements
         .filter(isShown)
-        .slice(0, maxListed)
-        .map((running) => ({ ...common(running), ...this.#statement(running) })),
+        .slice(0, maxListLength)
+        .map((running) => ({ ...commonFields(running), ...this.#statementFields(running) })),
       transactions: transactions
         .filter(isShown)
-        .slice(0, maxListed)
-        .map((one) => ({ ...common(one), ...this.#transaction(one), blocked: blocked.get(one) ?? 0 })),
+        .slice(0, maxListLength)
+        .map((one) => ({ ...commonFields(one), ...this.#transactionFields(one), blocked: blocked.get(one) ?? 0 })),
       connections:
         database === ''
-          ? [...this.#connections(connections)].slice(0, maxListed).map((one) => connectionOf(one, nowMs))
+          ? [...this.#visibleConnections(connections)].slice(0, maxListLength).map((one) => connectionOf(one, nowMs))
           : [],
     };
   }
@@ -82,13 +83,16 @@ export class VisibleActivity {
       .list()
       .filter((one) => (database === '' || one.database === database) && this.#maySee(one.database, one.user))
       .filter(({ sql }) => !(withoutDashboard && hasDashboardComment(sql)))
-      .slice(0, limit || defaultStatements);
+      .slice(0, limit || defaultStatementLimit);
     return { durationMs: Math.round(statistics.durationMs), statements: listed.map(costOf) };
   }
 
   /** Who has the write lock of each database that somebody wants to write. */
-  #lockHolders(statements: readonly RunningSql[], transactions: readonly TrackedTransaction[]): Map<string, Work> {
-    const holders = new Map<string, Work>();
+  #lockHolders(
+    statements: readonly RunningSql[],
+    transactions: readonly TrackedTransaction[],
+  ): Map<string, StatementOrTransaction> {
+    const holders = new Map<string, StatementOrTransaction>();
     for (const running of statements) {
       const { name } = running.source;
       if (running.writes && this.#node.databases.find(name)?.opened?.writingStatements === running.statements) {
@@ -111,7 +115,7 @@ export class VisibleActivity {
     return this.#identity.may(database, user === this.#identity.user ? 'read' : 'admin');
   }
 
-  #statement(
+  #statementFields(
     running: RunningSql,
   ): Pick<RunningStatement, 'user' | 'address' | 'sql' | 'kind' | 'transaction' | 'stoppable'> {
     const { source, statements, transaction, writes } = running;
@@ -126,7 +130,7 @@ export class VisibleActivity {
     };
   }
 
-  #transaction(
+  #transactionFields(
     one: TrackedTransaction,
   ): Pick<RunningTransaction, 'user' | 'address' | 'sql' | 'idleMs' | 'statements' | 'state'> {
     const isVisible = this.#maySeeSource(one.source);
@@ -140,7 +144,7 @@ export class VisibleActivity {
     };
   }
 
-  *#connections({ open }: Connections): Generator<Connection> {
+  *#visibleConnections({ open }: Connections): Generator<Connection> {
     const { isSysadmin, isUnscoped, user } = this.#identity;
     for (const connection of open) {
       if (isSysadmin || (isUnscoped && connection.user === user)) {
@@ -155,7 +159,7 @@ export class VisibleActivity {
     if (running === undefined) {
       return 'gone';
     }
-    this.#require(running.source);
+    this.#requireMayEnd(running.source);
     const stop = stopOf(running);
     if (stop === undefined) {
       throw new QuorateError('INVALID_ARGUMENT', `statement ${id} writes, and cannot be interrupted`, {
@@ -172,11 +176,11 @@ export class VisibleActivity {
     if (transaction === undefined) {
       return 'gone';
     }
-    this.#require(transaction.source);
+    this.#requireMayEnd(transaction.source);
     return transaction.end();
   }
 
-  #require(source: SqlSource): void {
+  #requireMayEnd(source: SqlSource): void {
     if (!this.#maySeeSource(source)) {
       this.#identity.require(source.name, 'admin');
     }
@@ -187,7 +191,7 @@ export class VisibleActivity {
    * another connection for each request.
    */
   disconnect(id: number, connections: Connections): Ending {
-    const connection = [...this.#connections(connections)].find((one) => one.id === id);
+    const connection = [...this.#visibleConnections(connections)].find((one) => one.id === id);
     if (connection === undefined) {
       return 'gone';
     }
@@ -201,7 +205,7 @@ export class VisibleActivity {
   }
 }
 
-function isWaiting(work: Work): boolean {
+function isWaitingForLock(work: StatementOrTransaction): boolean {
   return 'lock' in work ? work.lock === 'awaited' : work.writes || work.transaction?.lock === 'awaited';
 }
 

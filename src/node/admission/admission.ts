@@ -1,3 +1,7 @@
+/**
+ * The cluster's side of adding and removing nodes when the nodes run etcd themselves (a managed etcd). A new node presents a join token,
+ * and gets the secrets, the certificate authority and the etcd settings of the cluster.
+ */
 import path from 'node:path';
 import * as v from 'valibot';
 import type { ManagedEtcd } from '../../cluster/interface.ts';
@@ -11,28 +15,28 @@ import type { NodeOptions } from '../node-options.ts';
 import { JoinTokens, joinTokenText, parseJoinToken } from './join-tokens.ts';
 import { removeNode } from './node-removal.ts';
 
-const text = v.pipe(v.string(), v.minLength(1), v.maxLength(4_096));
+const boundedText = v.pipe(v.string(), v.minLength(1), v.maxLength(4_096));
 
 /** What a node sends to join. */
 export const admissionRequest = v.object({
-  token: text,
-  name: text,
+  token: boundedText,
+  name: boundedText,
   /** Address at which other nodes reach it. */
-  host: text,
+  host: boundedText,
   etcdPeerPort: v.pipe(v.number(), v.integer(), v.minValue(1), v.maxValue(65_535)),
   /** Minor version of its etcd, such as `3.4`. Earlier versions do not send it. */
-  etcdVersion: v.optional(text),
+  etcdVersion: v.optional(boundedText),
   /** Whether it has a certificate already. */
   isCertified: v.boolean(),
   /** Set if the node already has data of the cluster, because it was a member before the nodes ran their own etcd. */
-  nodeId: v.optional(text),
+  nodeId: v.optional(boundedText),
 });
 
 export type AdmissionRequest = v.InferOutput<typeof admissionRequest>;
 
 /** The answer to an admitted node: the secrets and settings that all nodes of the cluster share. */
 export const welcomeSchema = v.object({
-  clusterSecret: text,
+  clusterSecret: boundedText,
   /** Certificates of the authority, and its key unless the nodes have certificates from elsewhere. PEM. */
   authority: v.string(),
   authorityKey: v.optional(v.string()),
@@ -43,7 +47,7 @@ export const welcomeSchema = v.object({
 export type Welcome = v.InferOutput<typeof welcomeSchema>;
 
 /** Maximum number of concurrent join requests. They need no login, so without a limit anyone could overload the coordinator. */
-const maxRequests = 8;
+const maxConcurrentJoins = 8;
 
 interface AdmissionOptions {
   readonly options: NodeOptions;
@@ -56,7 +60,7 @@ interface AdmissionOptions {
 export class Admission {
   readonly #options: AdmissionOptions;
   readonly #tokens: JoinTokens;
-  #requests = 0;
+  #runningJoins = 0;
   /**
    * Running removals. With thousands of databases a removal outlasts the timeout of some clients, whose retries then wait for the same one.
    */
@@ -69,7 +73,7 @@ export class Admission {
 
   /** @param ttlMs see `JoinTokens.create` @throws QuorateError OVERLOADED, COORDINATOR_UNAVAILABLE, TLS_FAILED */
   async createToken(ttlMs: number): Promise<string> {
-    const authority = authorityFingerprint(this.#read('tlsCa'));
+    const authority = authorityFingerprint(this.#readTlsFile('tlsCa'));
     return joinTokenText({ authority, secret: await this.#tokens.create(ttlMs) });
   }
 
@@ -91,46 +95,46 @@ export class Admission {
     if (!isCertified && this.#options.options.tls.tlsCaKey === undefined) {
       throw certificateMissing();
     }
-    if (this.#requests >= maxRequests) {
-      throw new QuorateError('OVERLOADED', `${maxRequests} other nodes are joining`, {
+    if (this.#runningJoins >= maxConcurrentJoins) {
+      throw new QuorateError('OVERLOADED', `${maxConcurrentJoins} other nodes are joining`, {
         hint: 'Try again in a moment.',
       });
     }
-    this.#requests += 1;
+    this.#runningJoins += 1;
     try {
-      const restore = await this.#tokens.redeem(secret);
+      const restoreToken = await this.#tokens.redeem(secret);
       try {
-        await this.#requireMember(nodeId);
-        return await this.#welcome({ name, peerUrl: peerUrl(host, etcdPeerPort), version: etcdVersion });
+        await this.#requireNodeOfThisCluster(nodeId);
+        return await this.#addToEtcd({ name, peerUrl: peerUrl(host, etcdPeerPort), version: etcdVersion });
       } catch (error) {
-        await restore().catch(() => {});
+        await restoreToken().catch(() => {});
         throw error;
       }
     } finally {
-      this.#requests -= 1;
+      this.#runningJoins -= 1;
     }
   }
 
   /** @throws QuorateError WRONG_DATABASE for a node with data of another cluster */
-  async #requireMember(nodeId: string | undefined): Promise<void> {
-    const [users] = await this.#options.groups.list(systemDatabaseName);
-    if (nodeId !== undefined && users?.members.some((member) => member.nodeId === nodeId) !== true) {
+  async #requireNodeOfThisCluster(nodeId: string | undefined): Promise<void> {
+    const [systemGroup] = await this.#options.groups.list(systemDatabaseName);
+    if (nodeId !== undefined && systemGroup?.members.some((member) => member.nodeId === nodeId) !== true) {
       throw new QuorateError('WRONG_DATABASE', 'the folder has data of another cluster, which joining would replace', {
         hint: 'Use an empty folder.',
       });
     }
   }
 
-  async #welcome(member: Parameters<ManagedEtcd['addMember']>[0]): Promise<Welcome> {
+  async #addToEtcd(member: Parameters<ManagedEtcd['addMember']>[0]): Promise<Welcome> {
     const { etcd, options } = this.#options;
-    const authority = this.#read('tlsCa').toString();
-    const authorityKey = options.tls.tlsCaKey === undefined ? undefined : this.#read('tlsCaKey').toString();
+    const authority = this.#readTlsFile('tlsCa').toString();
+    const authorityKey = options.tls.tlsCaKey === undefined ? undefined : this.#readTlsFile('tlsCaKey').toString();
     const invitation = await etcd.addMember(member);
     const clusterSecret = options.cluster?.clusterSecret ?? '';
     return { clusterSecret, authority, authorityKey, etcd: invitation };
   }
 
-  #read(option: 'tlsCa' | 'tlsCaKey'): Buffer {
+  #readTlsFile(option: 'tlsCa' | 'tlsCaKey'): Buffer {
     const { options, runtime } = this.#options;
     return Buffer.from(runtime.files.readFileSync(path.resolve(options.tls[option] ?? '')));
   }

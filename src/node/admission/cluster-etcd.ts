@@ -1,4 +1,8 @@
-/** Starts the etcd that a node of a managed cluster runs itself, and recovers such a cluster after it has lost its majority. */
+/**
+ * Starts the etcd that a node runs itself (a managed etcd), and recovers such a cluster after it has lost its majority. Etcd is the
+ * coordinator: it stores the members and the primary of each failover group. Every node is a member of the group of `systemdb`, the
+ * database with the users.
+ */
 import path from 'node:path';
 import {
   continueAlone,
@@ -44,19 +48,23 @@ export async function openClusterEtcd(node: ClusterNode): Promise<ManagedEtcd | 
     return undefined;
   }
   const mayServe = () => belongsToCluster(node);
-  const atStart = readRememberedGroups(options.directory, runtime).get(systemDatabaseName);
-  const cluster = () => clusterOf(groups()?.rememberedCluster() ?? atStart);
-  const own = etcdOptions(options, identity.nodeName);
-  return await ManagedEtcd.open({ ...own, mayServe, cluster, signal, program }, runtime);
+  const systemGroupAtStart = readRememberedGroups(options.directory, runtime).get(systemDatabaseName);
+  const cluster = () => clusterOf(groups()?.rememberedCluster() ?? systemGroupAtStart);
+  const localEtcdOptions = etcdOptions(options, identity.nodeName);
+  return await ManagedEtcd.open({ ...localEtcdOptions, mayServe, cluster, signal, program }, runtime);
 }
 
 /** Identifies a cluster by the group of `systemdb`, of which every node is a member. */
-function clusterOf(users: GroupConfig | undefined): { readonly id: string; readonly hosts: string[] } | undefined {
-  return users && { id: users.databaseId, hosts: users.members.map(({ host }) => host).filter(Boolean) };
+function clusterOf(
+  systemGroup: GroupConfig | undefined,
+): { readonly id: string; readonly hosts: string[] } | undefined {
+  return (
+    systemGroup && { id: systemGroup.databaseId, hosts: systemGroup.members.map(({ host }) => host).filter(Boolean) }
+  );
 }
 
 /**
- * Asks the coordinator whether this node is a member. Local state is not enough: a node that was removed while it was down does not know.
+ * Asks the coordinator whether this node is a member of the group of `systemdb`. Local state is not enough: a node that was removed while it was down does not know.
  */
 async function belongsToCluster({ groups, identity }: ClusterNode): Promise<boolean> {
   const { coordinator } = groups() ?? {};
@@ -82,23 +90,27 @@ export async function recoverCluster(
   }
   using folder = NodeDirectory.open(directory, runtime);
   const { nodeId } = folder.identity(name);
-  const own = { ...etcdOptions(options, name), program: services.program };
+  const localEtcdOptions = { ...etcdOptions(options, name), program: services.program };
   const remembered = readRememberedGroups(directory, runtime);
   const groups = localGroups({
     databasesPath: folder.databasesPath,
     remembered,
-    self: { nodeId, name, host: own.host },
+    self: { nodeId, name, host: localEtcdOptions.host },
     runtime,
   });
-  const users = groups.find(({ database }) => database === systemDatabaseName);
-  if (users?.members.some((member) => member.nodeId === nodeId) !== true) {
+  const systemGroup = groups.find(({ database }) => database === systemDatabaseName);
+  if (systemGroup?.members.some((member) => member.nodeId === nodeId) !== true) {
     throw new QuorateError('MEMBER_NOT_FOUND', `${directory} has no data of a cluster`, {
       hint: 'Run this on a machine that has been a member, or create a new cluster and restore the backups.',
     });
   }
   const otherHosts = remembered.get(systemDatabaseName)?.members.map(({ host }) => host);
-  const problem = await ManagedEtcd.recover({ ...own, cluster: () => clusterOf(users) }, runtime, otherHosts);
-  await using etcd = await ManagedEtcd.open(own, runtime);
+  const problem = await ManagedEtcd.recover(
+    { ...localEtcdOptions, cluster: () => clusterOf(systemGroup) },
+    runtime,
+    otherHosts,
+  );
+  await using etcd = await ManagedEtcd.open(localEtcdOptions, runtime);
   await using coordinator = await services.openCoordinator(cluster, runtime, etcd);
   assertInvariant(coordinator !== undefined, 'a managed etcd is a coordinator');
   return { ...(await continueAlone(coordinator, nodeId, groups)), unusableEtcd: problem?.message };
@@ -121,6 +133,6 @@ function etcdOptions({ cluster, directory, tls }: NodeOptions, name: string): Ma
   }
   const files = { authority: path.resolve(tlsCa), certificate: path.resolve(tlsCert), key: path.resolve(tlsKey) };
   const { etcdClientPort: clientPort, etcdPeerPort: peerPort, etcdMembers } = cluster;
-  const place = { directory: etcdFolder(directory), name, host, clientPort, peerPort, tls: files };
-  return { ...place, maxVoters: etcdMembers === '5' ? 5 : 3 };
+  const endpoint = { directory: etcdFolder(directory), name, host, clientPort, peerPort, tls: files };
+  return { ...endpoint, maxVoters: etcdMembers === '5' ? 5 : 3 };
 }

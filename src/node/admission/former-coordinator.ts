@@ -1,6 +1,6 @@
 /**
- * Migrates a cluster from an external coordinator to the etcd that its nodes run. One node claims the move while its folder is prepared,
- * and moves the groups when it starts.
+ * Migrates a cluster from an external coordinator (the store that says who is primary in each failover group) to the etcd that its nodes
+ * run. One node claims the move while its folder is prepared, and moves the groups when it starts.
  */
 import path from 'node:path';
 import { type CoordinatorClient, type ManagedEtcd, moveGroups, openCoordinator } from '../../cluster/interface.ts';
@@ -14,12 +14,12 @@ const retryMs = { first: 200, longest: 2_000 } as const;
 const maxAttempts = 10;
 
 /** A config file with the coordinator that the node has had before. It exists until its groups have moved. */
-function formerPath(directory: string): string {
+function formerConfigPath(directory: string): string {
   return path.join(path.resolve(directory), 'cluster', 'former-coordinator.json');
 }
 
 /** The key in the former coordinator that names the node which moves its groups. */
-const moverKey = 'moved-by';
+const movingNodeKey = 'moved-by';
 
 /**
  * Saves the options of the former coordinator, and claims the move of its groups for this node. The claim is a conditional write, so only
@@ -32,13 +32,16 @@ export async function claimFormerCoordinator(
   { nodeId, runtime }: { readonly nodeId: string; readonly runtime: Runtime },
 ): Promise<void> {
   const { files } = runtime;
-  const file = formerPath(directory);
+  const file = formerConfigPath(directory);
   files.makeDirectorySync(path.dirname(file));
   files.writeFileAtomicSync(file, Buffer.from(JSON.stringify({ ...settings, ...secrets })), 0o600);
   try {
-    await using from = await openFormer(file, runtime);
-    await from.commit([{ key: moverKey, changedRevision: 0 }], [{ key: moverKey, value: nodeId }]);
-    if ((await from.get(moverKey))?.value !== nodeId) {
+    await using formerCoordinator = await openFormerCoordinator(file, runtime);
+    await formerCoordinator.commit(
+      [{ key: movingNodeKey, changedRevision: 0 }],
+      [{ key: movingNodeKey, value: nodeId }],
+    );
+    if ((await formerCoordinator.get(movingNodeKey))?.value !== nodeId) {
       throw new QuorateError('GROUP_EXISTS', 'another node has moved the groups of this cluster', {
         hint: 'Let this one join that: quorate cluster join ADDRESS --from-config FILE',
       });
@@ -50,7 +53,7 @@ export async function claimFormerCoordinator(
 }
 
 /** @throws QuorateError INVALID_ARGUMENT, COORDINATOR_UNAVAILABLE */
-async function openFormer(file: string, runtime: Runtime): Promise<CoordinatorClient> {
+async function openFormerCoordinator(file: string, runtime: Runtime): Promise<CoordinatorClient> {
   const { values } = parseOptions(serverOptions, { flags: new Map([['config', file]]), files: runtime.files });
   const coordinator = await openCoordinator(values, runtime);
   assertInvariant(coordinator !== undefined, 'the former coordinator is one');
@@ -67,17 +70,17 @@ export async function moveFormerGroups(
   runtime: Runtime,
 ): Promise<void> {
   const { files, logger, random, timers } = runtime;
-  const file = formerPath(directory);
+  const file = formerConfigPath(directory);
   if (cluster === undefined || etcd === undefined || !files.existsSync(file)) {
     return;
   }
-  await using from = await openFormer(file, runtime);
-  await using to = await openCoordinator(cluster, runtime, etcd);
-  assertInvariant(to !== undefined, 'a managed etcd is a coordinator');
+  await using formerCoordinator = await openFormerCoordinator(file, runtime);
+  await using newCoordinator = await openCoordinator(cluster, runtime, etcd);
+  assertInvariant(newCoordinator !== undefined, 'a managed etcd is a coordinator');
   const backoff = createBackoff(random, retryMs.first, retryMs.longest);
   for (let attempt = 1; ; attempt += 1) {
     try {
-      const databases = await moveGroups(from, to, runtime);
+      const databases = await moveGroups(formerCoordinator, newCoordinator, runtime);
       files.removeSync(file);
       logger.info({ databases: databases.length }, 'the groups have moved to the etcd of the nodes');
       return;

@@ -1,6 +1,6 @@
 /**
- * The joining node's side of admission. The token has a fingerprint of the cluster's certificate authority, so the node can authenticate
- * the cluster before it sends the token's secret.
+ * The requests with which a new node joins a cluster. Its join token has a fingerprint of the cluster's certificate authority, so the node
+ * can authenticate the cluster before it sends the token's secret.
  */
 import { X509Certificate } from 'node:crypto';
 import { once } from 'node:events';
@@ -33,7 +33,7 @@ export interface FoundCluster {
  * @throws QuorateError INVALID_ARGUMENT, TLS_FAILED, UNAVAILABLE
  */
 export async function findCluster(address: NodeAddress, token: string, authority?: string): Promise<FoundCluster> {
-  const expected = parseJoinToken(token).authority;
+  const expectedFingerprint = parseJoinToken(token).authority;
   // The certificate is checked below, and again in the connection that sends the token.
   const socket = tls.connect({ ...address, rejectUnauthorized: false, timeout: connectTimeoutMs });
   socket.once('timeout', () => socket.destroy(new Error('no answer')));
@@ -45,23 +45,23 @@ export async function findCluster(address: NodeAddress, token: string, authority
     if (authority === undefined && issuer === undefined) {
       throw certificateMissing();
     }
-    const found = authority ?? new X509Certificate(issuer?.raw ?? '').toString();
-    if (!authorityFingerprint(Buffer.from(found)).equals(expected)) {
+    const authorityPem = authority ?? new X509Certificate(issuer?.raw ?? '').toString();
+    if (!authorityFingerprint(Buffer.from(authorityPem)).equals(expectedFingerprint)) {
       throw new QuorateError('TLS_FAILED', `the token is not for the cluster of ${address.host}:${address.port}`, {
         hint: 'Check the address, and create the token on a node of that cluster: quorate cluster token',
       });
     }
-    return { authority: found, ownAddress };
+    return { authority: authorityPem, ownAddress };
   } catch (error) {
-    throw isQuorateError(error) ? error : unreachable(address, error as NodeJS.ErrnoException);
+    throw isQuorateError(error) ? error : unreachableError(address, error as NodeJS.ErrnoException);
   } finally {
     socket.destroy();
   }
 }
 
-function unreachable({ host, port }: NodeAddress, cause: NodeJS.ErrnoException): QuorateError {
-  const isPlain = cause.code?.startsWith('ERR_SSL') === true;
-  const hint = isPlain
+function unreachableError({ host, port }: NodeAddress, cause: NodeJS.ErrnoException): QuorateError {
+  const serverLacksTls = cause.code?.startsWith('ERR_SSL') === true;
+  const hint = serverLacksTls
     ? 'This server does not use TLS. Only a cluster made by quorate cluster create can be joined like this.'
     : 'Is the server running? Use its address, with its HTTP port if that is not 3380: HOST:PORT';
   return new QuorateError('UNAVAILABLE', `cannot reach ${host}:${port}: ${cause.message}`, { cause, hint });
@@ -73,7 +73,7 @@ export async function requestAdmission(
   authority: string,
   request: AdmissionRequest,
 ): Promise<Welcome> {
-  const { status, body } = await post(address, authority, JSON.stringify(request));
+  const { status, body } = await postJoinRequest(address, authority, JSON.stringify(request));
   try {
     const answer: unknown = JSON.parse(body);
     if (status !== 200) {
@@ -92,7 +92,7 @@ export async function requestAdmission(
   }
 }
 
-async function post(
+async function postJoinRequest(
   address: NodeAddress,
   ca: string,
   content: string,
@@ -123,6 +123,6 @@ async function post(
     }
     return { status: response.statusCode, body: Buffer.concat(chunks).toString() };
   } catch (error) {
-    throw unreachable(address, error as NodeJS.ErrnoException);
+    throw unreachableError(address, error as NodeJS.ErrnoException);
   }
 }

@@ -1,3 +1,7 @@
+/**
+ * Join tokens, with which a new node proves that an administrator has allowed it to join the cluster. They are stored in the coordinator,
+ * the key-value store (etcd) that all nodes share.
+ */
 import { createHash } from 'node:crypto';
 import type { CoordinatorClient, CoordinatorEntry } from '../../cluster/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
@@ -10,15 +14,15 @@ export interface JoinToken {
   readonly secret: Buffer;
 }
 
-const authorityBytes = 32;
+const fingerprintBytes = 32;
 const secretBytes = 16;
 
 /** Maximum number of tokens that are valid at the same time. */
 const maxTokens = 100;
 
-const prefix = 'join-tokens/';
+const keyPrefix = 'join-tokens/';
 
-const newToken = 'Create another one: quorate cluster token';
+const newTokenHint = 'Create another one: quorate cluster token';
 
 export function joinTokenText({ authority, secret }: JoinToken): string {
   return Buffer.concat([authority, secret]).toString('base64url');
@@ -27,12 +31,12 @@ export function joinTokenText({ authority, secret }: JoinToken): string {
 /** @throws QuorateError INVALID_ARGUMENT */
 export function parseJoinToken(text: string): JoinToken {
   const bytes = Buffer.from(text, 'base64url');
-  if (bytes.length !== authorityBytes + secretBytes || bytes.toString('base64url') !== text) {
+  if (bytes.length !== fingerprintBytes + secretBytes || bytes.toString('base64url') !== text) {
     throw new QuorateError('INVALID_ARGUMENT', 'this is not a token for joining a cluster', {
       hint: 'Copy it completely. To create one: quorate cluster token',
     });
   }
-  return { authority: bytes.subarray(0, authorityBytes), secret: bytes.subarray(authorityBytes) };
+  return { authority: bytes.subarray(0, fingerprintBytes), secret: bytes.subarray(fingerprintBytes) };
 }
 
 interface StoredToken {
@@ -57,9 +61,9 @@ export class JoinTokens {
    */
   async create(ttlMs: number): Promise<Buffer> {
     const { clock, random } = this.#runtime;
-    const known = await this.#list();
-    const expired = known.filter((entry) => this.#hasExpired(entry));
-    if (known.length - expired.length >= maxTokens) {
+    const storedTokens = await this.#list();
+    const expired = storedTokens.filter((entry) => this.#hasExpired(entry));
+    if (storedTokens.length - expired.length >= maxTokens) {
       throw new QuorateError('OVERLOADED', `limit of ${maxTokens} tokens for joining reached`, {
         hint: 'End those that nobody needs: quorate cluster revoke-tokens',
       });
@@ -73,9 +77,9 @@ export class JoinTokens {
 
   /** Ends all tokens. Returns how many were valid. */
   async revokeAll(): Promise<number> {
-    const known = await this.#list();
-    await this.#delete(known);
-    return known.filter((entry) => !this.#hasExpired(entry)).length;
+    const storedTokens = await this.#list();
+    await this.#delete(storedTokens);
+    return storedTokens.filter((entry) => !this.#hasExpired(entry)).length;
   }
 
   /**
@@ -86,25 +90,25 @@ export class JoinTokens {
     const entry = await this.#coordinator.get(keyOf(secret));
     if (entry === undefined) {
       throw new QuorateError('UNAUTHENTICATED', 'the token was used already or revoked, or is of another cluster', {
-        hint: newToken,
+        hint: newTokenHint,
       });
     }
     if (this.#hasExpired(entry)) {
-      throw new QuorateError('UNAUTHENTICATED', 'the token has expired', { hint: newToken });
+      throw new QuorateError('UNAUTHENTICATED', 'the token has expired', { hint: newTokenHint });
     }
     const { key, value, changedRevision } = entry;
-    if (parsed(entry).expiresAtMs === undefined) {
+    if (parseStoredToken(entry).expiresAtMs === undefined) {
       return async () => {};
     }
     const { done } = await this.#coordinator.commit([{ key, changedRevision }], [{ key, value: undefined }]);
     if (!done) {
-      throw new QuorateError('UNAUTHENTICATED', 'another node has just used this token', { hint: newToken });
+      throw new QuorateError('UNAUTHENTICATED', 'another node has just used this token', { hint: newTokenHint });
     }
     return async () => void (await this.#coordinator.commit([], [{ key, value }]));
   }
 
   async #list(): Promise<readonly CoordinatorEntry[]> {
-    return (await this.#coordinator.list(prefix)).entries;
+    return (await this.#coordinator.list(keyPrefix)).entries;
   }
 
   async #delete(entries: readonly CoordinatorEntry[]): Promise<void> {
@@ -117,15 +121,15 @@ export class JoinTokens {
   }
 
   #hasExpired(entry: CoordinatorEntry): boolean {
-    const { expiresAtMs } = parsed(entry);
+    const { expiresAtMs } = parseStoredToken(entry);
     return expiresAtMs !== undefined && expiresAtMs <= this.#runtime.clock.nowMs();
   }
 }
 
-function parsed({ value }: CoordinatorEntry): StoredToken {
+function parseStoredToken({ value }: CoordinatorEntry): StoredToken {
   return JSON.parse(value) as StoredToken;
 }
 
 function keyOf(secret: Buffer): string {
-  return `${prefix}${createHash('sha256').update(secret).digest('hex')}`;
+  return `${keyPrefix}${createHash('sha256').update(secret).digest('hex')}`;
 }

@@ -1,4 +1,8 @@
-/** What the folder of a stopped node says, from which its groups are rebuilt without a coordinator. */
+/**
+ * Rebuilds the configurations of failover groups (the copies of a database that elect a primary) from the folder of one stopped node, for
+ * the recovery of a cluster whose etcd is lost. A learner is a member of a group that has no vote, because it is still copying the data.
+ */
+/** What the folder of a stopped node contains about its groups. */
 import path from 'node:path';
 import type { GroupConfig, GroupMember } from '../../cluster/interface.ts';
 import { contentPath, logPath, readSettings } from '../../database/interface.ts';
@@ -10,7 +14,7 @@ import { defaultRules, hexId } from '../group/group-changes.ts';
 
 interface StoppedNode {
   readonly databasesPath: string;
-  /** By database; see `readRememberedGroups`. */
+  /** The configurations that the node has last saved in its folder, by database. */
   readonly remembered: ReadonlyMap<string, GroupConfig>;
   /** This node as a member, for groups that it does not remember. It publishes its address when it starts. */
   readonly self: Pick<GroupMember, 'nodeId' | 'name' | 'host'>;
@@ -25,7 +29,7 @@ interface LocalCopy {
 }
 
 /** Stands for the members of a group that the node does not remember. They may have had writes that it lacks. */
-const unknownMember = { nodeId: 'unknown', name: 'unknown', host: '' };
+const placeholderMember = { nodeId: 'unknown', name: 'unknown', host: '' };
 
 /**
  * A configuration for each group that the node remembers or has a copy of. Terms continue above those of the copy, because a new coordinator
@@ -42,26 +46,26 @@ export function localGroups({ databasesPath, remembered, self, runtime }: Stoppe
   );
   const { acks, failover } = remembered.get(systemDatabaseName) ?? defaultRules();
   for (const database of runtime.files.listSync(databasesPath)) {
-    const copy = copyIn(path.join(databasesPath, database), runtime);
+    const copy = readLocalCopy(path.join(databasesPath, database), runtime);
     if (copy === undefined) {
       continue;
     }
     const { databaseId, term } = copy;
-    const known = remembered.get(database);
+    const rememberedConfig = remembered.get(database);
     const newDatabases = database === systemDatabaseName || undefined;
-    const unknown = {
+    const placeholderConfig = {
       database,
       databaseId,
       termBase: 0,
-      members: [asMember(unknownMember)],
+      members: [asMember(placeholderMember)],
       acks,
       failover,
       newDatabases,
     };
-    const config = known?.databaseId === databaseId ? known : unknown;
+    const config = rememberedConfig?.databaseId === databaseId ? rememberedConfig : placeholderConfig;
     // A copy counts although the node remembers itself as a learner: it may have been promoted since, and no other copy remains.
-    const own = config.members.find(({ nodeId }) => nodeId === self.nodeId) ?? asMember(self);
-    const members = [{ ...own, learner: false }, ...config.members.filter((member) => member !== own)];
+    const selfMember = config.members.find(({ nodeId }) => nodeId === self.nodeId) ?? asMember(self);
+    const members = [{ ...selfMember, learner: false }, ...config.members.filter((member) => member !== selfMember)];
     configs.set(database, { ...config, members, termBase: Math.max(config.termBase, term) });
   }
   return [...configs.values()];
@@ -73,7 +77,7 @@ function asMember(node: StoppedNode['self']): GroupMember {
 }
 
 /** Undefined if the database is in no group, or has no content that can be read. */
-function copyIn(directory: string, { files, logger }: Runtime): LocalCopy | undefined {
+function readLocalCopy(directory: string, { files, logger }: Runtime): LocalCopy | undefined {
   try {
     const { settings, content, promise } = readSettings(files, directory);
     if (settings.group === undefined) {

@@ -29,7 +29,10 @@ export function etcdFolder(directory: string): string {
 /** A data folder to prepare. The options given are stored in its config file, besides those that a cluster needs. */
 export interface NewNode extends ConfigEntries {
   readonly directory: string;
-  /** Options of the coordinator that the node has had until now, whose groups the first node moves. */
+  /**
+   * Options of the external coordinator (the store of the failover groups) that the node has had until now. The first node moves its groups
+   * to the new etcd.
+   */
   readonly former?: ConfigEntries | undefined;
   readonly runtime: Runtime;
 }
@@ -41,16 +44,16 @@ export interface NewNode extends ConfigEntries {
 export async function prepareFirstNode(node: NewNode): Promise<void> {
   const folder = new NodeFolder(node);
   folder.requireUnprepared();
-  using opened = NodeDirectory.open(node.directory, node.runtime);
+  using lockedDirectory = NodeDirectory.open(node.directory, node.runtime);
   await requireEtcd();
   if (node.former === undefined) {
     folder.requireNoCluster();
   } else if (folder.isInGroup) {
-    const { nodeId } = opened.identity(folder.name);
+    const { nodeId } = lockedDirectory.identity(folder.name);
     await claimFormerCoordinator(node.directory, node.former, { nodeId, runtime: node.runtime });
   }
-  const host = folder.advertised ?? ownAddress();
-  if (!folder.hasCertificates) {
+  const host = folder.advertisedAddress ?? ownAddress();
+  if (!folder.hasExternalCertificates) {
     const nowMs = node.runtime.clock.nowMs();
     const options = { commonName: 'Quorate cluster authority', nowMs, ttlMs: authorityTtlMs };
     folder.certificates.write('ca', await createAuthority(options));
@@ -70,19 +73,19 @@ export async function prepareFirstNode(node: NewNode): Promise<void> {
  * @throws QuorateError INVALID_ARGUMENT, and those of `findCluster` and `requestAdmission`
  */
 export async function prepareJoiningNode(node: NewNode, addressText: string, token: string): Promise<void> {
-  const address = addressOf(addressText, Number(node.settings['http-port'] ?? nodeOptions.httpPort.default));
+  const address = parseNodeAddress(addressText, Number(node.settings['http-port'] ?? nodeOptions.httpPort.default));
   const folder = new NodeFolder(node);
   folder.requireUnprepared();
-  using opened = NodeDirectory.open(node.directory, node.runtime);
+  using lockedDirectory = NodeDirectory.open(node.directory, node.runtime);
   if (!folder.isInGroup) {
     folder.requireEmpty();
   }
-  const nodeId = folder.isInGroup ? opened.identity(folder.name).nodeId : undefined;
+  const nodeId = folder.isInGroup ? lockedDirectory.identity(folder.name).nodeId : undefined;
   // Check for etcd first, so that a missing program does not use up the token.
   const etcdVersion = await installedEtcd();
-  const ownAuthority = folder.hasCertificates ? folder.read('tls-ca') : undefined;
-  const cluster = await findCluster(address, token, ownAuthority);
-  const host = folder.advertised ?? cluster.ownAddress;
+  const configuredAuthority = folder.hasExternalCertificates ? folder.readOptionFile('tls-ca') : undefined;
+  const cluster = await findCluster(address, token, configuredAuthority);
+  const host = folder.advertisedAddress ?? cluster.ownAddress;
   const etcdPeerPort = Number(node.settings['etcd-peer-port'] ?? defaultEtcdPeerPort);
   const request = {
     token,
@@ -90,11 +93,11 @@ export async function prepareJoiningNode(node: NewNode, addressText: string, tok
     host,
     etcdPeerPort,
     etcdVersion,
-    isCertified: folder.hasCertificates,
+    isCertified: folder.hasExternalCertificates,
     nodeId,
   };
   const { clusterSecret, etcd, ...welcome } = await requestAdmission(address, cluster.authority, request);
-  if (!folder.hasCertificates) {
+  if (!folder.hasExternalCertificates) {
     folder.certificates.write('ca', { certificate: welcome.authority, privateKey: welcome.authorityKey ?? '' });
   }
   folder.write({ host, secrets: { 'cluster-secret': clusterSecret }, etcd });
@@ -116,7 +119,7 @@ export function requireClusterOf(directory: string, token: string, { files }: Pi
 }
 
 /** @param defaultPort that of this node: most clusters use the same one everywhere @throws QuorateError INVALID_ARGUMENT */
-function addressOf(text: string, defaultPort: number): NodeAddress {
+function parseNodeAddress(text: string, defaultPort: number): NodeAddress {
   const [, inBrackets, name, port = defaultPort] = /^(?:\[([^\]]+)\]|([^:]+))(?::(\d{1,5}))?$/.exec(text) ?? [];
   const host = inBrackets ?? name;
   if (host === undefined || Number(port) > 65_535) {
@@ -131,9 +134,10 @@ function newSecret({ random }: Runtime): string {
   return Buffer.from(random.bytes(32)).toString('base64url');
 }
 
-interface Membership {
+interface ClusterCredentials {
   readonly host: string;
   readonly secrets: Readonly<Record<string, string>>;
+  /** `found` means that this node founds a new etcd cluster; with an invitation, it joins or uses an existing one. */
   readonly etcd: { readonly found: true } | EtcdInvitation;
 }
 
@@ -154,22 +158,22 @@ class NodeFolder {
   }
 
   /** Address for other nodes, if an option says it. */
-  get advertised(): string | undefined {
+  get advertisedAddress(): string | undefined {
     const { address, 'advertise-address': advertised } = this.#node.settings;
     const listening = address === '0.0.0.0' || address === '::' ? undefined : address;
     return (advertised ?? listening)?.toString();
   }
 
   /** Whether the node has certificates from elsewhere. @throws QuorateError INVALID_ARGUMENT if some are missing */
-  get hasCertificates(): boolean {
+  get hasExternalCertificates(): boolean {
     const names = ['tls-cert', 'tls-key', 'tls-ca'];
-    const given = names.filter((name) => this.#node.settings[name] !== undefined);
-    if (given.length > 0 && given.length < names.length) {
+    const givenOptions = names.filter((name) => this.#node.settings[name] !== undefined);
+    if (givenOptions.length > 0 && givenOptions.length < names.length) {
       throw new QuorateError('INVALID_ARGUMENT', '--tls-cert, --tls-key and --tls-ca must be used together', {
         hint: 'Without them, the cluster creates its own certificates.',
       });
     }
-    return given.length > 0;
+    return givenOptions.length > 0;
   }
 
   /** @throws QuorateError INVALID_ARGUMENT */
@@ -194,7 +198,7 @@ class NodeFolder {
     }
   }
 
-  /** Whether its node shares users with others. */
+  /** Whether the node shares its users with other nodes, because its `systemdb` is in a failover group. */
   get isInGroup(): boolean {
     const { files } = this.#node.runtime;
     const systemPath = path.join(this.#root, 'databases', systemDatabaseName);
@@ -215,7 +219,7 @@ class NodeFolder {
     }
   }
 
-  read(option: string): string {
+  readOptionFile(option: string): string {
     return Buffer.from(this.#node.runtime.files.readFileSync(String(this.#node.settings[option]))).toString();
   }
 
@@ -224,9 +228,9 @@ class NodeFolder {
   }
 
   /** Writes the config file last: a folder without it can be prepared again. */
-  write({ host, secrets: shared, etcd }: Membership): void {
+  write({ host, secrets: clusterSecrets, etcd }: ClusterCredentials): void {
     const { files } = this.#node.runtime;
-    const secrets = { ...shared, ...this.#node.secrets };
+    const secrets = { ...clusterSecrets, ...this.#node.secrets };
     for (const [name, secret] of Object.entries(secrets)) {
       files.makeDirectorySync(this.#filePath(''));
       files.writeFileAtomicSync(this.#filePath(name), Buffer.from(`${secret}\n`), 0o600);
@@ -248,13 +252,13 @@ class NodeFolder {
   }
 
   #tlsSettings(): Record<string, string> {
-    const own = {
+    const generatedFiles = {
       'tls-cert': this.#filePath('node.crt'),
       'tls-key': this.#filePath('node.key'),
       'tls-ca': this.#filePath('ca.crt'),
       'tls-ca-key': this.#filePath('ca.key'),
     };
-    return this.hasCertificates ? {} : own;
+    return this.hasExternalCertificates ? {} : generatedFiles;
   }
 }
 

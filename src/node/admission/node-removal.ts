@@ -1,4 +1,7 @@
-/** `quorate cluster remove`: takes a node that does not run out of all groups, and out of etcd. */
+/**
+ * `quorate cluster remove`: takes a node that does not run out of all failover groups (the copies of a database that elect a primary), and
+ * out of etcd. A group with too few reachable members changes only by force, because that can lose acknowledged writes.
+ */
 import { GroupStore, type ManagedEtcd } from '../../cluster/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import type { Group, RemoveNodeResponse } from '../../proto/interface.ts';
@@ -23,38 +26,39 @@ type NodeStates = ReadonlyMap<string, MemberState>;
 /** @throws QuorateError MEMBER_NOT_FOUND, MEMBER_EXISTS if it runs; UNAVAILABLE if it needs force; errors of `Groups.leave` */
 export async function removeNode(removal: Removal): Promise<RemoveNodeResponse> {
   const { name, groups, etcd, runtime } = removal;
-  const isIn = ({ members }: { readonly members: readonly { readonly name: string }[] }) =>
+  const containsNode = ({ members }: { readonly members: readonly { readonly name: string }[] }) =>
     members.some((member) => member.name === name);
-  const left = new Set<string>();
-  const remaining = async () => (await groups.listAll()).filter((group) => isIn(group) && !left.has(group.database));
-  const found = await remaining();
-  const hasEtcd = isIn({ members: await etcd.members() });
-  if (found.length === 0 && !hasEtcd) {
+  const leftDatabases = new Set<string>();
+  const remainingGroups = async () =>
+    (await groups.listAll()).filter((group) => containsNode(group) && !leftDatabases.has(group.database));
+  const groupsOfNode = await remainingGroups();
+  const isEtcdMember = containsNode({ members: await etcd.members() });
+  if (groupsOfNode.length === 0 && !isEtcdMember) {
     throw new QuorateError('MEMBER_NOT_FOUND', `the cluster has no node ${name}`, {
       hint: 'Its nodes are listed by: quorate status',
     });
   }
-  const nodes = await nodeStates(removal, found);
+  const nodes = await nodeStates(removal, groupsOfNode);
   const mayLoseWrites: string[] = [];
   // Repeat until no group is left, because new databases get this member until it has left the group of `systemdb`.
-  for (let next = found; next.length > 0; next = await remaining()) {
+  for (let next = groupsOfNode; next.length > 0; next = await remainingGroups()) {
     const forced = databasesNeedingForce(next, nodes, removal);
     const databases = next.map(({ database }) => database);
     await forEachGroup({ runtime, activity: `removing ${name} from its groups` }, databases, async (database) => {
       await (forced.has(database) ? removeByForce(removal, database) : groups.leave(database, name));
-      left.add(database);
+      leftDatabases.add(database);
     });
     mayLoseWrites.push(...forced);
   }
-  if (hasEtcd) {
+  if (isEtcdMember) {
     await etcd.removeMember(name);
   }
-  return { databases: [...left].sort(), mayLoseWrites: mayLoseWrites.sort() };
+  return { databases: [...leftDatabases].sort(), mayLoseWrites: mayLoseWrites.sort() };
 }
 
-/** Which nodes can be reached. @param found the groups of the node @throws QuorateError MEMBER_EXISTS if it runs */
-async function nodeStates({ name, groups }: Removal, found: readonly Group[]): Promise<NodeStates> {
-  const group = found.find(({ database }) => database === systemDatabaseName) ?? found.at(-1);
+/** Which nodes can be reached. @param groupsOfNode the groups of the node @throws QuorateError MEMBER_EXISTS if it runs */
+async function nodeStates({ name, groups }: Removal, groupsOfNode: readonly Group[]): Promise<NodeStates> {
+  const group = groupsOfNode.find(({ database }) => database === systemDatabaseName) ?? groupsOfNode.at(-1);
   // The group is passed as not idle, because a health check skips idle groups.
   const [examined] = await groups.commands.health.examine(group ? [{ ...group, idle: false }] : []);
   const nodes = new Map(examined?.health?.members.map(({ nodeId, reachable }) => [nodeId, { reachable }]));
@@ -66,12 +70,12 @@ async function nodeStates({ name, groups }: Removal, found: readonly Group[]): P
 
 /** The databases whose groups cannot change safely. @throws QuorateError UNAVAILABLE if there are any, unless the removal is forced */
 function databasesNeedingForce(
-  found: readonly Group[],
+  groupsOfNode: readonly Group[],
   nodes: NodeStates,
   { name, force, runtime }: Removal,
 ): Set<string> {
   const surroundings = { nowMs: runtime.clock.nowMs(), coordinator: workingCoordinator, nodes };
-  const forced = found.filter(
+  const forced = groupsOfNode.filter(
     (group) => !group.deleted && groupForecast(group, surroundings).forcedRemovals.includes(name),
   );
   const [first] = forced;

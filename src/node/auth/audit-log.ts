@@ -42,11 +42,11 @@ const filePattern = /^audit-(\d+)\.jsonl$/;
 const maxEntryBytes = 64 * 1024;
 
 /** Outcomes that are not recorded because nothing was done. */
-const unrecorded: ReadonlySet<ErrorCode> = new Set(['OVERLOADED', 'UNAVAILABLE']);
+const unrecordedCodes: ReadonlySet<ErrorCode> = new Set(['OVERLOADED', 'UNAVAILABLE']);
 
 /** Whether a failed action gets an entry. Retries get none, so that they cannot push older entries out of the log. */
 function isRecorded({ code, details }: QuorateError): boolean {
-  return !unrecorded.has(code) && details?.['repeated'] !== true;
+  return !unrecordedCodes.has(code) && details?.['repeated'] !== true;
 }
 
 /** Digits of a file's number, so that names sort numerically. */
@@ -63,11 +63,11 @@ export class AuditLog implements Disposable {
   readonly #limiter: EntryLimiter;
   /** Undefined if the disk is read-only. */
   #file: FileHandle | undefined;
-  #number = 0;
+  #fileNumber = 0;
   #sizeBytes = 0;
   /** Entries lost since the last successful one. */
-  #lost = 0;
-  #failures = 0;
+  #lostEntries = 0;
+  #failedEntries = 0;
 
   private constructor(options: AuditLogOptions) {
     this.#options = options;
@@ -92,13 +92,13 @@ export class AuditLog implements Disposable {
 
   #openNewest(): FileHandle {
     const { files } = this.#options.runtime;
-    const newest = numbers(this.#options).at(-1);
+    const newest = fileNumbers(this.#options).at(-1);
     const file =
       newest === undefined
         ? createFile(this.#options, 1)
         : files.openSync(filePath(this.#options, newest), 'readwrite');
     this.#file = file;
-    this.#number = newest ?? 1;
+    this.#fileNumber = newest ?? 1;
     this.#sizeBytes = file.sizeSync();
     this.#truncateTornLine(file);
     return file;
@@ -106,12 +106,12 @@ export class AuditLog implements Disposable {
 
   /** Failed entries since the start. */
   get failures(): number {
-    return this.#failures;
+    return this.#failedEntries;
   }
 
   /** Number of files, and size of the newest one in bytes. */
   usage(): { readonly files: number; readonly fileBytes: number } {
-    return { files: numbers(this.#options).length, fileBytes: this.#sizeBytes };
+    return { files: fileNumbers(this.#options).length, fileBytes: this.#sizeBytes };
   }
 
   /**
@@ -144,7 +144,7 @@ export class AuditLog implements Disposable {
   #requireRoom(): void {
     const { directory } = this.#options;
     this.#reserve.allocate(directory);
-    this.#reserve.require(directory, maxEntryBytes);
+    this.#reserve.requireRoom(directory, maxEntryBytes);
     this.#recordLostEntries();
   }
 
@@ -157,10 +157,10 @@ export class AuditLog implements Disposable {
 
   /** Records the number of lost entries before the next one. */
   #recordLostEntries(): void {
-    if (this.#lost > 0) {
-      const request = { lostEntries: this.#lost };
+    if (this.#lostEntries > 0) {
+      const request = { lostEntries: this.#lostEntries };
       this.#write(this.#lineOf({ action: 'audit.resume', user: '', address: '', request }, 'ok'));
-      this.#lost = 0;
+      this.#lostEntries = 0;
     }
   }
 
@@ -169,8 +169,8 @@ export class AuditLog implements Disposable {
     try {
       record();
     } catch (error) {
-      this.#lost += 1;
-      this.#failures += 1;
+      this.#lostEntries += 1;
+      this.#failedEntries += 1;
       const { logger } = this.#options.runtime;
       logger.error({ err: error, action, user, outcome }, 'could not write an audit log entry');
       if (isVital !== true) {
@@ -197,7 +197,7 @@ export class AuditLog implements Disposable {
   }
 
   #write(line: Uint8Array): void {
-    this.#reserve.use(() => {
+    this.#reserve.releaseIfNeeded(() => {
       let file = this.#file ?? this.#openNewest();
       if (this.#sizeBytes > 0 && this.#sizeBytes + line.length > this.#options.maxFileBytes) {
         file = this.#rotate(file);
@@ -214,14 +214,14 @@ export class AuditLog implements Disposable {
     });
   }
 
-  #rotate(full: FileHandle): FileHandle {
-    const next = createFile(this.#options, this.#number + 1);
-    full.closeSync();
+  #rotate(fullFile: FileHandle): FileHandle {
+    const next = createFile(this.#options, this.#fileNumber + 1);
+    fullFile.closeSync();
     this.#file = next;
-    this.#number += 1;
+    this.#fileNumber += 1;
     this.#sizeBytes = 0;
     const { runtime, maxFiles } = this.#options;
-    for (const old of numbers(this.#options).slice(0, -maxFiles)) {
+    for (const old of fileNumbers(this.#options).slice(0, -maxFiles)) {
       runtime.files.removeSync(filePath(this.#options, old));
     }
     return next;
@@ -260,7 +260,7 @@ function filePath({ directory }: AuditLogOptions, number: number): string {
 }
 
 /** Numbers of the existing files, ascending. */
-function numbers({ directory, runtime }: AuditLogOptions): number[] {
+function fileNumbers({ directory, runtime }: AuditLogOptions): number[] {
   return runtime.files.listSync(directory).flatMap((name) => {
     const match = filePattern.exec(name);
     return match === null ? [] : [Number(match[1])];
@@ -268,11 +268,11 @@ function numbers({ directory, runtime }: AuditLogOptions): number[] {
 }
 
 /** Matches names of fields that contain secrets. */
-const secretName = /password|token$|secret/i;
+const secretNamePattern = /password|token$|secret/i;
 
 /** Recorded characters of a string, and entries of a list. */
 const maxTextLength = 256;
-const maxEntries = 32;
+const maxListLength = 32;
 
 /** Recorded depth of nested messages. */
 const maxDepth = 4;
@@ -302,19 +302,19 @@ function redacted(value: unknown, depth: number): unknown {
     return '…';
   }
   if (Array.isArray(value)) {
-    return value.slice(0, maxEntries).map((entry: unknown) => redacted(entry, depth + 1));
+    return value.slice(0, maxListLength).map((entry: unknown) => redacted(entry, depth + 1));
   }
-  return Object.fromEntries(fieldsOf(value).map(([name, field]) => [name, fieldValue(name, field, depth)]));
+  return Object.fromEntries(nonEmptyFields(value).map(([name, field]) => [name, redactedField(name, field, depth)]));
 }
 
-function fieldsOf(message: object): [string, unknown][] {
+function nonEmptyFields(message: object): [string, unknown][] {
   return Object.entries(message).filter(
     ([, field]) => field !== undefined && field !== '' && field !== 0 && !(Array.isArray(field) && field.length === 0),
   );
 }
 
-function fieldValue(name: string, field: unknown, depth: number): unknown {
-  return secretName.test(name) ? '[secret]' : redacted(field, depth + 1);
+function redactedField(name: string, field: unknown, depth: number): unknown {
+  return secretNamePattern.test(name) ? '[secret]' : redacted(field, depth + 1);
 }
 
 /** Room for some thousand audit log entries. */
@@ -351,7 +351,7 @@ class DiskReserve {
   }
 
   /** @throws QuorateError DISK_FULL if neither the reserve nor the disk has enough room */
-  require(directory: string, neededBytes: number): void {
+  requireRoom(directory: string, neededBytes: number): void {
     const freeBytes = this.#isAllocated ? neededBytes : this.#files.freeBytesSync(directory);
     if (freeBytes < neededBytes) {
       throw new QuorateError('DISK_FULL', `the disk has only ${freeBytes} bytes free, too few for the audit log`, {
@@ -362,7 +362,7 @@ class DiskReserve {
   }
 
   /** Runs `write`. If the disk is full, deletes the reserve and tries again. */
-  use(write: () => void): void {
+  releaseIfNeeded(write: () => void): void {
     try {
       write();
     } catch (error) {
@@ -388,7 +388,7 @@ export const maxUserEntries = 600;
 class EntryLimiter {
   readonly #clock: Clock;
   readonly #counts = new Map<string, number>();
-  #sinceMs = Number.NEGATIVE_INFINITY;
+  #windowStartMs = Number.NEGATIVE_INFINITY;
 
   constructor(clock: Clock) {
     this.#clock = clock;
@@ -397,13 +397,13 @@ class EntryLimiter {
   /** @throws QuorateError OVERLOADED, with `details.retryAfterMs` */
   count(user: string): void {
     const nowMs = this.#clock.monotonicMs();
-    if (nowMs - this.#sinceMs >= windowMs) {
+    if (nowMs - this.#windowStartMs >= windowMs) {
       this.#counts.clear();
-      this.#sinceMs = nowMs;
+      this.#windowStartMs = nowMs;
     }
     const count = this.#counts.get(user) ?? 0;
     if (count >= maxUserEntries) {
-      const retryAfterMs = Math.ceil(this.#sinceMs + windowMs - nowMs);
+      const retryAfterMs = Math.ceil(this.#windowStartMs + windowMs - nowMs);
       throw new QuorateError('OVERLOADED', `${user} has sent ${maxUserEntries} audited requests within a minute`, {
         hint: `Try again in ${Math.ceil(retryAfterMs / 1_000)} seconds.`,
         details: { retryAfterMs },

@@ -1,3 +1,7 @@
+/**
+ * The interfaces through which the server authenticates requests and checks the permissions of their users. A super-admin (sysadmin) has
+ * all permissions; the scope of a token limits it to some of the permissions of its user.
+ */
 import type { Permission } from './permissions.ts';
 
 /**

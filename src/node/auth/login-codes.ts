@@ -24,7 +24,7 @@ interface UnusedCode {
 export class LoginCodes {
   readonly #runtime: Pick<Runtime, 'clock' | 'random'>;
   /** By code, oldest first. */
-  readonly #unused = new Map<string, UnusedCode>();
+  readonly #unusedCodes = new Map<string, UnusedCode>();
 
   constructor(runtime: Pick<Runtime, 'clock' | 'random'>) {
     this.#runtime = runtime;
@@ -33,29 +33,29 @@ export class LoginCodes {
   create(user: string, login: Login): { readonly code: string; readonly expiresAtMs: number } {
     const { clock, random } = this.#runtime;
     this.#dropExpired();
-    const own = [...this.#unused].filter(([, unused]) => unused.user === user);
-    for (const [code] of own.slice(0, Math.max(0, own.length + 1 - maxCodesPerUser))) {
-      this.#unused.delete(code);
+    const codesOfUser = [...this.#unusedCodes].filter(([, unused]) => unused.user === user);
+    for (const [code] of codesOfUser.slice(0, Math.max(0, codesOfUser.length + 1 - maxCodesPerUser))) {
+      this.#unusedCodes.delete(code);
     }
     const code = Buffer.from(random.bytes(codeBytes)).toString('base64url');
     const expiresAtMs = Math.floor(clock.nowMs()) + codeTtlMs;
-    this.#unused.set(code, { user, login, expiresAtMs });
+    this.#unusedCodes.set(code, { user, login, expiresAtMs });
     return { code, expiresAtMs };
   }
 
   /** Returns the token of a code and its user once; undefined for unknown, used and expired codes. */
   redeem(code: string): Pick<UnusedCode, 'user' | 'login'> | undefined {
     this.#dropExpired();
-    const found = this.#unused.get(code);
-    this.#unused.delete(code);
+    const found = this.#unusedCodes.get(code);
+    this.#unusedCodes.delete(code);
     return found;
   }
 
   #dropExpired(): void {
     const nowMs = this.#runtime.clock.nowMs();
-    for (const [code, { expiresAtMs }] of this.#unused) {
+    for (const [code, { expiresAtMs }] of this.#unusedCodes) {
       if (expiresAtMs <= nowMs) {
-        this.#unused.delete(code);
+        this.#unusedCodes.delete(code);
       }
     }
   }

@@ -46,7 +46,7 @@ export class LoginLimiter {
   /** @throws QuorateError OVERLOADED, with `details.retryAfterMs`, after too many failures */
   check(user: string, address: string): void {
     for (const [key, limit] of this.#limitsOf(user, address)) {
-      const failures = this.#current(key);
+      const failures = this.#failuresInWindow(key);
       if (failures !== undefined && failures.guesses.size >= limit) {
         const retryAfterMs = Math.ceil(failures.sinceMs + windowMs - this.#clock.monotonicMs());
         throw new QuorateError('OVERLOADED', 'too many failed logins', {
@@ -60,7 +60,7 @@ export class LoginLimiter {
   /** @param guess identifies the user, the password, and the hash it was compared with */
   failed(user: string, address: string, guess: string): void {
     for (const [key] of this.#limitsOf(user, address)) {
-      const failures = this.#current(key) ?? { guesses: new Set(), sinceMs: this.#clock.monotonicMs() };
+      const failures = this.#failuresInWindow(key) ?? { guesses: new Set(), sinceMs: this.#clock.monotonicMs() };
       failures.guesses.add(guess);
       this.#failures.setNewest(key, failures);
     }
@@ -68,37 +68,37 @@ export class LoginLimiter {
 
   /** Whether the same guess failed recently from this address. */
   hasFailed(user: string, address: string, guess: string): boolean {
-    return this.#current(keysOf(user, address).both)?.guesses.has(guess) === true;
+    return this.#failuresInWindow(keysOf(user, address).userAndNetworkKey)?.guesses.has(guess) === true;
   }
 
   succeeded(user: string, address: string): void {
-    const { both, place } = keysOf(user, address);
-    this.#failures.delete(both);
-    this.#failures.delete(place);
-    this.#lastSuccessMs.setNewest(both, this.#clock.monotonicMs());
+    const { userAndNetworkKey, networkKey } = keysOf(user, address);
+    this.#failures.delete(userAndNetworkKey);
+    this.#failures.delete(networkKey);
+    this.#lastSuccessMs.setNewest(userAndNetworkKey, this.#clock.monotonicMs());
   }
 
-  #current(key: string): Failures | undefined {
+  #failuresInWindow(key: string): Failures | undefined {
     const failures = this.#failures.get(key);
     return failures !== undefined && failures.sinceMs + windowMs > this.#clock.monotonicMs() ? failures : undefined;
   }
 
   #limitsOf(user: string, address: string): [key: string, limit: number][] {
-    const { both, place, name } = keysOf(user, address);
-    const lastSuccessMs = this.#lastSuccessMs.get(both);
+    const { userAndNetworkKey, networkKey, userKey } = keysOf(user, address);
+    const lastSuccessMs = this.#lastSuccessMs.get(userAndNetworkKey);
     const isExempt = lastSuccessMs !== undefined && lastSuccessMs + exemptionMs > this.#clock.monotonicMs();
     return [
-      [both, failuresPerUserAndAddress],
-      [place, failuresPerAddress],
-      ...(isExempt ? [] : [[name, failuresPerUser] satisfies [string, number]]),
+      [userAndNetworkKey, failuresPerUserAndAddress],
+      [networkKey, failuresPerAddress],
+      ...(isExempt ? [] : [[userKey, failuresPerUser] satisfies [string, number]]),
     ];
   }
 }
 
-function keysOf(user: string, address: string): { both: string; place: string; name: string } {
-  const place = networkOf(address);
+function keysOf(user: string, address: string): { userAndNetworkKey: string; networkKey: string; userKey: string } {
+  const network = networkOf(address);
   const name = user.slice(0, maxNameLength);
-  return { both: `both\n${place}\n${name}`, place: `place\n${place}`, name: `name\n${name}` };
+  return { userAndNetworkKey: `both\n${network}\n${name}`, networkKey: `place\n${network}`, userKey: `name\n${name}` };
 }
 
 /** An IPv6 user typically controls a whole /64 network, which counts as one address. */

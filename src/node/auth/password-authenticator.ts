@@ -33,14 +33,17 @@ export interface PasswordAuthenticatorOptions {
   readonly isCatchingUp?: () => boolean;
 }
 
-/** Checks passwords against the stored slow hashes, issues tokens and authenticates them. */
+/**
+ * Checks passwords against the stored slow hashes, issues tokens and authenticates them. A node that is catching up, because its replica of
+ * the user tables may be outdated, answers a failed login with a retryable error instead of a refusal.
+ */
 export class PasswordAuthenticator implements Authenticator {
   readonly #options: PasswordAuthenticatorOptions;
   readonly #limiter: LoginLimiter;
   /** Counts failures while users may be missing here; they no longer count once the node has caught up. */
   readonly #catchUpLimiter: LoginLimiter;
   /** Running checks, by guess: concurrent logins with the same password share one. */
-  readonly #checks = new Map<string, PasswordCheck>();
+  readonly #runningChecks = new Map<string, PasswordCheck>();
   readonly #guessKey: Uint8Array;
   readonly #decoyHash: string;
 
@@ -55,7 +58,7 @@ export class PasswordAuthenticator implements Authenticator {
 
   /** Number of running checks, and of remembered addresses and users with failures. */
   usage(): { readonly logins: number; readonly limiterKeys: number } {
-    return { logins: this.#checks.size, limiterKeys: Math.max(this.#limiter.size, this.#catchUpLimiter.size) };
+    return { logins: this.#runningChecks.size, limiterKeys: Math.max(this.#limiter.size, this.#catchUpLimiter.size) };
   }
 
   async login(user: string, password: string, address: string): Promise<Login> {
@@ -71,12 +74,12 @@ export class PasswordAuthenticator implements Authenticator {
       });
     }
     const { tokens } = this.#options;
-    const claims = tokens.verify(token, () => this.#requireAllUsers(), origin);
+    const claims = tokens.verify(token, () => this.#requireCaughtUp(), origin);
     try {
       tokens.holder(claims);
     } catch (error) {
       if (isQuorateError(error) && error.code === 'UNAUTHENTICATED') {
-        this.#requireAllUsers(error);
+        this.#requireCaughtUp(error);
       }
       throw error;
     }
@@ -88,9 +91,9 @@ export class PasswordAuthenticator implements Authenticator {
   }
 
   /** Until the node has caught up, it cannot reject a login or token definitively. @throws QuorateError UNAVAILABLE */
-  #requireAllUsers(cause?: QuorateError): void {
+  #requireCaughtUp(cause?: QuorateError): void {
     if (this.#isCatchingUp) {
-      throw notAllUsers(cause);
+      throw stillLoadingUsersError(cause);
     }
   }
 
@@ -98,26 +101,28 @@ export class PasswordAuthenticator implements Authenticator {
   async checkPassword(user: string, password: string, address: string): Promise<StoredUser> {
     const isCatchingUp = this.#isCatchingUp;
     const limiter = isCatchingUp ? this.#catchUpLimiter : this.#limiter;
-    const known = this.#find(user);
-    const guess = this.#guessOf(user, password, known);
+    const storedUser = this.#findUser(user);
+    const guess = this.#guessDigest(user, password, storedUser);
     const isRepeated = limiter.hasFailed(user, address, guess);
     if (!isRepeated) {
       limiter.check(user, address);
     }
-    const stored = isRepeated ? undefined : await this.#check(guess, address, () => this.#match(user, password, known));
+    const stored = isRepeated
+      ? undefined
+      : await this.#runSharedCheck(guess, address, () => this.#verifyPassword(user, password, storedUser));
     if (stored === undefined) {
       limiter.failed(user, address, guess);
       const refusal = new QuorateError('UNAUTHENTICATED', 'wrong user name or password', {
         details: isRepeated ? { repeated: true } : undefined,
       });
-      throw isCatchingUp ? notAllUsers(refusal) : refusal;
+      throw isCatchingUp ? stillLoadingUsersError(refusal) : refusal;
     }
     limiter.succeeded(user, address);
     return stored;
   }
 
   /** @throws QuorateError UNAVAILABLE while there are no users */
-  #find(user: string): StoredUser | undefined {
+  #findUser(user: string): StoredUser | undefined {
     const { users } = this.#options.users.current();
     if (user !== clusterUserName && [...users.keys()].every((name) => name === clusterUserName)) {
       throw usersMissing('this server has no users yet', 'It is starting for the first time. Try again in a moment.');
@@ -126,7 +131,7 @@ export class PasswordAuthenticator implements Authenticator {
   }
 
   /** Identifies a password and the hash it is compared with, without revealing either. */
-  #guessOf(user: string, password: string, stored: StoredUser | undefined): string {
+  #guessDigest(user: string, password: string, stored: StoredUser | undefined): string {
     // Longer passwords are always wrong, so the rest need not be hashed.
     const text = JSON.stringify([
       user,
@@ -138,18 +143,22 @@ export class PasswordAuthenticator implements Authenticator {
   }
 
   /** @throws QuorateError OVERLOADED */
-  async #check(guess: string, address: string, match: () => Promise<StoredUser | undefined>): PasswordCheck['result'] {
-    const running = this.#checks.get(guess);
+  async #runSharedCheck(
+    guess: string,
+    address: string,
+    match: () => Promise<StoredUser | undefined>,
+  ): PasswordCheck['result'] {
+    const running = this.#runningChecks.get(guess);
     if (running !== undefined) {
       return await running.result;
     }
     const network = networkOf(address);
-    const own = [...this.#checks.values()].filter((check) => check.network === network).length;
-    if (own >= maxConcurrentLoginsPerAddress || this.#checks.size >= maxConcurrentLogins) {
-      throw new QuorateError('OVERLOADED', `too many concurrent logins: ${this.#checks.size}`);
+    const checksFromNetwork = [...this.#runningChecks.values()].filter((check) => check.network === network).length;
+    if (checksFromNetwork >= maxConcurrentLoginsPerAddress || this.#runningChecks.size >= maxConcurrentLogins) {
+      throw new QuorateError('OVERLOADED', `too many concurrent logins: ${this.#runningChecks.size}`);
     }
-    const result = match().finally(() => this.#checks.delete(guess));
-    this.#checks.set(guess, { network, result });
+    const result = match().finally(() => this.#runningChecks.delete(guess));
+    this.#runningChecks.set(guess, { network, result });
     return await result;
   }
 
@@ -157,7 +166,11 @@ export class PasswordAuthenticator implements Authenticator {
    * Takes the same time for unknown and inactive users as for a wrong password, so that response times do not reveal which names
    * exist, or the passwords of inactive users.
    */
-  async #match(user: string, password: string, stored: StoredUser | undefined): Promise<StoredUser | undefined> {
+  async #verifyPassword(
+    user: string,
+    password: string,
+    stored: StoredUser | undefined,
+  ): Promise<StoredUser | undefined> {
     if (user === clusterUserName) {
       return this.#options.users.match(password);
     }
@@ -169,7 +182,7 @@ export class PasswordAuthenticator implements Authenticator {
   }
 }
 
-function notAllUsers(cause: QuorateError | undefined): QuorateError {
+function stillLoadingUsersError(cause: QuorateError | undefined): QuorateError {
   return usersMissing(
     'this server has just started and is still loading users and keys',
     'Try again in a moment. If it persists, check the status of systemdb: its primary may be unreachable.',

@@ -1,3 +1,7 @@
+/**
+ * Hashes and verifies passwords with scrypt, caches successful checks, and remembers which administrator password the options had at the
+ * last start.
+ */
 import { createHmac, scrypt, timingSafeEqual } from 'node:crypto';
 import { BoundedCache, type FileSystem, type Random } from '../../runtime/interface.ts';
 
@@ -5,7 +9,7 @@ import { BoundedCache, type FileSystem, type Random } from '../../runtime/interf
  * Cost of new hashes: 32 MiB and about 60 ms each (OWASP Password Storage Cheat Sheet, scrypt). Argon2 in node:crypto is
  * missing in Node builds with an older OpenSSL.
  */
-const cost = { log2N: 15, r: 8, p: 1 };
+const newHashCost = { log2N: 15, r: 8, p: 1 };
 
 /** Memory limit in bytes for verifying stored hashes. */
 const maxMemoryBytes = 256 * 1024 * 1024;
@@ -16,13 +20,13 @@ export const maxPasswordLength = 1_024;
 const saltBytes = 16;
 const keyBytes = 32;
 
-interface Cost {
+interface ScryptCost {
   readonly log2N: number;
   readonly r: number;
   readonly p: number;
 }
 
-function derive(password: string, salt: Uint8Array, { log2N, r, p }: Cost): Promise<Buffer> {
+function deriveKey(password: string, salt: Uint8Array, { log2N, r, p }: ScryptCost): Promise<Buffer> {
   return new Promise((resolve, reject) => {
     // NFKC makes a password independent of the keyboard it is typed on.
     scrypt(password.normalize('NFKC'), salt, keyBytes, { N: 2 ** log2N, r, p, maxmem: maxMemoryBytes }, (error, key) =>
@@ -34,16 +38,23 @@ function derive(password: string, salt: Uint8Array, { log2N, r, p }: Cost): Prom
 /** Hashes a password for storage: `scrypt$log2N$r$p$salt$key`, the last two in base64. */
 export async function hashPassword(password: string, randomBytes: (size: number) => Uint8Array): Promise<string> {
   const salt = Buffer.from(randomBytes(saltBytes));
-  return encode(salt, await derive(password, salt, cost));
+  return encodeHash(salt, await deriveKey(password, salt, newHashCost));
 }
 
 /** A hash that matches no password. Comparing with it takes as long as with a real one. */
 export function decoyHash(randomBytes: (size: number) => Uint8Array): string {
-  return encode(Buffer.from(randomBytes(saltBytes)), Buffer.from(randomBytes(keyBytes)));
+  return encodeHash(Buffer.from(randomBytes(saltBytes)), Buffer.from(randomBytes(keyBytes)));
 }
 
-function encode(salt: Buffer, key: Buffer): string {
-  return ['scrypt', cost.log2N, cost.r, cost.p, salt.toString('base64'), key.toString('base64')].join('$');
+function encodeHash(salt: Buffer, key: Buffer): string {
+  return [
+    'scrypt',
+    newHashCost.log2N,
+    newHashCost.r,
+    newHashCost.p,
+    salt.toString('base64'),
+    key.toString('base64'),
+  ].join('$');
 }
 
 /** Whether a password matches a stored hash. Compares in constant time. */
@@ -53,12 +64,12 @@ export async function verifyPassword(password: string, stored: string): Promise<
     return false;
   }
   const expected = Buffer.from(key, 'base64');
-  const found = await derive(password, Buffer.from(salt, 'base64'), {
+  const actual = await deriveKey(password, Buffer.from(salt, 'base64'), {
     log2N: Number(log2N),
     r: Number(r),
     p: Number(p),
   });
-  return expected.length === found.length && timingSafeEqual(expected, found);
+  return expected.length === actual.length && timingSafeEqual(expected, actual);
 }
 
 /**
@@ -96,14 +107,14 @@ export class AppliedPassword {
 }
 
 /** Maximum number of remembered passwords. */
-const maxKnown = 10_000;
+const maxCachedPasswords = 10_000;
 
 /** Hashes and verifies passwords. An LRU cache of verified ones lets the next login with the same password skip the slow hash. */
 export class PasswordCache {
   readonly #random: Random;
   readonly #key: Uint8Array;
   /** A keyed digest of the password, by its hash. */
-  readonly #digests = new BoundedCache<string, string>(maxKnown);
+  readonly #digests = new BoundedCache<string, string>(maxCachedPasswords);
 
   constructor(random: Random) {
     this.#random = random;
@@ -117,8 +128,8 @@ export class PasswordCache {
   }
 
   async verify(password: string, hash: string): Promise<boolean> {
-    const isKnown = this.#digests.get(hash) === this.#digestOf(password);
-    if (!isKnown && !(await verifyPassword(password, hash))) {
+    const isCached = this.#digests.get(hash) === this.#digestOf(password);
+    if (!isCached && !(await verifyPassword(password, hash))) {
       return false;
     }
     this.#remember(password, hash);

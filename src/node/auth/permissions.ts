@@ -1,3 +1,4 @@
+/** The permissions that a user can have on a database, which of them imply others, and the validation of grants. */
 import { QuorateError } from '../../errors/interface.ts';
 
 /** The database that contains the users; replicated like any other. */
@@ -13,7 +14,7 @@ export const everyDatabase = '*';
 export type Permission = 'read' | 'write' | 'admin' | 'replication';
 
 /** Permissions implied by each permission. */
-const implied: Readonly<Record<Permission, readonly Permission[]>> = {
+const impliedPermissions: Readonly<Record<Permission, readonly Permission[]>> = {
   read: [],
   write: ['read'],
   admin: ['write', 'read', 'replication'],
@@ -30,20 +31,20 @@ export interface Grant {
 
 /** Whether one of the grants includes the permission. For the database `*`, only a grant on `*` counts. */
 export function allows(grants: readonly Grant[], database: string, permission: Permission): boolean {
-  return grants.some((grant) => coversDatabase(grant, database) && contains(grant.permission, permission));
+  return grants.some((grant) => coversDatabase(grant, database) && includesPermission(grant.permission, permission));
 }
 
 function coversDatabase(grant: Grant, database: string): boolean {
   return grant.database === database || (grant.database === everyDatabase && database !== systemDatabaseName);
 }
 
-function contains(held: Permission, wanted: Permission): boolean {
-  return held === wanted || implied[held].includes(wanted);
+function includesPermission(held: Permission, wanted: Permission): boolean {
+  return held === wanted || impliedPermissions[held].includes(wanted);
 }
 
 /** Whether a string is the name of a permission. */
 export function isPermission(text: string): text is Permission {
-  return Object.hasOwn(implied, text);
+  return Object.hasOwn(impliedPermissions, text);
 }
 
 /**
@@ -54,7 +55,7 @@ export function isPermission(text: string): text is Permission {
 export function checkGrant({ database, permission }: { database: string; permission: string }): Grant {
   if (!isPermission(permission)) {
     throw new QuorateError('INVALID_ARGUMENT', `invalid permission: ${JSON.stringify(permission)}`, {
-      hint: `Use ${Object.keys(implied).join(', ')}, or sysadmin without a database.`,
+      hint: `Use ${Object.keys(impliedPermissions).join(', ')}, or sysadmin without a database.`,
     });
   }
   if (database !== everyDatabase && !databasePattern.test(database)) {

@@ -24,7 +24,7 @@ const minTokenTtlMs = 1_000;
 const maxListedTokens = 1_000;
 
 /** Maximum number of permissions in the scope of a token, which is sent with each request. */
-const maxScope = 32;
+const maxScopePermissions = 32;
 
 /** The name of a token is sent with each request, too, and is printed in terminals. */
 const tokenNamePattern = /^\P{Cc}{0,100}$/u;
@@ -49,7 +49,10 @@ interface SecurityOptions {
   readonly history: Pick<NodeHistory, 'record'>;
 }
 
-/** Users, tokens and audit log of one node. */
+/**
+ * Users, tokens and audit log of one node, and the operations that involve several of them. Users, revoked tokens and the public keys that
+ * verify tokens are stored in `systemdb`, a replicated database that only its primary can change.
+ */
 export class Security implements Disposable {
   readonly authenticator: Authenticator & Pick<PasswordAuthenticator, 'checkPassword' | 'usage'>;
   readonly users: UserAdministration;
@@ -58,10 +61,10 @@ export class Security implements Disposable {
   readonly limits: SecurityLimits;
   readonly loginCodes: LoginCodes;
   readonly #options: SecurityOptions;
-  readonly #directory: UserDirectory;
+  readonly #userDirectory: UserDirectory;
   readonly #keys: TokenKeys;
   readonly #tokens: TokenRegistry;
-  #retry: Timer | undefined;
+  #startRetry: Timer | undefined;
 
   private constructor(options: SecurityOptions, keys: TokenKeys, audit: AuditLog) {
     const { runtime, limits, node } = options;
@@ -69,10 +72,10 @@ export class Security implements Disposable {
     this.limits = limits;
     this.#keys = keys;
     this.audit = audit;
-    this.#directory = new UserDirectory(options.systemDatabase);
+    this.#userDirectory = new UserDirectory(options.systemDatabase);
     this.streams = new StreamWatch(runtime.timers);
     this.loginCodes = new LoginCodes(runtime);
-    const users = new ClusterUsers(this.#directory, options.clusterSecret);
+    const users = new ClusterUsers(this.#userDirectory, options.clusterSecret);
     this.#tokens = new TokenRegistry({
       keys,
       users,
@@ -90,10 +93,10 @@ export class Security implements Disposable {
       isCatchingUp: options.isCatchingUp,
     });
     this.users = new UserAdministration({
-      users: this.#directory,
+      users: this.#userDirectory,
       passwords,
       runtime,
-      database: () => this.#writable(),
+      database: () => this.#writableSystemDatabase(),
       ...limits,
     });
   }
@@ -112,12 +115,12 @@ export class Security implements Disposable {
    */
   async start(adminPassword: string | undefined): Promise<string | undefined> {
     try {
-      return await this.#prepare(adminPassword);
+      return await this.#initializeUsers(adminPassword);
     } catch (error) {
       const { runtime } = this.#options;
-      this.#retry =
+      this.#startRetry =
         this.counts().users === 0 ? undefined : retryOnDisk(error, runtime, () => this.start(adminPassword));
-      if (this.#retry === undefined) {
+      if (this.#startRetry === undefined) {
         throw error;
       }
       runtime.logger.warn(
@@ -128,7 +131,7 @@ export class Security implements Disposable {
     }
   }
 
-  async #prepare(adminPassword: string | undefined): Promise<string | undefined> {
+  async #initializeUsers(adminPassword: string | undefined): Promise<string | undefined> {
     const database = this.#options.systemDatabase();
     if (database === undefined) {
       return undefined;
@@ -153,7 +156,7 @@ export class Security implements Disposable {
   /** Number of users and revoked tokens; 0 while the users are not loaded. */
   counts(): { readonly users: number; readonly revokedTokens: number } {
     try {
-      const { users, revokedTokens } = this.#directory.current();
+      const { users, revokedTokens } = this.#userDirectory.current();
       return { users: users.size, revokedTokens: revokedTokens.size };
     } catch {
       // The reason is reported when a user logs in.
@@ -177,7 +180,7 @@ export class Security implements Disposable {
   /** Records a failed login in the history. The text is constant, so that many guesses merge into one event and do not evict others. */
   #recordFailedLogin(user: string, address: string): void {
     // An unknown name can be a password that somebody typed into the wrong field.
-    const who = this.#directory.current().users.has(user) ? user : 'an unknown user';
+    const who = this.#userDirectory.current().users.has(user) ? user : 'an unknown user';
     const detail = `The last one was for ${who} from ${address}. The audit log has all of them.`;
     this.#options.history.record({ kind: 'login', level: 'note', text: 'failed login', detail, databases: [] });
   }
@@ -210,8 +213,11 @@ export class Security implements Disposable {
         },
       );
     }
-    if (scope.length > maxScope) {
-      throw new QuorateError('INVALID_ARGUMENT', `the scope of a token can have at most ${maxScope} permissions`);
+    if (scope.length > maxScopePermissions) {
+      throw new QuorateError(
+        'INVALID_ARGUMENT',
+        `the scope of a token can have at most ${maxScopePermissions} permissions`,
+      );
     }
     if (!tokenNamePattern.test(name)) {
       throw new QuorateError('INVALID_ARGUMENT', 'the name of the token is too long or has control characters', {
@@ -288,9 +294,9 @@ export class Security implements Disposable {
   }
 
   /** Revokes a token on all nodes that share this `systemdb`. @throws QuorateError READ_ONLY_REPLICA, OVERLOADED */
-  async revokeToken(id: string, isSysadmin: boolean): Promise<void> {
+  async revokeToken(id: string, caller: { readonly isSysadmin: boolean }): Promise<void> {
     const { runtime } = this.#options;
-    await this.users.revokeToken(id, runtime.clock.nowMs() + this.limits.maxTokenTtlMs, isSysadmin);
+    await this.users.revokeToken(id, runtime.clock.nowMs() + this.limits.maxTokenTtlMs, caller);
     this.streams.checkAll();
   }
 
@@ -298,7 +304,7 @@ export class Security implements Disposable {
    * Creates a new signing key and returns its id. Existing tokens stay valid until they expire, unless `revokeOld` is set; on
    * the primary of `systemdb`, that also revokes the tokens of other nodes.
    */
-  async rotateKeys(revokeOld: boolean): Promise<string> {
+  async rotateKeys({ revokeOld }: { readonly revokeOld: boolean }): Promise<string> {
     this.#keys.rotate(revokeOld ? 0 : this.limits.maxTokenTtlMs);
     await this.publishKeys(revokeOld ? 'remove' : 'keep');
     return this.#keys.signing.id;
@@ -308,22 +314,22 @@ export class Security implements Disposable {
    * Publishes the keys of this node, so that other nodes accept its tokens. Only possible on the primary of `systemdb`. Each new
    * primary does this, so it also upgrades the tables.
    */
-  async publishKeys(others: 'keep' | 'remove' = 'keep'): Promise<void> {
+  async publishKeys(otherNodesKeys: 'keep' | 'remove' = 'keep'): Promise<void> {
     const database = this.#options.systemDatabase();
     if (database?.settings.role !== 'primary') {
       return;
     }
-    const published = this.#directory.current().keys;
+    const published = this.#userDirectory.current().keys;
     await this.users.upgradeTables();
     const { valid } = this.#keys;
-    const isKnown = valid.every(({ id, validUntilMs }) => published.get(id)?.validUntilMs === validUntilMs);
-    if (!isKnown || others === 'remove') {
-      await this.users.publishKeys(this.#options.node.nodeId, valid, others);
+    const isPublished = valid.every(({ id, validUntilMs }) => published.get(id)?.validUntilMs === validUntilMs);
+    if (!isPublished || otherNodesKeys === 'remove') {
+      await this.users.publishKeys(this.#options.node.nodeId, valid, otherNodesKeys);
     }
   }
 
   /** @throws QuorateError READ_ONLY_REPLICA, UNAVAILABLE */
-  #writable(): Database {
+  #writableSystemDatabase(): Database {
     const database = this.#options.systemDatabase();
     if (database === undefined) {
       throw new QuorateError('UNAVAILABLE', 'systemdb is not open, perhaps because this server is starting', {
@@ -342,16 +348,16 @@ export class Security implements Disposable {
   }
 
   [Symbol.dispose](): void {
-    this.#retry?.cancel();
+    this.#startRetry?.cancel();
     this.streams[Symbol.dispose]();
     this.audit[Symbol.dispose]();
   }
 }
 
 /** Interval for checking the permissions of open streams, in milliseconds. */
-const intervalMs = 1_000;
+const permissionCheckIntervalMs = 1_000;
 
-interface Watched {
+interface WatchedStream {
   /** Throws if the stream is no longer allowed. */
   readonly check: () => void;
   readonly end: (error: QuorateError) => void;
@@ -360,16 +366,16 @@ interface Watched {
 /** Ends open streams whose user has lost the permission for them. */
 class StreamWatch implements Disposable {
   readonly #schedule: Schedule;
-  readonly #watched = new Set<Watched>();
+  readonly #watched = new Set<WatchedStream>();
 
   constructor(timers: Timers) {
     this.#schedule = new Schedule(timers);
   }
 
   /** Watches a stream until it is ended or the returned function is called. */
-  add(watched: Watched): () => void {
+  add(watched: WatchedStream): () => void {
     this.#watched.add(watched);
-    this.#schedule.every(intervalMs, () => {
+    this.#schedule.every(permissionCheckIntervalMs, () => {
       this.checkAll();
       return this.#watched.size > 0;
     });

@@ -1,3 +1,7 @@
+/**
+ * The Ed25519 keys with which a node signs access tokens, and the signing and verification of those tokens, which are JSON Web Tokens. A
+ * node publishes its public keys in `systemdb`, the replicated database of the users, so that other nodes accept its tokens.
+ */
 import {
   createHash,
   createPrivateKey,
@@ -72,9 +76,9 @@ export class TokenKeys {
       return new TokenKeys(path, runtime, privateKey, keys);
     }
     const { privateKey, key } = newKey(runtime.clock.nowMs());
-    const made = new TokenKeys(path, runtime, privateKey, [key]);
-    made.#save();
-    return made;
+    const tokenKeys = new TokenKeys(path, runtime, privateKey, [key]);
+    tokenKeys.#save();
+    return tokenKeys;
   }
 
   /** The current signing key. */
@@ -148,8 +152,8 @@ function publicKeys(keys: readonly PublishedKey[]): Map<string, KeyObject> {
 }
 
 function thumbprint(x: string): string {
-  const members = JSON.stringify({ crv: 'Ed25519', kty: 'OKP', x });
-  return createHash('sha256').update(members).digest('base64url');
+  const jwkJson = JSON.stringify({ crv: 'Ed25519', kty: 'OKP', x });
+  return createHash('sha256').update(jwkJson).digest('base64url');
 }
 
 /** Converts a published key. @throws if the text is not a key */
@@ -199,11 +203,11 @@ const payloadSchema = v.object({
   ),
 });
 
-function encode(part: unknown): string {
+function encodeJwtPart(part: unknown): string {
   return Buffer.from(JSON.stringify(part)).toString('base64url');
 }
 
-function decode<Schema extends v.GenericSchema>(schema: Schema, part: string): v.InferOutput<Schema> {
+function decodeJwtPart<Schema extends v.GenericSchema>(schema: Schema, part: string): v.InferOutput<Schema> {
   return v.parse(schema, JSON.parse(Buffer.from(part, 'base64url').toString()));
 }
 
@@ -222,7 +226,7 @@ export function signToken(claims: TokenClaims, key: SigningKey): string {
     scope: claims.scope,
     name: claims.name,
   };
-  const signed = `${encode({ alg: 'EdDSA', typ: 'JWT', kid: key.id })}.${encode(payload)}`;
+  const signed = `${encodeJwtPart({ alg: 'EdDSA', typ: 'JWT', kid: key.id })}.${encodeJwtPart(payload)}`;
   return `${signed}.${sign(null, Buffer.from(signed), key.privateKey).toString('base64url')}`;
 }
 
@@ -237,8 +241,8 @@ export function readToken(
 ): { readonly claims: TokenClaims; readonly keyId: string } {
   const [header = '', payload = '', signature = '', ...rest] = token.length > maxTokenLength ? [] : token.split('.');
   try {
-    const { kid } = decode(headerSchema, header);
-    const claims = claimsOf(decode(payloadSchema, payload));
+    const { kid } = decodeJwtPart(headerSchema, header);
+    const claims = claimsOf(decodeJwtPart(payloadSchema, payload));
     const key = publicKey(kid, claims);
     const signed = Buffer.from(`${header}.${payload}`);
     if (rest.length > 0 || key === undefined || !verify(null, signed, key, Buffer.from(signature, 'base64url'))) {

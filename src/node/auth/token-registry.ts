@@ -1,3 +1,7 @@
+/**
+ * Issues and verifies access tokens, and turns a verified token into the identity whose permissions requests check. Users and the public
+ * keys of other nodes come from `systemdb`, the replicated database of the users.
+ */
 import { type KeyObject, randomUUID } from 'node:crypto';
 import { isQuorateError, QuorateError } from '../../errors/interface.ts';
 import { BoundedCache, type Clock } from '../../runtime/interface.ts';
@@ -52,11 +56,11 @@ export class TokenIdentity implements Identity {
   }
 
   get isSysadmin(): boolean {
-    return passes(() => this.requireSysadmin());
+    return isPermitted(() => this.requireSysadmin());
   }
 
   may(database: string, permission: Permission): boolean {
-    return passes(() => this.require(database, permission));
+    return isPermitted(() => this.require(database, permission));
   }
 
   require(database: string, permission: Permission): void {
@@ -65,12 +69,12 @@ export class TokenIdentity implements Identity {
       return;
     }
     const where = database === everyDatabase ? 'every database' : `database ${database}`;
-    throw this.#denied(`${permission} permission on ${where}`, [permission, database].join(' '));
+    throw this.#deniedError(`${permission} permission on ${where}`, [permission, database].join(' '));
   }
 
   requireSysadmin(): void {
     if (!this.#tokens.holder(this.#claims).isSysadmin || !this.isUnscoped) {
-      throw this.#denied('sysadmin permission on this server', 'sysadmin');
+      throw this.#deniedError('sysadmin permission on this server', 'sysadmin');
     }
   }
 
@@ -79,17 +83,21 @@ export class TokenIdentity implements Identity {
     return scope === undefined || allows(scope, database, permission);
   }
 
-  #denied(what: string, grant: string): QuorateError {
+  #deniedError(missingPermission: string, grant: string): QuorateError {
     const { user, isUnscoped } = this;
-    return new QuorateError('PERMISSION_DENIED', `${user} has no ${what}${isUnscoped ? '' : ' with this token'}`, {
-      hint: isUnscoped
-        ? `A super-admin can grant it: quorate user grant ${user} ${grant}`
-        : 'The permission is not in the scope of the token, or not granted to its user. Log in, or request a different token.',
-    });
+    return new QuorateError(
+      'PERMISSION_DENIED',
+      `${user} has no ${missingPermission}${isUnscoped ? '' : ' with this token'}`,
+      {
+        hint: isUnscoped
+          ? `A super-admin can grant it: quorate user grant ${user} ${grant}`
+          : 'The permission is not in the scope of the token, or not granted to its user. Log in, or request a different token.',
+      },
+    );
   }
 }
 
-function passes(check: () => void): boolean {
+function isPermitted(check: () => void): boolean {
   try {
     check();
     return true;
@@ -116,7 +124,7 @@ interface TokenRegistryOptions {
   readonly maxTtlMs: number;
 }
 
-interface KnownToken {
+interface VerifiedToken {
   readonly claims: TokenClaims;
   readonly keyId: string;
   /** Milliseconds since 1970; 0 if it has not been used. */
@@ -132,7 +140,7 @@ interface KnownToken {
  */
 export class TokenRegistry {
   readonly #options: TokenRegistryOptions;
-  readonly #verified = new BoundedCache<string, KnownToken>(maxVerifiedTokens);
+  readonly #verifiedTokens = new BoundedCache<string, VerifiedToken>(maxVerifiedTokens);
 
   constructor(options: TokenRegistryOptions) {
     this.#options = options;
@@ -152,13 +160,13 @@ export class TokenRegistry {
       name,
     };
     const token = signToken(claims, keys.signing);
-    this.#verified.set(token, { claims, keyId: keys.signing.id, usedAtMs: 0 });
+    this.#verifiedTokens.set(token, { claims, keyId: keys.signing.id, usedAtMs: 0 });
     return { token, id: claims.id, expiresAtMs: claims.expiresAtMs };
   }
 
   /** Valid tokens of users that were issued or used here since the start, the latest use first. */
-  list(): readonly Readonly<KnownToken>[] {
-    const isValid = ({ claims }: KnownToken) => {
+  list(): readonly Readonly<VerifiedToken>[] {
+    const isValid = ({ claims }: VerifiedToken) => {
       try {
         this.holder(claims);
         return claims.user !== clusterUserName && !this.#hasExpired(claims);
@@ -166,7 +174,7 @@ export class TokenRegistry {
         return false;
       }
     };
-    return [...this.#verified.values()].filter(isValid).sort((a, b) => b.usedAtMs - a.usedAtMs);
+    return [...this.#verifiedTokens.values()].filter(isValid).sort((a, b) => b.usedAtMs - a.usedAtMs);
   }
 
   /**
@@ -175,16 +183,16 @@ export class TokenRegistry {
    * @throws QuorateError UNAUTHENTICATED, UNAVAILABLE
    */
   verify(token: string, onUnknownKey: () => void = () => {}, origin?: RequestOrigin): TokenClaims {
-    const known = this.#verifySignature(token, onUnknownKey);
-    const { claims } = known;
+    const cached = this.#verifySignature(token, onUnknownKey);
+    const { claims } = cached;
     if (this.#hasExpired(claims)) {
       throw invalidToken('the token has expired');
     }
-    known.usedAtMs = this.#options.clock.nowMs();
+    cached.usedAtMs = this.#options.clock.nowMs();
     if (origin !== undefined) {
-      known.address = origin.address;
+      cached.address = origin.address;
       // A slice would keep the whole header in memory, so a long one is left out.
-      known.userAgent = (origin.userAgent?.length ?? 0) > maxUserAgentLength ? undefined : origin.userAgent;
+      cached.userAgent = (origin.userAgent?.length ?? 0) > maxUserAgentLength ? undefined : origin.userAgent;
     }
     return claims;
   }
@@ -211,10 +219,10 @@ export class TokenRegistry {
     return user;
   }
 
-  #verifySignature(token: string, onUnknownKey: () => void): KnownToken {
-    const known = this.#verified.get(token);
-    if (known !== undefined && this.#publicKey(known.keyId) !== undefined) {
-      return known;
+  #verifySignature(token: string, onUnknownKey: () => void): VerifiedToken {
+    const cached = this.#verifiedTokens.get(token);
+    if (cached !== undefined && this.#publicKey(cached.keyId) !== undefined) {
+      return cached;
     }
     const read = readToken(token, (id, claims) => {
       const key = this.#publicKey(id);
@@ -223,16 +231,16 @@ export class TokenRegistry {
       }
       return key;
     });
-    const signed = { ...read, usedAtMs: 0 };
-    this.#verified.set(token, signed);
-    return signed;
+    const verifiedToken = { ...read, usedAtMs: 0 };
+    this.#verifiedTokens.set(token, verifiedToken);
+    return verifiedToken;
   }
 
   #publicKey(id: string): KeyObject | undefined {
     const { keys, users, clock } = this.#options;
-    const own = keys.publicKey(id);
-    if (own !== undefined) {
-      return own;
+    const localKey = keys.publicKey(id);
+    if (localKey !== undefined) {
+      return localKey;
     }
     const published = users.current().keys.get(id);
     const isValid = (published?.validUntilMs ?? Infinity) > clock.nowMs();

@@ -30,7 +30,7 @@ export class UnauthenticatedPeers {
   /** By connection, oldest first. */
   readonly #peers = new Map<string, Peer>();
   readonly #authenticated = new WeakSet<ConnectionEnds>();
-  #closed = 0;
+  #closedCount = 0;
 
   constructor(runtime: Runtime, limit: number) {
     this.#runtime = runtime;
@@ -43,17 +43,17 @@ export class UnauthenticatedPeers {
 
   /** Connections closed since the start because of the limit or a timeout. */
   get closed(): number {
-    return this.#closed;
+    return this.#closedCount;
   }
 
-  /** Counts a new connection. @param timeMs time limit for authentication; default: none */
-  add(socket: Socket, timeMs?: number): void {
+  /** Counts a new connection. @param timeoutMs time limit for authentication; default: none */
+  add(socket: Socket, timeoutMs?: number): void {
     const peer: Peer = {
       key: connectionKey(socket),
       socket,
       network: networkOf(socket.remoteAddress ?? ''),
       sinceMs: this.#runtime.clock.monotonicMs(),
-      timer: timeMs === undefined ? undefined : this.#runtime.timers.after(timeMs, () => this.#close(peer)),
+      timer: timeoutMs === undefined ? undefined : this.#runtime.timers.after(timeoutMs, () => this.#close(peer)),
     };
     this.#peers.set(peer.key, peer);
     socket.once('close', () => this.#forget(peer));
@@ -76,13 +76,13 @@ export class UnauthenticatedPeers {
    */
   #evictOne(): void {
     const networks = [...Map.groupBy(this.#peers.values(), ({ network }) => network).values()];
-    const most = networks.reduce((one, other) => (other.length > one.length ? other : one));
-    const due = this.#runtime.clock.monotonicMs() - gracePeriodMs;
-    this.#close(most.find(({ sinceMs }) => sinceMs < due) ?? most.at(-1));
+    const largestGroup = networks.reduce((one, other) => (other.length > one.length ? other : one));
+    const graceCutoffMs = this.#runtime.clock.monotonicMs() - gracePeriodMs;
+    this.#close(largestGroup.find(({ sinceMs }) => sinceMs < graceCutoffMs) ?? largestGroup.at(-1));
   }
 
   #close(peer: Peer | undefined): void {
-    this.#closed += 1;
+    this.#closedCount += 1;
     this.#forget(peer);
     peer?.socket.destroy();
   }

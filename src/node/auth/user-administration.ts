@@ -1,3 +1,7 @@
+/**
+ * The tables of `systemdb`, the replicated database that holds the users of a server, and all changes to them. Each token carries the token
+ * generation of its user, a random value; replacing that value revokes all tokens of the user.
+ */
 import type { Database } from '../../database/interface.ts';
 import { isQuorateError, QuorateError } from '../../errors/interface.ts';
 import { latestVersion, missingSteps, type Runtime, type StoredFormat } from '../../runtime/interface.ts';
@@ -109,22 +113,22 @@ export class UserAdministration {
     if (grants.length > maxGrants) {
       throw new QuorateError('INVALID_ARGUMENT', `a user can have at most ${maxGrants} permissions`);
     }
-    const hash = await this.#hash(password);
+    const hash = await this.#validateAndHash(password);
     const insert = `INSERT INTO users SELECT ?, ?, ?, 1, ?, ? WHERE (SELECT count(*) FROM users) < ${maxUsers}
       ON CONFLICT (name) DO NOTHING`;
-    const values = [name, hash, Number(isSysadmin), this.#newGeneration(), Math.floor(runtime.clock.nowMs())];
-    const isAlreadyThere = { sql: 'SELECT 1 FROM users WHERE name = ?', parameters: [name] };
+    const values = [name, hash, Number(isSysadmin), this.#newTokenGeneration(), Math.floor(runtime.clock.nowMs())];
+    const selectExisting = { sql: 'SELECT 1 FROM users WHERE name = ?', parameters: [name] };
     // The password hash ensures that the grants apply only to the user inserted above, not to an existing one.
     const grantRows = grants.map(({ database, permission }) => ({
       sql: 'INSERT INTO permissions SELECT name, ?, ? FROM users WHERE name = ? AND password_hash = ? ON CONFLICT DO NOTHING',
       parameters: [database, permission, name, hash],
     }));
-    const [before, inserted] = await this.#transact([
-      isAlreadyThere,
+    const [existing, inserted] = await this.#transact([
+      selectExisting,
       { sql: insert, parameters: values },
       ...grantRows,
     ]);
-    if (before?.rows.length === 1) {
+    if (existing?.rows.length === 1) {
       throw new QuorateError('USER_EXISTS', `user ${name} already exists`);
     }
     if (inserted?.changes !== 1) {
@@ -160,14 +164,14 @@ export class UserAdministration {
   /** Also revokes all tokens of the user. @throws QuorateError USER_NOT_FOUND, INVALID_ARGUMENT */
   async setPassword(name: string, password: string): Promise<void> {
     this.require(name);
-    const parameters = [await this.#hash(password), this.#newGeneration(), name];
-    await this.#change(name, 'UPDATE users SET password_hash = ?, token_generation = ? WHERE name = ?', parameters);
+    const parameters = [await this.#validateAndHash(password), this.#newTokenGeneration(), name];
+    await this.#changeUser(name, 'UPDATE users SET password_hash = ?, token_generation = ? WHERE name = ?', parameters);
   }
 
   /** A disabled user cannot log in and has no valid tokens. @throws QuorateError USER_NOT_FOUND, INVALID_ARGUMENT */
   async setActive(name: string, isActive: boolean): Promise<StoredUser> {
     const sql = `UPDATE users SET is_active = ?, token_generation = ? WHERE name = ? AND (? OR ${notTheLastSysadmin})`;
-    await this.#change(name, sql, [Number(isActive), this.#newGeneration(), name, Number(isActive)]);
+    await this.#changeUser(name, sql, [Number(isActive), this.#newTokenGeneration(), name, Number(isActive)]);
     return this.require(name);
   }
 
@@ -177,13 +181,13 @@ export class UserAdministration {
       sql: 'DELETE FROM permissions WHERE user = ? AND user NOT IN (SELECT name FROM users)',
       parameters: [name],
     };
-    await this.#change(name, `DELETE FROM users WHERE name = ? AND ${notTheLastSysadmin}`, [name], [permissions]);
+    await this.#changeUser(name, `DELETE FROM users WHERE name = ? AND ${notTheLastSysadmin}`, [name], [permissions]);
   }
 
   /** @throws QuorateError USER_NOT_FOUND, INVALID_ARGUMENT for the last super-admin */
   async setSysadmin(name: string, isSysadmin: boolean): Promise<StoredUser> {
     const sql = `UPDATE users SET is_sysadmin = ? WHERE name = ? AND (? OR ${notTheLastSysadmin})`;
-    await this.#change(name, sql, [Number(isSysadmin), name, Number(isSysadmin)]);
+    await this.#changeUser(name, sql, [Number(isSysadmin), name, Number(isSysadmin)]);
     return this.require(name);
   }
 
@@ -219,14 +223,17 @@ export class UserAdministration {
 
   /** Revokes all tokens of a user. @throws QuorateError USER_NOT_FOUND */
   async revokeTokens(name: string): Promise<void> {
-    await this.#change(name, 'UPDATE users SET token_generation = ? WHERE name = ?', [this.#newGeneration(), name]);
+    await this.#changeUser(name, 'UPDATE users SET token_generation = ? WHERE name = ?', [
+      this.#newTokenGeneration(),
+      name,
+    ]);
   }
 
   /**
    * Revokes one token. Half of the limit of revoked tokens is reserved for super-admins.
    * @param keepUntilMs when it has certainly expired and need not be remembered any longer
    */
-  async revokeToken(id: string, keepUntilMs: number, isSysadmin: boolean): Promise<void> {
+  async revokeToken(id: string, keepUntilMs: number, { isSysadmin }: { readonly isSysadmin: boolean }): Promise<void> {
     if (!tokenIdPattern.test(id)) {
       throw new QuorateError('INVALID_ARGUMENT', 'invalid token id', {
         hint: 'Use the id that was printed with the token (its "jti" claim), not the token itself, which is a secret.',
@@ -250,11 +257,11 @@ export class UserAdministration {
 
   /**
    * Publishes the keys of a node to all nodes that share this `systemdb`.
-   * @param others whether to keep the keys of other nodes
+   * @param otherNodesKeys whether to keep the keys of other nodes
    */
-  async publishKeys(nodeId: string, keys: readonly PublishedKey[], others: 'keep' | 'remove'): Promise<void> {
+  async publishKeys(nodeId: string, keys: readonly PublishedKey[], otherNodesKeys: 'keep' | 'remove'): Promise<void> {
     const drop =
-      others === 'remove'
+      otherNodesKeys === 'remove'
         ? { sql: 'DELETE FROM token_keys' }
         : {
             sql: 'DELETE FROM token_keys WHERE node_id = ? OR valid_until_ms <= ?',
@@ -271,19 +278,24 @@ export class UserAdministration {
    * Creates the tables and the administrator on the first start of a primary. On later starts, sets the administrator password
    * if the options have changed. Returns the password if it was generated.
    */
-  async ensureAdmin(password: string | undefined, applied: AppliedPassword): Promise<string | undefined> {
+  async ensureAdmin(password: string | undefined, appliedPassword: AppliedPassword): Promise<string | undefined> {
     await this.upgradeTables();
     const { users, runtime } = this.#options;
     if (users.current().users.size === 0) {
-      const chosen = password ?? Buffer.from(runtime.random.bytes(18)).toString('base64url');
-      const { passwordHash } = await this.create({ name: adminUser, password: chosen, isSysadmin: true, grants: [] });
-      applied.remember(passwordHash);
-      return password === undefined ? chosen : undefined;
+      const initialPassword = password ?? Buffer.from(runtime.random.bytes(18)).toString('base64url');
+      const { passwordHash } = await this.create({
+        name: adminUser,
+        password: initialPassword,
+        isSysadmin: true,
+        grants: [],
+      });
+      appliedPassword.remember(passwordHash);
+      return password === undefined ? initialPassword : undefined;
     }
     if (password === undefined) {
-      await this.rememberAdminPassword(password, applied);
+      await this.rememberAdminPassword(password, appliedPassword);
     } else {
-      await this.#applyAdminPassword(password, applied);
+      await this.#applyAdminPassword(password, appliedPassword);
     }
     return undefined;
   }
@@ -313,28 +325,30 @@ export class UserAdministration {
    * Remembers the password of the options without setting it, so that only a different one takes effect at the next start of a
    * primary.
    */
-  async rememberAdminPassword(password: string | undefined, applied: AppliedPassword): Promise<boolean> {
-    const isNew = password === undefined ? !applied.isKnown : !(await applied.matches(password));
+  async rememberAdminPassword(password: string | undefined, appliedPassword: AppliedPassword): Promise<boolean> {
+    const isNew = password === undefined ? !appliedPassword.isKnown : !(await appliedPassword.matches(password));
     if (isNew) {
       const { random } = this.#options.runtime;
-      applied.remember(password === undefined ? '' : await hashPassword(password, (size) => random.bytes(size)));
+      appliedPassword.remember(
+        password === undefined ? '' : await hashPassword(password, (size) => random.bytes(size)),
+      );
     }
     return isNew;
   }
 
   /** Sets the password if the options have changed since the last start. Otherwise the stored password may be newer. */
-  async #applyAdminPassword(password: string, applied: AppliedPassword): Promise<void> {
+  async #applyAdminPassword(password: string, appliedPassword: AppliedPassword): Promise<void> {
     const { users, runtime } = this.#options;
     const admin = users.current().users.get(adminUser);
     if (admin !== undefined && (await this.#options.passwords.verify(password, admin.passwordHash))) {
-      return applied.remember(admin.passwordHash);
+      return appliedPassword.remember(admin.passwordHash);
     }
-    if (admin !== undefined && applied.isKnown && !(await applied.matches(password))) {
+    if (admin !== undefined && appliedPassword.isKnown && !(await appliedPassword.matches(password))) {
       await this.setPassword(adminUser, password);
       runtime.logger.info({ user: adminUser }, 'changed the administrator password');
-      return applied.remember(this.require(adminUser).passwordHash);
+      return appliedPassword.remember(this.require(adminUser).passwordHash);
     }
-    await this.rememberAdminPassword(password, applied);
+    await this.rememberAdminPassword(password, appliedPassword);
     const reason =
       admin === undefined
         ? 'the user was deleted'
@@ -342,7 +356,7 @@ export class UserAdministration {
     runtime.logger.warn({ user: adminUser }, `ignored the admin password option: ${reason}`);
   }
 
-  async #hash(password: string): Promise<string> {
+  async #validateAndHash(password: string): Promise<string> {
     if (password.length < minPasswordLength || password.length > maxPasswordLength) {
       throw new QuorateError(
         'INVALID_ARGUMENT',
@@ -352,14 +366,19 @@ export class UserAdministration {
     return await this.#options.passwords.hash(password);
   }
 
-  #newGeneration(): string {
+  #newTokenGeneration(): string {
     return Buffer.from(this.#options.runtime.random.bytes(12)).toString('base64url');
   }
 
   /** Changes one user. The SQL condition prevents changing the last super-admin. */
-  async #change(name: string, sql: string, parameters: SqlValue[], more: readonly Statement[] = []): Promise<void> {
+  async #changeUser(
+    name: string,
+    sql: string,
+    parameters: SqlValue[],
+    furtherStatements: readonly Statement[] = [],
+  ): Promise<void> {
     this.require(name);
-    const [result] = await this.#transact([{ sql, parameters }, ...more]);
+    const [result] = await this.#transact([{ sql, parameters }, ...furtherStatements]);
     if (result?.changes !== 1) {
       this.require(name);
       throw new QuorateError('INVALID_ARGUMENT', `${name} is the last active super-admin of this server`, {

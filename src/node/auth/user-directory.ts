@@ -1,3 +1,7 @@
+/**
+ * Reads users, token keys and revoked tokens from `systemdb`, the replicated database that holds them, and caches them in memory so that
+ * checking a request needs no SQL.
+ */
 import { createHash, type KeyObject, timingSafeEqual } from 'node:crypto';
 import type { Row } from '../../api/interface.ts';
 import type { Database } from '../../database/interface.ts';
@@ -19,8 +23,8 @@ const minSecretLength = 32;
 export class ClusterUsers implements UserSource {
   readonly #users: UserSource;
   readonly #secretDigest: Buffer | undefined;
-  readonly #member: StoredUser | undefined;
-  #known: { readonly list: UserList; readonly extended: UserList } | undefined;
+  readonly #clusterUser: StoredUser | undefined;
+  #cache: { readonly list: UserList; readonly extended: UserList } | undefined;
 
   /** @throws QuorateError INVALID_ARGUMENT for a secret that is too short */
   constructor(users: UserSource, secret: string | undefined) {
@@ -34,7 +38,7 @@ export class ClusterUsers implements UserSource {
       });
     }
     this.#secretDigest = digest(secret);
-    this.#member = {
+    this.#clusterUser = {
       name: clusterUserName,
       passwordHash: '',
       isSysadmin: true,
@@ -48,20 +52,20 @@ export class ClusterUsers implements UserSource {
 
   current(): UserList {
     const list = this.#users.current();
-    if (this.#member === undefined) {
+    if (this.#clusterUser === undefined) {
       return list;
     }
-    if (this.#known?.list !== list) {
-      const users = new Map([...list.users, [clusterUserName, this.#member] as const]);
-      this.#known = { list, extended: { ...list, users } };
+    if (this.#cache?.list !== list) {
+      const users = new Map([...list.users, [clusterUserName, this.#clusterUser] as const]);
+      this.#cache = { list, extended: { ...list, users } };
     }
-    return this.#known.extended;
+    return this.#cache.extended;
   }
 
   /** Returns the internal user if the secret is right. */
   match(secret: string): StoredUser | undefined {
-    const isRight = this.#secretDigest !== undefined && timingSafeEqual(this.#secretDigest, digest(secret));
-    return isRight ? this.#member : undefined;
+    const isCorrect = this.#secretDigest !== undefined && timingSafeEqual(this.#secretDigest, digest(secret));
+    return isCorrect ? this.#clusterUser : undefined;
   }
 }
 
@@ -119,7 +123,7 @@ type SystemDatabase = Pick<Database, 'filePath' | 'positions'>;
 export class UserDirectory implements UserSource {
   readonly #database: () => SystemDatabase | undefined;
   #list: UserList | undefined;
-  #readAt: { readonly filePath: string; readonly term: number; readonly applied: number } | undefined;
+  #cachedPosition: { readonly filePath: string; readonly term: number; readonly applied: number } | undefined;
 
   /** @param database the system database; undefined while it is closed, when the cached users remain valid */
   constructor(database: () => SystemDatabase | undefined) {
@@ -137,10 +141,15 @@ export class UserDirectory implements UserSource {
     }
     const { applied, term } = database.positions();
     const { filePath } = database;
-    const read = this.#readAt;
-    if (this.#list === undefined || applied !== read?.applied || term !== read.term || filePath !== read.filePath) {
+    const cachedPosition = this.#cachedPosition;
+    if (
+      this.#list === undefined ||
+      applied !== cachedPosition?.applied ||
+      term !== cachedPosition.term ||
+      filePath !== cachedPosition.filePath
+    ) {
       this.#list = readUsers(filePath);
-      this.#readAt = { filePath, term, applied };
+      this.#cachedPosition = { filePath, term, applied };
     }
     return this.#list;
   }

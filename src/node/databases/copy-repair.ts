@@ -8,13 +8,13 @@ import type { DatabaseBackup } from '../backup/database-backup.ts';
 import type { DatabaseSpecification } from './specification.ts';
 
 /**
- * How long the start of a repair waits for its marker to commit, in milliseconds. The wait is limited because the replicas that need the
- * repair may be the ones that block writes.
+ * How long the start of a repair waits for its marker (a record that is written only to advance the log) to commit, in milliseconds. The
+ * wait is limited because the replicas that need the repair may be the ones that block writes.
  */
 const markerWaitMs = 2_000;
 
 /** The user name in reports that this node creates itself about its replicas. */
-const thisNode = '';
+const localReporter = '';
 
 /** The part of a `ManagedDatabase` that a repair uses. */
 interface RepairedDatabase {
@@ -52,8 +52,8 @@ export class CopyRepair {
     return this.#managed.use(({ differences, lastRepair }) => {
       const generation = lastRepair?.generation ?? 0;
       if (replicaId === '') {
-        const [own] = reports;
-        own === undefined ? differences.clearOwn() : differences.setOwn(own.message);
+        const [ownReport] = reports;
+        ownReport === undefined ? differences.clearOwn() : differences.setOwn(ownReport.message);
         return generation;
       }
       const owner = differences.received.find((report) => report.replicaId === replicaId)?.user ?? user.name;
@@ -69,15 +69,15 @@ export class CopyRepair {
 
   /**
    * Records a difference for a node or a command line of an earlier version, which sends no reports but asks for the rows of a table only
-   * if they differ. Hubs and members are exempt: they always differ by the rows in transit.
+   * if they differ. Multi-primary databases are exempt: they always differ by the rows in transit.
    */
   recordLegacyCaller(caller: string, table: string): void {
     const { opened, specification } = this.#managed;
     const differences = opened?.differences;
-    const isKnown = differences?.received.some(({ replicaId }) => replicaId === caller);
-    if (specification.settings?.role === 'primary' && specification.mayRepairCopies && isKnown === false) {
+    const hasReported = differences?.received.some(({ replicaId }) => replicaId === caller);
+    if (specification.settings?.role === 'primary' && specification.mayRepairCopies && hasReported === false) {
       const message = `runs an earlier version, and has found other rows in table ${table}`;
-      differences?.receive(caller, thisNode, [{ nodeName: caller, message, atMs: this.#nowMs }]);
+      differences?.receive(caller, localReporter, [{ nodeName: caller, message, atMs: this.#nowMs }]);
     }
   }
 
@@ -99,7 +99,7 @@ export class CopyRepair {
     });
   }
 
-  /** Declares the content of the primary to be right. Connected replicas continue until `copyTo`. @throws QuorateError WRONG_ROLE … */
+  /** Declares the content of the primary to be right. Connected replicas continue until `recopyReplica`. @throws QuorateError WRONG_ROLE … */
   begin(): Promise<void> {
     return this.#managed.use(async (database) => {
       this.#requirePrimary();
@@ -112,12 +112,12 @@ export class CopyRepair {
       this.#requirePrimary();
       database.beginRepairGeneration();
       database.snapshots.discard();
-      for (const { replicaId } of differences.received.filter(({ user }) => user === thisNode)) {
+      for (const { replicaId } of differences.received.filter(({ user }) => user === localReporter)) {
         differences.forget(replicaId);
       }
       for (const { replicaId, replicaName: nodeName } of this.#managed.attachedReplicas) {
         const message = 'has not been copied again since the repair';
-        differences.receive(replicaId, thisNode, [{ nodeName, message, atMs: this.#nowMs }]);
+        differences.receive(replicaId, localReporter, [{ nodeName, message, atMs: this.#nowMs }]);
       }
     });
   }
@@ -159,7 +159,10 @@ export class CopyRepair {
   }
 }
 
-/** Why a hub or a member cannot be repaired from one copy: rows that are missing in its log are also missing on the other primaries. */
+/**
+ * The error for a multi-primary database (a hub, or a member whose writes the hub merges). It cannot be repaired from one copy, because
+ * rows that are missing in its log are also missing on the other primaries.
+ */
 export function multiPrimaryRefusal(database: string): QuorateError {
   return new QuorateError(
     'WRONG_ROLE',

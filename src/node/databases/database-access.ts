@@ -1,3 +1,7 @@
+/**
+ * The one path by which every protocol runs the SQL of a client: reads go to a reader process, writes to the writer of the primary. A
+ * position names a transaction by its number and term; acks are the acknowledgements of replicas.
+ */
 import {
   type AckLevel,
   type BeginOptions,
@@ -49,7 +53,7 @@ export interface SqlEndpoint {
   readonly positionWaitMs: number;
 }
 
-/** An open transaction. */
+/** An open transaction. A deferred one can also tell whether it stays open after an error. */
 export type OpenTransaction = ClientTransaction & Partial<Pick<DeferredTransaction, 'survives'>>;
 
 /** The position and the durability of executed statements. */
@@ -89,11 +93,11 @@ export interface SqlWriteOptions extends Pick<BeginOptions, 'lockTimeoutMs'> {
 }
 
 /** Permissions that SQL can need. */
-const actions = ['read', 'write'] as const;
+const sqlPermissions = ['read', 'write'] as const;
 
-type Action = (typeof actions)[number];
+type SqlPermission = (typeof sqlPermissions)[number];
 
-const writing = { writes: true } as const;
+const needsWriteLock = { writes: true } as const;
 
 interface DeferOptions extends BeginOptions {
   /** The transaction can never write. Default false. */
@@ -127,18 +131,18 @@ export class DatabaseAccess {
     return (
       this.name === name &&
       this.identity.user === identity.user &&
-      actions.every((action) => this.identity.may(name, action) || !identity.may(name, action))
+      sqlPermissions.every((permission) => this.identity.may(name, permission) || !identity.may(name, permission))
     );
   }
 
   /** @throws QuorateError PERMISSION_DENIED, DATABASE_NOT_FOUND, DATABASE_UNLOADED … */
-  check(action: Action): void {
-    this.#find(action).check();
+  check(permission: SqlPermission): void {
+    this.#authorize(permission).check();
   }
 
-  #find(action: Action): ManagedDatabase {
+  #authorize(permission: SqlPermission): ManagedDatabase {
     refuseSystemDatabase(this.name);
-    this.identity.require(this.name, action);
+    this.identity.require(this.name, permission);
     this.#endpoint.admit(this.identity.user);
     return databaseFor(this.#endpoint.node, this.name);
   }
@@ -151,19 +155,19 @@ export class DatabaseAccess {
   /** Runs read-only statements in one snapshot. @throws QuorateError READ_ONLY_QUERY if one writes */
   async read(
     statements: readonly Statement[],
-    { signal, consistency, bigint = true, timeoutMs: wantedMs }: SqlReadOptions = {},
+    { signal, consistency, bigint = true, timeoutMs: requestedTimeoutMs }: SqlReadOptions = {},
   ): Promise<SqlResults> {
     const { node, admit, maxTimeoutMs } = this.#endpoint;
     const limits = this.#readLimits;
-    const timeoutMs = Math.min(wantedMs ?? limits.timeoutMs, maxTimeoutMs ?? limits.timeoutMs);
-    const found = this.#find('read');
+    const timeoutMs = Math.min(requestedTimeoutMs ?? limits.timeoutMs, maxTimeoutMs ?? limits.timeoutMs);
+    const managed = this.#authorize('read');
     let running: RunningSql | undefined;
     const onQueued = (stop: StopRead) => {
       running = node.activity.begin(this, statements, { stop });
     };
     try {
-      const { results, appliedTxId, appliedTerm } = await found.use(() =>
-        readAt(node, this.name, consistency, () => {
+      const { results, appliedTxId, appliedTerm } = await managed.use(() =>
+        readAtConsistency(node, this.name, consistency, () => {
           // `require` throws if the database was closed meanwhile: a reader must not open its file again.
           const writer = node.databases.require(this.name);
           const options = { ...limits, timeoutMs, bigint, signal, writer, onQueued };
@@ -188,7 +192,7 @@ export class DatabaseAccess {
 
   /** Runs statements as one transaction. @throws QuorateError READ_ONLY_REPLICA … */
   async transact(statements: readonly Statement[], options?: SqlWriteOptions): Promise<SqlResults> {
-    return await this.#find('write').use((database) => this.#transact(database, statements, options));
+    return await this.#authorize('write').use((database) => this.#transact(database, statements, options));
   }
 
   /**
@@ -196,26 +200,26 @@ export class DatabaseAccess {
    * @throws QuorateError INVALID_ARGUMENT if a statement relies on a pragma that has no effect inside a transaction
    */
   async transactScript(statements: readonly Statement[], options?: SqlWriteOptions): Promise<SqlResults> {
-    const found = this.#find('write');
+    const managed = this.#authorize('write');
     const foreignKeys = new ForeignKeysWatch();
     for (const { sql } of statements) {
       foreignKeys.check(sql);
     }
-    return await found.use((database) => this.#transact(database, statements, options));
+    return await managed.use((database) => this.#transact(database, statements, options));
   }
 
   async #transact(
     database: Database,
     statements: readonly Statement[],
-    { bigint = true, key: given, keepsResults, acks: level, pragmas, lockTimeoutMs }: SqlWriteOptions = {},
+    { bigint = true, key: clientKey, keepsResults, acks: level, pragmas, lockTimeoutMs }: SqlWriteOptions = {},
   ): Promise<SqlResults> {
     const { node } = this.#endpoint;
     node.waiting.wakeAll(this.name);
     const { user, keyOwner, isNode } = this.identity;
-    const writer = writerOf(node, database, isNode);
-    const key = ownedKey(given, keyOwner);
+    const writer = writerOf(node, database, isNode ? 'forwarded' : 'client');
+    const key = ownedKey(clientKey, keyOwner);
     const options = { bigint, key, keepsResults, acks: level, pragmas, user, lockTimeoutMs };
-    const running = node.activity.begin(this, statements, writing);
+    const running = node.activity.begin(this, statements, needsWriteLock);
     try {
       const { results, position, acks } = await writer.transact(statements, options);
       node.activity.answered(running, results);
@@ -233,7 +237,7 @@ export class DatabaseAccess {
     const tracked = this.#endpoint.node.activity.open(this);
     try {
       const { transaction, release } = await this.#acquireWriteLock(options, tracked, signal);
-      return { ...this.#tracked('write', transaction, tracked, release), position: transaction.position };
+      return { ...this.#trackInActivity('write', transaction, tracked, release), position: transaction.position };
     } catch (error) {
       tracked.close();
       throw error;
@@ -248,12 +252,15 @@ export class DatabaseAccess {
   ) {
     const { user, keyOwner, isNode } = this.identity;
     const { node } = this.#endpoint;
-    const found = this.#find('write');
+    const managed = this.#authorize('write');
     node.waiting.wakeAll(this.name);
     const locked = await tracked.acquireWriteLock(() =>
-      found.use(async (database) => {
-        const begun = writerOf(node, database, isNode).begin({ ...options, user });
-        return await this.#limitLockWait(begun, signal, tracked);
+      managed.use(async (database) => {
+        const pendingTransaction = writerOf(node, database, isNode ? 'forwarded' : 'client').begin({
+          ...options,
+          user,
+        });
+        return await this.#limitLockWait(pendingTransaction, signal, tracked);
       }),
     );
     const transaction: InteractiveTransaction = {
@@ -263,7 +270,7 @@ export class DatabaseAccess {
       commit: (key) => locked.commit(ownedKey(key, keyOwner)),
       rollback: () => locked.rollback(),
     };
-    return { transaction, release: found.hold() };
+    return { transaction, release: managed.hold() };
   }
 
   /**
@@ -271,8 +278,8 @@ export class DatabaseAccess {
    * `transaction-mode immediate`, its first statement does, if it may write.
    */
   defer({ readonly = false, ...options }: DeferOptions, signal?: AbortSignal): OpenTransaction {
-    const found = this.#find('read');
-    found.check();
+    const managed = this.#authorize('read');
+    managed.check();
     const { node } = this.#endpoint;
     const tracked = node.activity.open(this);
     const begin = async () => {
@@ -280,15 +287,15 @@ export class DatabaseAccess {
       return { ...this.#guardPermission('write', transaction, release), position: transaction.position };
     };
     const transaction = new DeferredTransaction({
-      pin: () => this.#pin(tracked),
+      pin: () => this.#pinSnapshot(tracked),
       begin: readonly ? undefined : begin,
-      isImmediate: !readonly && node.options.transactionMode === 'immediate' && this.#mayWrite(found),
+      isImmediate: !readonly && node.options.transactionMode === 'immediate' && this.#mayWrite(managed),
       runtime: node.runtime,
       totalTimeoutMs: node.options.databaseLimits.transactionTotalTimeoutMs,
       pragmas: options,
     });
     return {
-      ...this.#tracked('read', transaction, tracked, found.hold()),
+      ...this.#trackInActivity('read', transaction, tracked, managed.hold()),
       survives: (error) => transaction.survives(error),
     };
   }
@@ -299,23 +306,23 @@ export class DatabaseAccess {
   }
 
   /** Pins the current state of the database. @throws QuorateError OVERLOADED, IO_ERROR, CANCELLED */
-  async #pin(tracked: TrackedTransaction): Promise<ReadSnapshot> {
+  async #pinSnapshot(tracked: TrackedTransaction): Promise<ReadSnapshot> {
     const { node } = this.#endpoint;
     const { transactionIdleTimeoutMs: idleTimeoutMs } = node.options.databaseLimits;
-    const { filePath } = await this.#find('read').wake();
+    const { filePath } = await this.#authorize('read').wake();
     const snapshot = await node.readers.pin(filePath, { ...this.#readLimits, idleTimeoutMs });
     tracked.snapshot = snapshot;
     return snapshot;
   }
 
   /** Registers a transaction in the node's activity, where other users can see it and roll it back. */
-  #tracked<Outcome extends Position | undefined>(
-    action: Action,
+  #trackInActivity<Outcome extends Position | undefined>(
+    permission: SqlPermission,
     transaction: TransactionHandle<Outcome>,
     tracked: TrackedTransaction,
     release: () => void,
   ): TransactionHandle<Outcome> {
-    const guarded = this.#guardPermission(action, transaction, () => {
+    const guarded = this.#guardPermission(permission, transaction, () => {
       tracked.close();
       release();
     });
@@ -342,11 +349,11 @@ export class DatabaseAccess {
 
   /** Makes a transaction end as soon as its user loses the permission. @param release called at its end */
   #guardPermission<Outcome extends Position | undefined>(
-    action: Action,
+    permission: SqlPermission,
     transaction: TransactionHandle<Outcome>,
     release: () => void,
   ): TransactionHandle<Outcome> {
-    const check = () => this.identity.require(this.name, action);
+    const check = () => this.identity.require(this.name, permission);
     const end = () => void transaction.rollback().catch(() => {});
     const watch = () => this.#endpoint.node.security.streams.add({ check, end });
     let unwatch = watch();
@@ -387,7 +394,7 @@ export class DatabaseAccess {
    * keep the lock.
    */
   #limitLockWait(
-    begun: Promise<InteractiveTransaction>,
+    pendingTransaction: Promise<InteractiveTransaction>,
     signal: AbortSignal | undefined,
     tracked: TrackedTransaction,
   ): Promise<InteractiveTransaction> {
@@ -398,11 +405,12 @@ export class DatabaseAccess {
       abandoned = true;
       reject(error);
     };
-    const timer = limitMs === undefined ? undefined : node.runtime.timers.after(limitMs, () => abandon(busy(limitMs)));
+    const timer =
+      limitMs === undefined ? undefined : node.runtime.timers.after(limitMs, () => abandon(lockTimeoutError(limitMs)));
     const cancel = () => abandon(new QuorateError('CANCELLED', 'the stream was closed'));
     tracked.abandon = abandon;
     signal?.addEventListener('abort', cancel, { once: true });
-    begun
+    pendingTransaction
       .then((transaction) => (abandoned ? transaction.rollback() : resolve(transaction)))
       .catch(reject)
       .finally(() => {
@@ -415,7 +423,7 @@ export class DatabaseAccess {
   /** Describes the result of a statement. @throws QuorateError SQL_ERROR … */
   async describe(sql: string): Promise<StatementDescription> {
     const { readers } = this.#endpoint.node;
-    return await this.#find('read').use(({ filePath }) => readers.describe(filePath, sql, this.#readLimits));
+    return await this.#authorize('read').use(({ filePath }) => readers.describe(filePath, sql, this.#readLimits));
   }
 
   /**
@@ -423,12 +431,12 @@ export class DatabaseAccess {
    * @throws QuorateError WAIT_TIMEOUT; DIVERGED if it was lost in a failover
    */
   waitFor(position: Position, signal: AbortSignal, waitMs = Infinity): Promise<void> | undefined {
-    const found = position.txId > 0 ? this.#find('read') : undefined;
-    if (found === undefined || found.opened?.shows(position)) {
+    const managed = position.txId > 0 ? this.#authorize('read') : undefined;
+    if (managed === undefined || managed.opened?.shows(position)) {
       return undefined;
     }
     const limitMs = Math.min(waitMs, this.#endpoint.positionWaitMs);
-    return found.use((database) => database.waitFor(position, limitMs, signal));
+    return managed.use((database) => database.waitFor(position, limitMs, signal));
   }
 
   get #readLimits(): Pick<ReadOptions, 'timeoutMs' | 'maxBytes' | 'maxValueBytes' | 'user'> {
@@ -444,7 +452,7 @@ export class DatabaseAccess {
 }
 
 /** Clients recognize this SQLite error code and retry. */
-function busy(limitMs: number): QuorateError {
+function lockTimeoutError(limitMs: number): QuorateError {
   return new QuorateError('DATABASE_LOCKED', `database is locked: waited ${limitMs} ms for other writers`, {
     hint: 'Retry, keep transactions short, or raise hrana-write-wait.',
     details: { sqliteErrorNumber: 5, limitMs },
@@ -452,14 +460,14 @@ function busy(limitMs: number): QuorateError {
 }
 
 /** Longest replication path with a known lag: a replica does not know how far its upstream itself lags. */
-const knownPathLength = 2;
+const maxPathLengthWithKnownLag = 2;
 
 /**
  * Runs a read at a consistency level.
  * @throws QuorateError TOO_STALE; WRONG_ROLE for a linearizable read on a replica; LEASE_LOST if the node cannot confirm that
  * it is primary; errors of `read`
  */
-async function readAt<T>(
+async function readAtConsistency<T>(
   node: Node,
   database: string,
   consistency: ReadConsistency | undefined,
@@ -497,10 +505,10 @@ function checkLag(
 ): void {
   const isConnected = replicatorStatus !== undefined && hasContact(replicatorStatus);
   if (!isConnected && maxLagTransactions !== Infinity) {
-    throw tooStale(`replica ${name} is not connected to its primary, so its lag is unknown`);
+    throw tooStaleError(`replica ${name} is not connected to its primary, so its lag is unknown`);
   }
-  if (path.length > knownPathLength) {
-    throw tooStale(`replica ${name} follows another replica, so its lag is unknown`);
+  if (path.length > maxPathLengthWithKnownLag) {
+    throw tooStaleError(`replica ${name} follows another replica, so its lag is unknown`);
   }
   const { state, staleMs: streamStaleMs = Infinity, lagTransactions = Infinity } = replicatorStatus ?? {};
   // An idle primary keeps confirming to its waiting replicas that nothing has changed, even after it has lost its lease. So the time since
@@ -508,10 +516,10 @@ function checkLag(
   const staleMs = Math.max(streamStaleMs, state === 'idle' ? leaseSilentMs : 0);
   if (staleMs > maxLagMs || lagTransactions > maxLagTransactions) {
     const age = Number.isFinite(staleMs) ? `${Math.ceil(staleMs)} ms` : 'an unknown time';
-    throw tooStale(`replica ${name} may lag by ${age} and ${lagTransactions} transactions`);
+    throw tooStaleError(`replica ${name} may lag by ${age} and ${lagTransactions} transactions`);
   }
 }
 
-function tooStale(message: string): QuorateError {
+function tooStaleError(message: string): QuorateError {
   return new QuorateError('TOO_STALE', message, { hint: 'Read on another node, or allow a greater lag.' });
 }

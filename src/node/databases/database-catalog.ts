@@ -34,14 +34,18 @@ import { ManagedDatabase } from './managed-database.ts';
 /**
  * The databases of a node, by name. Creates, imports, restores, loads, unloads and deletes them, and checks the rules that involve several
  * databases.
+ *
+ * An idle database is closed until its next use. A group is a failover group, whose copies elect a primary. A publication (chosen rows of
+ * one database), a collection (the rows of several) and a multi-primary member (a writable copy whose writes a hub merges) take their rows
+ * from other databases of this node.
  */
 export class DatabaseCatalog {
   readonly #services: NodeServices;
   readonly #databases = new Map<string, ManagedDatabase>();
   /** Cache of `list`; undefined after a change. */
-  #sorted: readonly ManagedDatabase[] | undefined;
+  #sortedCache: readonly ManagedDatabase[] | undefined;
   /** Databases that a restore will replace. */
-  readonly #replacing = new Set<string>();
+  readonly #beingReplaced = new Set<string>();
   readonly #restores: UnfinishedRestores;
 
   constructor(services: NodeServices) {
@@ -61,8 +65,8 @@ export class DatabaseCatalog {
 
   /** All databases, sorted by name. */
   list(): readonly ManagedDatabase[] {
-    this.#sorted ??= [...this.#databases.values()].sort((a, b) => (a.name < b.name ? -1 : 1));
-    return this.#sorted;
+    this.#sortedCache ??= [...this.#databases.values()].sort((a, b) => (a.name < b.name ? -1 : 1));
+    return this.#sortedCache;
   }
 
   /** @throws QuorateError DATABASE_NOT_FOUND */
@@ -136,7 +140,7 @@ export class DatabaseCatalog {
 
   /** @throws QuorateError DATABASE_EXISTS, INVALID_ARGUMENT; OVERLOADED at the limit of databases */
   async create(name: string, request: FollowRequest): Promise<ManagedDatabase> {
-    const settings = this.#checked(name, newSettings(name, request, this.#services.address()));
+    const settings = this.#requireNoLoop(name, newSettings(name, request, this.#services.address()));
     return await this.add(name, 'opening', async (context) => makeDatabase(context, settings));
   }
 
@@ -172,7 +176,7 @@ export class DatabaseCatalog {
    */
   async restore(
     name: string,
-    replace: boolean,
+    { replace }: { readonly replace: boolean },
     fill: (context: DatabaseContext, unfinishedPath: string) => Promise<void>,
     swapIn?: (swap: () => Promise<void>) => Promise<void>,
   ): Promise<void> {
@@ -182,18 +186,18 @@ export class DatabaseCatalog {
       await this.add(name, 'importing', restore);
       return;
     }
-    if (this.#replacing.has(name)) {
+    if (this.#beingReplaced.has(name)) {
       throw new QuorateError('OVERLOADED', `${name} is being replaced already`, {
         hint: 'Wait until the other restore has ended.',
       });
     }
-    this.#replacing.add(name);
+    this.#beingReplaced.add(name);
     try {
       const hint = `quorate restore ${name} --as ${name}, while its server is running`;
       const check = () => swapIn ?? this.#refuseForGroup(name, 'replaced', hint);
       await replaceDatabase(this.#services, this.get(name), { fill: restore, check, swapIn });
     } finally {
-      this.#replacing.delete(name);
+      this.#beingReplaced.delete(name);
     }
   }
 
@@ -284,19 +288,19 @@ export class DatabaseCatalog {
   ): Promise<ManagedDatabase> {
     this.checkNew(name);
     const database = new ManagedDatabase(name, this.#services, state);
-    this.#set(name, database);
+    this.#setOrDelete(name, database);
     try {
       await database.create(make);
       return database;
     } catch (error) {
-      this.#set(name, undefined);
+      this.#setOrDelete(name, undefined);
       this.#services.directory.discardDatabase(name);
       throw asQuorateError(error);
     }
   }
 
-  #set(name: string, database: ManagedDatabase | undefined): void {
-    this.#sorted = undefined;
+  #setOrDelete(name: string, database: ManagedDatabase | undefined): void {
+    this.#sortedCache = undefined;
     if (database === undefined) {
       this.#databases.delete(name);
     } else {
@@ -305,11 +309,11 @@ export class DatabaseCatalog {
   }
 
   async update(request: UpdateDatabaseRequest): Promise<ManagedDatabase> {
-    const { database: name, backupTo, ...others } = request;
+    const { database: name, backupTo, ...otherChanges } = request;
     if (backupTo !== undefined) {
       await this.#services.backups.check(backupTo);
       await this.change(name, (_name, current) => ({ ...current, backupTo: backupSetting(backupTo) }));
-      if (Object.values(others).every((value) => value === undefined)) {
+      if (Object.values(otherChanges).every((value) => value === undefined)) {
         return this.get(name);
       }
     }
@@ -334,21 +338,26 @@ export class DatabaseCatalog {
     change: (name: string, current: DatabaseSettings) => DatabaseSettings,
   ): Promise<ManagedDatabase> {
     const database = this.get(name);
-    await database.update((current) => this.#checked(name, change(name, current)));
+    await database.update((current) => this.#requireNoLoop(name, change(name, current)));
     return database;
   }
 
   /** @throws QuorateError WRONG_ROLE for a database whose role and upstream are managed by its group */
-  #refuseForGroup(name: string, what: string, remedy: string): void {
+  #refuseForGroup(name: string, refusedAction: string, remedy: string): void {
     if (this.get(name).specification.isInGroup) {
-      throw new QuorateError('WRONG_ROLE', `${name} belongs to a group, so it cannot be ${what} directly`, {
+      throw new QuorateError('WRONG_ROLE', `${name} belongs to a group, so it cannot be ${refusedAction} directly`, {
         hint: `Use: ${remedy}`,
       });
     }
   }
 
-  #checked(name: string, settings: DatabaseSettings): DatabaseSettings {
-    checkLocalLoop(name, settings, (other) => this.#databases.get(other)?.settings, this.#services.address());
+  #requireNoLoop(name: string, settings: DatabaseSettings): DatabaseSettings {
+    checkLocalLoop(
+      name,
+      settings,
+      (otherDatabase) => this.#databases.get(otherDatabase)?.settings,
+      this.#services.address(),
+    );
     return settings;
   }
 
@@ -381,7 +390,7 @@ export class DatabaseCatalog {
     this.#refuseForGroup(name, 'deleted', `quorate database delete ${name}`);
     const remove = () => {
       this.#services.directory.deleteDatabase(name);
-      this.#set(name, undefined);
+      this.#setOrDelete(name, undefined);
       database.deleted();
     };
     await database.close('unloaded', remove, () => check(database));
@@ -422,8 +431,8 @@ function existingDatabase(
   if (idle !== undefined) {
     const database = new ManagedDatabase(name, services, 'idle', idle);
     // Stay idle only if the backup targets are unchanged: a new target needs the database open for its first upload.
-    const known = idle.backups.map(({ target }) => target);
-    if (isDeepStrictEqual(database.backup.targets, known)) {
+    const storedTargets = idle.backups.map(({ target }) => target);
+    if (isDeepStrictEqual(database.backup.targets, storedTargets)) {
       return database;
     }
   }
@@ -435,23 +444,23 @@ function existingDatabase(
  * @throws QuorateError WRONG_ROLE
  */
 export function refuseIfDependedOn(name: string, databases: readonly ManagedDatabase[]): void {
-  const other = databases.find((one) => one.name !== name && one.specification.sources.includes(name));
-  if (other === undefined) {
+  const otherDatabase = databases.find((one) => one.name !== name && one.specification.sources.includes(name));
+  if (otherDatabase === undefined) {
     return;
   }
-  const { kind } = other.specification;
+  const { kind } = otherDatabase.specification;
   if (kind === 'collection') {
-    throw new QuorateError('WRONG_ROLE', `${other.name} collects the rows of ${name}`, {
-      hint: `Remove both: quorate subscription delete ${other.name} --source ${name.slice(other.name.length + 1)}`,
+    throw new QuorateError('WRONG_ROLE', `${otherDatabase.name} collects the rows of ${name}`, {
+      hint: `Remove both: quorate subscription delete ${otherDatabase.name} --source ${name.slice(otherDatabase.name.length + 1)}`,
     });
   }
   if (kind === 'publication') {
-    throw new QuorateError('WRONG_ROLE', `${other.name} is a publication of ${name}`, {
-      hint: `Delete it first: quorate database delete ${other.name}`,
+    throw new QuorateError('WRONG_ROLE', `${otherDatabase.name} is a publication of ${name}`, {
+      hint: `Delete it first: quorate database delete ${otherDatabase.name}`,
     });
   }
-  throw new QuorateError('WRONG_ROLE', `${other.name} needs ${name} to exchange changes with its hub`, {
-    hint: `To end that: quorate multi leave ${other.name}. To copy ${name} again: quorate database rejoin ${name} --snapshot`,
+  throw new QuorateError('WRONG_ROLE', `${otherDatabase.name} needs ${name} to exchange changes with its hub`, {
+    hint: `To end that: quorate multi leave ${otherDatabase.name}. To copy ${name} again: quorate database rejoin ${name} --snapshot`,
   });
 }
 
@@ -463,13 +472,13 @@ export function checkLocalLoop(
   name: string,
   settings: DatabaseSettings,
   settingsOf: (name: string) => DatabaseSettings | undefined,
-  own: NodeAddress | undefined,
+  localAddress: NodeAddress | undefined,
 ): void {
   const path = [name];
-  let next = localUpstream(settings, own);
+  let next = localUpstream(settings, localAddress);
   while (next !== undefined && !path.includes(next)) {
     path.push(next);
-    next = localUpstream(settingsOf(next), own);
+    next = localUpstream(settingsOf(next), localAddress);
   }
   if (next === name) {
     throw new QuorateError(
@@ -483,16 +492,20 @@ export function checkLocalLoop(
 }
 
 /** The followed database if it is on this node. */
-function localUpstream(settings: DatabaseSettings | undefined, own: NodeAddress | undefined): string | undefined {
+function localUpstream(
+  settings: DatabaseSettings | undefined,
+  localAddress: NodeAddress | undefined,
+): string | undefined {
   const { enabled, upstream } = settings?.replication ?? { enabled: false };
   if (!enabled || upstream === undefined) {
     return undefined;
   }
-  const isHere = upstream.host === thisNode || (upstream.host === own?.host && upstream.port === own.port);
-  return isHere ? upstream.database : undefined;
+  const isOnThisNode =
+    upstream.host === thisNode || (upstream.host === localAddress?.host && upstream.port === localAddress.port);
+  return isOnThisNode ? upstream.database : undefined;
 }
 
-type Copied = Awaited<ReturnType<typeof copyDatabase>>;
+type CopiedDatabase = Awaited<ReturnType<typeof copyDatabase>>;
 
 /**
  * Adds a copy of a database of this node.
@@ -503,7 +516,7 @@ export async function addCopy(
   databases: DatabaseCatalog,
   name: string,
   copy: DatabaseCopy,
-  finish: (copied: Copied) => void = () => {},
+  finish: (copied: CopiedDatabase) => void = () => {},
 ): Promise<void> {
   await databases.checkDiskForCopy(copy.source.name);
   await databases.add(name, 'importing', async (context) => finish(await copyDatabase(context, copy)));

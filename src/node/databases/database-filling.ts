@@ -23,15 +23,19 @@ export async function fillDatabase(managed: ManagedDatabase, sqlitePath: string,
     if (error.code !== 'TRANSACTION_TOO_LARGE') {
       throw error;
     }
-    requireUnused(managed, await managed.wake(), error);
+    requireNeverWritten(managed, await managed.wake(), error);
     await managed.replaceContent(async (closed, context) => {
-      await fillContent(context, { sqlitePath, workDirectory, databaseId: requireUnused(managed, closed, error) });
+      await fillContent(context, {
+        sqlitePath,
+        workDirectory,
+        databaseId: requireNeverWritten(managed, closed, error),
+      });
     });
   }
 }
 
 /** Returns the id of a database that has no transactions, is in no group and waits for no replicas. */
-function requireUnused(
+function requireNeverWritten(
   { specification: { isInGroup, settings } }: ManagedDatabase,
   database: Database | undefined,
   tooLarge: QuorateError,
@@ -94,19 +98,19 @@ export async function replaceDatabase(
 }
 
 /** How long an interrupted restore can be continued, in milliseconds. */
-const keptMs = 7 * 24 * 60 * 60 * 1000;
+const unfinishedRestoreTtlMs = 7 * 24 * 60 * 60 * 1000;
 
 /**
- * Manages the working folders of restores. The folder of an interrupted restore is kept for the next attempt, but expires after `keptMs`,
+ * Manages the working folders of restores. The folder of an interrupted restore is kept for the next attempt, but expires after `unfinishedRestoreTtlMs`,
  * because it is as large as the database. A restart of the node restarts that period.
  */
 export class UnfinishedRestores implements Disposable {
-  readonly #parent: string;
+  readonly #parentDirectory: string;
   readonly #runtime: Runtime;
   readonly #schedule: Schedule;
 
   constructor(parent: string, runtime: Runtime) {
-    this.#parent = parent;
+    this.#parentDirectory = parent;
     this.#runtime = runtime;
     this.#schedule = new Schedule(runtime.timers);
     for (const name of runtime.files.existsSync(parent) ? runtime.files.listSync(parent) : []) {
@@ -117,9 +121,9 @@ export class UnfinishedRestores implements Disposable {
   /** Runs a restore to this name; there must not be two at a time. A successful `restore` moves its folder away. */
   async run(name: string, restore: (directory: string) => Promise<void>): Promise<void> {
     const { files } = this.#runtime;
-    const directory = path.join(this.#parent, name);
+    const directory = path.join(this.#parentDirectory, name);
     this.#schedule.cancel(name);
-    files.makeDirectorySync(this.#parent);
+    files.makeDirectorySync(this.#parentDirectory);
     try {
       await restore(directory);
     } finally {
@@ -133,13 +137,13 @@ export class UnfinishedRestores implements Disposable {
     const { files, logger } = this.#runtime;
     const remove = () => {
       try {
-        files.removeSync(path.join(this.#parent, name));
+        files.removeSync(path.join(this.#parentDirectory, name));
         logger.info({ database: name }, 'removed what an interrupted restore had left');
       } catch (error) {
         logger.warn({ database: name, error: asQuorateError(error).message }, 'cannot remove an interrupted restore');
       }
     };
-    this.#schedule.after(keptMs, remove, name);
+    this.#schedule.after(unfinishedRestoreTtlMs, remove, name);
   }
 
   [Symbol.dispose](): void {

@@ -1,8 +1,10 @@
+/** The list of databases that a node sends to servers that replicate all of its databases. */
 import { createHash } from 'node:crypto';
 import type { DatabaseSettings } from '../../database/interface.ts';
 import type { ListDatabasesResponse } from '../../proto/interface.ts';
 import type { ManagedDatabase } from './managed-database.ts';
 
+/** What the list needs of a database. Its replication path has the replica ids of the database, its upstream, and so on. */
 export interface DatabaseSummary extends Pick<ManagedDatabase, 'name' | 'state' | 'databaseId' | 'path'> {
   readonly settings?: Pick<DatabaseSettings, 'role'> | undefined;
 }
@@ -21,8 +23,8 @@ export function databaseList(
     hash.update(JSON.stringify([name, reportedState(state), path, settings?.role])).update(databaseId ?? '');
   }
   const digest = hash.digest();
-  const isKnown = Buffer.compare(digest, knownDigest) === 0;
-  return { nodeId, databases: isKnown ? [] : databases.map(listedDatabase), digest };
+  const isUnchanged = Buffer.compare(digest, knownDigest) === 0;
+  return { nodeId, databases: isUnchanged ? [] : databases.map(listedDatabase), digest };
 }
 
 function listedDatabase({

@@ -1,3 +1,7 @@
+/**
+ * The names of the built-in databases with the rules that protect them, and the patterns that select which databases of a server to
+ * replicate.
+ */
 import { QuorateError } from '../../errors/interface.ts';
 import { systemDatabaseName } from '../auth/permissions.ts';
 
@@ -7,9 +11,9 @@ import { systemDatabaseName } from '../auth/permissions.ts';
  * @throws QuorateError INVALID_ARGUMENT
  */
 export function namePatterns(include: string | undefined, exclude: string | undefined): (name: string) => boolean {
-  const wanted = parsePatterns(include ?? '*');
-  const unwanted = exclude === undefined ? [] : parsePatterns(exclude);
-  return (name) => wanted.some((pattern) => pattern.test(name)) && !unwanted.some((pattern) => pattern.test(name));
+  const included = parsePatterns(include ?? '*');
+  const excluded = exclude === undefined ? [] : parsePatterns(exclude);
+  return (name) => included.some((pattern) => pattern.test(name)) && !excluded.some((pattern) => pattern.test(name));
 }
 
 function parsePatterns(text: string): RegExp[] {

@@ -1,7 +1,8 @@
+/** The lifecycle states of a database on a node, and the error that a request gets in each state in which the database is not open. */
 import type { DatabaseFailure } from '../../database/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 
-/** `idle`: closed until it is used again. */
+/** `idle`: closed because nobody uses it, until the next request. `unloaded`: closed until it is loaded again. */
 export type DatabaseState = 'opening' | 'importing' | 'open' | 'idle' | 'unloaded' | 'failed';
 
 /** Error for requests to a database that is not open. */

@@ -1,3 +1,11 @@
+/**
+ * Builds the status message of one database from its parts: positions in the log, replication, storage, backups, and what a failure of this
+ * node would lose.
+ *
+ * An idle database is closed, and a saved summary answers for it. In multi-primary replication, a hub merges the writes of its members. A
+ * publication has chosen rows of another database, and a collection the rows of several. A hold keeps the log for a replica that still
+ * needs it.
+ */
 import type { DatabaseLimits } from '../../config/interface.ts';
 import {
   type DatabaseFailure,
@@ -30,16 +38,16 @@ import type { DatabaseSpecification } from './specification.ts';
 
 const emptyPositions: DatabasePositions = { tip: 0, durable: 0, commit: 0, applied: 0, term: 0 };
 
-type ErrorReport = (failure: DatabaseFailure | undefined) => ErrorInfo | undefined;
+type ToErrorInfo = (failure: DatabaseFailure | undefined) => ErrorInfo | undefined;
 
 /** Status of a database for gRPC, HTTP and metrics. Contains no secrets. */
 export function databaseStatus(
   managed: ManagedDatabase,
-  own: NodeAddress | undefined,
+  localAddress: NodeAddress | undefined,
   options: Pick<NodeOptions, 'databaseLimits' | 'directory'>,
   nowMs: number,
 ): Omit<DatabaseStatus, 'changeStreams'> {
-  const errorInfo: ErrorReport = (failure) =>
+  const toErrorInfo: ToErrorInfo = (failure) =>
     failure && { ...failure, message: withoutFolder(failure.message, options) };
   const { opened, idle, scrubber, failure, specification } = managed;
   const { settings } = specification;
@@ -62,29 +70,29 @@ export function databaseStatus(
     logSizeBytes: opened?.gauges.logBytes ?? idle?.logBytes ?? 0,
     replicator: replicatorStatus && {
       ...replicatorInfo(replicatorStatus, settings?.replication.delayMs ?? 0),
-      lastError: errorInfo(replicatorStatus.lastError),
+      lastError: toErrorInfo(replicatorStatus.lastError),
       // The path begins with this database and its upstream, so a third entry is the upstream's own upstream.
       upstreamIsReplica: managed.path.length > 2,
     },
     replicas: managed.attachedReplicas.map(({ isNode, ...replica }) => replica),
-    lastError: errorInfo(failure ?? (storage && diskSpaceFailure(storage, nowMs))),
+    lastError: toErrorInfo(failure ?? (storage && diskSpaceFailure(storage, nowMs))),
     ...primaryStatus(managed, positions),
     storage,
     scrub: scrubber && scrubInfo(scrubber.status()),
-    replication: settings && replicationSettings(settings, own),
-    publication: publicationStatus(managed, specification, errorInfo, nowMs),
-    multi: multiStatus(managed, specification, errorInfo, nowMs),
+    replication: settings && replicationSettings(settings, localAddress),
+    publication: publicationStatus(managed, specification, toErrorInfo, nowMs),
+    multi: multiPrimaryStatus(managed, specification, toErrorInfo, nowMs),
     differences,
     backups: managed.backups.map((status) => ({
       ...status,
       // The backup is made from the same log as the replicas, so a difference in any copy puts it in doubt, too.
       state: status.state === 'current' && differences !== undefined ? 'differs' : status.state,
       exposureMs: Math.round(status.exposureMs),
-      lastError: errorInfo(status.lastError),
+      lastError: toErrorInfo(status.lastError),
       lastTest: status.lastTest && {
         atMs: status.lastTest.atMs,
         txId: status.lastTest.txId,
-        failure: errorInfo(status.lastTest.failure),
+        failure: toErrorInfo(status.lastTest.failure),
         // Absent for a database that an earlier version has left idle.
         differsAtTxId: status.lastTest.differsAtTxId ?? 0,
       },
@@ -95,14 +103,14 @@ export function databaseStatus(
 function publicationStatus(
   { name, following: { publication }, opened }: ManagedDatabase,
   { isPartial, kind, sources }: DatabaseSpecification,
-  errorInfo: ErrorReport,
+  toErrorInfo: ToErrorInfo,
   nowMs: number,
 ): PublicationStatus | undefined {
   const statusOf = ({ retry, error, sources = [], ...state }: PublicationState): PublicationStatus => ({
     ...state,
     isIncomplete: false,
     sources: sources.map(statusOf),
-    lastError: errorInfo(error && failureOf(error, nowMs)),
+    lastError: toErrorInfo(error && failureOf(error, nowMs)),
   });
   if (publication !== undefined) {
     // A subscriber whose backup was restored can have the name of the source.
@@ -130,34 +138,34 @@ function primaryStatus(managed: ManagedDatabase, positions: DatabasePositions): 
   if (settings?.role !== 'primary') {
     return { acks: undefined, ackStatus: '', degradations: 0, loss: undefined, quorum: undefined, upgrade: undefined };
   }
-  const known = opened?.gauges.knownReplicas() ?? idle?.knownReplicas ?? [];
-  const missing = missingUpgrade(known);
+  const knownReplicas = opened?.gauges.knownReplicas() ?? idle?.knownReplicas ?? [];
+  const missing = missingUpgrade(knownReplicas);
   const { status, degradations, connected } = opened?.ackReport() ?? {
     status: 'reached',
     degradations: 0,
-    connected: connectedReplicas(attachedReplicas, settings.acks?.members ?? [], known),
+    connected: connectedReplicas(attachedReplicas, settings.acks?.members ?? [], knownReplicas),
   };
   return {
     acks: wireAcks(settings.acks),
     ackStatus: status,
     degradations,
-    loss: specification.hasOwnRows ? lossStatus(positions, holders(managed), known) : undefined,
+    loss: specification.hasOwnRows ? lossStatus(positions, copyHolders(managed), knownReplicas) : undefined,
     quorum: replicaQuorum(settings, connected),
     upgrade: missing && { replicas: [...missing.replicas], refused: [...missing.refused] },
   };
 }
 
 /** The nodes that hold copies of a primary's transactions: its replicas and, for a connected multi-primary member, its hub. */
-function holders({ attachedReplicas, following: { member } }: ManagedDatabase): readonly Holder[] {
+function copyHolders({ attachedReplicas, following: { member } }: ManagedDatabase): readonly CopyHolder[] {
   return member?.state === 'connected'
     ? [...attachedReplicas, { replicaName: 'hub', durableTxId: member.mergedTxId }]
     : attachedReplicas;
 }
 
-function multiStatus(
+function multiPrimaryStatus(
   { opened, following: { member } }: ManagedDatabase,
   { kind, part }: DatabaseSpecification,
-  errorInfo: ErrorReport,
+  toErrorInfo: ToErrorInfo,
   nowMs: number,
 ): MultiStatus | undefined {
   if (kind !== 'hub' && kind !== 'member') {
@@ -167,7 +175,7 @@ function multiStatus(
   const { state = '', pendingTransactions = 0, pendingSinceMs = 0, takenTxId = 0 } = member ?? {};
   const pendingAgeMs = pendingSinceMs === 0 ? 0 : Math.max(0, Math.round(nowMs - pendingSinceMs));
   const failure = opened?.merging.failure;
-  const lastError = errorInfo(
+  const lastError = toErrorInfo(
     member?.error ? failureOf(member.error, nowMs) : failure && { ...failure, atMs: failure.atMs || nowMs },
   );
   return { hub, state, pendingTransactions, pendingAgeMs, takenTxId, lastError };
@@ -218,13 +226,14 @@ function scrubInfo({ alarm, alarmAtMs, ...status }: ScrubStatus): WireScrubStatu
 
 function replicationSettings(
   { replication }: DatabaseSettings,
-  own: NodeAddress | undefined,
+  localAddress: NodeAddress | undefined,
 ): ReplicationSettings | undefined {
   const { enabled, upstream, delayMs = 0, forwardWrites = false, followed, snapshotSchedule } = replication;
   if (upstream === undefined) {
     return undefined;
   }
-  const { host, port, database, username } = own === undefined ? upstream : resolveUpstream(upstream, own);
+  const { host, port, database, username } =
+    localAddress === undefined ? upstream : resolveUpstream(upstream, localAddress);
   return {
     enabled,
     primaryHost: host,
@@ -239,7 +248,7 @@ function replicationSettings(
   };
 }
 
-interface Holder {
+interface CopyHolder {
   readonly replicaName: string;
   readonly durableTxId: number;
 }
@@ -250,48 +259,52 @@ interface Holder {
  */
 function lossStatus(
   { commit }: Pick<DatabasePositions, 'commit'>,
-  attached: readonly Holder[],
-  known: readonly Holder[],
+  attached: readonly CopyHolder[],
+  knownReplicas: readonly CopyHolder[],
 ): LossStatus {
-  const connected = furthest(attached);
-  const best = furthest([...(connected === undefined ? [] : [connected]), ...known]);
+  const connected = mostAdvanced(attached);
+  const mostAdvancedKnown = mostAdvanced([...(connected === undefined ? [] : [connected]), ...knownReplicas]);
   return {
-    transactions: missingFrom(best, commit),
-    replicaName: best?.replicaName ?? '',
-    summary: summaryOf(commit, connected, best),
+    transactions: transactionsMissingOn(mostAdvancedKnown, commit),
+    replicaName: mostAdvancedKnown?.replicaName ?? '',
+    summary: lossSummary(commit, connected, mostAdvancedKnown),
     safeOn: attached.filter(({ durableTxId }) => durableTxId >= commit).map(({ replicaName }) => replicaName),
   };
 }
 
-function furthest(holders: readonly Holder[]): Holder | undefined {
-  return holders.reduce<Holder | undefined>(
-    (most, holder) => (most === undefined || holder.durableTxId > most.durableTxId ? holder : most),
+function mostAdvanced(copyHolders: readonly CopyHolder[]): CopyHolder | undefined {
+  return copyHolders.reduce<CopyHolder | undefined>(
+    (leading, holder) => (leading === undefined || holder.durableTxId > leading.durableTxId ? holder : leading),
     undefined,
   );
 }
 
-function missingFrom(holder: Holder | undefined, commit: number): number {
+function transactionsMissingOn(holder: CopyHolder | undefined, commit: number): number {
   return Math.max(0, commit - (holder?.durableTxId ?? 0));
 }
 
-function summaryOf(commit: number, connected: Holder | undefined, best: Holder | undefined): string {
+function lossSummary(
+  commit: number,
+  connected: CopyHolder | undefined,
+  mostAdvancedKnown: CopyHolder | undefined,
+): string {
   if (commit === 0) {
     return 'nothing: the database is empty';
   }
-  const transactions = missingFrom(connected, commit);
+  const transactions = transactionsMissingOn(connected, commit);
   if (transactions === 0) {
     return `nothing: ${connected?.replicaName} has all committed transactions`;
   }
   const lost =
     connected === undefined
-      ? `everything (${counted(transactions)}): no replica is connected`
-      : `the last ${counted(transactions)} (${commit - transactions + 1} to ${commit}): ${connected.replicaName} has only the earlier ones`;
-  const rest = missingFrom(best, commit);
-  return best === undefined || rest === transactions
+      ? `everything (${transactionCountText(transactions)}): no replica is connected`
+      : `the last ${transactionCountText(transactions)} (${commit - transactions + 1} to ${commit}): ${connected.replicaName} has only the earlier ones`;
+  const missingOnKnown = transactionsMissingOn(mostAdvancedKnown, commit);
+  return mostAdvancedKnown === undefined || missingOnKnown === transactions
     ? lost
-    : `${lost}; ${best.replicaName}, now disconnected, has all${rest === 0 ? '' : ` but the last ${counted(rest)}`}`;
+    : `${lost}; ${mostAdvancedKnown.replicaName}, now disconnected, has all${missingOnKnown === 0 ? '' : ` but the last ${transactionCountText(missingOnKnown)}`}`;
 }
 
-function counted(transactions: number): string {
+function transactionCountText(transactions: number): string {
   return transactions === 1 ? '1 transaction' : `${transactions} transactions`;
 }

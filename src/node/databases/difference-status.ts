@@ -1,3 +1,4 @@
+/** Reports divergence in the status of a database: the copies whose content a comparison has found to differ, and how to repair them. */
 import type { DifferenceStatus, DifferingCopy } from '../../proto/interface.ts';
 import { differingBackup } from '../backup/late-backup.ts';
 import { multiPrimaryRefusal } from './copy-repair.ts';

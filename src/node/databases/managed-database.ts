@@ -1,3 +1,9 @@
+/**
+ * One database of a node through its whole life, whether it is open or not.
+ *
+ * A database is idle when it was closed because nobody used it; to wake it is to open it again. Its upstream is the database that it
+ * replicates, and its group the failover group whose members elect a primary, each time in a new term.
+ */
 import type { CloseRule } from '../../cluster/interface.ts';
 import {
   Database,
@@ -33,10 +39,10 @@ import { DatabaseSpecification } from './specification.ts';
 import { WriterRestarts } from './writer-restarts.ts';
 
 /** Failures of a disk that refuses writes. */
-const diskFailures: ReadonlySet<string | undefined> = new Set(['DISK_FULL', 'IO_ERROR']);
+const diskFailureCodes: ReadonlySet<string | undefined> = new Set(['DISK_FULL', 'IO_ERROR']);
 
 /** An open database with the exporter that serves its replicas. */
-interface Opened {
+interface OpenParts {
   readonly database: Database;
   readonly exporter: Exporter;
 }
@@ -47,7 +53,7 @@ interface Opened {
  *
  * This object outlives the `Database` in it, which is opened at startup, closed while it is idle, opened again by the next request, and
  * reopened after its writer has crashed. Opening, closing and reconfiguring run one at a time in a queue, so that none of them sees another
- * half done. Requests bypass that queue; `use` and `hold` keep the database from being closed as idle.
+ * half done. Requests bypass that queue; `use` and `keepOpen` keep the database from being closed as idle.
  */
 export class ManagedDatabase {
   readonly name: string;
@@ -61,14 +67,14 @@ export class ManagedDatabase {
   readonly #lifecycleQueue = new SerialQueue();
   readonly #usage: DatabaseUse;
   #state: DatabaseState;
-  #opened: Opened | undefined;
-  #idle: IdleDatabase | undefined;
+  #openParts: OpenParts | undefined;
+  #idleSummary: IdleDatabase | undefined;
   #keepsTerm = false;
-  #rejoins = 0;
+  #rejoinCount = 0;
   /**
    * The role in multi-primary replication or publications that is stored in the content, as read when the database last became a primary.
    */
-  #part: MultiPart | undefined;
+  #exchangeRole: MultiPart | undefined;
   /** Why it could not be opened, or does not replicate. */
   #failure: DatabaseFailure | undefined;
   /** Settled when the idle database is open again. */
@@ -79,17 +85,17 @@ export class ManagedDatabase {
     this.name = name;
     this.#services = services;
     this.#state = state;
-    this.#idle = idle;
+    this.#idleSummary = idle;
     this.#usage = new DatabaseUse(services.runtime.clock);
     this.writerRestarts = new WriterRestarts(services.runtime);
     this.following = new Following({
       name,
       services,
       upstreamPath: idle?.upstreamPath,
-      onPathChanged: () => this.#opened?.exporter.pathChanged(),
+      onPathChanged: () => this.#openParts?.exporter.pathChanged(),
       // An empty reconfiguration reconnects the replica. If that fails, the answer to its next report offers the repair again.
       onRepairOffered: () => void this.reconfigure(async () => {}).catch(() => {}),
-      onRepaired: () => this.#opened?.exporter.close(new QuorateError('UNAVAILABLE', 'this upstream was repaired')),
+      onRepaired: () => this.#openParts?.exporter.close(new QuorateError('UNAVAILABLE', 'this upstream was repaired')),
     });
     this.copyRepair = new CopyRepair(this, services.runtime);
     this.backup = new DatabaseBackup({
@@ -106,15 +112,15 @@ export class ManagedDatabase {
 
   /** The kind of the database and the rules that follow from it; also available while it is not open. */
   get specification(): DatabaseSpecification {
-    const { isPartial } = this.opened?.gauges ?? this.#idle ?? {};
-    return new DatabaseSpecification({ name: this.name, settings: this.settings, part: this.#part, isPartial });
+    const { isPartial } = this.opened?.gauges ?? this.#idleSummary ?? {};
+    return new DatabaseSpecification({ name: this.name, settings: this.settings, part: this.#exchangeRole, isPartial });
   }
 
   /** Settings, even while the database is not open; undefined if they cannot be read. */
   get settings(): DatabaseSettings | undefined {
-    const known = this.opened ?? this.#idle;
-    if (known !== undefined) {
-      return known.settings;
+    const openOrIdle = this.opened ?? this.#idleSummary;
+    if (openOrIdle !== undefined) {
+      return openOrIdle.settings;
     }
     try {
       return Database.settingsOf(this.#context());
@@ -130,17 +136,18 @@ export class ManagedDatabase {
 
   /** The database if it is open, for status. */
   get opened(): Database | undefined {
-    return this.#opened?.database;
+    return this.#openParts?.database;
   }
 
   /** What is known about the database while it is idle. */
   get idle(): IdleDatabase | undefined {
-    return this.#idle;
+    return this.#idleSummary;
   }
 
   /**
-   * Whether it is the idle primary of a group, and will reopen in the same term. This is never stored. Replicas get records before they
-   * are durable here, so after any failure the log may lack some, and their numbers must not be used again in this term (I5).
+   * Whether it is the idle primary of a group, and will reopen in the same term. This is never stored. Replicas get records before they are
+   * durable here, so after any failure the log may lack some. Continuing in the same term would then give two different records the same
+   * number and term.
    */
   get keepsTerm(): boolean {
     return this.#keepsTerm;
@@ -148,7 +155,7 @@ export class ManagedDatabase {
 
   /** 16 bytes; undefined if unknown. */
   get databaseId(): Uint8Array | undefined {
-    return (this.opened ?? this.#idle)?.databaseId;
+    return (this.opened ?? this.#idleSummary)?.databaseId;
   }
 
   /** Free space on the disk, at most a second old. */
@@ -158,7 +165,7 @@ export class ManagedDatabase {
 
   /** Status of its backups, also while it is idle. */
   get backups(): readonly TestedBackupStatus[] {
-    return this.#idle?.backups ?? this.backup.status();
+    return this.#idleSummary?.backups ?? this.backup.status();
   }
 
   /** Why the database is not open, or cannot write or apply. */
@@ -172,7 +179,7 @@ export class ManagedDatabase {
   /** Whether writes fail because the disk is full or refuses them. */
   get isDiskFull(): boolean {
     const { minFreeBytes } = this.#services.options.databaseLimits;
-    return this.freeBytes < minFreeBytes || diskFailures.has(this.failure?.code);
+    return this.freeBytes < minFreeBytes || diskFailureCodes.has(this.failure?.code);
   }
 
   /** Compares the replica with its upstream. */
@@ -190,17 +197,17 @@ export class ManagedDatabase {
   }
 
   get attachedReplicas(): readonly AttachedReplica[] {
-    return [...(this.#opened?.exporter.status() ?? []), ...this.#services.waiting.of(this.name)];
+    return [...(this.#openParts?.exporter.status() ?? []), ...this.#services.waiting.of(this.name)];
   }
 
   /** Whether a replica is receiving a snapshot of this database. */
   isCopyingTo(replicaId: string): boolean {
-    return this.#opened?.exporter.isCopying(replicaId) === true;
+    return this.#openParts?.exporter.isCopying(replicaId) === true;
   }
 
   /** Usage of the streams to replicas; undefined while the database is not open. */
   get exports(): ReturnType<Exporter['usage']> | undefined {
-    return this.#opened?.exporter.usage();
+    return this.#openParts?.exporter.usage();
   }
 
   /** Replica ids of this database, its upstream, and so on, as far as known. */
@@ -208,38 +215,38 @@ export class ManagedDatabase {
     return this.following.path;
   }
 
-  /** See `lacksSource`. */
+  /** Whether this is a replica with only a part of a database that is not on this node, so that it must not become primary. */
   get lacksSource(): boolean {
     return this.opened !== undefined && lacksSource(this.opened, this.#services.find);
   }
 
   /** Returns the open database. @throws QuorateError DATABASE_UNLOADED, UNAVAILABLE, or why it could not be opened */
   require(): Database {
-    return this.#require().database;
+    return this.#requireOpenParts().database;
   }
 
   requireExporter(): Exporter {
-    return this.#require().exporter;
+    return this.#requireOpenParts().exporter;
   }
 
-  #require(): Opened {
+  #requireOpenParts(): OpenParts {
     this.#usage.touch();
-    if (this.#opened === undefined) {
+    if (this.#openParts === undefined) {
       throw notOpen(this.name, this.#state, this.#failure);
     }
-    return this.#opened;
+    return this.#openParts;
   }
 
   /** Checks that the database is open, or will be opened for a request. @throws QuorateError as `require` does */
   check(): void {
-    if (this.#idle === undefined) {
-      this.#require();
+    if (this.#idleSummary === undefined) {
+      this.#requireOpenParts();
     }
   }
 
   /** Returns the database, which is opened first if it is idle. @throws QuorateError as `require` does */
   async wake(): Promise<Database> {
-    if (this.#idle !== undefined) {
+    if (this.#idleSummary !== undefined) {
       this.#waking ??= this.#lifecycleQueue
         .run(() => this.#wake())
         .finally(() => {
@@ -251,15 +258,15 @@ export class ManagedDatabase {
   }
 
   /** Opens the database if it is idle. Call this only from within the lifecycle queue. */
-  async #wake(): Promise<Opened> {
+  async #wake(): Promise<OpenParts> {
     if (this.#state === 'idle') {
       await this.#services.open.withOpenSlot(() => this.#open());
-      if (this.#opened === undefined) {
+      if (this.#openParts === undefined) {
         // Retry: the database has opened before, so the cause may be temporary, such as too many open files.
         this.writerRestarts.schedule(() => this.#reopen());
       }
     }
-    return this.#require();
+    return this.#requireOpenParts();
   }
 
   /** Runs a request. The database is opened for it if it is idle, and stays open. @throws QuorateError as `require` does */
@@ -284,7 +291,7 @@ export class ManagedDatabase {
   }
 
   /** Like `#enqueue`, but opens an idle database first. @throws QuorateError as `require` does */
-  #enqueueOpen<T>(action: (opened: Opened) => Promise<T>): Promise<T> {
+  #enqueueWhenOpen<T>(action: (opened: OpenParts) => Promise<T>): Promise<T> {
     return this.#enqueue(async () => await action(await this.#wake()));
   }
 
@@ -303,12 +310,12 @@ export class ManagedDatabase {
    */
   updateIdle(change: (current: DatabaseSettings) => DatabaseSettings): Promise<boolean> {
     return this.#lifecycleQueue.run(async () => {
-      if (this.#idle !== undefined) {
-        this.#idle = { ...this.#idle, settings: change(this.#idle.settings) };
+      if (this.#idleSummary !== undefined) {
+        this.#idleSummary = { ...this.#idleSummary, settings: change(this.#idleSummary.settings) };
         this.#keepsTerm = false;
         this.awaitChanges();
       }
-      return this.#idle !== undefined;
+      return this.#idleSummary !== undefined;
     });
   }
 
@@ -317,23 +324,23 @@ export class ManagedDatabase {
    * of replicas are reset, so that those of earlier members do not count for new ones.
    */
   reconfigure<T>(action: (database: Database) => Promise<T>): Promise<T> {
-    return this.#enqueueOpen(async ({ database, exporter }) => {
+    return this.#enqueueWhenOpen(async ({ database, exporter }) => {
       await this.following.stop('the settings of this database were changed');
       exporter.uncount();
       try {
         return await action(database);
       } finally {
         exporter.count();
-        this.#follow(database);
+        this.#startFollowing(database);
         this.backup.update(database);
       }
     });
   }
 
-  #follow(database: Database): void {
+  #startFollowing(database: Database): void {
     this.#failure = undefined;
     try {
-      this.#part = database.settings.role === 'primary' ? database.merging.part() : undefined;
+      this.#exchangeRole = database.settings.role === 'primary' ? database.merging.part() : undefined;
       this.following.start(database, this.specification);
     } catch (error) {
       // The database itself works; its status shows why it does not replicate.
@@ -344,31 +351,32 @@ export class ManagedDatabase {
   /**
    * Lets a diverged replica follow its upstream again: rewinds it to the last common transaction or, if that is impossible,
    * copies a snapshot. Transactions that only this replica has are saved to a file.
-   * @param snapshot copy a snapshot in any case
+   * @param forceSnapshot copy a snapshot in any case
    * @throws QuorateError WRONG_ROLE if it has not diverged; UNAVAILABLE, DISK_FULL …
    */
-  rejoin(snapshot: boolean): Promise<RejoinReport> {
+  rejoin({ forceSnapshot }: { readonly forceSnapshot: boolean }): Promise<RejoinReport> {
     return this.#enqueue(async () => {
       const { replicatorStatus: replicator, specification } = this;
       // Start from an empty replica if the database cannot be opened, or a user wants to replace a different database with that of the
       // upstream.
-      const isUnusable = this.#state === 'failed' || (snapshot && replicator?.lastError?.code === 'WRONG_DATABASE');
+      const isUnusable =
+        this.#state === 'failed' || (forceSnapshot && replicator?.lastError?.code === 'WRONG_DATABASE');
       if (isUnusable && specification.upstream !== undefined) {
         return await this.#resetContent();
       }
       const { database, exporter } = await this.#wake();
       const { upstreams } = this.#services;
       const { isInGroup } = specification;
-      const request = await rejoinRequest({ database, isInGroup, replicator, snapshot, upstreams });
+      const request = await rejoinRequest({ database, isInGroup, replicator, snapshot: forceSnapshot, upstreams });
       const reason = 'this database is rejoining its upstream';
       await this.following.stop(reason);
-      this.#rejoins += 1;
+      this.#rejoinCount += 1;
       try {
         return await database.rejoin(request);
       } finally {
         // Disconnect the replicas of this replica: they may have transactions that it has just discarded.
         exporter.close(new QuorateError('UNAVAILABLE', reason));
-        this.#follow(database);
+        this.#startFollowing(database);
       }
     });
   }
@@ -384,9 +392,9 @@ export class ManagedDatabase {
     });
   }
 
-  /** See `OtherDatabase`. */
+  /** How often this replica was rewound or copied again to follow its upstream, since this node started. */
   get rejoins(): number {
-    return this.#rejoins;
+    return this.#rejoinCount;
   }
 
   /** Becomes a new replica of another database. The old content is kept in a separate folder. */
@@ -398,15 +406,15 @@ export class ManagedDatabase {
   /** Moves the content to a separate folder and reopens the database empty, so that it copies everything like a new replica. */
   async #resetContent(): Promise<RejoinReport> {
     let file = '';
-    await this.#openAfter('opening', () => {
-      this.#rejoins += 1;
+    await this.#reopenAfter('opening', () => {
+      this.#rejoinCount += 1;
       file = setContentAside(this.#context());
     });
     this.require().differences.clearOwn();
     return { commonTxId: 0, transactions: 0, file, snapshot: true };
   }
 
-  /** See `Following.refresh`. */
+  /** Brings a replica that is refreshed on a schedule up to date now. */
   refresh(): Promise<void> {
     return this.use((database) => this.following.refresh(database));
   }
@@ -419,11 +427,11 @@ export class ManagedDatabase {
 
   /** Lets a replica that stopped at a wrong row continue during its repair, or ends that. @throws QuorateError WRONG_ROLE */
   setRepairPhase(phase: RepairPhase): Promise<void> {
-    return this.#enqueueOpen(async ({ database }) => {
+    return this.#enqueueWhenOpen(async ({ database }) => {
       await database.setRepairPhase(phase);
       if (phase === 'goes-on' && this.replicatorStatus?.state === 'diverged') {
         await this.following.stop('this database is being repaired');
-        this.#follow(database);
+        this.#startFollowing(database);
       }
     });
   }
@@ -436,13 +444,13 @@ export class ManagedDatabase {
 
   /** Ends the streams to its replicas and from an external replicator. */
   endStreams(reason: QuorateError): void {
-    this.#opened?.exporter.close(reason);
+    this.#openParts?.exporter.close(reason);
     this.following.endInboundStream(reason);
   }
 
   /** Call this when the set of replicas that wait without a stream has changed, so that the writer knows how many are connected. */
   countReplicas(): void {
-    this.#opened?.exporter.reportConnected();
+    this.#openParts?.exporter.reportConnected();
   }
 
   /** Call this when its creation is complete. */
@@ -470,16 +478,16 @@ export class ManagedDatabase {
     return usedAtMs !== undefined && usedAtMs <= latestMs && !this.#mustStayOpen ? usedAtMs : undefined;
   }
 
-  /** See `Closable`. */
+  /** Milliseconds since the last use, even if its group decides when it closes; undefined while it is in use or must stay open. */
   get unusedMs(): number | undefined {
     const usedAtMs = this.#lastUseMs();
     return usedAtMs === undefined ? undefined : this.#services.runtime.clock.monotonicMs() - usedAtMs;
   }
 
-  /** See `Closable`. */
+  /** When it was last used, by the monotonic clock; undefined if that was after `latestMs`, or if it may not be closed now. */
   unusedSinceMs(latestMs?: number): number | undefined {
     const usedAtMs = this.#lastUseMs(latestMs);
-    if (usedAtMs === undefined || this.#opened?.exporter.mayEnd === false) {
+    if (usedAtMs === undefined || this.#openParts?.exporter.mayEnd === false) {
       return undefined;
     }
     const rule = this.#closeRule;
@@ -490,7 +498,7 @@ export class ManagedDatabase {
     return this.#services.groups()?.closeRule(this.name) ?? 'alone';
   }
 
-  /** See `Closable`. */
+  /** Whether its group sends heartbeats of its own, instead of sharing the lease of the node. */
   get hasHeartbeat(): boolean {
     return this.#services.groups()?.hasHeartbeat(this.name) === true;
   }
@@ -499,7 +507,7 @@ export class ManagedDatabase {
   async closeUnused(sinceMs: number): Promise<void> {
     if (this.#closeRule !== 'with the group') {
       const mayClose = () => this.unusedSinceMs() === sinceMs && this.#closeRule !== 'with the group';
-      return await this.#lifecycleQueue.run(async () => (mayClose() ? await this.#closeAlone() : undefined));
+      return await this.#lifecycleQueue.run(async () => (mayClose() ? await this.#closeWithoutGroup() : undefined));
     }
     const unusedMs = this.#services.runtime.clock.monotonicMs() - sinceMs;
     // Require only half the time from the other members, which may have opened the database a moment later.
@@ -508,8 +516,11 @@ export class ManagedDatabase {
     }
   }
 
-  /** Closes the database without involving its group. A primary keeps its term only if it closes cleanly, with no new transaction (I5). */
-  async #closeAlone(): Promise<void> {
+  /**
+   * Closes the database without involving its group. A primary keeps its term only if it closes cleanly, with no new transaction, so that
+   * it never gives two records the same number in one term.
+   */
+  async #closeWithoutGroup(): Promise<void> {
     const database = this.opened;
     const { tip } = database?.positions() ?? {};
     let isClean = false;
@@ -561,12 +572,12 @@ export class ManagedDatabase {
   replaceContent(replace: (closed: Database | undefined, context: DatabaseContext) => Promise<void>): Promise<void> {
     return this.#enqueue(async () => {
       const closed = this.#state === 'failed' ? undefined : (await this.#wake()).database;
-      await this.#openAfter('importing', () => replace(closed, this.#context()));
+      await this.#reopenAfter('importing', () => replace(closed, this.#context()));
     });
   }
 
   /** Closes the database, runs an action that replaces its content, and opens it again. Call this only from within the lifecycle queue. */
-  async #openAfter(state: DatabaseState, action: () => Promise<void> | void): Promise<void> {
+  async #reopenAfter(state: DatabaseState, action: () => Promise<void> | void): Promise<void> {
     this.opened?.markReplaced();
     await this.#close(state);
     try {
@@ -576,10 +587,10 @@ export class ManagedDatabase {
     }
   }
 
-  /** Opens the database, after `first`. A failure becomes its state, so that other databases keep working. */
-  open(first: () => void = () => {}): Promise<void> {
+  /** Opens the database, after `beforeOpen`. A failure becomes its state, so that other databases keep working. */
+  open(beforeOpen: () => void = () => {}): Promise<void> {
     return this.#lifecycleQueue.run(() => {
-      first();
+      beforeOpen();
       return this.#open();
     });
   }
@@ -590,13 +601,13 @@ export class ManagedDatabase {
   }
 
   async #open(): Promise<void> {
-    if (this.#opened !== undefined) {
+    if (this.#openParts !== undefined) {
       return;
     }
     this.#state = 'opening';
     this.#failure = undefined;
     try {
-      const { settings } = this.#idle ?? {};
+      const { settings } = this.#idleSummary ?? {};
       const resumes = settings?.role === 'replica' || this.#keepsTerm ? settings : undefined;
       const context = { ...this.#context(), awaitsReader: this.backup.targets.length > 0, resumes };
       this.#removeIdleFile(context);
@@ -620,7 +631,7 @@ export class ManagedDatabase {
   }
 
   /** Reopens the database after its writer has crashed: the log contains all acknowledged transactions. */
-  async #restart(crashed: AsyncDisposable, reason: QuorateError): Promise<void> {
+  async #restartAfterCrash(crashed: AsyncDisposable, reason: QuorateError): Promise<void> {
     this.writerRestarts.crashed(reason);
     // Even if closing fails, the database is closed afterwards.
     await this.#lifecycleQueue
@@ -631,22 +642,22 @@ export class ManagedDatabase {
 
   /** Returns whether the database is open, or was unloaded or deleted by other means. */
   async #reopen(): Promise<boolean> {
-    const isClosed = () => this.#opened === undefined && (this.#state === 'opening' || this.#state === 'failed');
+    const isClosed = () => this.#openParts === undefined && (this.#state === 'opening' || this.#state === 'failed');
     await this.#lifecycleQueue.run(async () => (isClosed() ? await this.#open() : undefined)).catch(() => {});
     return !isClosed();
   }
 
   /**
    * Closes the database.
-   * @param then runs before anything can open it again
+   * @param afterClose runs before anything can open it again
    * @param check runs first, and throws to keep the database open
    * @throws QuorateError DATABASE_NOT_FOUND if it was deleted meanwhile
    */
-  close(state: DatabaseState, then: () => void = () => {}, check: () => void = () => {}): Promise<void> {
+  close(state: DatabaseState, afterClose: () => void = () => {}, check: () => void = () => {}): Promise<void> {
     return this.#lifecycleQueue.run(async () => {
       check();
       await this.#close(state);
-      then();
+      afterClose();
     });
   }
 
@@ -656,18 +667,19 @@ export class ManagedDatabase {
   }
 
   #context(): DatabaseContext {
-    const onWriterEnded = (database: AsyncDisposable, reason: QuorateError) => void this.#restart(database, reason);
+    const onWriterEnded = (database: AsyncDisposable, reason: QuorateError) =>
+      void this.#restartAfterCrash(database, reason);
     return { ...databaseContext(this.#services, this.name), onWriterEnded };
   }
 
   #activate(database: Database): void {
     const services = this.#services;
-    this.#opened = { database, exporter: newExporter(database, services, () => this.path) };
+    this.#openParts = { database, exporter: newExporter(database, services, () => this.path) };
     this.#state = 'open';
-    this.#idle = undefined;
+    this.#idleSummary = undefined;
     this.#keepsTerm = false;
     services.open.add(this);
-    this.#follow(database);
+    this.#startFollowing(database);
     this.backup.update(database);
     if (this.specification.isInGroup) {
       services.groups()?.opened(this.name);
@@ -678,7 +690,7 @@ export class ManagedDatabase {
   #fail(error: QuorateError): void {
     const { runtime } = this.#services;
     this.#state = 'failed';
-    this.#idle = undefined;
+    this.#idleSummary = undefined;
     this.#keepsTerm = false;
     this.#failure = failureOf(error, runtime.clock.nowMs());
     const level = error.code === 'CANCELLED' ? 'info' : 'error';
@@ -688,31 +700,31 @@ export class ManagedDatabase {
   }
 
   async #close(state: DatabaseState): Promise<void> {
-    const opened = this.#opened;
+    const opened = this.#openParts;
     this.#state = state;
     this.#keepsTerm &&= state === 'idle';
     if (opened === undefined) {
-      this.#idle = undefined;
+      this.#idleSummary = undefined;
       return this.#onClosed();
     }
     const { database, exporter } = opened;
     const isIdle = state === 'idle';
     const idle = isIdle ? this.following.describe(database, this.backup.status()) : undefined;
-    this.#opened = undefined;
-    this.#idle = idle;
+    this.#openParts = undefined;
+    this.#idleSummary = idle;
     this.#services.open.delete(this);
     const reason = new QuorateError('DATABASE_UNLOADED', `database ${this.name} was closed on this node`);
     try {
       await this.following.stop(reason.message, { isIdle });
       exporter.close(isIdle ? new QuorateError('DATABASE_IDLE', `database ${this.name} is not used now`) : reason);
       // A database that is about to reopen resumes its backup then, so it must not wait for a slow upload. Replaced content cannot resume.
-      await this.backup.close(state !== 'opening');
+      await this.backup.close({ flushes: state !== 'opening' });
       await this.#services.endReads(database, reason);
       await database[Symbol.asyncDispose]();
       if (idle !== undefined) {
         // Measure the size again, because closing has checkpointed the WAL into the file.
-        this.#idle = { ...idle, databaseBytes: database.source.databaseBytes() };
-        this.#saveIdleFile(this.#idle);
+        this.#idleSummary = { ...idle, databaseBytes: database.source.databaseBytes() };
+        this.#saveIdleFile(this.#idleSummary);
       }
     } finally {
       // Also after an error: an idle replica must learn when its upstream changes.
@@ -740,10 +752,10 @@ export class ManagedDatabase {
   /** Lets the upstream of an idle replica open it when there is something new. Call this once this node has an address. */
   awaitChanges(): void {
     this.following.endWaiting();
-    const upstream = this.#idle && this.specification.upstream;
-    if (this.#idle !== undefined && upstream !== undefined) {
+    const upstream = this.#idleSummary && this.specification.upstream;
+    if (this.#idleSummary !== undefined && upstream !== undefined) {
       // A failure to open appears in the status of the database.
-      this.following.wait(upstream, this.#idle, () => void this.wake().catch(() => {}));
+      this.following.wait(upstream, this.#idleSummary, () => void this.wake().catch(() => {}));
     }
   }
 }

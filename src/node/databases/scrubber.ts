@@ -1,3 +1,7 @@
+/**
+ * Background comparison of a replica with its upstream, the database that it replicates, and the adapter that lets a local database be one
+ * side of a comparison. A marker is a record in the log at which both nodes pin a snapshot, so that they compare the same transaction.
+ */
 import type { Database, SnapshotCall, SnapshotCalls } from '../../database/interface.ts';
 import { asQuorateError, errorCodes, QuorateError } from '../../errors/interface.ts';
 import {
@@ -80,17 +84,17 @@ export interface ScrubStatus {
 
 /**
  * Scrubbing: compares a replica with its upstream in the background at a limited rate. It finds differences that replication does not
- * notice, such as manually changed rows or damaged pages (I7). The work is split into steps, each at its own transaction, because a pinned
- * snapshot keeps SQLite from shortening its WAL.
+ * notice, such as manually changed rows or damaged pages, although two nodes at the same position must have the same content. The work is
+ * split into steps, each at its own transaction, because a pinned snapshot keeps SQLite from shortening its WAL.
  *
  * Both nodes must pin the same transaction. Under writes, a marker in the log selects one. Without writes, they are at the same transaction
  * already and are compared directly, so that markers do not make the log of an unused database grow.
  */
 export class Scrubber implements AsyncDisposable {
   readonly #options: ScrubberOptions;
-  readonly #stop = new AbortController();
-  #restart = new AbortController();
-  #running: Promise<void> | undefined;
+  readonly #stopController = new AbortController();
+  #restartController = new AbortController();
+  #loop: Promise<void> | undefined;
   #cursor: ComparisonCursor | undefined;
   /** The value of `caughtUpTxId` when the last wait began. If it is unchanged afterwards, nothing was written. */
   #txIdBeforeWait: number | undefined;
@@ -98,7 +102,7 @@ export class Scrubber implements AsyncDisposable {
   #throttledUntilMs = 0;
   #differences = 0;
   #previousDifferences = 0;
-  #rounds = 0;
+  #completedScrubs = 0;
   #finishedAtMs = 0;
   #durationMs = 0;
   #beganAtMs: number | undefined;
@@ -113,7 +117,7 @@ export class Scrubber implements AsyncDisposable {
   }
 
   start(): void {
-    this.#running ??= this.#run();
+    this.#loop ??= this.#run();
   }
 
   /** The difference from the upstream, if any, and its time. */
@@ -127,7 +131,7 @@ export class Scrubber implements AsyncDisposable {
     const running = this.#beganAtMs !== undefined;
     return {
       running,
-      rounds: this.#rounds,
+      rounds: this.#completedScrubs,
       finishedAtMs: this.#finishedAtMs,
       durationMs: this.#durationMs,
       nextAtMs: running ? 0 : this.#nextAtMs,
@@ -140,9 +144,9 @@ export class Scrubber implements AsyncDisposable {
   async #run(): Promise<void> {
     const { intervalMs, runtime } = this.#options;
     // Spreads the load of replicas that started together.
-    const firstMs = intervalMs() * (0.5 + runtime.random.next() / 2);
-    for (let waitMs = firstMs; await this.#wait(waitMs); ) {
-      const pauseMs = (await this.#step()) ? intervalMs() : stepIntervalMs;
+    const firstDelayMs = intervalMs() * (0.5 + runtime.random.next() / 2);
+    for (let waitMs = firstDelayMs; await this.#waitForNextStep(waitMs); ) {
+      const pauseMs = (await this.#runStep()) ? intervalMs() : stepIntervalMs;
       waitMs = Math.max(pauseMs, this.#throttledUntilMs - runtime.clock.monotonicMs());
     }
   }
@@ -151,7 +155,7 @@ export class Scrubber implements AsyncDisposable {
   get needsFirstScrub(): boolean {
     const { caughtUpTxId, openedAtTxId } = this.#options;
     // A new replica needs no scrub, because its snapshot was verified by a checksum.
-    return this.#rounds === 0 && openedAtTxId !== 0 && ![undefined, openedAtTxId].includes(caughtUpTxId());
+    return this.#completedScrubs === 0 && openedAtTxId !== 0 && ![undefined, openedAtTxId].includes(caughtUpTxId());
   }
 
   /** Begins the first scrub now, because the replica will be closed after it. */
@@ -163,28 +167,30 @@ export class Scrubber implements AsyncDisposable {
 
   /** Restarts scrubbing at once, because a repair may have changed the result. */
   restart(): void {
-    this.#restart.abort();
+    this.#restartController.abort();
   }
 
   /** Waits for the next step or a restart; returns false when scrubbing ends. */
-  async #wait(delayMs: number): Promise<boolean> {
+  async #waitForNextStep(delayMs: number): Promise<boolean> {
     const { timers, clock } = this.#options.runtime;
     this.#txIdBeforeWait = this.#options.caughtUpTxId();
     this.#nextAtMs = clock.nowMs() + delayMs;
     // Either signal only ends the wait.
-    await timers.sleep(delayMs, AbortSignal.any([this.#stop.signal, this.#restart.signal])).catch(() => {});
-    if (this.#restart.signal.aborted) {
-      this.#restart = new AbortController();
+    await timers
+      .sleep(delayMs, AbortSignal.any([this.#stopController.signal, this.#restartController.signal]))
+      .catch(() => {});
+    if (this.#restartController.signal.aborted) {
+      this.#restartController = new AbortController();
       this.#txIdBeforeWait = this.#options.caughtUpTxId();
       this.#cursor = undefined;
       this.#beganAtMs = undefined;
       this.#differences = 0;
     }
-    return !this.#stop.signal.aborted;
+    return !this.#stopController.signal.aborted;
   }
 
   /** Runs one step; returns true if the scrub is complete or cannot continue now. */
-  async #step(): Promise<boolean> {
+  async #runStep(): Promise<boolean> {
     const { runtime, database, isFollowing, withUpstream } = this.#options;
     if (!isFollowing()) {
       return true;
@@ -199,9 +205,9 @@ export class Scrubber implements AsyncDisposable {
     } catch (error) {
       const { code, message } = asQuorateError(error);
       const isTemporary = errorCodes[code].retry !== undefined;
-      const isKnown = isTemporary || code === 'NOT_IMPLEMENTED' || this.#lastError === message;
+      const isExpectedOrRepeated = isTemporary || code === 'NOT_IMPLEMENTED' || this.#lastError === message;
       this.#lastError = message;
-      runtime.logger[isKnown ? 'debug' : 'warn'](
+      runtime.logger[isExpectedOrRepeated ? 'debug' : 'warn'](
         { database, code, error: message },
         'could not compare the replica with its upstream',
       );
@@ -214,13 +220,13 @@ export class Scrubber implements AsyncDisposable {
   async #compareAtCommonPosition(upstream: ComparedNode): Promise<Comparison> {
     const caughtUpTxId = this.#options.caughtUpTxId();
     if (caughtUpTxId === undefined || caughtUpTxId !== this.#txIdBeforeWait) {
-      return await this.#compare(upstream, { still: false });
+      return await this.#compare(upstream, { atMarker: true });
     }
     try {
-      return await this.#compare(upstream, { still: true });
+      return await this.#compare(upstream, { atMarker: false });
     } catch (error) {
       if (asQuorateError(error).code === 'WAIT_TIMEOUT') {
-        return await this.#compare(upstream, { still: false });
+        return await this.#compare(upstream, { atMarker: true });
       }
       throw error;
     }
@@ -230,7 +236,7 @@ export class Scrubber implements AsyncDisposable {
   async #unlessStopped<T>(work: Promise<T>): Promise<T> {
     const stopped = Promise.withResolvers<never>();
     const stop = () => stopped.reject(new QuorateError('CANCELLED', 'scrubbing was stopped'));
-    const { signal } = this.#stop;
+    const { signal } = this.#stopController;
     signal.addEventListener('abort', stop, { once: true });
     try {
       return await Promise.race([work, stopped.promise]);
@@ -239,7 +245,7 @@ export class Scrubber implements AsyncDisposable {
     }
   }
 
-  async #compare(upstream: ComparedNode, { still }: { readonly still: boolean }): Promise<Comparison> {
+  async #compare(upstream: ComparedNode, { atMarker }: { readonly atMarker: boolean }): Promise<Comparison> {
     const { here, runtime, bytesPerSecond } = this.#options;
     const beganMs = runtime.clock.monotonicMs();
     const bytesPerMs = bytesPerSecond / millisecondsPerSecond;
@@ -247,7 +253,7 @@ export class Scrubber implements AsyncDisposable {
       here,
       reference: upstream,
       writer: upstream,
-      still,
+      still: !atMarker,
       marker: Buffer.from(runtime.random.bytes(16)).toString('hex'),
       maxDifferences,
       content: false,
@@ -256,7 +262,7 @@ export class Scrubber implements AsyncDisposable {
       mayGoOn: (sizeBytes) =>
         sizeBytes < bytesPerMs * stepBudgetMs &&
         runtime.clock.monotonicMs() < beganMs + maxStepMs &&
-        !this.#stop.signal.aborted,
+        !this.#stopController.signal.aborted,
     });
     this.#throttledUntilMs = beganMs + comparison.sizeBytes / bytesPerMs;
     return comparison;
@@ -279,7 +285,7 @@ export class Scrubber implements AsyncDisposable {
       }
       this.#previousDifferences = this.#differences;
       this.#differences = 0;
-      this.#rounds += 1;
+      this.#completedScrubs += 1;
       this.#finishedAtMs = runtime.clock.nowMs();
       this.#durationMs = runtime.clock.monotonicMs() - (this.#beganAtMs ?? runtime.clock.monotonicMs());
       this.#beganAtMs = undefined;
@@ -287,8 +293,8 @@ export class Scrubber implements AsyncDisposable {
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    this.#stop.abort();
-    await this.#running;
+    this.#stopController.abort();
+    await this.#loop;
   }
 }
 
@@ -303,7 +309,7 @@ function alarmOf(database: string, { txId, differences, ranges }: Comparison): Q
 /** A local database as one side of a comparison. */
 export class LocalNode implements ComparedNode {
   readonly #database: Database;
-  readonly #replication: () => ReplicatorStatus | undefined;
+  readonly #replicatorStatus: () => ReplicatorStatus | undefined;
   readonly #upstreams: UpstreamClients;
   readonly #refresh: () => Promise<void>;
 
@@ -315,7 +321,7 @@ export class LocalNode implements ComparedNode {
     refresh: () => Promise<void> = async () => {},
   ) {
     this.#database = database;
-    this.#replication = replication;
+    this.#replicatorStatus = replication;
     this.#upstreams = upstreams;
     this.#refresh = refresh;
   }
@@ -325,7 +331,7 @@ export class LocalNode implements ComparedNode {
     if (databaseId === undefined) {
       throw new QuorateError('UNAVAILABLE', `replica ${name} has not connected to its upstream yet`);
     }
-    const { state, reason, lastError } = this.#replication() ?? { state: 'streaming', reason: '' };
+    const { state, reason, lastError } = this.#replicatorStatus() ?? { state: 'streaming', reason: '' };
     if (!acceptsStopped && (state === 'diverged' || state === 'refused')) {
       throw new QuorateError(
         state === 'diverged' ? 'DIVERGED' : 'UNAVAILABLE',
@@ -342,7 +348,7 @@ export class LocalNode implements ComparedNode {
   }
 
   async #refreshScheduled(): Promise<void> {
-    if (this.#replication()?.refresh !== undefined) {
+    if (this.#replicatorStatus()?.refresh !== undefined) {
       await this.#refresh();
     }
   }

@@ -1,3 +1,9 @@
+/**
+ * Classifies a database, and derives from its kind what may be done with it.
+ *
+ * In multi-primary replication, a hub merges the writes of its members. A publication has chosen rows of another database, and a collection
+ * the rows of several; a database's `part` is its role as one of these four. A group is a failover group, whose copies elect a primary.
+ */
 import type { DatabaseSettings, Upstream } from '../../database/interface.ts';
 import type { SourceRequest } from '../../proto/interface.ts';
 import { isPartial, type MultiPart } from '../../sqlite/interface.ts';
@@ -31,13 +37,13 @@ export class DatabaseSpecification {
   /** Whether it has only a part of another database, or of several. */
   readonly isPartial: boolean;
 
-  constructor({ name, settings, part, isPartial: isPart = false }: SpecificationInput) {
+  constructor({ name, settings, part, isPartial: isPartialReplica = false }: SpecificationInput) {
     this.name = name;
     this.settings = settings;
     const { role = 'unknown' } = settings ?? {};
     this.part = role === 'primary' ? part : undefined;
     this.kind = this.part?.kind ?? role;
-    this.isPartial = role === 'primary' ? isPartial(part) : isPart;
+    this.isPartial = role === 'primary' ? isPartial(part) : isPartialReplica;
   }
 
   /** Whether its group decides who is primary, whom the others follow, and when all members close or delete it. */
@@ -67,7 +73,7 @@ export class DatabaseSpecification {
     return this.isOriginal || (forwardWrites && upstream !== undefined);
   }
 
-  /** Whether a group can be created for it. Other members would not have the sources of a collection. */
+  /** Whether a group can be created for it. The other nodes of the group would not have the sources of a collection. */
   get mayGetGroup(): boolean {
     return this.settings?.role === 'primary' && !this.isInGroup && this.kind !== 'collection';
   }

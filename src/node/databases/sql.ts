@@ -1,3 +1,6 @@
+/**
+ * Runs the SQL of one request: splits scripts into statements without blocking the event loop, and sends them to a reader or to the writer.
+ */
 import type { Position } from '../../database/interface.ts';
 import { isQuorateError, QuorateError } from '../../errors/interface.ts';
 import type { Timers } from '../../runtime/interface.ts';
@@ -45,12 +48,12 @@ export async function executeSql(access: DatabaseAccess, request: SqlRequest): P
   return await access.transactScript(statements, request);
 }
 
-async function splitAll(statements: readonly Statement[], longWork: LongWork): Promise<Statement[]> {
+async function splitAll(statements: readonly Statement[], scheduler: LongWork): Promise<Statement[]> {
   const split: Statement[] = [];
-  const reading = longWork.reading();
+  const throttleParsing = scheduler.reading();
   for (const statement of statements) {
-    await reading(statement.sql);
-    const texts = await splitCooperatively(statement.sql, { maxStatements, turn: () => longWork.turn() });
+    await throttleParsing(statement.sql);
+    const texts = await splitCooperatively(statement.sql, { maxStatements, turn: () => scheduler.turn() });
     if (texts.length > 1 && statement.parameters !== undefined) {
       throw new QuorateError('INVALID_ARGUMENT', 'parameters cannot be used with several statements in one text', {
         hint: 'Send each statement with its own parameters.',
@@ -74,11 +77,11 @@ const charactersPerTick = 64 * 1024;
 
 /**
  * Cooperative scheduling for long computations, such as parsing an SQL text of many megabytes. Only one of them continues in each tick of
- * the event loop, so other requests are served in between, however many long ones there are (I11).
+ * the event loop, so other requests are served in between, however many long ones there are.
  */
 export class LongWork {
   readonly #timers: Timers;
-  #last: Promise<void> = Promise.resolve();
+  #lastQueued: Promise<void> = Promise.resolve();
 
   constructor(timers: Timers) {
     this.#timers = timers;
@@ -86,11 +89,14 @@ export class LongWork {
 
   /** Resolves when the computation may continue for a few milliseconds. */
   turn(): Promise<void> {
-    this.#last = this.#last.then(() => this.#timers.sleep(0));
-    return this.#last;
+    this.#lastQueued = this.#lastQueued.then(() => this.#timers.sleep(0));
+    return this.#lastQueued;
   }
 
-  /** Counts the SQL that one request reads. Call the returned function before each text. */
+  /**
+   * Returns a function for one request to call before it parses each SQL text. It yields to the event loop whenever the texts add up to
+   * more than `charactersPerTick`.
+   */
   reading(): (sql: string) => Promise<void> {
     let length = 0;
     return async (sql) => {

@@ -13,9 +13,9 @@ const longestDelayMs = 60_000;
  */
 export class WriterRestarts {
   readonly #runtime: Pick<Runtime, 'clock' | 'timers'>;
-  #count = 0;
+  #crashCount = 0;
   #delayMs = 0;
-  #lastMs = Number.NEGATIVE_INFINITY;
+  #lastScheduledAtMs = Number.NEGATIVE_INFINITY;
   #failure: DatabaseFailure | undefined;
 
   constructor(runtime: Pick<Runtime, 'clock' | 'timers'>) {
@@ -24,7 +24,7 @@ export class WriterRestarts {
 
   /** Crashes of the writer since the node started. */
   get count(): number {
-    return this.#count;
+    return this.#crashCount;
   }
 
   /** The last crash. */
@@ -33,7 +33,7 @@ export class WriterRestarts {
   }
 
   crashed(reason: QuorateError): void {
-    this.#count += 1;
+    this.#crashCount += 1;
     this.#failure = failureOf(reason, this.#runtime.clock.nowMs());
   }
 
@@ -41,9 +41,9 @@ export class WriterRestarts {
   schedule(restart: () => Promise<boolean>): void {
     const { clock, timers } = this.#runtime;
     const nowMs = clock.monotonicMs();
-    const wasStable = nowMs - this.#lastMs > this.#delayMs + stableRunMs;
+    const wasStable = nowMs - this.#lastScheduledAtMs > this.#delayMs + stableRunMs;
     this.#delayMs = wasStable ? 0 : Math.min(Math.max(firstDelayMs, this.#delayMs * 2), longestDelayMs);
-    this.#lastMs = nowMs;
+    this.#lastScheduledAtMs = nowMs;
     timers.after(this.#delayMs, () => void restart().then((isDone) => isDone || this.schedule(restart)));
   }
 }

@@ -4,7 +4,7 @@ import { QuorateError } from '../../errors/interface.ts';
 import { durationBounds, Histogram, type Runtime, Schedule } from '../../runtime/interface.ts';
 
 /** Interval of the checks, in milliseconds. */
-const intervalMs = 250;
+const stallCheckIntervalMs = 250;
 
 export interface WriterWatchOptions {
   readonly runtime: Runtime;
@@ -19,13 +19,13 @@ export interface WriterWatchOptions {
 export class WriterWatch implements Disposable {
   readonly #options: WriterWatchOptions;
   readonly #stalled = new Map<string, DatabaseFailure>();
-  readonly #counts = new Map<string, number>();
+  readonly #stallCounts = new Map<string, number>();
   readonly #schedule: Schedule;
 
   constructor(options: WriterWatchOptions) {
     this.#options = options;
     this.#schedule = new Schedule(options.runtime.timers);
-    this.#schedule.every(intervalMs, () => this.#check());
+    this.#schedule.every(stallCheckIntervalMs, () => this.#check());
   }
 
   /** Databases whose writers are stalled now. */
@@ -40,7 +40,7 @@ export class WriterWatch implements Disposable {
 
   /** How often the writer of a database has stalled since the node started. */
   count(database: string): number {
-    return this.#counts.get(database) ?? 0;
+    return this.#stallCounts.get(database) ?? 0;
   }
 
   #check(): void {
@@ -69,7 +69,7 @@ export class WriterWatch implements Disposable {
       hint: 'It cannot be interrupted. Reads still work. If it does not recover, restart the server.',
     });
     this.#stalled.set(database, failureOf(error, clock.nowMs()));
-    this.#counts.set(database, this.count(database) + 1);
+    this.#stallCounts.set(database, this.count(database) + 1);
     logger.error({ database, code: error.code, silentMs: Math.round(silentMs) }, message);
   }
 
@@ -79,7 +79,7 @@ export class WriterWatch implements Disposable {
 }
 
 /** Interval of the checks in milliseconds. */
-const hungIntervalMs = 100;
+const hangCheckIntervalMs = 100;
 
 /** Minimum time in milliseconds after which a writer counts as hung: any writer may be busy for a moment. */
 const minHangMs = 1_000;
@@ -97,7 +97,7 @@ export interface HungWritersOptions {
  */
 export class HungWriters implements Disposable {
   readonly #options: HungWritersOptions;
-  readonly #hung = new Set<Database>();
+  readonly #abandoned = new Set<Database>();
   readonly #schedule: Schedule;
 
   constructor(options: HungWritersOptions) {
@@ -108,7 +108,7 @@ export class HungWriters implements Disposable {
 
   /** Databases whose writers were abandoned. Their threads keep the process from exiting until it is killed. */
   get names(): readonly string[] {
-    return [...this.#hung].map(({ name }) => name);
+    return [...this.#abandoned].map(({ name }) => name);
   }
 
   /**
@@ -116,7 +116,7 @@ export class HungWriters implements Disposable {
    * threads forever.
    */
   async #watch(): Promise<void> {
-    for (let delayMs = this.#options.patienceMs; await this.#schedule.pause(delayMs); delayMs = hungIntervalMs) {
+    for (let delayMs = this.#options.patienceMs; await this.#schedule.pause(delayMs); delayMs = hangCheckIntervalMs) {
       this.#check();
     }
   }
@@ -124,8 +124,8 @@ export class HungWriters implements Disposable {
   #check(): void {
     const { databases, patienceMs } = this.#options;
     for (const database of databases) {
-      if (!this.#hung.has(database) && database.writerStalledMs(true) >= Math.max(patienceMs, minHangMs)) {
-        this.#hung.add(database);
+      if (!this.#abandoned.has(database) && database.writerStalledMs({ countsLongWork: true }) >= Math.max(patienceMs, minHangMs)) {
+        this.#abandoned.add(database);
         database.abandonWriter();
       }
     }

@@ -41,48 +41,58 @@ export function requireJoined({ isJoining }: Pick<Node, 'isJoining'>): void {
 
 /**
  * Returns the writer for a database.
- * @param isForwarded whether another member sent the write; it is not forwarded again, which prevents loops
+ * @param origin `forwarded` if another node of the cluster sent the write; it is not forwarded again, which prevents loops
  * @throws QuorateError READ_ONLY_REPLICA; NOT_IN_GROUP for a database of a group without a coordinator; UNAVAILABLE
  */
-export function writerOf(node: Node, database: Database, isForwarded: boolean): Writer {
+export function writerOf(node: Node, database: Database, origin: 'client' | 'forwarded'): Writer {
+  const isForwarded = origin === 'forwarded';
   requireJoined(node);
   const { isInGroup, acceptsWrites } = node.databases.get(database.name).specification;
   const groups = isInGroup ? node.requireGroups() : node.groups;
   if (!isInGroup) {
     node.databases.creations.requireDone(database.name);
   }
-  const isMember = isInGroup || groups?.find(database.name) !== undefined;
+  const isGroupMember = isInGroup || groups?.find(database.name) !== undefined;
   // A replica with a full disk could never apply the write that it forwards, so its client would not see it.
   const checkDisk = () => node.databases.checkDisk();
-  if (groups !== undefined && isMember && !isForwarded) {
+  if (groups !== undefined && isGroupMember && !isForwarded) {
     const { upstreams, runtime, options } = node;
     const membership = () => groups.find(database.name);
     const { groupWriteWaitMs } = options.limits;
     const visibilityWaitMs = options.databaseLimits.queryTimeoutMs;
-    const own = () => localWriter(node, database);
+    const newLocalWriter = () => localWriter(node, database);
     const waits = { waitMs: groupWriteWaitMs, visibilityWaitMs };
-    return new GroupWriter({ database, own, membership, upstreams, runtime, ...waits, checkDisk, pacer: groups.pacer });
+    return new GroupWriter({
+      database,
+      newLocalWriter,
+      membership,
+      upstreams,
+      runtime,
+      ...waits,
+      checkDisk,
+      pacer: groups.pacer,
+    });
   }
   if (database.settings.role === 'primary') {
     const writer = localWriter(node, database);
-    return groups !== undefined && isMember ? paced(writer, groups.pacer) : writer;
+    return groups !== undefined && isGroupMember ? throttledWriter(writer, groups.pacer) : writer;
   }
   if (!acceptsWrites || isForwarded) {
-    throw readOnlyReplica(node, database);
+    throw readOnlyReplicaError(node, database);
   }
   checkDisk();
   return new ForwardingWriter(database, node.upstreams, node.options.databaseLimits.queryTimeoutMs);
 }
 
 /** Throttles writes that other members have forwarded. `GroupWriter` does that for the writes of this node's own clients. */
-function paced(writer: Writer, pacer: WritePacer): Writer {
+function throttledWriter(writer: Writer, pacer: WritePacer): Writer {
   return {
     transact: (statements, options) => pacer.run(() => writer.transact(statements, options)),
     begin: (options) => pacer.run(() => writer.begin(options)),
   };
 }
 
-/** Writes to a primary on this node. */
+/** Writes to a primary on this node. A multi-primary member, whose writes a hub merges later, gets a writer that also knows its hub. */
 function localWriter({ databases, upstreams, options }: Node, database: Database): Writer {
   const { part } = databases.get(database.name).specification;
   const waitMs = options.databaseLimits.queryTimeoutMs;
@@ -91,7 +101,7 @@ function localWriter({ databases, upstreams, options }: Node, database: Database
     : database.writer;
 }
 
-function readOnlyReplica(node: Node, database: Database): QuorateError {
+function readOnlyReplicaError(node: Node, database: Database): QuorateError {
   const { upstream } = database.settings.replication;
   const { replicatorStatus, specification } = node.databases.get(database.name);
   if (upstream === undefined) {
@@ -126,11 +136,16 @@ class ForwardingWriter implements Writer {
 
   /**
    * @param waitMs milliseconds to wait until a committed write is visible on this replica
-   * @param gone aborted when the primary changes or is gone
+   * @param primaryGone aborted when the primary changes or is gone
    */
-  constructor(database: Database, upstreams: Pick<UpstreamClients, 'writer'>, waitMs: number, gone?: AbortSignal) {
+  constructor(
+    database: Database,
+    upstreams: Pick<UpstreamClients, 'writer'>,
+    waitMs: number,
+    primaryGone?: AbortSignal,
+  ) {
     this.#database = database;
-    this.#remote = upstreams.writer(database, gone);
+    this.#remote = upstreams.writer(database, primaryGone);
     this.#waitMs = waitMs;
   }
 
@@ -183,13 +198,14 @@ function lostInFailoverError({ txId, term }: Position, cause: QuorateError): Quo
 interface GroupWriterOptions {
   readonly database: Database;
   /** Writes to this node's database, as its primary. Default: its own writer. */
-  readonly own?: (() => Writer) | undefined;
+  readonly newLocalWriter?: (() => Writer) | undefined;
   /** Undefined while this node does not know its groups yet. */
   readonly membership: () => Membership | undefined;
   readonly upstreams: Pick<UpstreamClients, 'writer'>;
   readonly runtime: Runtime;
   /** Called before a write is forwarded. @throws QuorateError DISK_FULL if this node could not apply it */
   readonly checkDisk?: (() => void) | undefined;
+  /** Limits how many writes start at a time while the node is overloaded. */
   readonly pacer?: WritePacer | undefined;
   /** Milliseconds that a write waits for a new primary. */
   readonly waitMs: number;
@@ -210,11 +226,13 @@ export class GroupWriter implements Writer {
 
   transact(statements: readonly Statement[], options: TransactOptions = {}): Promise<TransactResult> {
     const idempotency = options.key === undefined ? 'none' : 'caller-key';
-    return this.#withRetries(idempotency, options, (writer, limited) => writer.transact(statements, limited));
+    return this.#withRetries(idempotency, options, (writer, limitedOptions) =>
+      writer.transact(statements, limitedOptions),
+    );
   }
 
   begin(options: BeginOptions = {}): Promise<InteractiveTransaction> {
-    return this.#withRetries('no-effect', options, (writer, limited) => writer.begin(limited));
+    return this.#withRetries('no-effect', options, (writer, limitedOptions) => writer.begin(limitedOptions));
   }
 
   /** @throws QuorateError COMMIT_IN_DOUBT if any attempt may have taken effect, whatever became of later ones */
@@ -225,17 +243,17 @@ export class GroupWriter implements Writer {
   ): Promise<Result> {
     const { clock } = this.#options.runtime;
     const deadline = new LockDeadline(clock, options.lockTimeoutMs);
-    const untilMs = clock.monotonicMs() + Math.min(this.#options.waitMs, deadline.leftMs);
+    const retryUntilMs = clock.monotonicMs() + Math.min(this.#options.waitMs, deadline.leftMs);
     let pause: (() => Promise<void>) | undefined;
     let doubt: QuorateError | undefined;
     for (;;) {
       try {
         // Choose the writer only when the write starts: the primary may change while the pacer delays it.
-        const start = () => action(this.#writer(), deadline.limit(options));
+        const start = () => action(this.#currentWriter(), deadline.limit(options));
         return await (this.#options.pacer?.run(start) ?? start());
       } catch (thrown) {
-        const error = this.#asFailover(asQuorateError(thrown));
-        const hasTime = clock.monotonicMs() <= untilMs;
+        const error = this.#asNoPrimaryError(asQuorateError(thrown));
+        const hasTime = clock.monotonicMs() <= retryUntilMs;
         const failed = { idempotency, error, isTransient: endsWithFailover(error), hasTime, doubt };
         const decision = decideRetry(failed);
         doubt = decision.doubt;
@@ -243,13 +261,13 @@ export class GroupWriter implements Writer {
           throw doubt ?? deadline.explain(failed);
         }
       }
-      pause ??= this.#newBackoffWait(untilMs);
+      pause ??= this.#newBackoffWait(retryUntilMs);
       await pause();
     }
   }
 
   /** Returns a function that waits until the next attempt, and puts the election of this group ahead of those that nobody waits for. */
-  #newBackoffWait(untilMs: number): () => Promise<void> {
+  #newBackoffWait(retryUntilMs: number): () => Promise<void> {
     const { clock, random, timers } = this.#options.runtime;
     const backoff = createBackoff(random, backoffMs.initial, backoffMs.max);
     let term: number | undefined;
@@ -261,14 +279,14 @@ export class GroupWriter implements Writer {
         backoff.reset();
       }
       membership?.request();
-      const limitMs = Math.min(backoff.nextDelayMs(), Math.max(1, untilMs - clock.monotonicMs()));
+      const limitMs = Math.min(backoff.nextDelayMs(), Math.max(1, retryUntilMs - clock.monotonicMs()));
       await (membership?.changed(limitMs) ?? timers.sleep(limitMs));
     };
   }
 
   /** @throws QuorateError UNAVAILABLE while no primary is known; DATABASE_NOT_FOUND after the deletion of the database */
-  #writer(): Writer {
-    const { database, own, upstreams, visibilityWaitMs } = this.#options;
+  #currentWriter(): Writer {
+    const { database, newLocalWriter, upstreams, visibilityWaitMs } = this.#options;
     const { config, leader } = this.#options.membership() ?? {};
     if (config?.deleted) {
       throw new QuorateError('DATABASE_NOT_FOUND', `database ${database.name} was deleted`);
@@ -277,7 +295,7 @@ export class GroupWriter implements Writer {
       throw this.#noPrimaryError();
     }
     if (leader.isSelf) {
-      return own?.() ?? database.writer;
+      return newLocalWriter?.() ?? database.writer;
     }
     this.#options.checkDisk?.();
     // Writes are forwarded to the upstream of this database, which may still be the previous primary.
@@ -293,7 +311,7 @@ export class GroupWriter implements Writer {
    * leads, and after it has stepped down. The client has not chosen that node and cannot send the write elsewhere, so the original error
    * would not help it.
    */
-  #asFailover(error: QuorateError): QuorateError {
+  #asNoPrimaryError(error: QuorateError): QuorateError {
     const isNoPrimary = errorCodes[error.code].retry === 'on the primary' && error.details?.['hub'] === undefined;
     return isNoPrimary ? this.#noPrimaryError(error) : error;
   }

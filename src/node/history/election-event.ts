@@ -1,3 +1,4 @@
+/** Turns the outcome of an election of a primary into a readable event for the history of the node. */
 import type { Decision } from '../../cluster/interface.ts';
 import type { NewEvent } from './node-history.ts';
 import { spanText } from './span-text.ts';
@@ -16,17 +17,20 @@ export function electionEvent(decision: Decision): NewEvent | undefined {
     const text = `${candidate} did not become primary`;
     return { kind: 'refused', level: 'note', text, detail: `${refusal.message}.`, databases };
   }
-  const previous = votes.find(({ nodeId }) => nodeId === previousLeader)?.name;
-  const isSafe = mayLose === 0 && decision.isLossUnknown !== true;
-  if (previous === undefined && isSafe) {
+  const previousPrimary = votes.find(({ nodeId }) => nodeId === previousLeader)?.name;
+  const losesNothing = mayLose === 0 && decision.isLossUnknown !== true;
+  if (previousPrimary === undefined && losesNothing) {
     return undefined;
   }
   const tookMs = Object.values(timings).reduce((sum, ms) => sum + ms, 0);
   return {
     kind: 'elected',
-    level: isSafe ? 'note' : 'at-risk',
-    text: previous === undefined ? `${candidate} became primary` : `${candidate} replaced ${previous} as primary`,
-    detail: `${causeText(decision, previous)} The election took ${spanText(tookMs)}. ${lossText(decision)}`,
+    level: losesNothing ? 'note' : 'at-risk',
+    text:
+      previousPrimary === undefined
+        ? `${candidate} became primary`
+        : `${candidate} replaced ${previousPrimary} as primary`,
+    detail: `${causeText(decision, previousPrimary)} The election took ${spanText(tookMs)}. ${lossText(decision)}`,
     databases,
   };
 }
@@ -38,12 +42,12 @@ function lossText({ mayLose, isLossUnknown }: Decision): string {
   return isLossUnknown ? 'Transactions that only the missing members have are lost.' : 'Nothing was lost.';
 }
 
-function causeText({ kind, silentMs, resigned, reason }: Decision, previous = 'The old primary'): string {
+function causeText({ kind, silentMs, resigned, reason }: Decision, previousPrimary = 'The old primary'): string {
   if (reason !== undefined) {
     return `${reason}.`;
   }
   if (kind === 'automatic') {
-    return `${previous} ${resigned === true ? 'gave up the role, as when it is stopped' : `was silent for ${spanText(silentMs)}`}.`;
+    return `${previousPrimary} ${resigned === true ? 'gave up the role, as when it is stopped' : `was silent for ${spanText(silentMs)}`}.`;
   }
   return `Somebody asked for it${kind === 'forced' ? ', and forced it' : ''}.`;
 }

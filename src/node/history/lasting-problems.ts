@@ -30,9 +30,9 @@ export class LastingProblems implements Disposable {
   readonly #history: Pick<NodeHistory, 'record'>;
   readonly #findProblems: () => Iterable<Problem>;
   readonly #schedule: Schedule;
-  #open: ReadonlyMap<string, OpenProblem> = new Map();
+  #openProblems: ReadonlyMap<string, OpenProblem> = new Map();
 
-  /** @param look what is wrong now */
+  /** @param findProblems returns what is wrong now */
   constructor(
     runtime: Pick<Runtime, 'clock' | 'timers' | 'logger'>,
     history: Pick<NodeHistory, 'record'>,
@@ -43,27 +43,27 @@ export class LastingProblems implements Disposable {
     this.#findProblems = findProblems;
     this.#schedule = new Schedule(runtime.timers);
     this.#schedule.every(pollIntervalMs, () =>
-      tryMeasuring(runtime.logger, 'the health of this node', () => this.#compare()),
+      tryMeasuring(runtime.logger, 'the health of this node', () => this.#recordChanges()),
     );
   }
 
-  #compare(): void {
+  #recordChanges(): void {
     const nowMs = this.#runtime.clock.monotonicMs();
-    const found = Map.groupBy(this.#findProblems(), ({ id }) => id);
+    const problemsById = Map.groupBy(this.#findProblems(), ({ id }) => id);
     const open = new Map<string, OpenProblem>();
-    for (const [id, problems] of found) {
+    for (const [id, problems] of problemsById) {
       const [{ text, hint, over }] = problems as [Problem];
-      const before = this.#open.get(id);
+      const earlier = this.#openProblems.get(id);
       const databases = problems.flatMap(({ database }) => database ?? []);
-      const reported = new Set(before?.databases);
+      const reported = new Set(earlier?.databases);
       const added = databases.filter((name) => !reported.has(name));
-      if (before === undefined || added.length > 0) {
+      if (earlier === undefined || added.length > 0) {
         this.#history.record({ kind: 'problem', level: 'broken', text, detail: hint, databases: added });
       }
       // Keep the databases that were reported earlier: an idle one no longer shows the problem, but the closing event must name it too.
-      open.set(id, { over, sinceMs: before?.sinceMs ?? nowMs, databases: [...reported, ...added] });
+      open.set(id, { over, sinceMs: earlier?.sinceMs ?? nowMs, databases: [...reported, ...added] });
     }
-    for (const [id, { over, sinceMs, databases }] of this.#open) {
+    for (const [id, { over, sinceMs, databases }] of this.#openProblems) {
       if (!open.has(id)) {
         const detail = `The problem lasted about ${spanText(Math.round((nowMs - sinceMs) / pollIntervalMs) * pollIntervalMs)}.`;
         this.#history.record({
@@ -75,7 +75,7 @@ export class LastingProblems implements Disposable {
         });
       }
     }
-    this.#open = open;
+    this.#openProblems = open;
   }
 
   [Symbol.dispose](): void {

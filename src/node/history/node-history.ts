@@ -4,11 +4,14 @@ import { type Runtime, Schedule } from '../../runtime/interface.ts';
 
 /** Number of events that a node keeps, and of databases that one of them names. */
 const maxEvents = 300;
-const maxNames = 50;
+const maxNamedDatabases = 50;
 
-/** A repeated event is merged into its earlier entry within `burstMs`, or within `repetitionMs` if no other event came in between. */
-const burstMs = 60_000;
-const repetitionMs = 60 * 60_000;
+/**
+ * A repeated event is merged into its earlier entry within the first of these windows, or within the second if no other event came in
+ * between.
+ */
+const interleavedMergeWindowMs = 60_000;
+const consecutiveMergeWindowMs = 60 * 60_000;
 
 /** Milliseconds after which events are on disk. A node that is killed earlier forgets the last ones. */
 const saveDelayMs = 1_000;
@@ -16,7 +19,7 @@ const saveDelayMs = 1_000;
 const eventSchema = v.object({
   /** `started`, `stopped`, `elected`, `refused`, `problem`, `solved` or `login`. */
   kind: v.string(),
-  /** The severity, with the same values as in a `Finding`. */
+  /** The severity: `broken`, `at-risk`, `note` or `fine`. */
   level: v.string(),
   text: v.string(),
   /** More about it, or what to do; can be empty. */
@@ -63,16 +66,17 @@ export class NodeHistory implements Disposable {
   record(event: NewEvent): void {
     const atMs = Math.round(this.#runtime.clock.nowMs());
     const newest = this.#events.at(-1);
-    const same = this.#events.findLast(
+    const earlier = this.#events.findLast(
       (one) =>
         one.kind === event.kind &&
         one.text === event.text &&
-        atMs - one.lastAtMs < (one === newest ? repetitionMs : burstMs),
+        atMs - one.lastAtMs < (one === newest ? consecutiveMergeWindowMs : interleavedMergeWindowMs),
     );
-    const others = this.#events.filter((one) => one !== same);
-    this.#events = [...others, same === undefined ? firstOf(event, atMs) : repeated(same, event, atMs)].slice(
-      -maxEvents,
-    );
+    const otherEvents = this.#events.filter((one) => one !== earlier);
+    this.#events = [
+      ...otherEvents,
+      earlier === undefined ? firstOccurrence(event, atMs) : mergeRepetition(earlier, event, atMs),
+    ].slice(-maxEvents);
     this.#isSaved = false;
     this.#schedule.within(saveDelayMs, () => this.#save(), 'save');
   }
@@ -97,12 +101,12 @@ export class NodeHistory implements Disposable {
   }
 }
 
-function firstOf(event: NewEvent, atMs: number): NodeEvent {
-  const databases = event.databases.slice(0, maxNames);
+function firstOccurrence(event: NewEvent, atMs: number): NodeEvent {
+  const databases = event.databases.slice(0, maxNamedDatabases);
   return { ...event, databases, count: event.databases.length, atMs, lastAtMs: atMs, times: 1 };
 }
 
-function repeated(before: NodeEvent, event: NewEvent, atMs: number): NodeEvent {
+function mergeRepetition(before: NodeEvent, event: NewEvent, atMs: number): NodeEvent {
   const added = event.databases.filter((name) => !before.databases.includes(name));
   return {
     ...before,
@@ -112,7 +116,7 @@ function repeated(before: NodeEvent, event: NewEvent, atMs: number): NodeEvent {
     detail: added.length > 0 && event.kind === 'elected' && event.level === before.level ? before.detail : event.detail,
     lastAtMs: atMs,
     times: before.times + 1,
-    databases: [...before.databases, ...added].slice(0, maxNames),
+    databases: [...before.databases, ...added].slice(0, maxNamedDatabases),
     count: before.count + added.length,
   };
 }

@@ -1,3 +1,7 @@
+/**
+ * Finds what is wrong with a node now: a full disk, failed databases, stuck replicas, copies that differ and missing replicas. The history
+ * of the node records when each problem begins and ends.
+ */
 import { diskSpaceFailure } from '../../database/interface.ts';
 import { differenceStatus } from '../databases/difference-status.ts';
 import type { ManagedDatabase } from '../databases/managed-database.ts';
@@ -16,13 +20,18 @@ interface DataFolder {
 
 /** Lists the current problems of a node that belong in its history. This is cheap even with thousands of databases. */
 export function* problemsOf(databases: Iterable<ManagedDatabase>, folder: DataFolder): Generator<Problem> {
-  const full = diskSpaceFailure(folder, 0);
-  if (full !== undefined) {
-    yield { id: full.code, text: full.message, hint: full.hint, over: 'there is enough free disk space again' };
+  const diskFull = diskSpaceFailure(folder, 0);
+  if (diskFull !== undefined) {
+    yield {
+      id: diskFull.code,
+      text: diskFull.message,
+      hint: diskFull.hint,
+      over: 'there is enough free disk space again',
+    };
   }
   for (const managed of databases) {
     const { name: database, failure, replicatorStatus: replicator, opened } = managed;
-    if (failure !== undefined && failure.code !== full?.code) {
+    if (failure !== undefined && failure.code !== diskFull?.code) {
       yield {
         id: failure.code,
         text: `${failure.code}: ${withoutFolder(failure.message, folder)}`,

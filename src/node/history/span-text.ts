@@ -1,3 +1,4 @@
+/** Formats durations for the texts of events in the history of a node. */
 const secondMs = 1_000;
 const minuteMs = 60 * secondMs;
 

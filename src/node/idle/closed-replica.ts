@@ -5,7 +5,7 @@ import type { IdleDatabase } from './idle-database.ts';
 import type { ChangesOfUpstreams, UpstreamChanges } from './upstream-changes.ts';
 
 /** How long a replica may hold a catch-up slot, and how often its progress is checked, in milliseconds. */
-const catchUpWaits = { limitMs: 5_000, tickMs: 10 };
+const catchUpPolling = { limitMs: 5_000, tickMs: 10 };
 
 interface ClosedReplicaOptions {
   readonly runtime: Pick<Runtime, 'clock' | 'timers'>;
@@ -20,16 +20,17 @@ interface ClosedReplicaOptions {
 }
 
 /**
- * An idle replica that waits for changes of its upstream. It is opened at once when a write needs it. If it is merely outdated, as
- * thousands are when a node returns, it queues for one of a few catch-up slots.
+ * A replica that was closed because nobody uses it (an idle one), and waits for changes of its upstream, the database that it replicates.
+ * It is opened at once when a write needs it. If it is merely outdated, as thousands are when a node returns, it queues for one of a few
+ * catch-up slots.
  */
 export class ClosedReplica {
   readonly #options: ClosedReplicaOptions;
-  readonly #changes: UpstreamChanges;
+  readonly #upstreamChanges: UpstreamChanges;
   readonly #stopWaiting: () => void;
   readonly #closedAtMs: number;
   /** Aborted to leave the queue of outdated replicas; undefined outside of it. */
-  #queued: AbortController | undefined;
+  #catchUpQueueAbort: AbortController | undefined;
   #isOutdated = false;
   #isWoken = false;
 
@@ -37,8 +38,8 @@ export class ClosedReplica {
     const { upstream, idle, identity } = options;
     this.#options = options;
     this.#closedAtMs = options.runtime.clock.monotonicMs();
-    this.#changes = options.upstreamChanges.of(upstream);
-    this.#stopWaiting = this.#changes.add(
+    this.#upstreamChanges = options.upstreamChanges.of(upstream);
+    this.#stopWaiting = this.#upstreamChanges.add(
       { database: upstream.database, databaseId: idle.databaseId, shown: idle.shown, identity },
       () => this.#open(),
       () => void this.#catchUp(),
@@ -53,7 +54,7 @@ export class ClosedReplica {
   status(): ReplicatorStatus {
     const { upstream, idle, runtime } = this.#options;
     const status: ReplicatorStatus = {
-      ...this.#changes.status(idle.shown),
+      ...this.#upstreamChanges.status(idle.shown),
       state: 'idle',
       upstream: `${upstream.host}:${upstream.port}/${upstream.database}`,
       retries: 0,
@@ -69,30 +70,30 @@ export class ClosedReplica {
 
   #open(): void {
     this.#isWoken = true;
-    this.#queued?.abort();
+    this.#catchUpQueueAbort?.abort();
     this.#options.open();
   }
 
   async #catchUp(): Promise<void> {
-    if (this.#queued !== undefined) {
+    if (this.#catchUpQueueAbort !== undefined) {
       return;
     }
     const { runtime, upstreamChanges, isDone } = this.#options;
     this.#isOutdated = true;
-    this.#queued = new AbortController();
-    const { signal } = this.#queued;
+    this.#catchUpQueueAbort = new AbortController();
+    const { signal } = this.#catchUpQueueAbort;
     using _slot = await upstreamChanges.catchUps.take(signal).catch(() => undefined);
-    this.#queued = undefined;
+    this.#catchUpQueueAbort = undefined;
     // If the upstream is gone, stay closed: it reports the replica as outdated again when it returns.
-    if (!signal.aborted && this.#changes.isConnected) {
+    if (!signal.aborted && this.#upstreamChanges.isConnected) {
       this.#open();
-      await holdsInTime(runtime, catchUpWaits, isDone);
+      await holdsInTime(runtime, catchUpPolling, isDone);
     }
   }
 
   /** Call this when the database is open or gone. */
   end(): void {
-    this.#queued?.abort();
+    this.#catchUpQueueAbort?.abort();
     this.#stopWaiting();
   }
 }

@@ -6,6 +6,7 @@ export class DatabaseUse {
   readonly #clock: Clock;
   #activeUses = 0;
   #usedAtMs: number;
+  /** The last transaction in the log when that was last looked at. */
   #tipTxId = 0;
 
   constructor(clock: Clock) {

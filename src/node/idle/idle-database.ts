@@ -20,31 +20,33 @@ export interface IdleDatabase {
   /** 16 bytes; undefined for a replica that has never met its upstream. */
   readonly databaseId: Uint8Array | undefined;
   readonly positions: DatabasePositions;
-  /** The last transaction with its term. */
+  /** The position of the last transaction that readers could see: its number and term. The name is part of the stored file. */
   readonly shown: Position;
+  /** The oldest transaction that its log still has. */
   readonly firstTxId: number;
   readonly logBytes: number;
   readonly databaseBytes: number;
+  /** Whether it has only a part of another database, or of several. */
   readonly isPartial: boolean;
-  /** See `DatabaseGauges.knownReplicas`. */
+  /** The replicas that have followed it, for which it keeps its log. */
   readonly knownReplicas: readonly ReplicaHold[];
   /** Replica ids of its upstream, the upstream of that, and so on. */
   readonly upstreamPath: readonly string[];
   /** Status of its backups when it was closed. */
   readonly backups: readonly TestedBackupStatus[];
-  /** Whether its acknowledgements counted when it was closed. Absent in files of the previous release. */
+  /** Whether its primary counted its acknowledgements when it was closed. Absent in files of the previous release. */
   readonly isSync?: boolean;
 }
 
-type Remembered = Pick<IdleDatabase, 'upstreamPath' | 'backups' | 'isSync'>;
+type ReplicationSummary = Pick<IdleDatabase, 'upstreamPath' | 'backups' | 'isSync'>;
 
 /** Describes a database that is being closed. */
-export function idleDatabase(database: Database, remembered: Remembered): IdleDatabase {
+export function idleDatabase(database: Database, replicationSummary: ReplicationSummary): IdleDatabase {
   const { settings, databaseId, source, gauges } = database;
   return {
     settings,
     databaseId,
-    ...remembered,
+    ...replicationSummary,
     positions: database.positions(),
     shown: database.visiblePosition(),
     firstTxId: source.firstTxId(),
@@ -58,7 +60,7 @@ export function idleDatabase(database: Database, remembered: Remembered): IdleDa
 /** Thousands of these files are read at startup, so only their version is validated. A damaged file fails to parse as JSON. */
 const fileFormat = 2;
 
-interface StoredIdle extends Omit<IdleDatabase, 'settings' | 'databaseId'> {
+interface IdleFileContent extends Omit<IdleDatabase, 'settings' | 'databaseId'> {
   readonly format: number;
   /** In hexadecimal digits. */
   readonly databaseId?: string | undefined;
@@ -66,7 +68,7 @@ interface StoredIdle extends Omit<IdleDatabase, 'settings' | 'databaseId'> {
 
 type DatabaseFolder = Pick<DatabaseContext, 'runtime' | 'directory'>;
 
-function fileOf({ directory }: DatabaseFolder): string {
+function idleFilePath({ directory }: DatabaseFolder): string {
   return path.join(directory, 'idle');
 }
 
@@ -77,8 +79,8 @@ function fileOf({ directory }: DatabaseFolder): string {
  */
 export function writeIdleFile(folder: DatabaseFolder, { settings, databaseId, ...rest }: IdleDatabase): void {
   const id = databaseId && Buffer.from(databaseId).toString('hex');
-  const stored: StoredIdle = { format: fileFormat, databaseId: id, ...rest };
-  folder.runtime.files.replaceFileSync(fileOf(folder), Buffer.from(JSON.stringify(stored)));
+  const stored: IdleFileContent = { format: fileFormat, databaseId: id, ...rest };
+  folder.runtime.files.replaceFileSync(idleFilePath(folder), Buffer.from(JSON.stringify(stored)));
 }
 
 /**
@@ -86,8 +88,8 @@ export function writeIdleFile(folder: DatabaseFolder, { settings, databaseId, ..
  * outdated file.
  */
 export function removeIdleFile(folder: DatabaseFolder): void {
-  if (folder.runtime.files.existsSync(fileOf(folder))) {
-    folder.runtime.files.removeSync(fileOf(folder));
+  if (folder.runtime.files.existsSync(idleFilePath(folder))) {
+    folder.runtime.files.removeSync(idleFilePath(folder));
   }
 }
 
@@ -95,11 +97,11 @@ export function removeIdleFile(folder: DatabaseFolder): void {
 export function readIdleFile(folder: DatabaseFolder): IdleDatabase | undefined {
   const { files } = folder.runtime;
   try {
-    if (!files.existsSync(fileOf(folder))) {
+    if (!files.existsSync(idleFilePath(folder))) {
       return undefined;
     }
-    const text = Buffer.from(files.readFileSync(fileOf(folder))).toString();
-    const { format, databaseId, ...rest } = JSON.parse(text) as StoredIdle;
+    const text = Buffer.from(files.readFileSync(idleFilePath(folder))).toString();
+    const { format, databaseId, ...rest } = JSON.parse(text) as IdleFileContent;
     const id = databaseId === undefined ? undefined : Buffer.from(databaseId, 'hex');
     return format === fileFormat ? { ...rest, settings: lastSettings(folder), databaseId: id } : undefined;
   } catch {

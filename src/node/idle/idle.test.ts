@@ -152,7 +152,7 @@ test('members of a hub and groups reach an idle database', async (t) => {
     seen: [],
     sentAtMs: 0,
   };
-  const { mergedTxId, mergedTerm } = await mergePushed(node, pushed, new Uint8Array(), false);
+  const { mergedTxId, mergedTerm } = await mergePushed(node, pushed, new Uint8Array(), { isForwarded: false });
   assert.deepEqual([mergedTxId, mergedTerm], [0, 0]);
   await rest(database);
   const config = { database: 'one', databaseId: '' } as GroupConfig;

@@ -1,3 +1,8 @@
+/**
+ * Closes databases that nobody uses, so that a node can have many more databases than it keeps open. A group is a failover group; most
+ * groups share the lease of their node, and a few send heartbeats of their own. To scrub a replica is to compare its content with that of
+ * its upstream.
+ */
 import { defaultMaxGroups } from '../../config/interface.ts';
 import type { Database } from '../../database/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
@@ -25,27 +30,32 @@ const maxScrubWaitMs = 600_000;
 const maxScrubStarts = 8;
 
 /** Interval of evictions while too many databases are open, in milliseconds. It grows with the number of open databases. */
-const intervalMs = 250;
-const intervalPerDatabaseMs = 1;
+const minEvictionIntervalMs = 250;
+const evictionIntervalPerDatabaseMs = 1;
 
 export interface OpenLimits {
   /** Maximum number of open databases; beyond it, the least recently used ones are closed. */
   readonly most: number;
   /** Number of databases that stay open, however long they are unused. */
   readonly least: number;
-  /** The same as `most`, for databases whose groups have heartbeats of their own, which take processor time. */
+  /** The same as `maxOpen`, for databases whose groups have heartbeats of their own, which take processor time. */
   readonly mostInGroups: number;
-  /** Whether groups with a node lease count against `mostInGroups`, too. */
+  /** Whether groups with a node lease count against `maxOpenInGroups`, too. */
   readonly countsAllGroups?: boolean;
 }
 
 type LimitOptions = Pick<NodeOptions['limits'], 'maxOpenDatabases' | 'minOpenDatabases' | 'maxGroups'>;
 
-export function openLimits({ maxOpenDatabases: most, minOpenDatabases: least, maxGroups }: LimitOptions): OpenLimits {
+export function openLimits({ maxOpenDatabases, minOpenDatabases, maxGroups }: LimitOptions): OpenLimits {
   // Members of earlier versions refuse more groups than the option says. Half stay free for databases that are opened suddenly.
-  const mostInGroups = Math.floor(maxGroups / 2);
+  const halfOfMaxGroups = Math.floor(maxGroups / 2);
   // An operator who has lowered `maxGroups` wants fewer open databases, so all groups count then.
-  return { most, least, mostInGroups, countsAllGroups: maxGroups < defaultMaxGroups };
+  return {
+    most: maxOpenDatabases,
+    least: minOpenDatabases,
+    mostInGroups: halfOfMaxGroups,
+    countsAllGroups: maxGroups < defaultMaxGroups,
+  };
 }
 
 /** What eviction needs from an open database. */
@@ -79,7 +89,7 @@ export class OpenDatabases implements Disposable {
   readonly limits: OpenLimits;
   readonly #schedule: Schedule;
   readonly #open = new Set<Closable>();
-  readonly #opening = new Slots(maxConcurrency);
+  readonly #openSlots = new Slots(maxConcurrency);
 
   constructor(runtime: Runtime, limits: OpenLimits) {
     this.#runtime = runtime;
@@ -114,7 +124,7 @@ export class OpenDatabases implements Disposable {
    * @throws QuorateError UNAVAILABLE while the node stops
    */
   async withOpenSlot<T>(open: () => Promise<T>): Promise<T> {
-    using _slot = await this.#opening.take();
+    using _slot = await this.#openSlots.take();
     if (this.#schedule.hasEnded) {
       throw new QuorateError('UNAVAILABLE', 'this server is stopping');
     }
@@ -125,8 +135,8 @@ export class OpenDatabases implements Disposable {
     const { size } = this.#open;
     const { least } = this.limits;
     const close = () => void this.#evict().then(() => this.#scheduleEviction());
-    if (this.#excess > 0 || this.#excessInGroups > 0) {
-      this.#schedule.within(Math.max(intervalMs, size * intervalPerDatabaseMs), close, 'soon');
+    if (this.#countOverLimit > 0 || this.#groupCountOverLimit > 0) {
+      this.#schedule.within(Math.max(minEvictionIntervalMs, size * evictionIntervalPerDatabaseMs), close, 'soon');
     } else if (size > least) {
       const work = () => {
         this.#scrubUnused();
@@ -145,11 +155,11 @@ export class OpenDatabases implements Disposable {
     }
   }
 
-  get #excess(): number {
+  get #countOverLimit(): number {
     return this.#open.size - this.limits.most;
   }
 
-  get #excessInGroups(): number {
+  get #groupCountOverLimit(): number {
     return [...this.#open].filter((database) => this.#countsAsGroup(database)).length - this.limits.mostInGroups;
   }
 
@@ -163,14 +173,14 @@ export class OpenDatabases implements Disposable {
     const nowMs = this.#runtime.clock.monotonicMs();
     const isExpired = ({ database, sinceMs }: EvictionCandidate) =>
       nowMs - sinceMs >= (database.scrubber?.needsFirstScrub ? maxScrubWaitMs : idleTimeoutMs);
-    const all = this.#evictionCandidates();
-    const tooMany = all.slice(0, Math.max(0, this.#excess));
-    const inGroups = all
+    const candidates = this.#evictionCandidates();
+    const overLimit = candidates.slice(0, Math.max(0, this.#countOverLimit));
+    const overGroupLimit = candidates
       .filter(({ database }) => this.#countsAsGroup(database))
-      .slice(0, Math.max(0, this.#excessInGroups));
-    const longUnused = all.filter(isExpired).slice(0, Math.max(0, size - least));
-    const unused = [...new Set([...longUnused, ...tooMany, ...inGroups])];
-    await mapConcurrently(unused, maxConcurrency, async ({ database, sinceMs }) => {
+      .slice(0, Math.max(0, this.#groupCountOverLimit));
+    const longUnused = candidates.filter(isExpired).slice(0, Math.max(0, size - least));
+    const toClose = [...new Set([...longUnused, ...overLimit, ...overGroupLimit])];
+    await mapConcurrently(toClose, maxConcurrency, async ({ database, sinceMs }) => {
       if (!this.#schedule.hasEnded) {
         await database.closeUnused(sinceMs).catch((error: unknown) => {
           const fields = { database: database.name, error: String(error) };
@@ -182,11 +192,11 @@ export class OpenDatabases implements Disposable {
 
   /** The databases that may be closed, the least recently used first. */
   #evictionCandidates(): EvictionCandidate[] {
-    const needed = new Set([...this.#open].flatMap(({ specification }) => specification.sources));
+    const sourcesInUse = new Set([...this.#open].flatMap(({ specification }) => specification.sources));
     const latestMs = this.#runtime.clock.monotonicMs() - minUnusedMs;
     return [...this.#open]
       .map((database) => ({ database, sinceMs: database.unusedSinceMs(latestMs) ?? Number.POSITIVE_INFINITY }))
-      .filter(({ database, sinceMs }) => sinceMs <= latestMs && !needed.has(database.name))
+      .filter(({ database, sinceMs }) => sinceMs <= latestMs && !sourcesInUse.has(database.name))
       .sort((one, other) => one.sinceMs - other.sinceMs);
   }
 

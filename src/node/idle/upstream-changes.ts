@@ -1,5 +1,5 @@
 /**
- * The replica's side of the AwaitChanges stream; `waiting-replicas.ts` has the upstream's side.
+ * The replica's side of the AwaitChanges stream; `waiting-replicas.ts` has the side of the upstream, the database that a replica follows.
  *
  * One replication stream for each replica would keep thousands of unused databases open on both nodes. Instead, replicas that have caught
  * up register their positions on one stream for each upstream node, which tells them when to connect again.
@@ -25,7 +25,7 @@ const batchMs = 5;
 /** Maximum number of replicas in one message. */
 const maxReplicasPerMessage = 500;
 
-/** Milliseconds for which a repeated reason for a lost connection does not count as new; see `isNewReason`. */
+/** Milliseconds for which a repeated reason for a lost connection does not count as new; see `isNewDisconnectReason`. */
 const repeatedReasonMs = 60_000;
 
 /** Maximum number of outdated idle replicas that are opened to catch up at the same time. Requests need the other slots for opening. */
@@ -40,7 +40,7 @@ export interface CurrentReplica {
   readonly identity: ReplicaIdentity;
 }
 
-interface Waiting {
+interface Registration {
   readonly replica: CurrentReplica;
   readonly onChanged: () => void;
   readonly onOutdated: (() => void) | undefined;
@@ -60,10 +60,11 @@ export class UpstreamChanges implements ChannelListener<AwaitChangesResponse>, D
   readonly #options: UpstreamChangesOptions;
   readonly #schedule: Schedule;
   readonly #backoff: Backoff;
-  readonly #waiting = new Map<number, Waiting>();
-  /** Keys of `#waiting` that were not sent to the upstream yet. */
-  #unregistered: number[] = [];
-  #lastNumber = 0;
+  /** The waiting replicas, by the number that identifies each one in the messages of the stream. */
+  readonly #registrations = new Map<number, Registration>();
+  /** Keys of `#registrations` that were not sent to the upstream yet. */
+  #unsentNumbers: number[] = [];
+  #lastRegistrationNumber = 0;
   #channel: MessageChannel<AwaitChangesRequest> | undefined;
   /** Whether a new attempt to connect must wait. */
   #isBackingOff = false;
@@ -72,7 +73,7 @@ export class UpstreamChanges implements ChannelListener<AwaitChangesResponse>, D
   #error: QuorateError | undefined;
   #upstreamVersions: NodeVersions | undefined;
   /** Reasons of replicas here for losing their connections, with the time by the monotonic clock. */
-  readonly #reasons = new Map<string, number>();
+  readonly #disconnectReasons = new Map<string, number>();
 
   constructor(upstream: Upstream, options: UpstreamChangesOptions) {
     const { runtime, limits } = options;
@@ -100,14 +101,14 @@ export class UpstreamChanges implements ChannelListener<AwaitChangesResponse>, D
    * @param onOutdated called instead while no write needs the replica, which continues to wait; again after each lost connection
    */
   add(replica: CurrentReplica, onChanged: () => void, onOutdated?: () => void): () => void {
-    this.#lastNumber += 1;
-    const number = this.#lastNumber;
-    this.#waiting.set(number, { replica, onChanged, onOutdated });
-    this.#unregistered.push(number);
+    this.#lastRegistrationNumber += 1;
+    const number = this.#lastRegistrationNumber;
+    this.#registrations.set(number, { replica, onChanged, onOutdated });
+    this.#unsentNumbers.push(number);
     this.#connect();
-    this.#schedule.within(batchMs, () => this.#register(), 'name');
+    this.#schedule.within(batchMs, () => this.#sendRegistrations(), 'name');
     return () => {
-      if (this.#waiting.delete(number)) {
+      if (this.#registrations.delete(number)) {
         this.#channel?.send({ replicas: [], ended: [number] });
       }
     };
@@ -147,23 +148,23 @@ export class UpstreamChanges implements ChannelListener<AwaitChangesResponse>, D
   /** Whether no replica here has lost its connection to this upstream for the same reason in the last minute. */
   isNewReason(reason: string): boolean {
     const nowMs = this.#options.runtime.clock.monotonicMs();
-    for (const [known, atMs] of this.#reasons) {
+    for (const [earlierReason, atMs] of this.#disconnectReasons) {
       if (nowMs - atMs >= repeatedReasonMs) {
-        this.#reasons.delete(known);
+        this.#disconnectReasons.delete(earlierReason);
       }
     }
-    const isNew = !this.#reasons.has(reason);
+    const isNew = !this.#disconnectReasons.has(reason);
     if (isNew) {
-      this.#reasons.set(reason, nowMs);
+      this.#disconnectReasons.set(reason, nowMs);
     }
     return isNew;
   }
 
   #connect(): void {
     if (this.#channel === undefined && !this.#isBackingOff && !this.#schedule.hasEnded) {
-      this.#unregistered = [...this.#waiting.keys()];
+      this.#unsentNumbers = [...this.#registrations.keys()];
       this.#channel = this.#options.transport.openChanges(this.#upstream, this);
-      this.#register();
+      this.#sendRegistrations();
       // Send this after the registrations: the upstream answers it at once, and each answer confirms that the waiting replicas are current.
       this.#channel.send({ replicas: [], ended: [], streamId: this.streams.streamId });
       this.#startWatchdog();
@@ -171,11 +172,11 @@ export class UpstreamChanges implements ChannelListener<AwaitChangesResponse>, D
   }
 
   /** Sends the pending registrations. It ignores backpressure, because their number is bounded by the number of databases. */
-  #register(): void {
-    while (this.#channel !== undefined && this.#unregistered.length > 0) {
-      const replicas = this.#unregistered.splice(0, maxReplicasPerMessage).flatMap((number) => {
-        const waiting = this.#waiting.get(number);
-        return waiting === undefined ? [] : [wireReplica(number, waiting)];
+  #sendRegistrations(): void {
+    while (this.#channel !== undefined && this.#unsentNumbers.length > 0) {
+      const replicas = this.#unsentNumbers.splice(0, maxReplicasPerMessage).flatMap((number) => {
+        const waiting = this.#registrations.get(number);
+        return waiting === undefined ? [] : [toWaitingReplicaMessage(number, waiting)];
       });
       this.#channel.send({ replicas, ended: [] });
     }
@@ -205,7 +206,7 @@ export class UpstreamChanges implements ChannelListener<AwaitChangesResponse>, D
     this.streams.markReachable();
     this.streams.receive(quiet);
     for (const number of outdated) {
-      this.#waiting.get(number)?.onOutdated?.();
+      this.#registrations.get(number)?.onOutdated?.();
     }
     for (const number of changed) {
       this.#wake(number);
@@ -213,8 +214,8 @@ export class UpstreamChanges implements ChannelListener<AwaitChangesResponse>, D
   }
 
   #wake(number: number): void {
-    const waiting = this.#waiting.get(number);
-    this.#waiting.delete(number);
+    const waiting = this.#registrations.get(number);
+    this.#registrations.delete(number);
     waiting?.onChanged();
   }
 
@@ -236,7 +237,7 @@ export class UpstreamChanges implements ChannelListener<AwaitChangesResponse>, D
     this.#schedule.after(delayMs, () => this.#retry(), 'connect');
     if (isUnsupported) {
       // The upstream has an earlier version, so each replica needs a stream of its own.
-      for (const number of [...this.#waiting.keys()]) {
+      for (const number of [...this.#registrations.keys()]) {
         this.#wake(number);
       }
     }
@@ -244,7 +245,7 @@ export class UpstreamChanges implements ChannelListener<AwaitChangesResponse>, D
 
   #retry(): void {
     this.#isBackingOff = false;
-    if (this.#waiting.size > 0 || this.streams.isUsed) {
+    if (this.#registrations.size > 0 || this.streams.isUsed) {
       this.#connect();
     }
   }
@@ -252,12 +253,12 @@ export class UpstreamChanges implements ChannelListener<AwaitChangesResponse>, D
   [Symbol.dispose](): void {
     this.#schedule[Symbol.dispose]();
     this.#isConnected = false;
-    this.#waiting.clear();
+    this.#registrations.clear();
     this.#channel?.end();
   }
 }
 
-function wireReplica(number: number, { replica, onOutdated }: Waiting): WaitingReplica {
+function toWaitingReplicaMessage(number: number, { replica, onOutdated }: Registration): WaitingReplica {
   const { database, databaseId, shown, identity } = replica;
   const mayDefer = onOutdated !== undefined;
   const { replicaId, replicaName, httpUrl = '', versions } = identity;

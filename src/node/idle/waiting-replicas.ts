@@ -27,9 +27,11 @@ interface FollowedDatabase {
   countReplicas(): void;
 }
 
+/** A replica on another node that waits here, with the functions that notify it. */
 export interface Waiter {
   readonly replica: WaitingReplica;
   readonly address: string;
+  /** Whether it has logged in as a node of the same cluster. */
   readonly isNode: boolean;
   readonly sinceMs: number;
   /** Called once: the replica should connect, and no longer waits. */
@@ -47,39 +49,42 @@ interface WaitingReplicasOptions {
 
 /** Replicas on other nodes that have caught up, and wait for changes without a stream of their own. */
 export class WaitingReplicas {
-  readonly #find: (database: string) => FollowedDatabase | undefined;
+  readonly #findDatabase: (database: string) => FollowedDatabase | undefined;
   /** By database. */
   readonly #waiters = new Map<string, Set<Waiter>>();
-  #count = 0;
+  #waiterCount = 0;
   readonly #membership: WaitingReplicasOptions['membership'];
   readonly #schedule: Schedule;
   /** Waiters that were told that they are outdated, with the last transaction of this log that they are known to have. */
-  readonly #deferred = new WeakMap<Waiter, number>();
-  /** Waiters outside of a group whose primary is here. Unlike members, they cannot see that its lease has expired. */
-  readonly #nonMembers = new Set<Waiter>();
+  readonly #deferredTxIds = new WeakMap<Waiter, number>();
+  /**
+   * Waiters for a database whose primary is here, that are not members of its failover group. Unlike members, they cannot see that the
+   * lease of the primary has expired.
+   */
+  readonly #waitersOutsideGroup = new Set<Waiter>();
   /** Open databases whose changes this object has subscribed to. */
   readonly #subscribed = new WeakSet<Database>();
   /** Functions that end the streams of other nodes. */
-  readonly #streams = new Set<(reason: QuorateError) => void>();
+  readonly #streamEnders = new Set<(reason: QuorateError) => void>();
 
   constructor({ timers, find, membership }: WaitingReplicasOptions) {
     this.#membership = membership;
     this.#schedule = new Schedule(timers);
-    this.#find = find;
+    this.#findDatabase = find;
   }
 
   get size(): number {
-    return this.#count;
+    return this.#waiterCount;
   }
 
   /** Registers the stream of another node, and returns a function that removes it. @param end called when this node stops */
   join(end: (reason: QuorateError) => void): () => void {
-    this.#streams.add(end);
-    return () => this.#streams.delete(end);
+    this.#streamEnders.add(end);
+    return () => this.#streamEnders.delete(end);
   }
 
   endStreams(reason: QuorateError): void {
-    for (const end of this.#streams) {
+    for (const end of this.#streamEnders) {
       end(reason);
     }
   }
@@ -89,18 +94,18 @@ export class WaitingReplicas {
     const { database } = waiter.replica;
     const waiters = this.#waiters.get(database) ?? new Set();
     this.#waiters.set(database, waiters.add(waiter));
-    this.#count += 1;
-    const found = this.#find(database);
-    this.#subscribe(found?.opened);
-    recordVersions(waiter.replica, found);
-    if (this.#count > maxWaitingReplicas) {
+    this.#waiterCount += 1;
+    const followed = this.#findDatabase(database);
+    this.#subscribe(followed?.opened);
+    recordVersions(waiter.replica, followed);
+    if (this.#waiterCount > maxWaitingReplicas) {
       this.#wake(waiter);
-    } else if (isOutdated(waiter.replica, found)) {
+    } else if (isOutdated(waiter.replica, followed)) {
       this.#wakeOrDefer(waiter);
     } else {
-      this.#watchLease(waiter, found);
+      this.#watchLease(waiter, followed);
     }
-    found?.countReplicas();
+    followed?.countReplicas();
     return () => void this.#remove(waiter);
   }
 
@@ -109,21 +114,21 @@ export class WaitingReplicas {
     const { config, isLeading = false } = this.#membership(name) ?? {};
     const isPrimary = isLeading || (database?.opened ?? database?.idle)?.settings.role === 'primary';
     const isMember = config?.members.some(({ nodeId }) => replicaIdOf(nodeId, name) === replicaId);
-    if (isPrimary && isMember === false && !this.#deferred.has(waiter)) {
-      this.#nonMembers.add(waiter);
+    if (isPrimary && isMember === false && !this.#deferredTxIds.has(waiter)) {
+      this.#waitersOutsideGroup.add(waiter);
       this.#schedule.every(leaseCheckMs, () => this.#checkLeases());
     }
   }
 
   /** Returns whether to check again. */
   #checkLeases(): boolean {
-    for (const waiter of this.#nonMembers) {
+    for (const waiter of this.#waitersOutsideGroup) {
       if (this.#membership(waiter.replica.database)?.isLeading !== true) {
-        this.#nonMembers.delete(waiter);
+        this.#waitersOutsideGroup.delete(waiter);
         this.#wakeOrDefer(waiter);
       }
     }
-    return this.#nonMembers.size > 0;
+    return this.#waitersOutsideGroup.size > 0;
   }
 
   /**
@@ -132,15 +137,15 @@ export class WaitingReplicas {
    */
   #wakeOrDefer(waiter: Waiter): void {
     const { replica } = waiter;
-    const database = this.#find(replica.database);
+    const database = this.#findDatabase(replica.database);
     const last = lastPosition(database);
-    const isNeeded = database?.opened?.source.awaited() !== undefined;
-    if (replica.mayDefer !== true || isNeeded || last === undefined || !isCopy(replica, database)) {
+    const isAwaitedByWrite = database?.opened?.source.awaited() !== undefined;
+    if (replica.mayDefer !== true || isAwaitedByWrite || last === undefined || !hasSameDatabaseId(replica, database)) {
       this.#wake(waiter);
       return;
     }
     const isPrefix = replica.term === last.term && replica.txId <= last.txId;
-    this.#deferred.set(waiter, isPrefix ? replica.txId : 0);
+    this.#deferredTxIds.set(waiter, isPrefix ? replica.txId : 0);
     waiter.onOutdated();
   }
 
@@ -148,13 +153,13 @@ export class WaitingReplicas {
     const { database } = waiter.replica;
     const waiters = this.#waiters.get(database);
     const isFound = waiters?.delete(waiter) === true;
-    this.#count -= Number(isFound);
-    this.#nonMembers.delete(waiter);
+    this.#waiterCount -= Number(isFound);
+    this.#waitersOutsideGroup.delete(waiter);
     if (waiters?.size === 0) {
       this.#waiters.delete(database);
     }
     if (isFound) {
-      this.#find(database)?.countReplicas();
+      this.#findDatabase(database)?.countReplicas();
     }
     return isFound;
   }
@@ -178,13 +183,13 @@ export class WaitingReplicas {
     if (waiters === undefined) {
       return;
     }
-    const database = this.#find(name);
+    const database = this.#findDatabase(name);
     this.#subscribe(database?.opened);
     for (const waiter of waiters) {
       recordVersions(waiter.replica, database);
       if (!isOutdated(waiter.replica, database)) {
         this.#watchLease(waiter, database);
-      } else if (!this.#deferred.has(waiter) || database?.idle === undefined) {
+      } else if (!this.#deferredTxIds.has(waiter) || database?.idle === undefined) {
         this.#wake(waiter);
       }
     }
@@ -194,7 +199,7 @@ export class WaitingReplicas {
   #subscribe(opened: Database | undefined): void {
     if (opened !== undefined && !this.#subscribed.has(opened)) {
       this.#subscribed.add(opened);
-      opened.source.subscribe(() => this.check(opened.name), false);
+      opened.source.subscribe(() => this.check(opened.name), { readsAtOnce: false });
     }
   }
 
@@ -203,7 +208,7 @@ export class WaitingReplicas {
     return [...(this.#waiters.get(database) ?? [])].map((waiter) => {
       const { replica, address, isNode, sinceMs } = waiter;
       const { replicaId, replicaName, httpUrl } = replica;
-      const txId = this.#deferred.get(waiter) ?? replica.txId;
+      const txId = this.#deferredTxIds.get(waiter) ?? replica.txId;
       const positions = { sentTxId: txId, durableTxId: txId, appliedTxId: txId };
       const versions = checkedVersions(replica.versions);
       return { replicaId, replicaName, httpUrl, address, isNode, versions, ...positions, acknowledgedAtMs: sinceMs };
@@ -222,7 +227,7 @@ function lastPosition(database: FollowedDatabase | undefined): Position | undefi
   return opened?.visiblePosition(opened.positions().tip) ?? idle?.shown;
 }
 
-function isCopy({ databaseId }: WaitingReplica, database: FollowedDatabase | undefined): boolean {
+function hasSameDatabaseId({ databaseId }: WaitingReplica, database: FollowedDatabase | undefined): boolean {
   return Buffer.compare(databaseId, (database?.opened ?? database?.idle)?.databaseId ?? new Uint8Array()) === 0;
 }
 
@@ -232,11 +237,11 @@ function isCopy({ databaseId }: WaitingReplica, database: FollowedDatabase | und
  */
 function isOutdated(replica: WaitingReplica, database: FollowedDatabase | undefined): boolean {
   if (database?.state === 'opening' || database?.state === 'importing') {
-    // `check` compares the positions once the database is open.
+    // `recheckWaiters` compares the positions once the database is open.
     return false;
   }
   const last = lastPosition(database);
-  const isSame = last?.txId === replica.txId && last.term === replica.term;
-  const isAwaited = database?.opened?.source.asksForAcks() === true;
-  return !isSame || isAwaited || !isCopy(replica, database);
+  const isAtSamePosition = last?.txId === replica.txId && last.term === replica.term;
+  const needsAcks = database?.opened?.source.asksForAcks() === true;
+  return !isAtSamePosition || needsAcks || !hasSameDatabaseId(replica, database);
 }

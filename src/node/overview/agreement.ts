@@ -1,4 +1,7 @@
-/** Reports the problems of the coordinator, above all an etcd that has lost its majority or would lose it with one more node. */
+/**
+ * Reports the problems of the coordinator, the store in which nodes agree on the primary of each database: above all an etcd that has lost
+ * its majority, or would lose it with one more node. A member is here a member of etcd, and a learner is one without a vote yet.
+ */
 import type { EtcdMember, Finding } from '../../proto/interface.ts';
 import { type CoordinatorState, spareVoters } from '../group/group-forecast.ts';
 import { finding } from './findings.ts';
@@ -6,7 +9,7 @@ import { absenceAdvice, type RemovalRules } from './group-advice.ts';
 import { namesText } from './status-words.ts';
 
 /** A cluster with at least this many nodes should survive the loss of any one. */
-const nodesForFailover = 3;
+const minNodesForFailover = 3;
 
 /** A node of the cluster, as far as the coordinator is concerned. */
 export interface KnownNode {
@@ -23,20 +26,20 @@ export function agreementProblems(
   nodes: readonly KnownNode[],
   removal: RemovalRules,
 ): Finding[] {
-  const spare = spareVoters(etcd);
+  const spareVoterCount = spareVoters(etcd);
   // Without a majority no member reports itself healthy, so a member counts as running if it has reported its size or its node answers.
-  const runs = ({ name, databaseBytes }: EtcdMember) =>
+  const isRunning = ({ name, databaseBytes }: EtcdMember) =>
     databaseBytes > 0 || nodes.some((node) => node.name === name && node.reachable);
   const unhealthy = etcd.filter(({ healthy, name }) => !healthy && name !== '');
-  const stopped = unhealthy.filter((member) => !runs(member));
-  const unhealthyFindings = unhealthy.filter(runs).map(({ name, problem }) => {
+  const stopped = unhealthy.filter((member) => !isRunning(member));
+  const unhealthyFindings = unhealthy.filter(isRunning).map(({ name, problem }) => {
     const hint = `If this lasts, see the log of the server on ${name}.`;
     return finding('at-risk', `etcd on ${name} is not healthy: ${problem}`, hint);
   });
-  if (spare < 0) {
+  if (spareVoterCount < 0) {
     const voters = stopped.filter(({ role }) => role !== 'learner').map(({ name }) => name);
-    const without = voters.length === 0 ? '' : ` without ${voters.join(', ')}`;
-    const text = `etcd has NO MAJORITY${without}: no node can become primary`;
+    const withoutVotersText = voters.length === 0 ? '' : ` without ${voters.join(', ')}`;
+    const text = `etcd has NO MAJORITY${withoutVotersText}: no node can become primary`;
     return [finding('broken', text, majorityAdvice(voters, nodes)), ...(voters.length === 0 ? unhealthyFindings : [])];
   }
   if (isLost) {
@@ -49,7 +52,7 @@ export function agreementProblems(
       ...unhealthyFindings,
     ];
   }
-  if (spare > 0 || nodes.length < nodesForFailover) {
+  if (spareVoterCount > 0 || nodes.length < minNodesForFailover) {
     return unhealthyFindings;
   }
   const voters = etcd.filter(({ healthy, role }) => healthy && role !== 'learner').length;
@@ -65,21 +68,23 @@ export function agreementProblems(
 
 /** Advises to start all other nodes first, also those without a vote, because a recovery loses what only they have. */
 function majorityAdvice(stoppedVoters: readonly string[], nodes: readonly KnownNode[]): string {
-  const away = nodes.filter(({ reachable }) => reachable === false).map(({ name }) => name);
-  const names = [...new Set([...stoppedVoters, ...away])];
+  const unreachableNames = nodes.filter(({ reachable }) => reachable === false).map(({ name }) => name);
+  const names = [...new Set([...stoppedVoters, ...unreachableNames])];
   if (stoppedVoters.length > 0) {
     return `Start ${namesText(names)} again. Only if lost for good, ${recoveryStep(nodes)}`;
   }
-  const start = away.length === 0 ? '' : `Start ${namesText(away)} again. `;
+  const start = unreachableNames.length === 0 ? '' : `Start ${namesText(unreachableNames)} again. `;
   return `${start}If this lasts a minute, see the logs of the servers. Only if etcd cannot be repaired, ${recoveryStep(nodes)}`;
 }
 
 function recoveryStep(nodes: readonly KnownNode[]): string {
-  const own = nodes.find(({ isSelf }) => isSelf)?.transactions ?? Number.POSITIVE_INFINITY;
-  const ahead = nodes.filter(({ transactions = 0 }) => transactions > own);
-  const [best] = ahead.toSorted((a, b) => (b.transactions ?? 0) - (a.transactions ?? 0));
+  const localTransactions = nodes.find(({ isSelf }) => isSelf)?.transactions ?? Number.POSITIVE_INFINITY;
+  const ahead = nodes.filter(({ transactions = 0 }) => transactions > localTransactions);
+  const [mostAdvanced] = ahead.toSorted((a, b) => (b.transactions ?? 0) - (a.transactions ?? 0));
   const where =
-    best === undefined ? 'stop this server and run' : `stop ${best.name}, which has more data, and run there`;
+    mostAdvanced === undefined
+      ? 'stop this server and run'
+      : `stop ${mostAdvanced.name}, which has more data, and run there`;
   return `${where} with its --dir: quorate cluster recover`;
 }
 

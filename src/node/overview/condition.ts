@@ -1,6 +1,9 @@
 /**
  * Reduces the status of one database to its most serious problem and a remedy. The checks run in order of severity, and the first match
  * wins.
+ *
+ * A group is a failover group. In multi-primary replication (`multi`), a hub merges the writes of its members. A publication has chosen
+ * rows of another database, and a consumer is a named reader of the change stream.
  */
 import type { ConsumerHold, DatabaseStatus, ErrorInfo, ReplicatorStatus } from '../../proto/interface.ts';
 import { countedAbsence } from '../group/group-health.ts';
@@ -28,7 +31,7 @@ interface Problem {
 export const stuck: ReadonlySet<string> = new Set(['diverged', 'refused', 'stopped', 'snapshot-needed']);
 
 /** States of a replica that replicates as it should. */
-const working: ReadonlySet<string> = new Set(['streaming', 'idle', 'scheduled', 'refreshing']);
+const workingReplicaStates: ReadonlySet<string> = new Set(['streaming', 'idle', 'scheduled', 'refreshing']);
 
 /**
  * Rates a database as broken, at risk, busy or fine.
@@ -112,7 +115,7 @@ function consumerFailureOf(status: DatabaseStatus): Problem | undefined {
 }
 
 /** A consumer is reported once it is behind by this share of the maximum size of the log. */
-const nearlyFull = 0.75;
+const consumerLagWarningShare = 0.75;
 
 /** Named consumers whose log this node keeps. A replica can have a shorter log, because they can continue on its primary. */
 function consumersOf({ role, storage }: DatabaseStatus): readonly ConsumerHold[] {
@@ -125,13 +128,15 @@ function namesOf(consumers: readonly ConsumerHold[]): string {
 
 function consumerRiskText(status: DatabaseStatus): string {
   const { retentionMaxBytes = 0 } = status.storage ?? {};
-  const late = consumersOf(status).filter(({ behindBytes }) => behindBytes >= nearlyFull * retentionMaxBytes);
+  const late = consumersOf(status).filter(
+    ({ behindBytes }) => behindBytes >= consumerLagWarningShare * retentionMaxBytes,
+  );
   return late.length === 0
     ? ''
     : `${namesOf(late)} will lose changes when the log exceeds ${bytesText(retentionMaxBytes)}`;
 }
 
-/** Why a member cannot pull the rows of its hub, or a publication those of its source. */
+/** Why a multi-primary member cannot pull the rows of its hub, or a publication those of its source. */
 function sourceErrorOf({ multi, publication }: DatabaseStatus): ErrorInfo | undefined {
   return multi?.lastError ?? publication?.lastError;
 }
@@ -140,7 +145,7 @@ function replicationRiskOf({ state, reason, snapshot, lastError }: ReplicatorSta
   if (state === 'idle' && reason !== '') {
     return { text: `idle, and its upstream cannot be reached: ${reason}`, hint: '' };
   }
-  if (working.has(state) || snapshot !== undefined) {
+  if (workingReplicaStates.has(state) || snapshot !== undefined) {
     return undefined;
   }
   return lastError === undefined
@@ -163,7 +168,7 @@ function groupRiskOf(group: GroupWithForecast): Problem | undefined {
       };
 }
 
-function followsNobody({ role, state, replicator, inGroup }: DatabaseStatus): boolean {
+function isReplicaWithoutUpstream({ role, state, replicator, inGroup }: DatabaseStatus): boolean {
   return role === 'replica' && replicator === undefined && (state === 'open' || (state === 'idle' && inGroup === true));
 }
 
@@ -188,7 +193,7 @@ function riskOf(status: DatabaseStatus, group: GroupWithForecast | undefined): P
   if (replicationRisk !== undefined) {
     return replicationRisk;
   }
-  if (group === undefined && followsNobody(status)) {
+  if (group === undefined && isReplicaWithoutUpstream(status)) {
     return upstreamRiskOf(status);
   }
   if (multi?.state === 'unreachable') {
@@ -216,11 +221,11 @@ function riskOf(status: DatabaseStatus, group: GroupWithForecast | undefined): P
   // Missing replicas of a publication are no risk, because its source has all of its rows too.
   const holds = publication?.source ? [] : (storage?.holds ?? []);
   // A server can have several replicas, so its name can occur more than once.
-  const known = new Set(holds.map(({ replicaName }) => replicaName));
-  const [first] = known;
+  const knownReplicaNames = new Set(holds.map(({ replicaName }) => replicaName));
+  const [first] = knownReplicaNames;
   return role === 'primary' && replicas.length === 0 && first !== undefined
     ? {
-        text: `no replica is connected; missing: ${[...known].join(', ')}`,
+        text: `no replica is connected; missing: ${[...knownReplicaNames].join(', ')}`,
         hint: `Start it. If it is gone for good: quorate database forget-replica ${database} ${first}`,
       }
     : undefined;

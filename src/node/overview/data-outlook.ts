@@ -1,4 +1,8 @@
-/** The findings of the outlook about durability: what would be lost with the disk of one node, and how current the backup is. */
+/**
+ * The two lines of a status report that are about durability: what would be lost with the disk of one node, and how current the backup is.
+ * Such lines are findings, and together they are the outlook. A group is a failover group, and the exposure of a backup is what it does not
+ * have yet.
+ */
 import type { BackupStatus, DatabaseStatus, Finding } from '../../proto/interface.ts';
 import { differingBackup, failedTest } from '../backup/late-backup.ts';
 import { finding } from './findings.ts';
@@ -7,7 +11,7 @@ import { askHint, hasUnknownGroup, isDerived, isFollowing, type Scope, type Subj
 import { namesText } from './status-words.ts';
 
 /** A backup is reported as late when its oldest missing transaction is older than this, in milliseconds. */
-const lateMs = 60_000;
+const lateBackupMs = 60_000;
 
 /** How many acknowledged transactions would be lost with one disk; `all` if no other copy can be reached. */
 type Loss = number | 'all' | 'unknown';
@@ -35,7 +39,8 @@ function groupLoss({ forecast, holders, health, leader }: GroupWithForecast, sta
     return status?.role === 'primary' ? (backupLoss(status) ?? 'all') : 'unknown';
   }
   if (holders > 1) {
-    // Two members have each write, but with too many away, one of those may be the only one left.
+    // `holders` members of the group, here at least two, have each acknowledged write. But with too many unreachable, one of those may be
+    // the only one left.
     return forecast.writes === 'yes' ? 0 : 'unknown';
   }
   if (status?.role === 'primary') {
@@ -82,18 +87,18 @@ export function lossOutlook(scope: Scope): Finding {
   const losses = databases.map((subject) => lossOf(subject, scope));
   const unprotected = databases.filter((_, index) => losses[index] === 'all');
   if (unprotected.length > 0) {
-    const what =
+    const extent =
       unprotected.length === databases.length ? 'everything' : `${unprotected.length} of ${databases.length} databases`;
     const hadCopies = unprotected.every(({ status, group }) => group !== undefined || status?.loss?.replicaName);
     return hadCopies
-      ? finding('at-risk', `${what} could be lost with this disk: no other copy can be reached`)
+      ? finding('at-risk', `${extent} could be lost with this disk: no other copy can be reached`)
       : finding(
           'at-risk',
-          `${what} would be lost with this disk`,
+          `${extent} would be lost with this disk`,
           'Add a replica, or start the server with --backup-to: see docs/backups.md',
         );
   }
-  const other = others.find(hasUnshared);
+  const other = others.find(mayHaveUnknownDatabases);
   if (other !== undefined) {
     return finding('note', `it is unknown what would be lost with the disk of ${other.name}`, askHint(other.name));
   }
@@ -108,7 +113,7 @@ export function lossOutlook(scope: Scope): Finding {
 }
 
 /** Whether another node has, or may have, databases that this one does not know. */
-function hasUnshared({ unshared }: Scope['others'][number]): boolean {
+function mayHaveUnknownDatabases({ unshared }: Scope['others'][number]): boolean {
   return unshared === undefined || unshared.ungrouped.length + unshared.inOtherGroups.length > 0;
 }
 
@@ -116,9 +121,9 @@ export function backupOutlook(scope: Scope): Finding {
   const all = scope.databases.flatMap(({ status }) => status ?? []);
   const backups = all.flatMap((status) => status.backups);
   // Only this node's own settings are known. The primary of a replica and other members of a group can make backups, too.
-  const isAlone = scope.others.length === 0 && all.every(({ role, inGroup }) => role === 'primary' && !inGroup);
+  const isOnlyNode = scope.others.length === 0 && all.every(({ role, inGroup }) => role === 'primary' && !inGroup);
   if (backups.length === 0) {
-    return isAlone
+    return isOnlyNode
       ? finding('note', 'there is no backup', 'Start the server with --backup-to: see docs/backups.md')
       : finding(
           'note',
@@ -152,9 +157,9 @@ function backupRisk(all: readonly DatabaseStatus[], backups: readonly BackupStat
   if (failedTest(backups) !== undefined) {
     return atRisk('the backup has failed its test restore');
   }
-  const exposureMs = oldestMs(backups);
-  if (exposureMs > lateMs) {
-    return atRisk(`the last backup is ${Math.round(exposureMs / lateMs)} min old`);
+  const exposureMs = largestExposureMs(backups);
+  if (exposureMs > lateBackupMs) {
+    return atRisk(`the last backup is ${Math.round(exposureMs / lateBackupMs)} min old`);
   }
   return backups.some(({ state }) => state === 'retrying' || state === 'conflict')
     ? atRisk('the backup is failing')
@@ -162,15 +167,15 @@ function backupRisk(all: readonly DatabaseStatus[], backups: readonly BackupStat
 }
 
 /** Age of the oldest transaction that this node has not uploaded, in milliseconds. */
-function oldestMs(backups: readonly BackupStatus[]): number {
+function largestExposureMs(backups: readonly BackupStatus[]): number {
   return backups.reduce((most, { state, exposureMs }) => (state === 'standby' ? most : Math.max(most, exposureMs)), 0);
 }
 
-/** @param filled databases with data, all of which have a backup that works */
+/** @param nonEmpty databases with data, all of which have a backup that works */
 function backupProgress(nonEmpty: readonly DatabaseStatus[], { others }: Scope): Finding {
   const uploaded = nonEmpty.filter(({ backups }) => backups.some(({ state }) => state !== 'standby'));
-  const own = uploaded.flatMap(({ backups }) => backups).filter(({ state }) => state !== 'standby');
-  if (own.some(({ restorable }) => restorable === undefined)) {
+  const activeBackups = uploaded.flatMap(({ backups }) => backups).filter(({ state }) => state !== 'standby');
+  if (activeBackups.some(({ restorable }) => restorable === undefined)) {
     return finding('note', 'the first backup is not complete yet');
   }
   if (uploaded.length < nonEmpty.length) {
@@ -178,12 +183,15 @@ function backupProgress(nonEmpty: readonly DatabaseStatus[], { others }: Scope):
       uploaded.length === 0 ? '' : ` of ${nonEmpty.length - uploaded.length} of ${nonEmpty.length} databases`;
     return finding('fine', `another node makes the backup${share}`);
   }
-  if (own.some(({ exposureTransactions }) => exposureTransactions > 0)) {
-    return finding('fine', `the last backup is ${Math.max(1, Math.ceil(oldestMs(own) / 1_000))} s old`);
+  if (activeBackups.some(({ exposureTransactions }) => exposureTransactions > 0)) {
+    return finding(
+      'fine',
+      `the last backup is ${Math.max(1, Math.ceil(largestExposureMs(activeBackups) / 1_000))} s old`,
+    );
   }
   const isCurrent = (status: DatabaseStatus) =>
     status.role === 'primary' || (replicaLoss(status) === 0 && status.replicator?.lagTransactions === 0);
-  return uploaded.every(isCurrent) && !others.some(hasUnshared)
+  return uploaded.every(isCurrent) && !others.some(mayHaveUnknownDatabases)
     ? finding('fine', 'the backup has everything')
     : finding('note', 'the backup has what this node has');
 }

@@ -1,7 +1,8 @@
+/** Creates findings: the lines of a status report, each with a level of severity, a text, and a hint that says what to do. */
 import type { Finding } from '../../proto/interface.ts';
 import { type Condition, severities } from './condition.ts';
 
-const levels: Readonly<Record<number, string>> = {
+const levelBySeverity: Readonly<Record<number, string>> = {
   [severities.broken]: 'broken',
   [severities.atRisk]: 'at-risk',
   [severities.busy]: 'busy',
@@ -15,5 +16,5 @@ export function finding(level: string, text: string, hint = ''): Finding {
 
 /** Converts the condition of a database into a finding. */
 export function findingOf({ severity, text, hint }: Condition): Finding {
-  return finding(levels[severity] ?? '', text, hint);
+  return finding(levelBySeverity[severity] ?? '', text, hint);
 }

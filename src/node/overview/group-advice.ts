@@ -1,4 +1,8 @@
-/** The least destructive next step for a group that takes no writes, or would not survive a failure. */
+/**
+ * Advises the least destructive next step for a failover group (the copies of a database that elect a primary) that takes no writes, or
+ * would not survive a failure. A learner is a member that is still copying the data; `holders` is the number of members that have each
+ * acknowledged write, and `automatic` says whether the group fails over by itself.
+ */
 import type { Group } from '../../proto/interface.ts';
 import type { GroupForecast } from '../group/group-forecast.ts';
 import { namesText } from './status-words.ts';
@@ -18,7 +22,7 @@ export interface GroupWithForecast extends Group {
 }
 
 /** With at least this many members that have data, a majority remains after the loss of one. */
-const membersForFailover = 3;
+const minMembersForFailover = 3;
 
 /** The command that takes a node out of all groups and, if the nodes run etcd, out of that. */
 export function removalCommand(name: string, { isManaged, forced }: RemovalRules): string {
@@ -36,18 +40,18 @@ export function absenceAdvice(names: readonly string[], rules: RemovalRules): st
 /** The next step towards a group that accepts writes. */
 export function writesAdvice(group: GroupWithForecast): string {
   const { database, automatic, forecast, members } = group;
-  const explain = `To see what the members wait for: quorate explain failover ${database}`;
+  const explainHint = `To see what the members wait for: quorate explain failover ${database}`;
   if (forecast.away.length > 0) {
-    return awayAdvice(group, explain);
+    return unreachableMembersAdvice(group, explainHint);
   }
   if (forecast.hasPrimary || forecast.candidate === undefined) {
-    return explain;
+    return explainHint;
   }
   // Without `--force`, this is refused if it could lose a write.
   const failover = `quorate failover ${database} --to ${forecast.candidate}`;
-  const forgetful = members.filter(({ hasForgotten }) => hasForgotten).map(({ name }) => name);
-  if (forecast.lacksVoters && forgetful.length > 0) {
-    return `Writes may be lost, because ${namesText(forgetful)} started from old disk images. To continue: ${failover} --force`;
+  const membersWithOldDisks = members.filter(({ hasForgotten }) => hasForgotten).map(({ name }) => name);
+  if (forecast.lacksVoters && membersWithOldDisks.length > 0) {
+    return `Writes may be lost, because ${namesText(membersWithOldDisks)} started from old disk images. To continue: ${failover} --force`;
   }
   if (!automatic) {
     return `Choose a primary: ${failover}`;
@@ -55,17 +59,20 @@ export function writesAdvice(group: GroupWithForecast): string {
   if (forecast.isPaused) {
     return groupAdvice(group);
   }
-  return forecast.lacksVoters ? explain : `Wait for the election. ${explain}`;
+  return forecast.lacksVoters ? explainHint : `Wait for the election. ${explainHint}`;
 }
 
 /** Only a primary removes a member, so a group that elects none by itself needs a command first. */
-function awayAdvice({ database, automatic, forecast, removal }: GroupWithForecast, explain: string): string {
+function unreachableMembersAdvice(
+  { database, automatic, forecast, removal }: GroupWithForecast,
+  explainHint: string,
+): string {
   const { away, hasPrimary, isPaused, lacksVoters, candidate } = forecast;
   const start = `Start ${namesText(away)} again.`;
   if (!hasPrimary && !lacksVoters && (!automatic || isPaused)) {
     return `${start} Or choose a primary: quorate failover ${database} --to ${candidate}`;
   }
-  return removal.isManaged ? absenceAdvice(away, removal) : `${start} ${explain}`;
+  return removal.isManaged ? absenceAdvice(away, removal) : `${start} ${explainHint}`;
 }
 
 /** The next step towards a group that survives the loss of a member; empty if the remedy is not in the group. */
@@ -88,15 +95,15 @@ export function groupAdvice(group: GroupWithForecast): string {
   if (learners.length > 0) {
     return `Wait for the copy on ${namesText(learners)}.`;
   }
-  if (dataMembers < membersForFailover) {
-    return growthAdvice(group);
+  if (dataMembers < minMembersForFailover) {
+    return addMembersAdvice(group);
   }
   const needsAll = holders === dataMembers || (holders === 1 && maxLag === undefined);
   const policy = acks?.whenShort === 'degrade' ? ' --when-short block' : '';
   return needsAll ? `Let writes wait for a majority: quorate group update ${database} --acks quorum${policy}` : '';
 }
 
-function growthAdvice({ database, dataMembers, removal }: GroupWithForecast): string {
+function addMembersAdvice({ database, dataMembers, removal }: GroupWithForecast): string {
   const machines = dataMembers === 1 ? 'two more machines' : 'a third machine';
   return removal.isManaged
     ? `Let ${machines} join, with a token from: quorate cluster token`

@@ -1,4 +1,7 @@
-/** Builds the list of a cluster's nodes for status displays, by merging what each database and group of one node knows about its peers. */
+/**
+ * Builds the list of a cluster's nodes for status displays, by merging what each database and failover group of one node knows about its
+ * peers. An upstream is the database that a replica follows; an idle database is closed because nobody uses it.
+ */
 import { nodeIdOf } from '../../database/interface.ts';
 import type { DatabaseStatus, Group, NodeVersions, StatusResponse } from '../../proto/interface.ts';
 
@@ -8,14 +11,15 @@ export interface NodeView {
   readonly nodeId: string;
   readonly name: string;
   readonly isSelf: boolean;
-  /** Undefined if unknown: servers of db6cda1 do not report the other members of a group. */
+  /** Undefined if unknown: servers of an early version do not report the other members of a group. */
   readonly reachable: boolean | undefined;
   /** Version of Quorate; empty if unknown. */
   readonly version: string;
   /** Also those of Node.js and SQLite; undefined if unknown. */
   readonly versions: NodeVersions | undefined;
-  /** Number of databases. */
+  /** Number of databases of which it is the primary. */
   readonly primaryOf: number;
+  /** Number of databases of which it has a replica. */
   readonly replicaOf: number;
   /** The largest lag of its databases behind their primaries. */
   readonly lagTransactions: number;
@@ -33,7 +37,7 @@ export function nodeViews(status: StatusResponse, groups: readonly Group[]): Nod
   const { nodeId, nodeName, version, versions, databases } = status;
   const nodes = new Map<string, NodeView>();
   const observe = (observation: Observation) =>
-    nodes.set(observation.nodeId, merged(nodes.get(observation.nodeId), observation));
+    nodes.set(observation.nodeId, mergeObservation(nodes.get(observation.nodeId), observation));
   observe({ nodeId, name: nodeName, isSelf: true, reachable: true, version, versions });
   const copies = copiesOf(status, groups);
   // Merge the observations of groups first, because other databases may know a member only by its address.
@@ -56,8 +60,8 @@ export function copiesOf(
     groups.flatMap((group) => group.members.map((one) => [`${one.host}:${one.port}`, one.nodeId])),
   );
   return new Map([
-    ...databases.map((one) => [one.database, peersOf(one, nodeId, members)] as const),
-    ...groups.map((group) => [group.database, membersOf(group)] as const),
+    ...databases.map((one) => [one.database, observationsOfDatabase(one, nodeId, members)] as const),
+    ...groups.map((group) => [group.database, observationsOfGroup(group)] as const),
   ]);
 }
 
@@ -67,7 +71,7 @@ function latestVersions(before: NodeView | undefined, observation: Observation):
   return (reached.length > 0 ? reached : [before, observation]).find((one) => one?.versions !== undefined)?.versions;
 }
 
-function merged(before: NodeView | undefined, observation: Observation): NodeView {
+function mergeObservation(before: NodeView | undefined, observation: Observation): NodeView {
   const versions = latestVersions(before, observation);
   return {
     nodeId: observation.nodeId,
@@ -84,7 +88,7 @@ function merged(before: NodeView | undefined, observation: Observation): NodeVie
   };
 }
 
-function membersOf({ members, leader, health }: Group): Observation[] {
+function observationsOfGroup({ members, leader, health }: Group): Observation[] {
   return members.map(({ nodeId, name, witness, httpUrl }) => {
     const {
       reachable = health && false,
@@ -100,9 +104,9 @@ function membersOf({ members, leader, health }: Group): Observation[] {
 }
 
 /** For a database in no group: this node, its upstream and its replicas. */
-function peersOf(
+function observationsOfDatabase(
   { role, replicator, replicas, storage, commitTxId, inGroup }: DatabaseStatus,
-  self: string,
+  selfNodeId: string,
   members: ReadonlyMap<string, string>,
 ): Observation[] {
   const isPrimary = role === 'primary';
@@ -122,15 +126,21 @@ function peersOf(
   const lagMs = isUndelayed && !isInIdleGroup ? replicator?.lagMs : undefined;
   const isReachable = state === 'streaming' || (state === 'idle' && reason === '');
   const isFormerMember = inGroup === true && !isReachable && !members.has(address);
-  const own = { nodeId: self, primaryOf: Number(isPrimary), replicaOf: Number(!isPrimary), lagTransactions, lagMs };
+  const selfObservation = {
+    nodeId: selfNodeId,
+    primaryOf: Number(isPrimary),
+    replicaOf: Number(!isPrimary),
+    lagTransactions,
+    lagMs,
+  };
   const isConnected = (id: string) => replicas.some(({ replicaId }) => replicaId === id);
   // Disconnected replicas count only for a primary outside of groups: those of a former primary follow its successor, and a group also
   // keeps its log for members that were removed.
-  const known = isPrimary && !inGroup ? (storage?.holds ?? []) : [];
-  const disconnected = known.filter(({ replicaId }) => !isConnected(replicaId));
+  const knownReplicas = isPrimary && !inGroup ? (storage?.holds ?? []) : [];
+  const disconnected = knownReplicas.filter(({ replicaId }) => !isConnected(replicaId));
   const upstreamRoles = { primaryOf: Number(!upstreamIsReplica), replicaOf: Number(upstreamIsReplica) };
   return [
-    own,
+    selfObservation,
     ...(address === '' || isFormerMember
       ? []
       : [

@@ -1,4 +1,8 @@
-/** The findings of the outlook about availability: whether writes work, and which nodes may fail without stopping them. */
+/**
+ * The two lines of a status report that are about availability: whether writes work, and which nodes may fail without stopping them. Such
+ * lines are findings, and together they are the outlook. A group is a failover group, a witness is a member that votes but has no data, and
+ * the coordinator stores who is primary.
+ */
 import type { DatabaseStatus, Finding, NodeReport } from '../../proto/interface.ts';
 import type { Verdict } from '../group/group-forecast.ts';
 import { writesProblemOf } from './condition.ts';
@@ -20,7 +24,10 @@ export interface Scope {
   /** With a coordinator, there can be nodes that share no group with this one, and of which it knows nothing. */
   readonly hasCoordinator: boolean;
   readonly databases: readonly Subject[];
-  /** The other members of its groups, unless they are known to be unreachable. */
+  /**
+   * The other members of its groups, unless they are known to be unreachable. `unshared` lists their databases that are in no group with
+   * this node.
+   */
   readonly others: readonly Pick<NodeReport, 'name' | 'unshared'>[];
 }
 
@@ -34,7 +41,7 @@ export function isFollowing({ replicator }: DatabaseStatus): boolean {
   return replicator?.state === 'streaming' || (replicator?.state === 'idle' && replicator.reason === '');
 }
 
-/** Publications and collections only have rows of other databases. */
+/** Whether a database only has rows of other databases: it is a publication (chosen rows of one) or a collection (the rows of several). */
 export function isDerived({ publication }: DatabaseStatus): boolean {
   return publication !== undefined && (publication.source !== '' || publication.sources.length > 0);
 }
@@ -45,7 +52,7 @@ export function askHint(node: string): string {
 }
 
 /** Whether a database accepts writes. `upstream` means a replica outside of a group, which cannot know that about its primary. */
-function writesOf(subject: Subject, scope: Scope): Verdict | 'upstream' {
+function acceptsWrites(subject: Subject, scope: Scope): Verdict | 'upstream' {
   const { status, group } = subject;
   if (status !== undefined && writesProblemOf(status, group) !== '') {
     return group?.forecast.mayBeFailsafe ? 'unknown' : 'no';
@@ -63,7 +70,7 @@ export function writesOutlook(scope: Scope): Finding {
   const writable = scope.databases.filter(
     ({ status }) => !status || (status.state !== 'unloaded' && !isDerived(status)),
   );
-  const all = writable.map((subject) => writesOf(subject, scope));
+  const all = writable.map((subject) => acceptsWrites(subject, scope));
   const count = (kind: (typeof all)[number]) => all.filter((one) => one === kind).length;
   const share = (kind: (typeof all)[number]) => `${count(kind)} of ${all.length} databases`;
   if (all.length === 0) {
@@ -88,14 +95,14 @@ export function writesOutlook(scope: Scope): Finding {
 }
 
 /** The databases with data that take writes only on one node of the cluster, by the name of that node. */
-function ungroupedOf(scope: Scope): ReadonlyMap<string, readonly string[]> {
-  const own = scope.databases.filter((subject) => {
+function ungroupedDatabasesByNode(scope: Scope): ReadonlyMap<string, readonly string[]> {
+  const localUngrouped = scope.databases.filter((subject) => {
     const { status, group } = subject;
     const hasWrites = status?.role === 'primary' && status.commitTxId > 0 && !isDerived(status);
     return hasWrites && group === undefined && !hasUnknownGroup(subject, scope);
   });
   const all = [
-    [scope.self, own.map(({ name }) => name)] as const,
+    [scope.self, localUngrouped.map(({ name }) => name)] as const,
     ...scope.others.map(({ name, unshared }) => [name, unshared?.ungrouped ?? []] as const),
   ];
   return new Map(all.filter(([, names]) => names.length > 0));
@@ -119,10 +126,10 @@ function groupsOf({ databases }: Scope): GroupWithForecast[] {
 /** Whether all databases accept writes after one node has failed, by its name. Empty without groups. */
 export function failuresOf(scope: Scope): ReadonlyMap<string, Verdict> {
   const forecasts = [...new Set(groupsOf(scope).map(({ forecast }) => forecast))];
-  const ungrouped = ungroupedOf(scope);
-  const rest: Verdict = unknownGroupsHint(scope) === undefined ? 'yes' : 'unknown';
+  const ungrouped = ungroupedDatabasesByNode(scope);
+  const verdictForUnknownGroups: Verdict = unknownGroupsHint(scope) === undefined ? 'yes' : 'unknown';
   const verdictOf = (node: string): Verdict => {
-    const all = [rest, ...forecasts.map(({ without, writes }) => without.get(node) ?? writes)];
+    const all = [verdictForUnknownGroups, ...forecasts.map(({ without, writes }) => without.get(node) ?? writes)];
     return ungrouped.has(node) || all.includes('no') ? 'no' : all.includes('unknown') ? 'unknown' : 'yes';
   };
   const nodes = forecasts.length === 0 ? [] : [scope.self, ...scope.others.map(({ name }) => name)];
@@ -135,17 +142,19 @@ export function failureOutlook(scope: Scope, failures: ReadonlyMap<string, Verdi
   if (groups.length === 0 && unknownHint === undefined && scope.others.length === 0) {
     return outlookWithoutGroups(scope);
   }
-  const needed = [...failures].filter(([, verdict]) => verdict === 'no').map(([node]) => node);
-  if (needed.length > 0) {
+  const indispensableNodes = [...failures].filter(([, verdict]) => verdict === 'no').map(([node]) => node);
+  if (indispensableNodes.length > 0) {
     const text =
-      needed.length === failures.size ? 'no node may fail' : `writes stop if ${namesText(needed, 'or')} fails`;
+      indispensableNodes.length === failures.size
+        ? 'no node may fail'
+        : `writes stop if ${namesText(indispensableNodes, 'or')} fails`;
     return finding('at-risk', text, failureAdvice(scope));
   }
-  const spare = groups.reduce((least, { forecast }) => Math.min(least, forecast.spareNodes), failures.size);
-  if (spare === 0 || unknownHint !== undefined) {
+  const spareNodeCount = groups.reduce((fewest, { forecast }) => Math.min(fewest, forecast.spareNodes), failures.size);
+  if (spareNodeCount === 0 || unknownHint !== undefined) {
     return finding('note', 'it is unknown whether a node may fail', unknownHint);
   }
-  return finding('fine', spare === 1 ? 'one node may fail' : `${spare} nodes may fail`);
+  return finding('fine', spareNodeCount === 1 ? 'one node may fail' : `${spareNodeCount} nodes may fail`);
 }
 
 /**
@@ -153,7 +162,7 @@ export function failureOutlook(scope: Scope, failures: ReadonlyMap<string, Verdi
  * hints.
  */
 function failureAdvice(scope: Scope): string {
-  const [[node, [database] = []] = []] = ungroupedOf(scope);
+  const [[node, [database] = []] = []] = ungroupedDatabasesByNode(scope);
   if (database !== undefined) {
     return `${database} has no group. On ${node}: quorate group create ${database}. Then on the others: quorate group join ${database}`;
   }

@@ -1,4 +1,10 @@
-/** All that `quorate status` and the dashboard say about safety follows from one description of the cluster, in `predict`. */
+/**
+ * Assesses a cluster: what works now, what would happen if a node failed, and what to do next. `quorate status` and the dashboard both
+ * derive what they say about safety from `assessCluster`, so that they agree.
+ *
+ * A finding is one line of the report. A group is a failover group, whose state is kept in the coordinator (etcd or a shared folder); an
+ * idle one has closed its database because nobody uses it.
+ */
 import type { DatabaseStatus, EtcdMember, Finding, Group, GroupSurvey, StatusResponse } from '../../proto/interface.ts';
 import { systemDatabaseName } from '../auth/permissions.ts';
 import { groupForecast, type MemberState, type Surroundings, type Verdict } from '../group/group-forecast.ts';
@@ -16,7 +22,10 @@ export interface ClusterDescription {
   readonly status: StatusResponse;
   /** The groups of the node that are not idle, with their health. */
   readonly groups: readonly Group[];
-  /** Undefined without a coordinator, without permission, and from a server of an earlier version. */
+  /**
+   * What the node has learned about its idle groups and the other nodes. Undefined without a coordinator, without permission, and from a
+   * server of an earlier version.
+   */
   readonly survey?: GroupSurvey | undefined;
   /** Members of the managed etcd; none without one. */
   readonly etcd: readonly EtcdMember[];
@@ -50,12 +59,12 @@ export interface Prediction {
 
 /** Maximum number of problems of databases, and of databases that each names. */
 const maxProblems = 20;
-const maxNames = 3;
+const maxNamedDatabases = 3;
 
 /** Milliseconds behind the primary from which on a node is a problem. */
-const lateMs = 5_000;
+const maxHealthyLagMs = 5_000;
 
-const removedTrouble = { text: 'REMOVED from its cluster: it gets no new data', hint: '' };
+const removedCondition = { text: 'REMOVED from its cluster: it gets no new data', hint: '' };
 const removedAdvice =
   'Keep its folder: writes that the cluster lacks are in databases/NAME/saved there, unless its log says to export a database. Then stop it, and let it join with an empty folder: quorate cluster join';
 
@@ -68,10 +77,10 @@ export function predict(description: ClusterDescription): Prediction {
     const condition = conditionOf(one, group);
     // A removed node must join the cluster again, not single groups.
     const isLeftOut = isRemoved(description) && one.role === 'replica' && one.replicator === undefined;
-    return { status: one, condition: isLeftOut ? { ...condition, ...removedTrouble } : condition, group };
+    return { status: one, condition: isLeftOut ? { ...condition, ...removedCondition } : condition, group };
   });
   rated.sort((a, b) => b.condition.severity - a.condition.severity || (a.status.database < b.status.database ? -1 : 1));
-  const nodes = withReports(nodeViews(status, groups), survey);
+  const nodes = withUnreachableNodes(nodeViews(status, groups), survey);
   const scope = scopeOf(description, byDatabase, nodes);
   const failures = failuresOf(scope);
   const loss = lossOutlook(scope);
@@ -79,11 +88,11 @@ export function predict(description: ClusterDescription): Prediction {
   const coordinator = { etcd, isLost: survey?.coordinatorLost === true };
   const coordinatorProblems = isRemoved(description)
     ? [finding('broken', 'this node was removed from its cluster: its databases get no new data', removedAdvice)]
-    : agreementProblems(coordinator, withTransactions(nodes, survey), removal);
-  const problems = [...coordinatorProblems, ...nodeProblems(nodes, survey, removal), ...problemsOf(rated)];
+    : agreementProblems(coordinator, withTransactionCounts(nodes, survey), removal);
+  const problems = [...coordinatorProblems, ...nodeProblems(nodes, survey, removal), ...databaseProblems(rated)];
   // Both findings may advise a backup, so the second hint is dropped if the first has one.
-  const data = [loss, loss.hint === '' ? backup : { ...backup, hint: '' }];
-  const outlook = [writesOutlook(scope), failureOutlook(scope, failures), ...data];
+  const durabilityFindings = [loss, loss.hint === '' ? backup : { ...backup, hint: '' }];
+  const outlook = [writesOutlook(scope), failureOutlook(scope, failures), ...durabilityFindings];
   return {
     outlook,
     problems,
@@ -98,8 +107,13 @@ export function predict(description: ClusterDescription): Prediction {
 
 /** Whether a cluster that runs its own etcd has continued without this node. */
 function isRemoved({ status, etcd }: ClusterDescription): boolean {
-  const users = status.databases.find(({ database }) => database === systemDatabaseName);
-  return etcd.length > 0 && users?.role === 'replica' && users.inGroup === false && users.replicator === undefined;
+  const systemDatabase = status.databases.find(({ database }) => database === systemDatabaseName);
+  return (
+    etcd.length > 0 &&
+    systemDatabase?.role === 'replica' &&
+    systemDatabase.inGroup === false &&
+    systemDatabase.replicator === undefined
+  );
 }
 
 /** Chooses the most urgent hint. One that only says to wait comes last, so that it does not hide a risk that a person can end now. */
@@ -140,9 +154,13 @@ function forecastGroups(description: ClusterDescription): GroupsWithForecasts {
 
 /** The state of each node, by id. A disk that is full for one database counts as full for the idle ones too. */
 function nodeStates({ status, groups, survey }: ClusterDescription): ReadonlyMap<string, MemberState> {
-  const full = new Set(groups.flatMap(({ health }) => health?.members.filter((one) => one.diskFull) ?? []).map(idOf));
+  const nodesWithFullDisk = new Set(
+    groups.flatMap(({ health }) => health?.members.filter((one) => one.diskFull) ?? []).map(idOf),
+  );
   const nodes = [...(survey?.nodes ?? []), { nodeId: status.nodeId, reachable: true }];
-  return new Map(nodes.map(({ nodeId, reachable }) => [nodeId, { reachable, diskFull: full.has(nodeId) }]));
+  return new Map(
+    nodes.map(({ nodeId, reachable }) => [nodeId, { reachable, diskFull: nodesWithFullDisk.has(nodeId) }]),
+  );
 }
 
 function idOf({ nodeId }: { readonly nodeId: string }): string {
@@ -150,7 +168,7 @@ function idOf({ nodeId }: { readonly nodeId: string }): string {
 }
 
 /** Adds the unreachable nodes that share only idle groups with this one. */
-function withReports(nodes: readonly NodeView[], survey: GroupSurvey | undefined): readonly NodeView[] {
+function withUnreachableNodes(nodes: readonly NodeView[], survey: GroupSurvey | undefined): readonly NodeView[] {
   const reports = survey?.nodes ?? [];
   const known = new Set(nodes.map(idOf));
   const blank = { isSelf: false, version: '', versions: undefined, lagMs: undefined, httpUrl: '' };
@@ -160,7 +178,7 @@ function withReports(nodes: readonly NodeView[], survey: GroupSurvey | undefined
 }
 
 /** All known nodes with their number of transactions, including reachable ones that share no open database with this node. */
-function withTransactions(nodes: readonly NodeView[], survey: GroupSurvey | undefined): readonly KnownNode[] {
+function withTransactionCounts(nodes: readonly NodeView[], survey: GroupSurvey | undefined): readonly KnownNode[] {
   const reports = new Map(survey?.nodes.map((report) => [report.nodeId, report]));
   const viewed = nodes.map((node) => (node.isSelf ? { ...node, transactions: survey?.transactions } : node));
   return [...viewed.filter(({ nodeId }) => !reports.has(nodeId)), ...reports.values()];
@@ -175,32 +193,33 @@ function scopeOf(
   const local = new Map(status.databases.map((one) => [one.database, one]));
   // A witness has groups without databases.
   const names = [...new Set([...local.keys(), ...byDatabase.keys()])];
-  const own = names.filter((name) => name !== systemDatabaseName);
-  const databases = (own.length > 0 ? own : names).map((name) => ({
+  const userDatabases = names.filter((name) => name !== systemDatabaseName);
+  const databases = (userDatabases.length > 0 ? userDatabases : names).map((name) => ({
     name,
     status: local.get(name),
     group: byDatabase.get(name),
   }));
   const members = new Set([...byDatabase.values()].flatMap((group) => group.members.map(idOf)));
-  const unasked = nodes.filter(
+  const reachableMembers = nodes.filter(
     ({ nodeId, isSelf, reachable }) => !isSelf && reachable !== false && members.has(nodeId),
   );
   const others =
-    survey?.nodes.filter(({ reachable }) => reachable) ?? unasked.map(({ name }) => ({ name, unshared: undefined }));
+    survey?.nodes.filter(({ reachable }) => reachable) ??
+    reachableMembers.map(({ name }) => ({ name, unshared: undefined }));
   return { self: status.nodeName, hasCoordinator: survey !== undefined, databases, others };
 }
 
 function nodeProblems(nodes: readonly NodeView[], survey: GroupSurvey | undefined, removal: RemovalRules): Finding[] {
-  const away = nodes.filter(({ reachable }) => reachable === false);
-  const names = away.map(({ name }) => name);
+  const unreachableNodes = nodes.filter(({ reachable }) => reachable === false);
+  const names = unreachableNodes.map(({ name }) => name);
   const members = new Set(survey?.nodes.map(idOf));
   const hint =
-    removal.isManaged && away.every(({ nodeId }) => members.has(nodeId))
+    removal.isManaged && unreachableNodes.every(({ nodeId }) => members.has(nodeId))
       ? absenceAdvice(names, removal)
       : `Start ${namesText(names)} again, or check the network between the nodes.`;
   const missing = names.map((name) => finding('at-risk', `node ${name} cannot be reached`, hint));
   const late = nodes
-    .filter(({ reachable, lagMs = 0 }) => reachable !== false && lagMs > lateMs)
+    .filter(({ reachable, lagMs = 0 }) => reachable !== false && lagMs > maxHealthyLagMs)
     .map(({ name, lagMs = 0 }) =>
       finding(
         'at-risk',
@@ -212,12 +231,12 @@ function nodeProblems(nodes: readonly NodeView[], survey: GroupSurvey | undefine
 }
 
 /** What is wrong with databases, the worst first. Databases with the same problem share one finding. */
-function problemsOf(rated: readonly Rated[]): Finding[] {
+function databaseProblems(rated: readonly Rated[]): Finding[] {
   const found = new Map<string, Finding>();
   for (const { status, condition } of rated) {
     if (condition.severity >= severities.atRisk) {
       const one = found.get(condition.text) ?? findingOf(condition);
-      const databases = one.databases.length < maxNames ? [...one.databases, status.database] : one.databases;
+      const databases = one.databases.length < maxNamedDatabases ? [...one.databases, status.database] : one.databases;
       found.set(condition.text, { ...one, databases, count: one.count + 1 });
     }
   }

@@ -30,7 +30,7 @@ export function namesText(names: readonly string[], conjunction = 'and'): string
   return parts.length < 2 ? parts.join('') : `${parts.slice(0, -1).join(', ')} ${conjunction} ${parts.at(-1)}`;
 }
 
-/** How far a publication has copied its rows. */
+/** How far a publication, a database with chosen rows of another one, has copied those rows. */
 export function copiedText({ rows, percent }: CopyProgress): string {
   return `copying rows: ${percent} %, ${rows} so far`;
 }
@@ -61,7 +61,10 @@ export function exposureText({ exposureMs, exposureTransactions }: BackupStatus)
   return exposureTransactions === 0 ? 'nothing' : `${(exposureMs / 1_000).toFixed(1)} s, ${exposureTransactions} tx`;
 }
 
-/** What a database does for its clients. */
+/**
+ * The role of a database in a word. Besides primary and replica, that can be a multi-primary hub, a member whose writes the hub merges, a
+ * publication (chosen rows of another database) or a collection (the rows of several).
+ */
 export function roleText({ role, multi, publication }: DatabaseStatus): string {
   if (publication !== undefined) {
     if (publication.sources.length > 0) {

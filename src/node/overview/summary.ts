@@ -1,3 +1,7 @@
+/**
+ * The summary of a node and its cluster that the dashboard shows. It is made from a survey: the status of the node, its failover groups and
+ * etcd at one moment, which is expensive to collect and therefore cached.
+ */
 import { availableParallelism } from 'node:os';
 import process from 'node:process';
 import type {
@@ -56,6 +60,7 @@ interface Report {
   readonly problems: readonly Finding[];
   readonly nodes: readonly NodeSummary[];
   readonly counts: DatabaseCounts;
+  /** The nodes that have a copy of each database, by its name. */
   readonly copies: ReadonlyMap<string, readonly Partial<NodeView>[]>;
   /** The worst first. */
   readonly rated: readonly Rated[];
@@ -66,7 +71,7 @@ interface Report {
  */
 export class Summaries {
   readonly #node: Node;
-  #latest: CachedSurvey | undefined;
+  #cachedSurvey: CachedSurvey | undefined;
   #refreshing: Promise<CachedSurvey> | undefined;
   #lastCpuSample = { atMs: 0, usedMs: 0 };
 
@@ -75,13 +80,13 @@ export class Summaries {
   }
 
   async summary(identity: Identity, request: SummaryRequest): Promise<SummaryResponse> {
-    const survey = await this.#survey();
+    const survey = await this.#currentSurvey();
     const report = identity.isSysadmin ? survey.report : reportOf(survey, identity);
     const { nodeName, nodeId, version } = survey.status;
     const freshMs = Math.max(0, Math.ceil(survey.freshUntilMs - this.#node.runtime.clock.monotonicMs()));
     const { outlook, problems, nodes, counts, copies, rated } = report;
     const found = rated.filter(({ status }) => status.database.includes(request.search.trim().toLowerCase()));
-    const listed = sorted(found, request.sort).slice(0, Math.min(request.limit || defaultLimit, maxLimit));
+    const listed = sortDatabases(found, request.sort).slice(0, Math.min(request.limit || defaultLimit, maxLimit));
     return {
       nodeName,
       nodeId,
@@ -98,9 +103,9 @@ export class Summaries {
     };
   }
 
-  async #survey(): Promise<CachedSurvey> {
+  async #currentSurvey(): Promise<CachedSurvey> {
     const { clock, timers } = this.#node.runtime;
-    const latest = this.#latest;
+    const latest = this.#cachedSurvey;
     if (latest !== undefined && clock.monotonicMs() < latest.freshUntilMs) {
       return latest;
     }
@@ -129,8 +134,8 @@ export class Summaries {
     const report = reportOf(survey);
     const { user, system } = process.threadCpuUsage(start);
     const ttlMs = Math.max(minTtlMs, (ttlPerCpuTime * (user + system)) / microsecondsPerMs);
-    this.#latest = { ...survey, report, freshUntilMs: runtime.clock.monotonicMs() + ttlMs };
-    return this.#latest;
+    this.#cachedSurvey = { ...survey, report, freshUntilMs: runtime.clock.monotonicMs() + ttlMs };
+    return this.#cachedSurvey;
   }
 
   #vitals({ uptimeMs, databases, certificate }: StatusResponse): NodeVitals {
@@ -156,25 +161,31 @@ function reportOf({ status, groups, survey, etcd, nowMs, vitals }: Survey, reade
   const isVisible = ({ database }: { readonly database: string }) => reader?.may(database, 'read') !== false;
   const databases = status.databases.filter(isVisible).map((one) => (reader === undefined ? one : withoutPlaces(one)));
   const visible = { ...status, databases };
-  const shown = groups.filter(isVisible);
-  const description = { status: visible, groups: shown, survey: survey && visiblePart(survey, reader), etcd, nowMs };
+  const visibleGroups = groups.filter(isVisible);
+  const description = {
+    status: visible,
+    groups: visibleGroups,
+    survey: survey && visiblePartOfSurvey(survey, reader),
+    etcd,
+    nowMs,
+  };
   const { outlook, problems, nodes, rated } = predict(description);
-  const users = groups.find(({ database }) => database === systemDatabaseName);
-  const sharing = new Set(users?.members.map(({ nodeId }) => nodeId));
+  const systemGroup = groups.find(({ database }) => database === systemDatabaseName);
+  const nodesSharingUsers = new Set(systemGroup?.members.map(({ nodeId }) => nodeId));
   return {
     outlook,
     problems: [...problems, ...versionProblems(nodes)],
     nodes: nodes.map((node) => ({
       ...nodeSummary(node, vitals, status.httpUrl),
-      sharesUsers: node.isSelf || sharing.has(node.nodeId),
+      sharesUsers: node.isSelf || nodesSharingUsers.has(node.nodeId),
     })),
     counts: countsOf(rated),
-    copies: copiesOf(visible, shown),
+    copies: copiesOf(visible, visibleGroups),
     rated,
   };
 }
 
-function visiblePart(survey: GroupSurvey, reader: Identity | undefined): GroupSurvey {
+function visiblePartOfSurvey(survey: GroupSurvey, reader: Identity | undefined): GroupSurvey {
   const isVisible = (database: string) => reader?.may(database, 'read') !== false;
   return {
     ...survey,
@@ -218,7 +229,7 @@ function lagOf({ status: { replicator, publication } }: Rated): number {
 }
 
 /** @param rated the worst first */
-function sorted(rated: readonly Rated[], order: string): readonly Rated[] {
+function sortDatabases(rated: readonly Rated[], order: string): readonly Rated[] {
   switch (order) {
     case 'name':
       return rated.toSorted((a, b) => (a.status.database < b.status.database ? -1 : 1));
@@ -234,7 +245,7 @@ function sorted(rated: readonly Rated[], order: string): readonly Rated[] {
 function databaseSummary(one: Rated, copies: Report['copies'], identity: Identity): DatabaseSummary {
   const { status, condition, group } = one;
   const { database, state, logSizeBytes, backups } = status;
-  const own = backups.filter((backup) => backup.state !== 'standby');
+  const activeBackups = backups.filter((backup) => backup.state !== 'standby');
   return {
     database,
     role: roleText(status),
@@ -245,7 +256,8 @@ function databaseSummary(one: Rated, copies: Report['copies'], identity: Identit
     permission: (['admin', 'write'] as const).find((permission) => identity.may(database, permission)) ?? 'read',
     sizeBytes: sizeOf(one),
     lagTransactions: lagOf(one),
-    backupExposureMs: own.length === 0 ? undefined : Math.max(...own.map(({ exposureMs }) => exposureMs)),
+    backupExposureMs:
+      activeBackups.length === 0 ? undefined : Math.max(...activeBackups.map(({ exposureMs }) => exposureMs)),
     placements: (copies.get(database) ?? []).map((copy) => ({
       nodeId: copy.nodeId ?? '',
       role: copy.primaryOf ? 'primary' : copy.replicaOf ? 'replica' : 'witness',

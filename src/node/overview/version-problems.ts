@@ -1,3 +1,4 @@
+/** Warns in status reports when the nodes of a cluster run different or unknown versions of Quorate, Node.js or SQLite. */
 import type { Finding, NodeVersions } from '../../proto/interface.ts';
 import { finding } from './findings.ts';
 import type { NodeView } from './node-views.ts';
@@ -9,7 +10,7 @@ const products: readonly (readonly [key: keyof NodeVersions, name: string])[] = 
 ];
 
 /** Maximum number of nodes that are named for one version. */
-const maxNames = 3;
+const maxNamedNodes = 3;
 
 /** Warnings about nodes whose versions differ or are unknown. */
 export function versionProblems(nodes: readonly NodeView[]): Finding[] {
@@ -19,18 +20,18 @@ export function versionProblems(nodes: readonly NodeView[]): Finding[] {
   const outdated = unknown.some(({ isSelf }) => isSelf) ? unknown.filter(({ isSelf }) => isSelf) : unknown;
   const hasUnknown = unknown.length > 0 && nodes.length > 1;
   return [
-    ...products.flatMap(([key, name]) => difference(nodes, key, name)),
-    ...(hasUnknown ? [unknownVersions(outdated)] : []),
+    ...products.flatMap(([key, name]) => versionMismatch(nodes, key, name)),
+    ...(hasUnknown ? [unknownVersionsFinding(outdated)] : []),
   ];
 }
 
-function difference(nodes: readonly NodeView[], key: keyof NodeVersions, product: string): Finding[] {
-  const known = nodes.filter(({ versions }) => versions !== undefined);
-  const byVersion = [...Map.groupBy(known, ({ versions }) => versions?.[key])];
+function versionMismatch(nodes: readonly NodeView[], key: keyof NodeVersions, product: string): Finding[] {
+  const nodesWithVersions = nodes.filter(({ versions }) => versions !== undefined);
+  const byVersion = [...Map.groupBy(nodesWithVersions, ({ versions }) => versions?.[key])];
   if (byVersion.length < 2) {
     return [];
   }
-  const text = `${product} differs: ${byVersion.map(([version, some]) => `${version} on ${namesOf(some)}`).join('; ')}`;
+  const text = `${product} differs: ${byVersion.map(([version, nodesWithVersion]) => `${version} on ${namesOf(nodesWithVersion)}`).join('; ')}`;
   const hint =
     key === 'sqlite'
       ? 'Use one version of Node.js on all nodes. Until then, some schema changes are refused.'
@@ -38,7 +39,7 @@ function difference(nodes: readonly NodeView[], key: keyof NodeVersions, product
   return [finding('note', text, hint)];
 }
 
-function unknownVersions(nodes: readonly NodeView[]): Finding {
+function unknownVersionsFinding(nodes: readonly NodeView[]): Finding {
   return finding(
     'note',
     `versions of Node.js and SQLite are unknown on ${namesOf(nodes)}`,
@@ -47,6 +48,6 @@ function unknownVersions(nodes: readonly NodeView[]): Finding {
 }
 
 function namesOf(nodes: readonly NodeView[]): string {
-  const names = nodes.slice(0, maxNames).map(({ name }) => name);
-  return names.join(', ') + (nodes.length > maxNames ? ` and ${nodes.length - maxNames} more` : '');
+  const names = nodes.slice(0, maxNamedNodes).map(({ name }) => name);
+  return names.join(', ') + (nodes.length > maxNamedNodes ? ` and ${nodes.length - maxNamedNodes} more` : '');
 }
