@@ -1,3 +1,7 @@
+/**
+ * Runs clients' statements on a primary so that their changes are *captured*: recorded, mostly by TEMP triggers, as the log record that
+ * replicas apply.
+ */
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { assertInvariant, QuorateError } from '../errors/interface.ts';
 import type { CaptureStrategy, RowByRow, ScanOrder, WriteSet } from './capture/capture-strategy.ts';
@@ -21,9 +25,9 @@ import { countersAfterFailure } from './statements/connection-counters.ts';
 import type { ClientStatement, StatementPreparer } from './statements/statement-preparer.ts';
 import type { BoundParameters } from './statements/value-binding.ts';
 import { WriterCounters } from './statements/writer-counters.ts';
-import type { Statement, StatementDescription, StatementResult } from './types.ts';
+import type { IntegerType, Statement, StatementDescription, StatementResult } from './types.ts';
 
-interface ExecutorParts {
+interface ExecutorDependencies {
   readonly db: DatabaseSync;
   readonly catalogue: TableCatalogue;
   readonly capture: ChangeCapture;
@@ -55,15 +59,25 @@ export class ClientExecutor {
   readonly #capture: ChangeCapture;
   readonly #savepoints: SavepointStack;
   readonly #preparer: StatementPreparer;
+  /** A copy of the schema that only this connection uses, in which Quorate has rewritten definitions such as those of triggers. */
   readonly #privateSchema: PrivateSchema;
   readonly #counters: WriterCounters;
   /** Whether SQLite has begun to run the current statement. One that cannot be prepared leaves the counters as they are. */
-  #hasStarted = false;
+  #hasStatementStarted = false;
   readonly #options: PrimaryOptions;
-  readonly #schemaVersion: StatementSync;
-  readonly #checkSchema: ExecutorParts['checkSchema'];
+  readonly #readSchemaVersion: StatementSync;
+  readonly #checkSchema: ExecutorDependencies['checkSchema'];
 
-  constructor({ db, catalogue, capture, savepoints, preparer, privateSchema, checkSchema, options }: ExecutorParts) {
+  constructor({
+    db,
+    catalogue,
+    capture,
+    savepoints,
+    preparer,
+    privateSchema,
+    checkSchema,
+    options,
+  }: ExecutorDependencies) {
     this.#db = db;
     this.#catalogue = catalogue;
     this.#capture = capture;
@@ -73,7 +87,7 @@ export class ClientExecutor {
     this.#checkSchema = checkSchema;
     this.#options = options;
     this.#counters = new WriterCounters(db, capture);
-    this.#schemaVersion = db.prepare('PRAGMA main.schema_version');
+    this.#readSchemaVersion = db.prepare('PRAGMA main.schema_version');
   }
 
   /** Describes the result of a statement without running it. */
@@ -82,41 +96,48 @@ export class ClientExecutor {
     return { columns, columnTypes };
   }
 
-  run(client: ClientTransaction, request: Statement, bigint: boolean): StatementResult {
+  run(client: ClientTransaction, request: Statement, integerType: IntegerType): StatementResult {
     if (request.counters !== undefined) {
       client.counters = request.counters;
       client.keepsCounters = true;
     }
-    this.#hasStarted = false;
+    this.#hasStatementStarted = false;
     try {
-      const result = this.#runCaptured(client, request, bigint);
-      const counters = this.#hasStarted ? this.#counters.after(client.counters, result) : client.counters;
+      const result = this.#runWithCaptureFallback(client, request, integerType);
+      const counters = this.#hasStatementStarted ? this.#counters.after(client.counters, result) : client.counters;
       client.counters = counters;
       const { columns, columnTypes, rows, changes, lastInsertRowid } = result;
       return client.keepsCounters ? { columns, columnTypes, rows, changes, lastInsertRowid, counters } : result;
     } catch (error) {
-      client.counters = this.#hasStarted ? countersAfterFailure(client.counters, request.sql) : client.counters;
+      client.counters = this.#hasStatementStarted
+        ? countersAfterFailure(client.counters, request.sql)
+        : client.counters;
       throw error;
     }
   }
 
-  #runCaptured(client: ClientTransaction, request: Statement, bigint: boolean): StatementResult {
+  #runWithCaptureFallback(client: ClientTransaction, request: Statement, integerType: IntegerType): StatementResult {
     try {
-      return this.#prepareAndRun(client, request, bigint);
+      return this.#prepareAndRun(client, request, integerType);
     } catch (error) {
       requireTransaction(this.#db, error);
-      return this.#retryPrepare(error, client, request, bigint);
+      return this.#retryPrepare(error, client, request, integerType);
     }
   }
 
   /** Prepares and runs a statement again with other capture triggers, if the present ones have caused the error. Otherwise rethrows it. */
-  #retryPrepare(error: unknown, client: ClientTransaction, request: Statement, bigint: boolean): StatementResult {
+  #retryPrepare(
+    error: unknown,
+    client: ClientTransaction,
+    request: Statement,
+    integerType: IntegerType,
+  ): StatementResult {
     if (error instanceof AmbiguousRowid && this.#preparer.captureNetEffect(error.table)) {
-      return this.#runCaptured(client, request, bigint);
+      return this.#runWithCaptureFallback(client, request, integerType);
     }
     const parent = unkeyedParent(error, request.sql, this.#catalogue.current);
     if (parent !== undefined) {
-      const insert = () => this.#prepareAndRun(client, request, bigint);
+      const insert = () => this.#prepareAndRun(client, request, integerType);
       return this.#savepoints.atomically(() =>
         setsLastRowid(parent, request.sql)
           ? this.#capture.withReadBack(parent, insert)
@@ -126,7 +147,7 @@ export class ClientExecutor {
     throw error;
   }
 
-  #prepareAndRun(client: ClientTransaction, request: Statement, bigint: boolean): StatementResult {
+  #prepareAndRun(client: ClientTransaction, request: Statement, integerType: IntegerType): StatementResult {
     const statement = this.#preparer.prepare(request.sql);
     const bound = statement.bind(request);
     const { effects, finalState } = statement;
@@ -136,9 +157,10 @@ export class ClientExecutor {
     if (finalState !== undefined) {
       client.mayChange(this.#db, finalState);
     }
-    const run = () => (statement.returnsRows ? this.#fetch(statement, bound, bigint) : statement.execute(bound));
+    const run = () =>
+      statement.returnsRows ? this.#fetchRows(statement, bound, integerType) : statement.execute(bound);
     const execute = () => {
-      this.#hasStarted = true;
+      this.#hasStatementStarted = true;
       return this.#counters.attempt(statement.counterUse, client.counters, run);
     };
     const result = this.#runWithStrategy(statement.strategy, client, { statement, execute });
@@ -151,22 +173,22 @@ export class ClientExecutor {
       case 'none':
         return execution.execute();
       case 'savepoint':
-        return this.#runSavepoint(client, execution.statement);
+        return this.#runSavepointCommand(client, execution.statement);
       case 'rows':
         return strategy.writes.virtual !== undefined
-          ? this.#writeVirtual(strategy.writes, client, execution)
+          ? this.#writeVirtualTable(strategy.writes, client, execution)
           : this.#writeRows(strategy.writes, execution);
       case 'scan-order':
         return this.#updateInScanOrder(strategy, execution);
       case 'row-by-row':
         return this.#insertRowByRow(strategy, execution);
       case 'schema':
-        return this.#runSchema(strategy.writes, client, execution);
+        return this.#runSchemaStatement(strategy.writes, client, execution);
     }
   }
 
-  #fetch(statement: ClientStatement, bound: BoundParameters, bigint: boolean): StatementResult {
-    const rows = statement.fetch(bound, bigint, { maxBytes: this.#options.maxResultBytes });
+  #fetchRows(statement: ClientStatement, bound: BoundParameters, integerType: IntegerType): StatementResult {
+    const rows = statement.fetch(bound, integerType, { maxBytes: this.#options.maxResultBytes });
     const { columns, columnTypes } = statement;
     if (statement.counterUse.setsChanges === false) {
       return { columns, columnTypes, rows, changes: 0, lastInsertRowid: 0n };
@@ -175,7 +197,10 @@ export class ClientExecutor {
     return { columns, columnTypes, rows, changes: Number(changes), lastInsertRowid };
   }
 
-  /** Runs one statement that changes rows, captured and audited. It is undone if it fails. Merges and imports use this, too. */
+  /**
+   * Runs one statement that changes rows, captures them, and checks their number against SQLite's counters. The statement is undone if it
+   * fails. Multi-primary merges and imports use this, too.
+   */
   write<Result extends WriteResult>(writes: WriteSet, statement: () => Result): Result {
     if (writes.virtual !== undefined) {
       this.#capture.automaticMerges.trackWrites(writes.virtual);
@@ -195,8 +220,8 @@ export class ClientExecutor {
   }
 
   /**
-   * Runs a statement again with a spill or a table diff, if its usual triggers may have caused the error. Otherwise rethrows it. Each form
-   * of capture is tried at most once for a table.
+   * Runs a statement again if its usual triggers may have caused the error: with its changes spilled to disk, or with a diff of the whole
+   * table. Otherwise rethrows the error. Each form of capture is tried at most once for a table.
    */
   #retryWrite(error: unknown, writes: WriteSet, execution: Execution): StatementResult {
     const capture = this.#capture;
@@ -206,13 +231,13 @@ export class ClientExecutor {
       return this.#savepoints.atomically(() => capture.withSpill(spillable, retry));
     }
     const schema = this.#catalogue.current;
-    const reordered = reorderedByTrigger(error, execution.statement.effects, schema);
-    const table = reordered ?? tableOfEarlyTypeCheck(error, schema);
+    const reorderedTable = reorderedByTrigger(error, execution.statement.effects, schema);
+    const table = reorderedTable ?? tableOfEarlyTypeCheck(error, schema);
     if (table === undefined || capture.isDiffed(table)) {
       throw error;
     }
     this.#tryWithoutTriggers(table, execution);
-    const reason = reordered === undefined ? 'unused value' : 'trigger order';
+    const reason = reorderedTable === undefined ? 'unused value' : 'trigger order';
     return this.#savepoints.atomically(() => capture.withTableDiff(table, reason, retry));
   }
 
@@ -227,11 +252,11 @@ export class ClientExecutor {
   }
 
   /** Runs a write to a virtual table, and logs tables that it creates: FTS3 adds its `…_stat` table without a schema statement. */
-  #writeVirtual(writes: WriteSet, client: ClientTransaction, execution: Execution): StatementResult {
-    const version = this.#schemaVersion.get()?.schema_version;
+  #writeVirtualTable(writes: WriteSet, client: ClientTransaction, execution: Execution): StatementResult {
+    const version = this.#readSchemaVersion.get()?.schema_version;
     const result = this.#writeRows(writes, execution);
     try {
-      if (this.#schemaVersion.get()?.schema_version !== version) {
+      if (this.#readSchemaVersion.get()?.schema_version !== version) {
         this.#logImplicitTables(client);
       }
       return result;
@@ -258,8 +283,8 @@ export class ClientExecutor {
   }
 
   /**
-   * Runs an UPDATE as SQLite does without capture triggers. The order only matters for several rows, and most updates change one, so it
-   * first runs like any other statement.
+   * Runs an UPDATE in the order of SQLite's index scan, which capture triggers would change to the order of rowids. The order only matters
+   * for several rows, and most updates change one, so it first runs like any other statement.
    */
   #updateInScanOrder(strategy: ScanOrder, execution: Execution): StatementResult {
     const { writes } = strategy;
@@ -281,14 +306,17 @@ export class ClientExecutor {
   /** Undoes an UPDATE that has succeeded in SQLite's own order but was too large to capture, and refuses it if the order matters. */
   #repeatInRowidOrder(strategy: ScanOrder, start: Savepoint, execution: Execution): StatementResult {
     const { writes, table, isRepeatable } = strategy;
-    const content = () => (isRepeatable ? contentHash(this.#db, table) : undefined);
-    const expected = content();
+    const hashContent = () => (isRepeatable ? contentHash(this.#db, table) : undefined);
+    const expected = hashContent();
     this.#savepoints.rollbackTo(start);
-    const result = this.#unlessViolated(() => this.#writeRows(writes, execution));
-    return result !== undefined && content() === expected ? result : refuseLargeUpdate(table.name);
+    const result = this.#runUnlessConstraintFails(() => this.#writeRows(writes, execution));
+    return result !== undefined && hashContent() === expected ? result : refuseLargeUpdate(table.name);
   }
 
-  /** Runs an INSERT as SQLite does without capture triggers. That only matters for several rows, so it first runs like any other statement. */
+  /**
+   * Runs an INSERT so that each row sees the `last_insert_rowid()` of the one before, which capture triggers would prevent. That only
+   * matters for several rows, so it first runs like any other statement.
+   */
   #insertRowByRow(strategy: RowByRow, execution: Execution): StatementResult {
     const { writes, table } = strategy;
     return this.#savepoints.atomically(() => {
@@ -308,7 +336,7 @@ export class ClientExecutor {
       return undefined;
     }
     const start = this.#savepoints.top;
-    const result = this.#unlessViolated(() => this.#writeRows(strategy.writes, execution));
+    const result = this.#runUnlessConstraintFails(() => this.#writeRows(strategy.writes, execution));
     if (result !== undefined && result.changes <= 1) {
       return result;
     }
@@ -316,7 +344,8 @@ export class ClientExecutor {
     return undefined;
   }
 
-  #unlessViolated<Result>(action: () => Result): Result | undefined {
+  /** Runs an action, and returns undefined instead of throwing if it violates a constraint. */
+  #runUnlessConstraintFails<Result>(action: () => Result): Result | undefined {
     try {
       return action();
     } catch (error) {
@@ -328,7 +357,7 @@ export class ClientExecutor {
     }
   }
 
-  #runSchema(writes: WriteSet, client: ClientTransaction, execution: Execution): StatementResult {
+  #runSchemaStatement(writes: WriteSet, client: ClientTransaction, execution: Execution): StatementResult {
     const { effects } = execution.statement;
     this.#capture.flush();
     if (effects.changesSchema) {
@@ -355,9 +384,9 @@ export class ClientExecutor {
     this.#checkSchema(before, after);
     this.#capture.triggers.follow(before);
     if (!after.rows.equals(before.rows)) {
-      const logged = this.#altersAsLegacy() ? legacyAlterText(sql, before.tables, after.tables) : sql;
+      const loggedSql = this.#isLegacyAlterTableOn() ? legacyAlterText(sql, before.tables, after.tables) : sql;
       const mayRebuild = client.usesTemp && this.#capture.keys !== undefined && dropsTable(sql);
-      this.#logSchemaChange(before, execution.statement, mayRebuild ? logged + besideTempTable : logged);
+      this.#logSchemaChange(before, execution.statement, mayRebuild ? loggedSql + besideTempTable : loggedSql);
     }
     return changes;
   }
@@ -366,9 +395,9 @@ export class ClientExecutor {
     const { tableFromSelect } = statement.effects;
     const table = tableFromSelect === undefined ? undefined : this.#catalogue.current.tables.get(tableFromSelect);
     const { buffer } = this.#capture;
-    const logged = table?.sql ?? sql;
-    requireSchemaReaders(before, logged, this.#options.readers?.());
-    buffer.append(operationKinds.schema, Buffer.from(logged, 'utf8'));
+    const loggedSql = table?.sql ?? sql;
+    requireSchemaReaders(before, loggedSql, this.#options.readers?.());
+    buffer.append(operationKinds.schema, Buffer.from(loggedSql, 'utf8'));
     if (table !== undefined) {
       this.#capture.captureAllRows(table);
       buffer.closeRows();
@@ -376,12 +405,12 @@ export class ClientExecutor {
   }
 
   /** Whether `PRAGMA legacy_alter_table` is on. SQLite is asked for the value, because it accepts many spellings of "on". */
-  #altersAsLegacy(): boolean {
+  #isLegacyAlterTableOn(): boolean {
     const isSet = this.#preparer.authorizer.appliedPragmas.has('legacy_alter_table');
     return isSet && Number(this.#db.prepare('PRAGMA legacy_alter_table').get()?.legacy_alter_table) === 1;
   }
 
-  #runSavepoint(client: ClientTransaction, statement: ClientStatement): StatementResult {
+  #runSavepointCommand(client: ClientTransaction, statement: ClientStatement): StatementResult {
     const { action, name } = parseSavepoint(statement.sql);
     const savepoints = this.#savepoints;
     if (action === 'savepoint') {

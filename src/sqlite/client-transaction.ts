@@ -1,6 +1,7 @@
 /**
- * The state of one client's transaction inside a batch, and the work at its end: logging the values that no trigger captures, and dropping
- * its TEMP objects.
+ * The state of one client's transaction inside a batch (several transactions that share one SQLite commit), and the work at its end. That
+ * work logs the *final state*, which is the values that no trigger can capture, such as `sqlite_sequence`, and drops the client's TEMP
+ * objects.
  */
 import type { DatabaseSync } from 'node:sqlite';
 import { QuorateError } from '../errors/interface.ts';
@@ -32,7 +33,10 @@ export class ClientTransaction {
   /** The number of statements that ran without an error. */
   statements = 0;
   counters: ConnectionCounters = initialCounters;
-  /** Whether the client keeps its counters between transactions, so that its results must have them. */
+  /**
+   * Whether the client keeps `changes()`, `total_changes()` and `last_insert_rowid()` between transactions, so that its results must have
+   * them.
+   */
   keepsCounters = false;
   /** AUTOINCREMENT tables that may have new rows. */
   readonly sequences = new Set<string>();
@@ -43,7 +47,7 @@ export class ClientTransaction {
   usesTemp = false;
   /** A statement may have set `user_version` or `application_id`. */
   mayChangeHeader = false;
-  /** Whether the transaction is a merge or an import, to which the multi-primary rules for clients (`ClientRules`) do not apply. */
+  /** Whether the transaction imports rows or merges those of another primary, so that the multi-primary rules for clients do not apply. */
   isMerging = false;
   /** The statistics of the query planner before the first statement that may have changed them. */
   statisticsBefore: string | undefined;
@@ -87,19 +91,20 @@ const writer = new ByteWriter(payloadLimitBytes);
  * Appends the operations for the end of a transaction: values of sqlite_sequence, sqlite_stat1, user_version, application_id.
  */
 export function appendFinalState(db: DatabaseSync, client: ClientTransaction, buffer: CaptureBuffer): void {
-  const all = client.allSequences || (client.changesSchema && client.sequences.size > 0);
-  const touched = all || client.sequences.size === 0 ? undefined : touchedSequences(db, client.sequences);
-  if (touched !== undefined) {
-    buffer.append(operationKinds.sequences, touched);
-  } else if (all || client.sequences.size > 0) {
+  const logsAllSequences = client.allSequences || (client.changesSchema && client.sequences.size > 0);
+  const touchedPayload =
+    logsAllSequences || client.sequences.size === 0 ? undefined : encodeTouchedSequences(db, client.sequences);
+  if (touchedPayload !== undefined) {
+    buffer.append(operationKinds.sequences, touchedPayload);
+  } else if (logsAllSequences || client.sequences.size > 0) {
     appendAllSequences(db, buffer);
   }
   if (client.statisticsBefore !== undefined) {
     appendStatistics(db, client.statisticsBefore, buffer);
   }
   if (client.mayChangeHeader) {
-    buffer.append(operationKinds.pragma, pragmaPayload(db, pragmaCodes.userVersion, 'user_version'));
-    buffer.append(operationKinds.pragma, pragmaPayload(db, pragmaCodes.applicationId, 'application_id'));
+    buffer.append(operationKinds.pragma, encodePragma(db, pragmaCodes.userVersion, 'user_version'));
+    buffer.append(operationKinds.pragma, encodePragma(db, pragmaCodes.applicationId, 'application_id'));
   }
 }
 
@@ -113,7 +118,7 @@ function appendStatistics(db: DatabaseSync, before: string, buffer: CaptureBuffe
 }
 
 /** Encodes a payload in the shared writer. The result is a view that is valid until the next call. */
-function payload(write: (target: ByteWriter) => void): Uint8Array {
+function encodePayload(write: (target: ByteWriter) => void): Uint8Array {
   writer.truncate(0);
   write(writer);
   return writer.bytes.subarray(0, writer.length);
@@ -129,14 +134,14 @@ function appendAllSequences(db: DatabaseSync, buffer: CaptureBuffer): void {
     : [];
   const sequences = new Map(rows.map((values = []) => values as readonly SqlValue[] as [SqlValue, SqlValue]));
   if (sequences.size === rows.length && [...sequences.keys()].every((name) => typeof name === 'string')) {
-    buffer.append(operationKinds.sequences, completeSequences(sequences as Map<string, SqlValue>));
+    buffer.append(operationKinds.sequences, encodeAllSequences(sequences as Map<string, SqlValue>));
   } else {
     buffer.append(operationKinds.schema, Buffer.from(sequencesSql(db)));
   }
 }
 
-function completeSequences(sequences: ReadonlyMap<string, SqlValue>): Uint8Array {
-  return payload((target) => {
+function encodeAllSequences(sequences: ReadonlyMap<string, SqlValue>): Uint8Array {
+  return encodePayload((target) => {
     target.byte(sequenceFlags.complete);
     target.varint(sequences.size);
     for (const [name, seq] of sequences) {
@@ -148,12 +153,12 @@ function completeSequences(sequences: ReadonlyMap<string, SqlValue>): Uint8Array
 }
 
 /** The payload with the sqlite_sequence rows of these tables; undefined if a table has several, because then all rows must be logged. */
-function touchedSequences(db: DatabaseSync, names: ReadonlySet<string>): Uint8Array | undefined {
+function encodeTouchedSequences(db: DatabaseSync, names: ReadonlySet<string>): Uint8Array | undefined {
   const select = db.prepare('SELECT seq FROM main.sqlite_sequence WHERE name = ?', { readBigInts: true });
   const rows = [...names].map((name) => ({ name, found: select.all(name) }));
   return rows.some(({ found }) => found.length > 1)
     ? undefined
-    : payload((target) => {
+    : encodePayload((target) => {
         target.byte(0);
         target.varint(rows.length);
         for (const { name, found } of rows) {
@@ -166,9 +171,9 @@ function touchedSequences(db: DatabaseSync, names: ReadonlySet<string>): Uint8Ar
       });
 }
 
-function pragmaPayload(db: DatabaseSync, code: number, name: string): Uint8Array {
+function encodePragma(db: DatabaseSync, code: number, name: string): Uint8Array {
   const value = db.prepare(`PRAGMA main.${name}`, { readBigInts: true }).get()?.[name];
-  return payload((target) => {
+  return encodePayload((target) => {
     target.byte(code);
     target.value(value as SqlValue);
   });
@@ -193,23 +198,23 @@ export function dropTempObjects(db: DatabaseSync): void {
   // Otherwise a parent could not be dropped before its children.
   db.exec('PRAGMA defer_foreign_keys = ON');
   for (const { type, name } of objects) {
-    if (name !== tempSequences && !isInternalName(name)) {
+    if (name !== sequenceTableName && !isInternalName(name)) {
       db.exec(`DROP ${type} temp.${quoteIdentifier(name)}`);
     }
   }
-  if (objects.some(({ name }) => name === tempSequences)) {
+  if (objects.some(({ name }) => name === sequenceTableName)) {
     dropSequenceTable(db);
   }
 }
 
-const tempSequences = 'sqlite_sequence';
+const sequenceTableName = 'sqlite_sequence';
 
 /** Once a TEMP table was AUTOINCREMENT, SQLite keeps this table and refuses to drop it under its own name. */
 function dropSequenceTable(db: DatabaseSync): void {
   db.exec(`
     PRAGMA writable_schema = ON;
     UPDATE temp.sqlite_schema SET name = 'unused', tbl_name = 'unused', sql = 'CREATE TABLE unused (name, seq)'
-      WHERE name = '${tempSequences}';
+      WHERE name = '${sequenceTableName}';
     PRAGMA writable_schema = RESET;
     DROP TABLE temp.unused;`);
 }

@@ -1,6 +1,6 @@
 /**
- * Idempotency keys: their table, and their encoding in a record. A key is stored and logged with its transaction, so a write that is sent
- * again takes effect once, even after a failover (invariant I9).
+ * Idempotency keys: their table, and their encoding in a log record. A key is stored and logged with its transaction, so a write that is
+ * sent again takes effect once, even after a failover (invariant I9).
  */
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { QuorateError } from '../errors/interface.ts';
@@ -17,7 +17,7 @@ export const idempotencyWindowMs = 24 * 60 * 60 * 1000;
 export const maxKeyLength = 200;
 
 /** Number of new keys after which expired ones are deleted. */
-const pruneInterval = 1000;
+const keysPerPrune = 1000;
 
 const payloadLimitBytes = 16 * 1024;
 
@@ -25,14 +25,14 @@ const payloadLimitBytes = 16 * 1024;
 const maxOutcomeBytes = 8 * 1024;
 
 /** Separates a key from the name of its owner in the stored key. */
-const separator = '\0';
+const ownerSeparator = '\0';
 
 /** The highest code point: the upper bound of the range that contains a key with any owner. */
 const lastCharacter = '\u{10ffff}';
 
 /** A transaction with a client's idempotency key: however often it is sent, it takes effect once. */
 export interface KeyedTransaction {
-  /** From `ownedKey`, or the key alone if its owner is unknown. */
+  /** From `keyWithOwner`, or the key alone if its owner is unknown. */
   readonly key: string;
   readonly txId: number;
   readonly term: number;
@@ -53,7 +53,7 @@ export class IdempotencyKeys {
   readonly #insert: StatementSync;
   readonly #prune: StatementSync;
   readonly #remove: StatementSync;
-  #untilPrune = pruneInterval;
+  #insertsUntilPrune = keysPerPrune;
 
   constructor(db: DatabaseSync) {
     const select = `SELECT tx_id, term, at_ms FROM main.${keyTable} WHERE at_ms >= ?1 AND key`;
@@ -65,18 +65,19 @@ export class IdempotencyKeys {
 
   /** The transaction that used the key within the window before `nowMs`. */
   find(key: string, nowMs: number): KeyedTransaction | undefined {
-    const [plain, owner] = splitKey(key);
-    const [from, to] = owner === undefined ? [plain + separator, plain + separator + lastCharacter] : [key, key];
-    const row = this.#find.get(nowMs - idempotencyWindowMs, plain, from, to);
+    const [clientKey, owner] = splitKey(key);
+    const [from, to] =
+      owner === undefined ? [clientKey + ownerSeparator, clientKey + ownerSeparator + lastCharacter] : [key, key];
+    const row = this.#find.get(nowMs - idempotencyWindowMs, clientKey, from, to);
     return row && { key, txId: Number(row.tx_id), term: Number(row.term), timeMs: Number(row.at_ms) };
   }
 
   /** Stores a key inside its transaction. */
   add({ key, txId, term, timeMs }: KeyedTransaction): void {
     this.#insert.run(key, txId, term, timeMs);
-    this.#untilPrune -= 1;
-    if (this.#untilPrune === 0) {
-      this.#untilPrune = pruneInterval;
+    this.#insertsUntilPrune -= 1;
+    if (this.#insertsUntilPrune === 0) {
+      this.#insertsUntilPrune = keysPerPrune;
       this.#prune.run(timeMs - idempotencyWindowMs);
     }
   }
@@ -92,17 +93,17 @@ export function ownedKey(key: string | undefined, owner: string | undefined): st
   if (key === undefined || owner === undefined) {
     return key;
   }
-  if (key.includes(separator)) {
+  if (key.includes(ownerSeparator)) {
     throw new QuorateError('INVALID_ARGUMENT', 'an idempotency key must not contain the character U+0000', {
       hint: 'Use a UUID.',
     });
   }
-  return key + separator + owner;
+  return key + ownerSeparator + owner;
 }
 
 /** The client's key, and its owner if it is known. */
 export function splitKey(key: string): readonly [key: string, owner?: string] {
-  const at = key.indexOf(separator);
+  const at = key.indexOf(ownerSeparator);
   return at < 0 ? [key] : [key.slice(0, at), key.slice(at + 1)];
 }
 
@@ -118,8 +119,8 @@ export function checkKey(key: string): void {
 
 export function encodeKey({ key, txId, term, timeMs, outcome }: KeyedTransaction): Uint8Array {
   const writer = new ByteWriter(payloadLimitBytes);
-  const [plain, owner] = splitKey(key);
-  writer.name(plain);
+  const [clientKey, owner] = splitKey(key);
+  writer.name(clientKey);
   writer.varint(txId);
   writer.varint(term);
   writer.varint(timeMs);
@@ -137,8 +138,8 @@ export function decodeKey(reader: ByteReader): KeyedTransaction {
   if (reader.done) {
     return keyed;
   }
-  const owned = { ...keyed, key: keyed.key + separator + reader.name() };
-  return reader.done ? owned : { ...owned, outcome: reader.sizedView() };
+  const withOwner = { ...keyed, key: keyed.key + ownerSeparator + reader.name() };
+  return reader.done ? withOwner : { ...withOwner, outcome: reader.sizedView() };
 }
 
 /** The results that were logged with the idempotency key of a transaction. */

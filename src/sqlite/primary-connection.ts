@@ -28,6 +28,7 @@ import { StatementPreparer } from './statements/statement-preparer.ts';
 import { WriterFunctions } from './statements/writer-functions.ts';
 import type {
   CapturedTransaction,
+  IntegerType,
   Statement,
   StatementDescription,
   StatementResult,
@@ -35,8 +36,18 @@ import type {
 } from './types.ts';
 import { openForWriting, WritingConnection, withMappedErrors } from './writing-connection.ts';
 
+interface ClientTransactionOptions {
+  /** `foreignKeys` has no effect here: pass it to `begin`. */
+  readonly pragmas?: TransactionPragmas | undefined;
+  /**
+   * Whether `abortClient` may undo the whole batch, for example because it is empty. The transaction then needs no savepoint, for which
+   * SQLite would copy each changed page, first in memory and then, until the batch ends, in a file. Default false.
+   */
+  readonly mayUndoBatch?: boolean | undefined;
+}
+
 /**
- * The connection that runs the writes of a primary and captures them for the log.
+ * The connection that runs the writes of a primary and *captures* them: it records the changed rows as the content of a log record.
  *
  * One SQLite transaction (`begin` … `commit`) contains a batch of client transactions (`beginClient` … `endClient` or `abortClient`), which
  * share its commit. Each runs in a savepoint, so that one can fail without the others; `beginClient` has the exception. Everything is
@@ -49,25 +60,28 @@ export class PrimaryConnection extends WritingConnection {
   readonly #capture: ChangeCapture;
   readonly #preparer: StatementPreparer;
   readonly #executor: ClientExecutor;
-  readonly #deferred: DeferredForeignKeys;
-  readonly #keys: IdempotencyKeys;
-  readonly #history: SchemaHistory;
+  readonly #deferredForeignKeys: DeferredForeignKeys;
+  readonly #idempotencyKeys: IdempotencyKeys;
+  readonly #schemaHistory: SchemaHistory;
+  /** A copy of the schema that only this connection uses, in which Quorate has rewritten definitions such as those of triggers. */
   readonly #privateSchema: PrivateSchema;
-  readonly #rules: ClientRules | undefined;
+  readonly #multiPrimaryRules: ClientRules | undefined;
   readonly #sizeLimit: SizeLimit | undefined;
+  /** The role in multi-primary or partial replication: hub, member, publication or collection. Undefined for an ordinary database. */
   readonly multi: PrimaryOptions['multi'];
   readonly #savepoints: SavepointStack;
-  readonly #replay: ReplayCheck | undefined;
-  readonly #readers: PrimaryOptions['readers'];
+  readonly #replayCheck: ReplayCheck | undefined;
+  readonly #knownReplicas: PrimaryOptions['readers'];
   readonly #functions: WriterFunctions;
   readonly #skipsFirstSavepoint = isFastPathOn('no-first-savepoint');
-  #client: ClientTransaction | undefined;
-  #compacted = false;
+  #clientTransaction: ClientTransaction | undefined;
+  /** Whether `compact` has run since the last commit. */
+  #hasJustCompacted = false;
   /** Whether a write of this batch has failed on a full disk. The space of its rolled-back pages is then reclaimed when the batch ends. */
   #hitDiskFull = false;
-  #rollbacks = 0;
+  #rollbackCount = 0;
   /** Whether SQLite currently enforces foreign keys. */
-  #foreignKeys = true;
+  #enforcesForeignKeys = true;
 
   private constructor(db: DatabaseSync, options: PrimaryOptions) {
     super(db);
@@ -75,9 +89,9 @@ export class PrimaryConnection extends WritingConnection {
     this.#catalogue = new TableCatalogue(db);
     const { multi = partIn(db, options.identity) } = options;
     this.multi = multi;
-    this.#readers = options.readers;
-    const keys = multi && new KeyBlocks(db, this.#catalogue, 'slot' in multi ? multi.slot : 0);
-    this.#capture = new ChangeCapture(db, this.#catalogue, keys, options);
+    this.#knownReplicas = options.readers;
+    const keyBlocks = multi && new KeyBlocks(db, this.#catalogue, 'slot' in multi ? multi.slot : 0);
+    this.#capture = new ChangeCapture(db, this.#catalogue, keyBlocks, options);
     this.#preparer = new StatementPreparer(db, this.#catalogue, this.#capture, options);
     this.#functions = new WriterFunctions(db, this.#catalogue);
     this.#preparer.authorizer.checkFunctions = (sql, effects) => this.#functions.check(sql, effects);
@@ -91,10 +105,10 @@ export class PrimaryConnection extends WritingConnection {
       db,
       catalogue: this.#catalogue,
       savepoints: this.#savepoints,
-      keys,
+      keys: keyBlocks,
       appliedPragmas,
     });
-    this.#rules = multi && new ClientRules(db, this.#catalogue, multi);
+    this.#multiPrimaryRules = multi && new ClientRules(db, this.#catalogue, multi);
     this.#sizeLimit = options.maxDatabaseBytes ? new SizeLimit(db, options.maxDatabaseBytes) : undefined;
     this.#executor = new ClientExecutor({
       db,
@@ -103,17 +117,17 @@ export class PrimaryConnection extends WritingConnection {
       savepoints: this.#savepoints,
       preparer: this.#preparer,
       privateSchema: this.#privateSchema,
-      checkSchema: (before, after) => this.#rules?.checkSchema(this.#client, before, after),
+      checkSchema: (before, after) => this.#multiPrimaryRules?.checkSchema(this.#clientTransaction, before, after),
       options,
     });
-    this.#deferred = new DeferredForeignKeys(db);
-    this.#keys = new IdempotencyKeys(db);
-    this.#history = new SchemaHistory(db);
-    this.#replay = ReplayCheck.of(db, this.#catalogue, options);
+    this.#deferredForeignKeys = new DeferredForeignKeys(db);
+    this.#idempotencyKeys = new IdempotencyKeys(db);
+    this.#schemaHistory = new SchemaHistory(db);
+    this.#replayCheck = ReplayCheck.of(db, this.#catalogue, options);
   }
 
   /**
-   * Opens or creates a database for writing, and restores triggers that a replica has suspended.
+   * Opens or creates a database for writing, and puts back the triggers that it had removed from its schema as a replica.
    *
    * @throws QuorateError UNSUPPORTED_STATEMENT for a file in UTF-16 or with a table that cannot be replicated
    */
@@ -146,9 +160,9 @@ export class PrimaryConnection extends WritingConnection {
     return withMappedErrors(() => Object.values(this.#db.prepare(emptinessSql).get() ?? {}).some(Number));
   }
 
-  /** The lower-level access that merges and imports use inside a client transaction. */
+  /** The lower-level access that imports and merges of other primaries' changes use inside a client transaction. */
   get merging(): MergeConnection {
-    const rollbacks = () => this.#rollbacks;
+    const rollbacks = () => this.#rollbackCount;
     return {
       get rollbacks() {
         return rollbacks();
@@ -157,15 +171,16 @@ export class PrimaryConnection extends WritingConnection {
       catalogue: this.#catalogue,
       capture: this.#capture,
       savepoints: this.#savepoints,
-      hasEarlierReplicas: () => this.#readers?.().some(({ versions }) => versions === undefined) === true,
-      write: (writes, statement) => this.#handlingAbort(() => this.#executor.write(writes, statement)),
-      run: (statement) => this.#run(this.#mergingClient(), statement, false),
-      asReplication: (action) => this.#mergingClient() && this.asReplication(action),
+      hasEarlierReplicas: () => this.#knownReplicas?.().some(({ versions }) => versions === undefined) === true,
+      write: (writes, statement) => this.#runDetectingRollback(() => this.#executor.write(writes, statement)),
+      run: (statement) => this.#run(this.#requireClientForMerge(), statement, 'number'),
+      asReplication: (action) => this.#requireClientForMerge() && this.asReplication(action),
       markSequenceChanged: (table) => this.#requireClient().sequences.add(table),
     };
   }
 
-  #mergingClient(): ClientTransaction {
+  /** Returns the open client transaction, exempted from the size limit and from the multi-primary rules for clients. */
+  #requireClientForMerge(): ClientTransaction {
     const client = this.#requireClient();
     client.isMerging = true;
     this.#sizeLimit?.end();
@@ -179,25 +194,28 @@ export class PrimaryConnection extends WritingConnection {
    */
   begin({ foreignKeys = true }: { readonly foreignKeys?: boolean | undefined } = {}): void {
     withMappedErrors(() => {
-      if (this.#foreignKeys !== foreignKeys) {
+      if (this.#enforcesForeignKeys !== foreignKeys) {
         // Inside a transaction SQLite ignores this pragma.
         this.#db.exec(`PRAGMA foreign_keys = ${foreignKeys ? 'ON' : 'OFF'}`);
-        this.#foreignKeys = foreignKeys;
+        this.#enforcesForeignKeys = foreignKeys;
         // Without foreign keys statements write to fewer tables, so their capture triggers may be missing.
         this.#preparer.clear();
       }
       this.#savepoints.begin();
-      this.#replay?.transactionBegan();
+      this.#replayCheck?.transactionBegan();
     });
   }
 
   /** Commits the batch, which makes its changes visible to readers. */
   commit(): void {
-    assertInvariant(this.#client === undefined, 'a group commits only changes that were returned for the log');
+    assertInvariant(
+      this.#clientTransaction === undefined,
+      'a group commits only changes that were returned for the log',
+    );
     withMappedErrors(() => this.#capture.automaticMerges.commitWithoutMerges(() => this.#savepoints.commit()));
-    this.#compacted = false;
+    this.#hasJustCompacted = false;
     this.#reclaimSpace();
-    this.#replay?.committed();
+    this.#replayCheck?.committed();
   }
 
   /** Rolls back the whole batch, unless SQLite has already done so. @param cause the error that makes this necessary */
@@ -206,25 +224,21 @@ export class PrimaryConnection extends WritingConnection {
     try {
       withMappedErrors(() => this.#savepoints.rollback());
     } finally {
-      this.#rollbacks += 1;
+      this.#rollbackCount += 1;
       this.#closeClient();
     }
     this.#reclaimSpace();
   }
 
-  /**
-   * Begins a client transaction inside the batch. `pragmas.foreignKeys` has no effect here: pass it to `begin`.
-   * @param undoesBatch whether `abortClient` may undo the whole batch, for example because it is empty. The transaction then needs no
-   * savepoint, for which SQLite would copy each changed page, first in memory and then, until the batch ends, in a file
-   */
-  beginClient(pragmas?: TransactionPragmas, undoesBatch = false): void {
-    const skipsSavepoint = undoesBatch && this.#skipsFirstSavepoint;
+  /** Begins a client transaction inside the batch. */
+  beginClient({ pragmas, mayUndoBatch = false }: ClientTransactionOptions = {}): void {
+    const skipsSavepoint = mayUndoBatch && this.#skipsFirstSavepoint;
     const start = withMappedErrors(() => (skipsSavepoint ? this.#savepoints.top : this.#savepoints.push()));
     const client = new ClientTransaction(start, this.#catalogue.current);
-    this.#client = client;
+    this.#clientTransaction = client;
     this.#sizeLimit?.begin();
     if (pragmas !== undefined) {
-      withMappedErrors(() => pragmaStatements(pragmas).map((statement) => this.#run(client, statement, false)));
+      withMappedErrors(() => pragmaStatements(pragmas).map((statement) => this.#run(client, statement, 'number')));
     }
   }
 
@@ -237,36 +251,36 @@ export class PrimaryConnection extends WritingConnection {
    */
   run(statement: Statement, options: { readonly bigint?: boolean | undefined } = {}): StatementResult {
     const client = this.#requireClient();
-    if (this.#compacted && isCompaction([statement])) {
+    if (this.#hasJustCompacted && isCompaction([statement])) {
       this.#capture.buffer.append(operationKinds.marker, compactionMarker);
       return emptyResult;
     }
-    const result = withMappedErrors(() => this.#run(client, statement, options.bigint === true));
+    const result = withMappedErrors(() => this.#run(client, statement, options.bigint === true ? 'bigint' : 'number'));
     client.statements++;
     return result;
   }
 
-  #run(client: ClientTransaction, statement: Statement, bigint: boolean): StatementResult {
-    return this.#handlingAbort(() => this.#executor.run(client, statement, bigint));
+  #run(client: ClientTransaction, statement: Statement, integerType: IntegerType): StatementResult {
+    return this.#runDetectingRollback(() => this.#executor.run(client, statement, integerType));
   }
 
   /** Runs a statement. If its error has made SQLite roll back the whole batch, this resets the state of the connection to match. */
-  #handlingAbort<Result>(statement: () => Result): Result {
+  #runDetectingRollback<Result>(statement: () => Result): Result {
     try {
       return statement();
     } catch (error) {
       this.#detectDiskFull(error);
-      const explained = this.#sizeLimit?.explain(error) ?? error;
+      const clientError = this.#sizeLimit?.explain(error) ?? error;
       if (!this.#db.isTransaction) {
         this.rollback();
       }
-      throw explained;
+      throw clientError;
     }
   }
 
   /**
    * Repeats changes of another primary inside the open client transaction: triggers of the schema do not fire, and the changes are
-   * captured. Call it again after a rollback to a savepoint and after a schema change. Only with the option `multi`.
+   * captured. Call it again after a rollback to a savepoint and after a schema change. Only with a `multiPrimaryRole`.
    */
   asReplication<Result>(action: () => Result): Result {
     assertInvariant(this.multi !== undefined, 'the database has several primaries');
@@ -283,14 +297,14 @@ export class PrimaryConnection extends WritingConnection {
    * aborted.
    *
    * @param keyed the idempotency key of the transaction, with the id that it will have
-   * @throws QuorateError CONSTRAINT_VIOLATION for a violated deferred foreign key; TRANSACTION_TOO_LARGE; INTERNAL if the audit
-   * has found changes that were not captured
+   * @throws QuorateError CONSTRAINT_VIOLATION for a violated deferred foreign key; TRANSACTION_TOO_LARGE; INTERNAL if SQLite
+   * has counted changes that were not captured
    */
   endClient(keyed?: KeyedTransaction): CapturedTransaction {
     const client = this.#requireClient();
     return withMappedErrors(() => {
       // Full-text tables write their pending terms now, which can reach the size limit of the database.
-      this.#handlingAbort(() => this.#capture.flush());
+      this.#runDetectingRollback(() => this.#capture.flush());
       refuseLoneTempStatement(client);
       if (client.usesTemp) {
         dropTempObjects(this.#db);
@@ -298,21 +312,21 @@ export class PrimaryConnection extends WritingConnection {
       }
       this.#updateRulesForSchema(client);
       this.#checkDeferredForeignKeys(client);
-      this.#rules?.checkOwners(client, this.#capture.buffer);
+      this.#multiPrimaryRules?.checkOwners(client, this.#capture.buffer);
       this.#sizeLimit?.end();
       appendFinalState(this.#db, client, this.#capture.buffer);
       if (keyed !== undefined) {
-        this.#keys.add(keyed);
+        this.#idempotencyKeys.add(keyed);
         this.#capture.buffer.append(operationKinds.key, encodeKey(keyed));
       }
       this.#resetPragmas(client);
       const schema = this.#catalogue.current;
       const operations = this.#capture.finish();
-      this.#history.add(client.schema, schema, operations);
+      this.#schemaHistory.add(client.schema, schema, operations);
       this.#savepoints.keep(client.start);
-      this.#client = undefined;
+      this.#clientTransaction = undefined;
       const captured = { operations, schemaHash: schema.rows.hash };
-      this.#replay?.add(captured);
+      this.#replayCheck?.add(captured);
       return captured;
     });
   }
@@ -333,7 +347,7 @@ export class PrimaryConnection extends WritingConnection {
 
   /** The transaction that recently used an idempotency key, in this batch or before it. */
   findKey(key: string, nowMs: number): KeyedTransaction | undefined {
-    return withMappedErrors(() => this.#keys.find(key, nowMs));
+    return withMappedErrors(() => this.#idempotencyKeys.find(key, nowMs));
   }
 
   /**
@@ -342,7 +356,7 @@ export class PrimaryConnection extends WritingConnection {
    */
   abortClient(cause?: unknown): void {
     this.#detectDiskFull(cause);
-    const client = this.#client;
+    const client = this.#clientTransaction;
     if (client === undefined) {
       return;
     }
@@ -367,30 +381,30 @@ export class PrimaryConnection extends WritingConnection {
         this.#catalogue.refresh();
       }
     });
-    this.#compacted = true;
+    this.#hasJustCompacted = true;
   }
 
   override close(): void {
     this.#capture.shadow.discard();
-    if (this.#replay !== undefined) {
+    if (this.#replayCheck !== undefined) {
       this.#savepoints.rollback();
-      this.#replay.close();
+      this.#replayCheck.close();
     }
     super.close();
   }
 
   #requireClient(): ClientTransaction {
-    if (this.#client === undefined) {
+    if (this.#clientTransaction === undefined) {
       throw new QuorateError('TRANSACTION_CLOSED', 'no client transaction is open');
     }
-    return this.#client;
+    return this.#clientTransaction;
   }
 
-  /** Adapts the multi-primary rules to a changed schema in the same transaction, so that members get both together. */
+  /** Adapts the multi-primary rules to a changed schema in the same transaction, so that the members of a hub get both together. */
   #updateRulesForSchema(client: ClientTransaction): void {
     if (client.changesSchema) {
       const { buffer } = this.#capture;
-      this.#rules?.followTables(buffer, (statement) => this.#run(client, statement, false));
+      this.#multiPrimaryRules?.followTables(buffer, (statement) => this.#run(client, statement, 'number'));
       this.#capture.flush();
     }
   }
@@ -401,14 +415,14 @@ export class PrimaryConnection extends WritingConnection {
    */
   checkDeferredForeignKeys(): void {
     const client = this.#requireClient();
-    withMappedErrors(() => this.#handlingAbort(() => this.#checkDeferredForeignKeys(client)));
+    withMappedErrors(() => this.#runDetectingRollback(() => this.#checkDeferredForeignKeys(client)));
   }
 
   /** Checks deferred foreign keys if the transaction may have violated any. */
   #checkDeferredForeignKeys({ schema, changesSchema, usesTemp }: ClientTransaction): void {
     const isDeferred = this.#preparer.authorizer.appliedPragmas.has('defer_foreign_keys');
     if (schema.deferredForeignKeys || changesSchema || usesTemp || isDeferred) {
-      this.#deferred.check();
+      this.#deferredForeignKeys.check();
     }
   }
 
@@ -423,8 +437,8 @@ export class PrimaryConnection extends WritingConnection {
   /** Call this after the client transaction, if there is one, was rolled back. */
   #closeClient(): void {
     this.#sizeLimit?.end();
-    this.#resetPragmas(this.#client);
-    this.#client = undefined;
+    this.#resetPragmas(this.#clientTransaction);
+    this.#clientTransaction = undefined;
     if (this.#capture.clearFailure()) {
       // Whatever has made the capture fail, the next transaction starts with new triggers and statements.
       this.#capture.triggers.reset();

@@ -1,3 +1,4 @@
+/** The options of the connection that runs a primary's writes and captures their changes for the log, with their defaults. */
 import { getHeapStatistics } from 'node:v8';
 import type { QuorateError } from '../errors/interface.ts';
 import type { MultiPart } from './multi-part.ts';
@@ -14,9 +15,9 @@ export interface DatabaseIdentity {
 export interface PrimaryOptions {
   /** Identifies the database, so that it can look up its multi-primary role in its content. */
   readonly identity?: DatabaseIdentity | undefined;
-  /** The multi-primary role. Default: the one that the content has. */
+  /** The role in multi-primary or partial replication: hub, member, publication or collection. Default: the one that the content has. */
   readonly multi?: MultiPart | undefined;
-  /** Returns the known replicas. A statement that one of them could not apply is refused. */
+  /** Returns the known replicas, which are the readers of the log. A statement that one of them could not apply is refused. */
   readonly readers?: (() => readonly ReplicaCapabilities[]) | undefined;
   /** Maximum size of the changes of one client transaction, in bytes. Default 64 MiB. */
   readonly maxTransactionBytes?: number | undefined;
@@ -31,9 +32,12 @@ export interface PrimaryOptions {
   readonly writerMemoryBytes?: number | undefined;
   /** Called when a statement fails because of `writerMemoryBytes`. */
   readonly onTooLarge?: (() => void) | undefined;
-  /** Called when the audit refuses a transaction whose changes were not all captured. */
+  /** Called when a transaction is refused because fewer rows were captured than SQLite has changed. */
   readonly onShortfall?: ((error: QuorateError) => void) | undefined;
-  /** Switches `ReplayCheck` on or off. Default: on if the environment has `QUORATE_REPLAY_REPORTS`. */
+  /**
+   * Switches on or off the check that replays each record on a copy in memory. Default: on if the environment has
+   * `QUORATE_REPLAY_REPORTS`.
+   */
   readonly replay?: { readonly onDifference: (difference: QuorateError) => void } | false | undefined;
   /** Maximum size of the rows of one result, in bytes. Default: no limit. */
   readonly maxResultBytes?: number | undefined;
@@ -46,7 +50,7 @@ export interface PrimaryOptions {
 }
 
 export const defaultMaxTransactionBytes = 64 * 1024 * 1024;
-/** Small machines have a smaller heap, but values may be large there, too. */
+/** At least 32 MiB, because small machines have a smaller heap, but values may be large there, too. */
 export const defaultMaxHeldBytes = Math.max(32 * 1024 * 1024, getHeapStatistics().heap_size_limit / 16);
 export const defaultMaxCachedStatements = 500;
 export const defaultBusyTimeoutMs = 5000;

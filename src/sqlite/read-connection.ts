@@ -1,3 +1,7 @@
+/**
+ * A read-only connection for clients' queries. It hides Quorate's internal tables, and shows a replica's *suspended* triggers as if they
+ * were in the schema: a replica keeps them in an internal table, so that they do not fire.
+ */
 import { type DatabaseSync, type StatementSync, constants as sqlite } from 'node:sqlite';
 import { type Row, type RowOptions, rowObject, rowsOf } from '../api/interface.ts';
 import { QuorateError } from '../errors/interface.ts';
@@ -70,8 +74,8 @@ export interface ReadOptions {
 
 /** The functions that a statement calls and the tables that it changes. */
 interface StatementUsage {
-  readonly called: Set<string>;
-  readonly written: Set<string>;
+  readonly calledFunctionNames: Set<string>;
+  readonly writtenTables: Set<string>;
 }
 
 /** Reads a database on its own read-only connection; each query sees one consistent snapshot. */
@@ -80,41 +84,44 @@ export class ReadConnection implements Disposable {
   readonly #statements: StatementCache<PreparedStatement>;
   readonly #begin: StatementSync;
   readonly #rollback: StatementSync;
-  readonly #state: StateTable;
+  readonly #stateTable: StateTable;
   readonly #settings: ConnectionSettings | undefined;
-  readonly #makeshift: FallbackAccess | undefined;
+  /** Present if the file was opened in a special mode, because SQLite cannot write next to it. */
+  readonly #fallbackAccess: FallbackAccess | undefined;
   #readSchemaVersion: StatementSync | undefined;
   #refusal: QuorateError | undefined;
-  #preparing = false;
+  #isPreparing = false;
   /** What `changes()`, `total_changes()` and `last_insert_rowid()` return for the client of the running query. */
   readonly #counters = { current: initialCounters };
   /** Filled by the authorizer while `#usageOf` prepares a statement. */
   #usage: StatementUsage | undefined;
 
-  private constructor(db: DatabaseSync, options: ReadOptions, makeshift: FallbackAccess | undefined) {
+  private constructor(db: DatabaseSync, options: ReadOptions, fallbackAccess: FallbackAccess | undefined) {
     this.#db = db;
-    this.#makeshift = makeshift;
+    this.#fallbackAccess = fallbackAccess;
     this.#statements = new StatementCache(options.maxCachedStatements ?? defaultMaxCachedStatements);
-    this.#state = new StateTable(db);
+    this.#stateTable = new StateTable(db);
     this.#begin = db.prepare('BEGIN');
     this.#rollback = db.prepare('ROLLBACK');
     this.#settings = options.settings;
-    this.define(functionsOf(this.#counters));
-    db.setAuthorizer((code, first, second, _schema, inside) => this.#authorize(code, first, second, inside));
+    this.define(createCounterFunctions(this.#counters));
+    db.setAuthorizer((code, first, second, _schema, triggerOrView) =>
+      this.#authorize(code, first, second, triggerOrView),
+    );
   }
 
   /** Opens an existing database. @throws QuorateError IO_ERROR if it does not exist */
   static open(path: string, options: ReadOptions = {}): ReadConnection {
     const timeout = options.busyTimeoutMs ?? defaultBusyTimeoutMs;
     const settings = { readOnly: true, defensive: true, timeout, ...valueLimit(options.maxValueBytes) };
-    const open = (location: string, makeshift?: FallbackAccess) =>
-      opened(openDatabaseFile(location, settings), (db) => new ReadConnection(db, options, makeshift));
+    const open = (location: string, fallbackAccess?: FallbackAccess) =>
+      opened(openDatabaseFile(location, settings), (db) => new ReadConnection(db, options, fallbackAccess));
     return withMappedErrors(() => openReadable(path, open));
   }
 
   /** Whether the disk is full or read-only, so that this connection must be closed after use. */
   get isSingleUse(): boolean {
-    return this.#makeshift !== undefined;
+    return this.#fallbackAccess !== undefined;
   }
 
   /**
@@ -125,11 +132,11 @@ export class ReadConnection implements Disposable {
   query({ sql, parameters, exactNumbers, counters }: Statement, options: QueryOptions = {}): StatementResult {
     this.#counters.current = counters ?? initialCounters;
     return withMappedErrors(() => {
-      const prepared = this.#cachedOrPrepared(sql);
+      const prepared = this.#getOrPrepare(sql);
       prepared.readsBigInts = options.bigint === true;
-      const bound = bindParameters(prepared.parameters, parameters, exactNumbers);
+      const bound = bindParameters(prepared.parameters, parameters, { exactNumbers });
       const rows = collectRows(prepared.statement, bound, options);
-      this.#makeshift?.check();
+      this.#fallbackAccess?.check();
       const { columns, columnTypes } = prepared.description;
       return { columns, columnTypes, rows, changes: 0, lastInsertRowid: 0n };
     });
@@ -164,8 +171,8 @@ export class ReadConnection implements Disposable {
 
   /** Makes functions of the program available to queries. */
   define(functions: Iterable<ProgramFunction>): void {
-    for (const defined of functions) {
-      defined.register(this.#db);
+    for (const programFunction of functions) {
+      programFunction.register(this.#db);
     }
   }
 
@@ -178,18 +185,21 @@ export class ReadConnection implements Disposable {
       // SQLite changes its schema table with statements of its own, which always call its own functions.
       return runsOnlyOnPrimary(sql) ? new Set() : calledFunctions(sql);
     }
-    const { called, written } = this.#usageOf(sql);
+    const { calledFunctionNames: called, writtenTables: written } = this.#usageOf(sql);
     return new Set([...called, ...withMappedErrors(() => calledBySuspendedTriggers(this.#db, written))]);
   }
 
   #usageOf(sql: string): StatementUsage {
-    const uses = { called: new Set<string>(), written: new Set<string>() };
-    this.#usage = uses;
+    const usage = { calledFunctionNames: new Set<string>(), writtenTables: new Set<string>() };
+    this.#usage = usage;
     try {
       closeStatement(this.prepare(sql).statement);
-      return uses;
+      return usage;
     } catch {
-      return { called: new Set(calledFunctions(sql)), written: new Set(classify(sql) === 'read' ? [] : namesIn(sql)) };
+      return {
+        calledFunctionNames: new Set(calledFunctions(sql)),
+        writtenTables: new Set(classify(sql) === 'read' ? [] : namesIn(sql)),
+      };
     } finally {
       this.#usage = undefined;
     }
@@ -209,7 +219,7 @@ export class ReadConnection implements Disposable {
 
   /** The position that this connection sees. Unlike `readPosition`, it omits the hash, which makes it faster. */
   visiblePosition(): Position {
-    return withMappedErrors(() => this.#state.position());
+    return withMappedErrors(() => this.#stateTable.position());
   }
 
   /** A number that each change of the schema replaces. */
@@ -223,11 +233,11 @@ export class ReadConnection implements Disposable {
   /** The fast path of the library: all rows in the requested format, without limits. */
   all(sql: string, parameters?: SqlParameters, options?: RowOptions): Row[] {
     try {
-      const prepared = this.#cachedOrPrepared(sql);
+      const prepared = this.#getOrPrepare(sql);
       prepared.readsBigInts = options?.readBigInts === true;
       const bound = bindParameters(prepared.parameters, parameters);
       const rows = prepared.statement.all(...(bound as SqlValue[])) as unknown as SqlValue[][];
-      this.#makeshift?.check();
+      this.#fallbackAccess?.check();
       return rowsOf({ columns: prepared.description.columns, rows }, options?.returnArrays);
     } catch (error) {
       throw mapSqliteError(error);
@@ -237,12 +247,12 @@ export class ReadConnection implements Disposable {
   /** Like `all`, but only the first row, or undefined. */
   get(sql: string, parameters?: SqlParameters, options?: RowOptions): Row | undefined {
     try {
-      const prepared = this.#cachedOrPrepared(sql);
+      const prepared = this.#getOrPrepare(sql);
       prepared.readsBigInts = options?.readBigInts === true;
       const bound = bindParameters(prepared.parameters, parameters);
       const values = prepared.statement.get(...(bound as SqlValue[])) as unknown as SqlValue[] | undefined;
-      this.#makeshift?.check();
-      return values && formatRow(prepared, values, options);
+      this.#fallbackAccess?.check();
+      return values && toRequestedRowFormat(prepared, values, options);
     } catch (error) {
       throw mapSqliteError(error);
     }
@@ -259,7 +269,7 @@ export class ReadConnection implements Disposable {
       prepared.readsBigInts = options?.readBigInts === true;
       const bound = bindParameters(prepared.parameters, parameters);
       for (const values of stepped(prepared.statement, bound as SqlValue[])) {
-        yield formatRow(prepared, values as readonly SqlValue[], options);
+        yield toRequestedRowFormat(prepared, values as readonly SqlValue[], options);
       }
     } catch (error) {
       throw mapSqliteError(error);
@@ -293,12 +303,12 @@ export class ReadConnection implements Disposable {
 
   /** The position in the log that the content corresponds to. */
   readPosition(): AppliedPosition {
-    return withMappedErrors(() => this.#state.read());
+    return withMappedErrors(() => this.#stateTable.read());
   }
 
   /** First transaction of each term, oldest first. */
   termStarts(): readonly TermStart[] {
-    return withMappedErrors(() => this.#state.termStarts());
+    return withMappedErrors(() => this.#stateTable.termStarts());
   }
 
   close(): void {
@@ -309,7 +319,7 @@ export class ReadConnection implements Disposable {
     this.close();
   }
 
-  #cachedOrPrepared(sql: string): PreparedStatement {
+  #getOrPrepare(sql: string): PreparedStatement {
     let prepared = this.#statements.get(sql);
     if (prepared === undefined) {
       prepared = this.#prepareRead(sql);
@@ -332,22 +342,22 @@ export class ReadConnection implements Disposable {
 
   #prepareUncached(text: string, kind: StatementKind): PreparedStatement {
     const sql = kind === 'pragma' ? this.#rewritePragma(text) : withVisibleSchema(text, { suspendedTriggers: true });
-    const accepted = withLimitAsSubquery(this.#db, sql, () => this.#state.read());
-    const statement = prepareWholeText(this.#db, accepted, (query) => this.#prepareAuthorized(query));
+    const supportedSql = withLimitAsSubquery(this.#db, sql, () => this.#stateTable.read());
+    const statement = prepareWholeText(this.#db, supportedSql, (query) => this.#prepareAuthorized(query));
     return new PreparedStatement(statement, sql);
   }
 
   #prepareAuthorized(sql: string): StatementSync {
     // SQLite prepares statements with the last schema that it read, and detects a newer one only when a statement runs.
-    this.#state.read();
+    this.#stateTable.read();
     this.#refusal = undefined;
-    this.#preparing = true;
+    this.#isPreparing = true;
     try {
       return this.#db.prepare(sql);
     } catch (error) {
       throw this.#refusal ?? error;
     } finally {
-      this.#preparing = false;
+      this.#isPreparing = false;
     }
   }
 
@@ -366,17 +376,17 @@ export class ReadConnection implements Disposable {
    * SQLite's authorizer callback. It refuses internal names, and pragmas that would take effect while SQLite prepares them. Other writes
    * are detected by their first keyword.
    */
-  #authorize(code: number, first: string | null, second: string | null, inside: string | null): number {
-    if (revealsPath(code, first, second, this.#preparing)) {
+  #authorize(code: number, first: string | null, second: string | null, triggerOrView: string | null): number {
+    if (revealsPath(code, first, second, { isClientStatement: this.#isPreparing })) {
       return sqlite.SQLITE_IGNORE;
     }
-    if (!this.#preparing || (first === suspendedTriggersTable && isSchemaTable(inside))) {
+    if (!this.#isPreparing || (first === suspendedTriggersTable && isSchemaTable(triggerOrView))) {
       return sqlite.SQLITE_OK;
     }
     if (code === sqlite.SQLITE_FUNCTION) {
-      this.#usage?.called.add(foldCase(second as string));
+      this.#usage?.calledFunctionNames.add(foldCase(second as string));
     } else if (code === sqlite.SQLITE_INSERT || code === sqlite.SQLITE_UPDATE || code === sqlite.SQLITE_DELETE) {
-      this.#usage?.written.add(first as string);
+      this.#usage?.writtenTables.add(first as string);
     }
     if (code !== sqlite.SQLITE_PRAGMA) {
       this.#refusal ??= readRefusal(code, first, second);
@@ -393,7 +403,7 @@ export class ReadConnection implements Disposable {
 }
 
 /** The functions must not refer to their connection, or the garbage collector could never free it. */
-function functionsOf(counters: { readonly current: ConnectionCounters }): ProgramFunction[] {
+function createCounterFunctions(counters: { readonly current: ConnectionCounters }): ProgramFunction[] {
   return counterFunctions(() => counters.current);
 }
 
@@ -403,7 +413,7 @@ function readOnlyRefusal(what = 'the statement writes'): QuorateError {
   });
 }
 
-function formatRow(
+function toRequestedRowFormat(
   { description }: PreparedStatement,
   values: readonly SqlValue[],
   options: RowOptions | undefined,
@@ -435,9 +445,9 @@ type Instruction = readonly [address: number, name: string, first: number, secon
  * (https://sqlite.org/opcode.html). Unknown instructions, such as calls of functions, count as long.
  */
 function isKeyLookup(db: DatabaseSync, sql: string): boolean {
-  const explained = db.prepare(`EXPLAIN ${sql}`);
-  explained.setReturnArrays(true);
-  const program = explained.all() as unknown as readonly Instruction[];
+  const explainStatement = db.prepare(`EXPLAIN ${sql}`);
+  explainStatement.setReturnArrays(true);
+  const program = explainStatement.all() as unknown as readonly Instruction[];
   return program.length <= maxInstructions && program.every((instruction) => runsOnce(instruction, program.length - 1));
 }
 
@@ -445,8 +455,8 @@ function isKeyLookup(db: DatabaseSync, sql: string): boolean {
  * Whether an instruction cannot be part of a loop. One backward jump is allowed: a program begins by jumping to its setup code at the end,
  * whose last instruction jumps back to address 1.
  */
-function runsOnce([address, name, , target]: Instruction, last: number): boolean {
-  const isReturn = address === last && name === 'Goto' && target === 1;
+function runsOnce([address, name, , target]: Instruction, lastAddress: number): boolean {
+  const isReturn = address === lastAddress && name === 'Goto' && target === 1;
   const isForward = target > address || (name === 'MustBeInt' && target === 0);
   return straightLineOpcodes.has(name) || (jumpOpcodes.has(name) && (isForward || isReturn));
 }

@@ -1,6 +1,6 @@
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { QuorateError } from '../errors/interface.ts';
-import { OperationApplier } from './apply/operation-applier.ts';
+import { OperationApplier, type UndoOptions } from './apply/operation-applier.ts';
 import type { Tolerate } from './apply/row-applier.ts';
 import type { RepairOutcome, WantedRow } from './apply/row-repair.ts';
 import { restoreTriggers, suspendTriggers } from './apply/suspended-triggers.ts';
@@ -11,8 +11,8 @@ import type { RecordDescriber } from './operations/readable-operations.ts';
 import { openForWriting, WritingConnection, withMappedErrors } from './writing-connection.ts';
 
 /**
- * The connection that applies captured transactions. Triggers are suspended and foreign keys off, because their effects on the
- * primary are part of the captured changes. All methods throw `QuorateError`s.
+ * The connection that applies the primary's log records to a replica. Triggers are *suspended* (moved from the schema to an internal
+ * table) and foreign keys are off, because the records already contain their effects. All methods throw `QuorateError`s.
  */
 export class ReplicaConnection extends WritingConnection {
   readonly #db: DatabaseSync;
@@ -22,7 +22,7 @@ export class ReplicaConnection extends WritingConnection {
   /**
    * The statement that checks whether a publication is still copying rows, cached for one schema. Other databases have no such statement.
    */
-  #copyingCache: { readonly schemaHash: bigint; readonly copying: StatementSync | undefined } | undefined;
+  #copyProgressCache: { readonly schemaHash: bigint; readonly query: StatementSync | undefined } | undefined;
 
   private constructor(db: DatabaseSync) {
     super(db);
@@ -49,22 +49,22 @@ export class ReplicaConnection extends WritingConnection {
     return this.#applier.schemaHash;
   }
 
-  /** Whether it is a copy of a publication, so that it has only a part of another database. */
+  /** Whether the replica is a copy of a publication, which has only chosen rows and columns of another database. */
   get isPartial(): boolean {
-    return this.#copying !== undefined;
+    return this.#copyProgressQuery !== undefined;
   }
 
-  /** Whether it lacks rows of the publication, which was still copying them at this position. */
+  /** Whether the replica lacks rows, because its publication was still copying them from its source at this position. */
   get isIncomplete(): boolean {
-    return withMappedErrors(() => this.#copying?.get()) !== undefined;
+    return withMappedErrors(() => this.#copyProgressQuery?.get()) !== undefined;
   }
 
-  get #copying(): StatementSync | undefined {
+  get #copyProgressQuery(): StatementSync | undefined {
     const { schemaHash } = this;
-    if (this.#copyingCache?.schemaHash !== schemaHash) {
-      this.#copyingCache = { schemaHash, copying: withMappedErrors(() => copyingStatement(this.#db)) };
+    if (this.#copyProgressCache?.schemaHash !== schemaHash) {
+      this.#copyProgressCache = { schemaHash, query: withMappedErrors(() => copyingStatement(this.#db)) };
     }
-    return this.#copyingCache.copying;
+    return this.#copyProgressCache.query;
   }
 
   begin(): void {
@@ -89,12 +89,12 @@ export class ReplicaConnection extends WritingConnection {
    * Applies the operations of one record inside the open transaction. After an error, roll back the transaction.
    *
    * @param schemaHash hash of the primary's schema after the record
-   * @param tolerate called for each row that differs from the primary's and is overwritten
+   * @param onDivergedRow called for each row that differs from the primary's and is overwritten
    * @throws QuorateError DIVERGED when a row differs from the primary's; SCHEMA_MISMATCH when a table or the resulting schema
    * does; PROTOCOL_ERROR for malformed operations
    */
-  apply(operations: Uint8Array, schemaHash: bigint, tolerate?: Tolerate): void {
-    withMappedErrors(() => this.#applier.apply(operations, tolerate));
+  apply(operations: Uint8Array, schemaHash: bigint, onDivergedRow?: Tolerate): void {
+    withMappedErrors(() => this.#applier.apply(operations, onDivergedRow));
     if (this.#applier.schemaHash !== schemaHash) {
       throw new QuorateError('SCHEMA_MISMATCH', "the schema differs from the primary's", {
         hint: 'The schema of this replica was changed locally. Copy the database from its upstream again: quorate database rejoin DATABASE',
@@ -105,17 +105,16 @@ export class ReplicaConnection extends WritingConnection {
   /**
    * Undoes the operations of the last applied record inside the open transaction. After an error, roll back the transaction.
    *
-   * @param rowsOnly leaves AUTOINCREMENT values and pragmas as they are
    * @throws QuorateError SNAPSHOT_REQUIRED when the record lacks the earlier values; DIVERGED when a row has changed since the
    * record
    */
-  undo(operations: Uint8Array, rowsOnly = false): void {
-    withMappedErrors(() => this.#applier.undo(operations, rowsOnly));
+  undo(operations: Uint8Array, options: UndoOptions = {}): void {
+    withMappedErrors(() => this.#applier.undo(operations, options));
   }
 
-  /** Overwrites rows inside the open transaction, without logging. @throws QuorateError SCHEMA_MISMATCH … */
-  repair(table: string, wanted: readonly WantedRow[]): RepairOutcome {
-    return withMappedErrors(() => this.#applier.repair(table, wanted));
+  /** Overwrites rows inside the open transaction, without logging. @throws QuorateError SCHEMA_MISMATCH, or an error of SQLite */
+  repair(table: string, corrections: readonly WantedRow[]): RepairOutcome {
+    return withMappedErrors(() => this.#applier.repair(table, corrections));
   }
 
   /** Describes records for display. @param schemaHash the schema hash of the record before the first described one, if there is one */

@@ -148,7 +148,7 @@ test('a savepoint that a transaction has left open is unknown to the next one of
   pair.run('CREATE TABLE t (a)');
   const { primary } = pair;
   primary.begin();
-  primary.beginClient(undefined, true);
+  primary.beginClient({ mayUndoBatch: true });
   primary.run({ sql: 'SAVEPOINT open' });
   primary.run({ sql: 'INSERT INTO t VALUES (1)' });
   pair.apply(primary.endClient());

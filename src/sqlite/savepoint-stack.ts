@@ -1,10 +1,13 @@
 /**
  * The one owner of transactions and rollbacks on a primary's connection.
  *
+ * To *capture* a change is to record it for the log, which TEMP triggers do.
+ *
  * Several objects mirror SQLite's open transaction: the catalogue knows its schema, `TriggerInstaller` its capture triggers, the
  * statement cache relies on both, and the capture buffer holds its changes. If each caller that rolls back restored what it believes to
  * have changed, one forgotten mirror would be enough to lose rows: a statement that trusts a rolled-back trigger writes without being
- * captured. So every savepoint stores the state of all mirrors, and every rollback restores all of them (invariants I4 and I8).
+ * captured. So every savepoint stores the state of all mirrors, and every rollback restores all of them. The log then has exactly what
+ * SQLite has stored (invariant I4), and a failed statement leaves no trace (I8).
  */
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { assertInvariant, QuorateError } from '../errors/interface.ts';
@@ -45,7 +48,7 @@ export class SavepointStack {
   readonly #savepoints: Savepoint[] = [];
   readonly #begin: StatementSync;
   readonly #commit: StatementSync;
-  readonly #prepared: Record<'SAVEPOINT' | 'RELEASE' | 'ROLLBACK TO', StatementSync[]> = {
+  readonly #preparedCommands: Record<'SAVEPOINT' | 'RELEASE' | 'ROLLBACK TO', StatementSync[]> = {
     SAVEPOINT: [],
     RELEASE: [],
     'ROLLBACK TO': [],
@@ -61,8 +64,8 @@ export class SavepointStack {
   /** Begins the transaction and takes the write lock. */
   begin(): void {
     this.#begin.run();
-    this.#restoreStart();
-    this.#savepoints.push({ depth: 0, name: undefined, state: this.#state() });
+    this.#restoreMirrorsToStart();
+    this.#savepoints.push({ depth: 0, name: undefined, state: this.#readMirroredState() });
   }
 
   commit(): void {
@@ -75,15 +78,15 @@ export class SavepointStack {
     if (this.#db.isTransaction) {
       this.#db.exec('ROLLBACK');
     }
-    this.#restoreStart();
+    this.#restoreMirrorsToStart();
   }
 
   /** Restores the mirrors to the start of the transaction. Does nothing if it has committed, or if they are already restored. */
-  #restoreStart(): void {
+  #restoreMirrorsToStart(): void {
     const [start] = this.#savepoints;
     this.#savepoints.length = 0;
     if (start !== undefined) {
-      this.#restore(start.state);
+      this.#restoreMirrors(start.state);
     }
   }
 
@@ -92,7 +95,7 @@ export class SavepointStack {
     if (!this.#db.isTransaction) {
       throw new QuorateError('TRANSACTION_CLOSED', 'SQLite has rolled back the whole transaction');
     }
-    const savepoint = { depth: this.#savepoints.length, name, state: this.#state() };
+    const savepoint = { depth: this.#savepoints.length, name, state: this.#readMirroredState() };
     this.#execute('SAVEPOINT', savepoint);
     this.#savepoints.push(savepoint);
     return savepoint;
@@ -136,7 +139,7 @@ export class SavepointStack {
       throw error;
     }
     this.#savepoints.length = savepoint.depth + 1;
-    this.#restore(savepoint.state);
+    this.#restoreMirrors(savepoint.state);
   }
 
   /** Undoes the changes since a savepoint and removes it, unless SQLite has already rolled back the whole transaction. */
@@ -164,21 +167,21 @@ export class SavepointStack {
 
   /** Runs a single statement that SQLite itself undoes completely if it fails, so that it needs no savepoint. */
   statement<Result>(action: () => Result): Result {
-    const state = this.#state();
+    const state = this.#readMirroredState();
     try {
       return action();
     } catch (error) {
-      this.#restore(state);
+      this.#restoreMirrors(state);
       throw error;
     }
   }
 
-  #state(): MirroredState {
+  #readMirroredState(): MirroredState {
     const { catalogue, capture } = this.#mirrors;
     return { schema: catalogue.current, triggerVersion: capture.triggers.version, capture: capture.state() };
   }
 
-  #restore(state: MirroredState): void {
+  #restoreMirrors(state: MirroredState): void {
     const { catalogue, capture, statements } = this.#mirrors;
     capture.restore(state.capture);
     if (catalogue.current !== state.schema || capture.triggers.version !== state.triggerVersion) {
@@ -197,7 +200,7 @@ export class SavepointStack {
     if (depth > maxPreparedDepth) {
       return this.#db.exec(`${command} _quorate_${depth}`);
     }
-    const prepared = this.#prepared[command];
+    const prepared = this.#preparedCommands[command];
     prepared[depth] ??= this.#db.prepare(`${command} _quorate_${depth}`);
     prepared[depth].run();
   }

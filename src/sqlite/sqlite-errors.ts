@@ -25,7 +25,7 @@ const constraintNames: Readonly<Record<number, string>> = {
 };
 
 /** Quorate's error codes by SQLite's primary result code. All others become SQL_ERROR. */
-const codes: Readonly<Record<number, ErrorCode>> = {
+const errorCodesByResultCode: Readonly<Record<number, ErrorCode>> = {
   5: 'DATABASE_LOCKED',
   6: 'DATABASE_LOCKED',
   7: 'QUERY_TOO_LARGE',
@@ -40,15 +40,15 @@ const codes: Readonly<Record<number, ErrorCode>> = {
 };
 
 /** SQLITE_IOERR_SHMSIZE: there was no disk space for the file with the shared memory of the connections. */
-const noRoomForSharedMemory = 4874;
+const sqliteIoerrShmsize = 4874;
 
 /** SQLITE_LOCKED_VTAB: a statement writes to an R-Tree while it reads it. Unlike other locks, waiting does not help. */
-const lockedByItself = 518;
+const sqliteLockedVtab = 518;
 
 /** Error codes by extended result code, where the primary result code would give a misleading one. */
-const extendedCodes: Readonly<Record<number, ErrorCode>> = {
-  [noRoomForSharedMemory]: 'DISK_FULL',
-  [lockedByItself]: 'SQL_ERROR',
+const errorCodesByExtendedCode: Readonly<Record<number, ErrorCode>> = {
+  [sqliteIoerrShmsize]: 'DISK_FULL',
+  [sqliteLockedVtab]: 'SQL_ERROR',
 };
 
 const hints: Partial<Record<ErrorCode, string>> = {
@@ -93,24 +93,24 @@ export function resultCodeOf(error: unknown): number | undefined {
 }
 
 /** SQLITE_ERROR and SQLITE_TOOBIG, https://www.sqlite.org/rescode.html */
-const valueErrors: ReadonlySet<number | undefined> = new Set([1, 18]);
+const valueErrorCodes: ReadonlySet<number | undefined> = new Set([1, 18]);
 
 /** Whether an expression has failed because of the values of a row. Other errors, such as a failing disk, say nothing about the row. */
 export function isValueError(error: unknown): boolean {
-  return valueErrors.has(resultCodeOf(error));
+  return valueErrorCodes.has(resultCodeOf(error));
 }
 
 /** https://www.sqlite.org/rescode.html#cantopen */
-const cannotOpen = 14;
+const sqliteCantOpen = 14;
 
 /** Whether SQLite could not create the shared-memory file for WAL mode; then reads need a special mode. */
 export function lacksSharedMemory(error: unknown): boolean {
-  return isCannotOpen(error) || (isSqliteError(error) && error.errcode === noRoomForSharedMemory);
+  return isCannotOpen(error) || (isSqliteError(error) && error.errcode === sqliteIoerrShmsize);
 }
 
 /** Whether a file could not be opened: it does not exist, or its WAL is just being created or removed. */
 export function isCannotOpen(error: unknown): boolean {
-  return resultCodeOf(error) === cannotOpen;
+  return resultCodeOf(error) === sqliteCantOpen;
 }
 
 /** Converts errors of node:sqlite to `QuorateError`s; a `QuorateError` is returned unchanged. */
@@ -126,12 +126,16 @@ export function mapSqliteError(error: unknown): QuorateError {
 
 /** Whether an error, of SQLite or converted, means that there was no room on the disk. */
 export function isDiskFull(error: unknown): boolean {
-  const code = isSqliteError(error) ? codes[error.errcode & 0xff] : isQuorateError(error) ? error.code : undefined;
+  const code = isSqliteError(error)
+    ? errorCodesByResultCode[error.errcode & 0xff]
+    : isQuorateError(error)
+      ? error.code
+      : undefined;
   return code === 'DISK_FULL';
 }
 
 function fromResultCode(error: SqliteError): QuorateError {
-  const code = extendedCodes[error.errcode] ?? codes[error.errcode & 0xff] ?? 'SQL_ERROR';
+  const code = errorCodesByExtendedCode[error.errcode] ?? errorCodesByResultCode[error.errcode & 0xff] ?? 'SQL_ERROR';
   const sqliteCode = constraintNames[error.errcode] ?? error.errstr;
   return new QuorateError(code, error.message, {
     cause: error,
@@ -141,7 +145,7 @@ function fromResultCode(error: SqliteError): QuorateError {
 }
 
 function hintFor(code: ErrorCode, error: SqliteError): string | undefined {
-  if (error.errcode === lockedByItself) {
+  if (error.errcode === sqliteLockedVtab) {
     return 'The statement or one of its triggers writes to an R-Tree that it reads. Read the rows with a statement of their own.';
   }
   return (code === 'DATABASE_CORRUPT' ? newerSqliteHint(error) : undefined) ?? hints[code];
@@ -164,8 +168,9 @@ function fromNodeError(error: unknown): QuorateError {
       hint: 'Pass { readBigInts: true } to get integers as bigint.',
     });
   }
-  const invalid = code === 'ERR_INVALID_STATE' || code === 'ERR_INVALID_ARG_TYPE' || code === 'ERR_INVALID_ARG_VALUE';
-  return new QuorateError(invalid ? 'INVALID_ARGUMENT' : 'INTERNAL', message, { cause: error });
+  const isInvalidArgument =
+    code === 'ERR_INVALID_STATE' || code === 'ERR_INVALID_ARG_TYPE' || code === 'ERR_INVALID_ARG_VALUE';
+  return new QuorateError(isInvalidArgument ? 'INVALID_ARGUMENT' : 'INTERNAL', message, { cause: error });
 }
 
 /**

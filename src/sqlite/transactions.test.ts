@@ -49,7 +49,7 @@ test('the first client of a group, which has no savepoint, is captured like othe
   const { primary } = pair;
   const insert = (first: number) => {
     primary.begin();
-    primary.beginClient(undefined, true);
+    primary.beginClient({ mayUndoBatch: true });
     for (const a of [first, 1]) {
       primary.run({ sql: 'INSERT INTO t VALUES (?)', parameters: [a] });
     }

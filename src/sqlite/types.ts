@@ -1,6 +1,10 @@
+/** The types that the `sqlite` layer shares with its users: statements, their results, and transactions as they go into the log. */
 import type { SqlParameters, SqlValue } from '../api/interface.ts';
 
 export type { SqlParameters, SqlValue };
+
+/** The JavaScript type of the integers in a result. */
+export type IntegerType = 'bigint' | 'number';
 
 export interface Statement {
   /** Exactly one SQL statement; a trailing semicolon and comments are allowed. */
@@ -58,11 +62,11 @@ export interface CapturedTransaction {
   readonly schemaHash: bigint;
 }
 
-/** The position in the log that the content of a database corresponds to (invariant I4). */
+/** The last log record that a database contains. Its content is exactly the result of the log up to this record (invariant I4). */
 export interface AppliedPosition {
   readonly txId: number;
   readonly term: number;
-  /** Chain hash of that record, 32 bytes. */
+  /** The hash of that record, which also covers all records before it; 32 bytes. */
   readonly hash: Uint8Array;
 }
 

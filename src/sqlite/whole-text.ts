@@ -8,19 +8,19 @@ import { firstKeyword, outerTokens, tokenize } from './sql/tokenizer.ts';
 import { closeStatement, endQuietly } from './statements/sqlite-statement.ts';
 import type { SqlValue } from './types.ts';
 
-let isCut: boolean | undefined;
+let isTextTruncated: boolean | undefined;
 
 /** Whether node:sqlite returns text only up to its first NUL, as it does before Node.js 24.16 and 26.1. */
 export function cutsTextAtNul(): boolean {
-  if (isCut === undefined) {
+  if (isTextTruncated === undefined) {
     using db = new DatabaseSync(':memory:');
-    isCut = db.prepare("SELECT 'a' || char(0) || 'b' AS text").get()?.text === 'a';
+    isTextTruncated = db.prepare("SELECT 'a' || char(0) || 'b' AS text").get()?.text === 'a';
   }
-  return isCut;
+  return isTextTruncated;
 }
 
 /**
- * Prepares a statement whose rows have whole texts on every version of Node.js. Only queries can be read whole.
+ * Prepares a statement whose texts are not truncated at a NUL on any version of Node.js. That only works for queries, not for RETURNING.
  * @param prepare prepares SQL with the current schema
  */
 export function prepareWholeText(
@@ -64,17 +64,17 @@ function asSubquery(sql: string, columnCount: number): string {
   return isCompound ? sql.slice(0, start) + empty + sql.slice(start, end) : sql.slice(0, end);
 }
 
-function unescaped(row: unknown): SqlValue[] {
+function unescapeRow(row: unknown): SqlValue[] {
   return (row as SqlValue[]).map((value) =>
     typeof value === 'string' && value.startsWith(escapeMark) ? JSON.parse(value.slice(escapeMark.length)) : value,
   );
 }
 
-interface Prepared {
+interface PreparedQueries {
   readonly schemaVersion: unknown;
   /** The query as it was written, which has the names and types of the columns. */
   readonly original: StatementSync;
-  readonly escaping: StatementSync;
+  readonly escapingQuery: StatementSync;
 }
 
 /** The part of `StatementSync` that `PreparedStatement` and its users call. Rows are always arrays. */
@@ -82,17 +82,17 @@ class WholeTextQuery {
   readonly #sql: string;
   readonly #prepare: (sql: string) => StatementSync;
   readonly #readSchemaVersion: StatementSync;
-  #prepared: Prepared;
+  #prepared: PreparedQueries;
   #readsBigInts = false;
 
   constructor(db: DatabaseSync, sql: string, prepare: (sql: string) => StatementSync) {
     this.#sql = sql;
     this.#prepare = prepare;
     this.#readSchemaVersion = db.prepare('PRAGMA main.schema_version');
-    this.#prepared = this.#prepareBoth(this.#readSchemaVersion.get()?.schema_version);
+    this.#prepared = this.#prepareQueries(this.#readSchemaVersion.get()?.schema_version);
   }
 
-  #prepareBoth(schemaVersion: unknown): Prepared {
+  #prepareQueries(schemaVersion: unknown): PreparedQueries {
     const original = this.#prepare(this.#sql);
     let escaping = original;
     try {
@@ -101,49 +101,49 @@ class WholeTextQuery {
       // The statement is a write that begins with WITH, or it is at a limit of SQLite.
     }
     escaping.setReturnArrays(true);
-    return { schemaVersion, original, escaping };
+    return { schemaVersion, original, escapingQuery: escaping };
   }
 
   /**
    * Starts the query. Its columns depend on the schema, so the version of the schema is read first, by a statement that stays open
    * to keep the same snapshot.
    */
-  #start<Result>(start: (statement: StatementSync) => Result): Result {
+  #startQuery<Result>(start: (statement: StatementSync) => Result): Result {
     const versions = this.#readSchemaVersion.iterate();
     try {
       const schemaVersion = versions.next().value?.schema_version;
       if (schemaVersion !== this.#prepared.schemaVersion) {
-        this.#prepared = this.#prepareBoth(schemaVersion);
+        this.#prepared = this.#prepareQueries(schemaVersion);
       }
-      this.#prepared.escaping.setReadBigInts(this.#readsBigInts);
-      return start(this.#prepared.escaping);
+      this.#prepared.escapingQuery.setReadBigInts(this.#readsBigInts);
+      return start(this.#prepared.escapingQuery);
     } finally {
       versions.return?.();
     }
   }
 
   all(...values: SQLInputValue[]): SqlValue[][] {
-    return this.#start((statement) => statement.all(...values)).map(unescaped);
+    return this.#startQuery((statement) => statement.all(...values)).map(unescapeRow);
   }
 
   get(...values: SQLInputValue[]): SqlValue[] | undefined {
-    const row = this.#start((statement) => statement.get(...values));
-    return row && unescaped(row);
+    const row = this.#startQuery((statement) => statement.get(...values));
+    return row && unescapeRow(row);
   }
 
   run(...values: SQLInputValue[]): unknown {
-    return this.#start((statement) => statement.run(...values));
+    return this.#startQuery((statement) => statement.run(...values));
   }
 
   *iterate(...values: SQLInputValue[]): Generator<SqlValue[]> {
     let rows: ReturnType<StatementSync['iterate']> | undefined;
     try {
-      let next = this.#start((statement) => {
+      let next = this.#startQuery((statement) => {
         rows = statement.iterate(...values);
         return rows.next();
       });
       for (; rows !== undefined && !next.done; next = rows.next()) {
-        yield unescaped(next.value);
+        yield unescapeRow(next.value);
       }
     } finally {
       endQuietly(rows);
@@ -161,7 +161,7 @@ class WholeTextQuery {
   setReturnArrays(): void {}
 
   close(): void {
-    for (const statement of new Set([this.#readSchemaVersion, this.#prepared.original, this.#prepared.escaping])) {
+    for (const statement of new Set([this.#readSchemaVersion, this.#prepared.original, this.#prepared.escapingQuery])) {
       closeStatement(statement);
     }
   }

@@ -1,3 +1,7 @@
+/**
+ * Opens a database file for writing, and has what the connections of primaries and replicas share: the position in the log, and
+ * checkpoints.
+ */
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { assertInvariant } from '../errors/interface.ts';
 import type { TermStart } from '../position/interface.ts';
@@ -32,7 +36,7 @@ interface WritingOptions {
  * Number of pages in the WAL (4 KiB each) at which it is checkpointed. Most pages are rewritten often, so a longer WAL needs fewer
  * page writes: compared with 2000, a busy writer is up to 20 % faster.
  */
-const checkpointPages = 4000;
+const checkpointThresholdPages = 4000;
 
 /** Size to which a long WAL is truncated, in bytes. It grows while checkpoints are held back or a reader stays long. */
 const walSizeLimitBytes = 64 * 1024 * 1024;
@@ -52,7 +56,9 @@ export function openForWriting(path: string, { primary, busyTimeoutMs, maxValueB
     requireUtf8(db);
     // A replica does not repeat the primary's CHECK constraints.
     db.exec(`PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL; PRAGMA ignore_check_constraints = ${!primary}`);
-    db.exec(`PRAGMA journal_size_limit = ${walSizeLimitBytes}; PRAGMA wal_autocheckpoint = ${checkpointPages}`);
+    db.exec(
+      `PRAGMA journal_size_limit = ${walSizeLimitBytes}; PRAGMA wal_autocheckpoint = ${checkpointThresholdPages}`,
+    );
     db.exec('BEGIN IMMEDIATE');
     createInternalTables(db);
     dropRowidKeepers(db);
@@ -76,18 +82,18 @@ export function withMappedErrors<Result>(action: () => Result): Result {
 /** What the writing connections of a primary and of a replica have in common. */
 export abstract class WritingConnection implements Disposable {
   readonly #db: DatabaseSync;
-  readonly #state: StateTable;
-  readonly #logNeeds: LogNeedsReader;
-  readonly #walState: StatementSync;
-  readonly #contentSize: StatementSync;
+  readonly #stateTable: StateTable;
+  readonly #retentionNeeds: LogNeedsReader;
+  readonly #readWalState: StatementSync;
+  readonly #readContentSize: StatementSync;
 
   protected constructor(db: DatabaseSync) {
     this.#db = db;
-    this.#state = new StateTable(db);
-    this.#logNeeds = new LogNeedsReader(db);
-    this.#walState = db.prepare('PRAGMA wal_checkpoint(NOOP)');
-    this.#walState.setReturnArrays(true);
-    this.#contentSize = db.prepare(contentSizeSql);
+    this.#stateTable = new StateTable(db);
+    this.#retentionNeeds = new LogNeedsReader(db);
+    this.#readWalState = db.prepare('PRAGMA wal_checkpoint(NOOP)');
+    this.#readWalState.setReturnArrays(true);
+    this.#readContentSize = db.prepare(contentSizeSql);
   }
 
   /** Whether a transaction is open. On a primary, a client's RAISE(ROLLBACK) or OR ROLLBACK ends it, with all its clients. */
@@ -97,17 +103,17 @@ export abstract class WritingConnection implements Disposable {
 
   /** The position in the log that the content corresponds to. */
   readPosition(): AppliedPosition {
-    return withMappedErrors(() => this.#state.read());
+    return withMappedErrors(() => this.#stateTable.read());
   }
 
   /** What the content needs from the log with this database id. */
   logNeeds(databaseId: Uint8Array): LogNeeds {
-    return withMappedErrors(() => this.#logNeeds.read(databaseId));
+    return withMappedErrors(() => this.#retentionNeeds.read(databaseId));
   }
 
   /** First transaction of each term, oldest first. */
   termStarts(): readonly TermStart[] {
-    return withMappedErrors(() => this.#state.termStarts());
+    return withMappedErrors(() => this.#stateTable.termStarts());
   }
 
   /**
@@ -116,7 +122,7 @@ export abstract class WritingConnection implements Disposable {
    */
   writePosition(position: AppliedPosition): void {
     assertInvariant(this.#db.isTransaction, 'the position changes in the transaction that it belongs to');
-    withMappedErrors(() => this.#state.write(position));
+    withMappedErrors(() => this.#stateTable.write(position));
   }
 
   /** Size of the used pages, in bytes. */
@@ -145,13 +151,13 @@ export abstract class WritingConnection implements Disposable {
 
   /** Whether the WAL is long enough for a checkpoint. Call this outside a transaction. */
   get hasLongWal(): boolean {
-    const [, walPages] = withMappedErrors(() => this.#walState.get()) as unknown as readonly bigint[];
-    return Number(walPages) >= checkpointPages;
+    const [, walPages] = withMappedErrors(() => this.#readWalState.get()) as unknown as readonly bigint[];
+    return Number(walPages) >= checkpointThresholdPages;
   }
 
   /** Size of the database file after a checkpoint. Call this outside a transaction. */
   get sizeBytes(): number {
-    return Number(withMappedErrors(() => this.#contentSize.get())?.['bytes']);
+    return Number(withMappedErrors(() => this.#readContentSize.get())?.['bytes']);
   }
 
   close(): void {

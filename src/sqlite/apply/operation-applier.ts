@@ -1,4 +1,8 @@
-/** Applies log records to a replica's database, operation by operation, and computes the inverse operations that undo a record. */
+/**
+ * Applies log records to a replica's database, and computes the inverse that undoes a record. A record is a list of *operations*, such as
+ * row changes or a schema statement. The triggers of a replica are *suspended*: kept in an internal table instead of the schema, so that
+ * they do not fire.
+ */
 import type { DatabaseSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
 import { CaptureBuffer } from '../capture/capture-buffer.ts';
@@ -34,26 +38,32 @@ import { RowApplier, type Tolerate } from './row-applier.ts';
 import { type RepairOutcome, repairRows, type WantedRow } from './row-repair.ts';
 import { dropSuspendedTriggers, restoreTriggers, suspendTriggers } from './suspended-triggers.ts';
 
+export interface UndoOptions {
+  /** Leaves AUTOINCREMENT values and pragmas as they are, instead of refusing a record that changes them. Default false. */
+  readonly rowsOnly?: boolean | undefined;
+}
+
 /** Applies the operations of log records inside an open transaction. */
 export class OperationApplier {
   readonly #db: DatabaseSync;
   readonly #catalogue: TableCatalogue;
-  readonly #rows: RowApplier;
-  readonly #keys: IdempotencyKeys;
-  readonly #merges: MergePositions;
-  readonly #history: SchemaHistory;
+  readonly #rowApplier: RowApplier;
+  readonly #idempotencyKeys: IdempotencyKeys;
+  /** How far this database has merged the log of each other primary, in multi-primary replication. */
+  readonly #mergePositions: MergePositions;
+  readonly #schemaHistory: SchemaHistory;
   readonly #statements: LoggedStatements;
   /** Whether the suspended triggers are restored for a schema statement such as ALTER TABLE. `#finishSchemaChange` suspends them again. */
-  #schemaChanging = false;
-  #compactionDue = false;
+  #areTriggersRestored = false;
+  #isCompactionDue = false;
 
   constructor(db: DatabaseSync) {
     this.#db = db;
     this.#catalogue = new TableCatalogue(db);
-    this.#rows = new RowApplier(db, this.#catalogue);
-    this.#keys = new IdempotencyKeys(db);
-    this.#merges = new MergePositions(db);
-    this.#history = new SchemaHistory(db);
+    this.#rowApplier = new RowApplier(db, this.#catalogue);
+    this.#idempotencyKeys = new IdempotencyKeys(db);
+    this.#mergePositions = new MergePositions(db);
+    this.#schemaHistory = new SchemaHistory(db);
     this.#statements = new LoggedStatements(db);
   }
 
@@ -61,35 +71,37 @@ export class OperationApplier {
     return this.#catalogue.current.rows.hash;
   }
 
-  /** `tolerate`: see `RowApplier`. @throws QuorateError DIVERGED, SCHEMA_MISMATCH, PROTOCOL_ERROR, or an error of SQLite */
-  apply(operations: Uint8Array, tolerate?: Tolerate): void {
+  /**
+   * @param onDivergedRow called for each row that differs from the primary's and is overwritten; without it, such a row is a divergence
+   * @throws QuorateError DIVERGED, SCHEMA_MISMATCH, PROTOCOL_ERROR, or an error of SQLite
+   */
+  apply(operations: Uint8Array, onDivergedRow?: Tolerate): void {
     const schema = this.#catalogue.current;
     const reader = new ByteReader(operations);
     while (!reader.done) {
       const kind = reader.byte();
       const length = reader.varint();
-      const next = reader.offset + length;
-      if (next > operations.length) {
+      const operationEnd = reader.offset + length;
+      if (operationEnd > operations.length) {
         throw malformed('an operation ends too early');
       }
-      reader.end = next;
-      this.#applyOne(kind, reader, tolerate);
-      reader.offset = next;
+      reader.end = operationEnd;
+      this.#applyOperation(kind, reader, onDivergedRow);
+      reader.offset = operationEnd;
       reader.end = operations.length;
     }
     this.#finishSchemaChange();
     if (this.#catalogue.current !== schema) {
-      this.#history.add(schema, this.#catalogue.current, operations);
+      this.#schemaHistory.add(schema, this.#catalogue.current, operations);
     }
   }
 
   /**
    * Undoes the operations.
-   * @param rowsOnly leaves AUTOINCREMENT values and pragmas as they are
-   * @throws QuorateError SNAPSHOT_REQUIRED when the log lacks the information for it; DIVERGED …
+   * @throws QuorateError SNAPSHOT_REQUIRED when the log lacks the information for it; DIVERGED when a row has changed since
    */
-  undo(operations: Uint8Array, rowsOnly = false): void {
-    const inverse = inverseOperations(operations, rowsOnly);
+  undo(operations: Uint8Array, options: UndoOptions = {}): void {
+    const inverse = inverseOperations(operations, options);
     if (inverse === undefined) {
       throw new QuorateError('SNAPSHOT_REQUIRED', 'cannot undo a transaction from the log', {
         hint: 'It changed the schema, AUTOINCREMENT values or a pragma, or replaced rows. Copy the database from its upstream again: quorate database rejoin DATABASE',
@@ -98,39 +110,39 @@ export class OperationApplier {
     this.apply(inverse);
     for (const { kind, payload } of listOperations(operations)) {
       if (kind === operationKinds.key) {
-        this.#keys.remove(decodeKey(new ByteReader(payload)).key);
+        this.#idempotencyKeys.remove(decodeKey(new ByteReader(payload)).key);
       }
     }
   }
 
   /** Whether a record since the last call says that the primary has compacted its file. */
   consumeCompactionRequest(): boolean {
-    const due = this.#compactionDue;
-    this.#compactionDue = false;
+    const due = this.#isCompactionDue;
+    this.#isCompactionDue = false;
     return due;
   }
 
   /** Overwrites rows without logging. */
-  repair(table: string, wanted: readonly WantedRow[]): RepairOutcome {
-    return repairRows(this.#db, this.#catalogue, table, wanted);
+  repair(table: string, corrections: readonly WantedRow[]): RepairOutcome {
+    return repairRows(this.#db, this.#catalogue, table, corrections);
   }
 
   describer(schemaHash: bigint | undefined): RecordDescriber {
-    return new RecordDescriber(this.#history, this.#catalogue, schemaHash);
+    return new RecordDescriber(this.#schemaHistory, this.#catalogue, schemaHash);
   }
 
   /** Reads the schema again, after a rollback. */
   reset(): void {
-    this.#schemaChanging = false;
+    this.#areTriggersRestored = false;
     this.#catalogue.refresh();
-    this.#rows.evictStaleWriters();
+    this.#rowApplier.evictStaleWriters();
   }
 
-  #applyOne(kind: number, payload: ByteReader, tolerate: Tolerate | undefined): void {
+  #applyOperation(kind: number, payload: ByteReader, onDivergedRow: Tolerate | undefined): void {
     switch (kind) {
       case operationKinds.rows:
         this.#finishSchemaChange();
-        return this.#rows.apply(payload, tolerate);
+        return this.#rowApplier.apply(payload, onDivergedRow);
       case operationKinds.schema:
         return this.#changeSchema(payload.view(payload.end - payload.offset).toString());
       case operationKinds.sequences:
@@ -142,13 +154,13 @@ export class OperationApplier {
       case operationKinds.termStart:
         return;
       case operationKinds.marker:
-        this.#compactionDue ||= payload.view(markerIdBytes).equals(compactionMarker);
+        this.#isCompactionDue ||= payload.view(markerIdBytes).equals(compactionMarker);
         return;
       case operationKinds.key:
-        return this.#keys.add(decodeKey(payload));
+        return this.#idempotencyKeys.add(decodeKey(payload));
       case operationKinds.merge: {
         const { source, after } = decodeMerge(payload);
-        return this.#merges.set(source, after);
+        return this.#mergePositions.set(source, after);
       }
       default:
         throw malformed(`unknown operation kind ${kind}`);
@@ -161,7 +173,7 @@ export class OperationApplier {
    */
   #changeSchema(sql: string): void {
     if (sql === compactionSql) {
-      this.#compactionDue = true;
+      this.#isCompactionDue = true;
       return;
     }
     if (isStatisticsSql(sql)) {
@@ -172,11 +184,11 @@ export class OperationApplier {
       return this.#statements.run(sql);
     }
     const keyword = firstKeyword(sql);
-    if (this.#schemaChanging || (keyword !== 'CREATE' && keyword !== 'DROP')) {
-      if (!this.#schemaChanging) {
+    if (this.#areTriggersRestored || (keyword !== 'CREATE' && keyword !== 'DROP')) {
+      if (!this.#areTriggersRestored) {
         restoreTriggers(this.#db);
       }
-      this.#schemaChanging = true;
+      this.#areTriggersRestored = true;
       this.#runSchemaStatement(sql);
       return;
     }
@@ -190,7 +202,7 @@ export class OperationApplier {
       dropSuspendedTriggers(this.#db, dropped);
     }
     this.#catalogue.refresh(sql);
-    this.#rows.evictStaleWriters();
+    this.#rowApplier.evictStaleWriters();
   }
 
   #runSchemaStatement(sql: string): void {
@@ -207,7 +219,7 @@ export class OperationApplier {
   }
 
   #finishSchemaChange(): void {
-    if (this.#schemaChanging) {
+    if (this.#areTriggersRestored) {
       suspendTriggers(this.#db);
       // The statement may have written to the schema directly, which does not change its version.
       renewSchemaVersion(this.#db);
@@ -226,7 +238,7 @@ export class OperationApplier {
         continue;
       }
       // An existing row keeps its position, as on the primary.
-      const value = bindable(payload.value());
+      const value = requireBindable(payload.value());
       if (this.#db.prepare('UPDATE main.sqlite_sequence SET seq = ? WHERE name = ?').run(value, name).changes === 0n) {
         this.#db.prepare('INSERT INTO main.sqlite_sequence (name, seq) VALUES (?, ?)').run(name, value);
       }
@@ -239,8 +251,10 @@ export class OperationApplier {
     }
     for (let count = payload.varint(); count > 0; count--) {
       const values = [payload.value(), payload.value()];
-      const marks = values.map((value) => (value instanceof RawText ? 'CAST(? AS TEXT)' : '?'));
-      const insert = this.#db.prepare(`INSERT INTO main.sqlite_sequence (name, seq) VALUES (${marks.join(', ')})`);
+      const placeholders = values.map((value) => (value instanceof RawText ? 'CAST(? AS TEXT)' : '?'));
+      const insert = this.#db.prepare(
+        `INSERT INTO main.sqlite_sequence (name, seq) VALUES (${placeholders.join(', ')})`,
+      );
       insert.run(...values.map((value) => (value instanceof RawText ? value.bytes : value)));
     }
   }
@@ -251,11 +265,11 @@ export class OperationApplier {
     if (code !== pragmaCodes.userVersion && code !== pragmaCodes.applicationId) {
       throw malformed(`unknown pragma ${code}`);
     }
-    this.#db.exec(`PRAGMA main.${name} = ${BigInt(bindable(payload.value()) as bigint)}`);
+    this.#db.exec(`PRAGMA main.${name} = ${BigInt(requireBindable(payload.value()) as bigint)}`);
   }
 }
 
-function bindable(value: StoredValue): SqlValue {
+function requireBindable(value: StoredValue): SqlValue {
   if (value !== null && typeof value === 'object' && !(value instanceof Uint8Array)) {
     throw malformed('a text is not UTF-8');
   }
@@ -263,15 +277,15 @@ function bindable(value: StoredValue): SqlValue {
 }
 
 /** Kinds of operations that change no user data, so that an undo needs no inverse for them. */
-const withoutContent: ReadonlySet<number> = new Set([
+const kindsWithoutUserData: ReadonlySet<number> = new Set([
   operationKinds.termStart,
   operationKinds.marker,
   operationKinds.key,
 ]);
 
 /** Kinds that change no rows and no schema. */
-const withoutRows: ReadonlySet<number> = new Set([
-  ...withoutContent,
+const kindsWithoutRows: ReadonlySet<number> = new Set([
+  ...kindsWithoutUserData,
   operationKinds.sequences,
   operationKinds.allSequences,
   operationKinds.pragma,
@@ -281,10 +295,9 @@ const withoutRows: ReadonlySet<number> = new Set([
  * The operations that undo others: the inverse of each row change, the last one first. They restore exactly the previous content,
  * since every change contains the old values. Undefined if that is impossible: the operations change the schema, sqlite_sequence
  * or a pragma, or a change may have replaced rows that it does not contain.
- * @param rowsOnly see `OperationApplier.undo`
  */
-export function inverseOperations(operations: Uint8Array, rowsOnly = false): Uint8Array | undefined {
-  const ignored = rowsOnly ? withoutRows : withoutContent;
+export function inverseOperations(operations: Uint8Array, options: UndoOptions = {}): Uint8Array | undefined {
+  const ignored = options.rowsOnly ? kindsWithoutRows : kindsWithoutUserData;
   const inverse = new CaptureBuffer(Number.POSITIVE_INFINITY);
   for (const { kind, payload } of [...listOperations(operations)].reverse()) {
     if (kind === operationKinds.merge) {
@@ -293,7 +306,7 @@ export function inverseOperations(operations: Uint8Array, rowsOnly = false): Uin
     } else if (
       kind === operationKinds.rows
         ? !addInverse(inverse, payload)
-        : !ignored.has(kind) && changesContent(kind, payload, rowsOnly)
+        : !ignored.has(kind) && changesContent(kind, payload, options)
     ) {
       return undefined;
     }
@@ -301,7 +314,7 @@ export function inverseOperations(operations: Uint8Array, rowsOnly = false): Uin
   return inverse.take();
 }
 
-function changesContent(kind: number, payload: Uint8Array, rowsOnly: boolean): boolean {
+function changesContent(kind: number, payload: Uint8Array, { rowsOnly }: UndoOptions): boolean {
   if (kind !== operationKinds.schema) {
     return true;
   }
@@ -309,11 +322,11 @@ function changesContent(kind: number, payload: Uint8Array, rowsOnly: boolean): b
   return sql !== compactionSql && !isStatisticsSql(sql) && !(rowsOnly && isSequencesSql(sql));
 }
 
-type CompleteChange = Omit<RowChange, 'changedKey'> & { readonly table: TableReference };
+type ChangeWithOldValues = Omit<RowChange, 'changedKey'> & { readonly table: TableReference };
 
 /** Adds the inverse of row changes. False if they do not contain all old values. */
 function addInverse(target: CaptureBuffer, payload: Uint8Array): boolean {
-  const changes = completeChanges(payload);
+  const changes = readChangesWithOldValues(payload);
   if (changes === undefined) {
     return false;
   }
@@ -325,10 +338,10 @@ function addInverse(target: CaptureBuffer, payload: Uint8Array): boolean {
   return true;
 }
 
-function addInverseChange(target: CaptureBuffer, number: number, change: CompleteChange): void {
+function addInverseChange(target: CaptureBuffer, tableNumber: number, change: ChangeWithOldValues): void {
   const { name, keyedByPrimaryKey, shadow, keyCount, valueCount } = change.table;
   const table = {
-    number,
+    number: tableNumber,
     name,
     keyedByPrimaryKey,
     kind: shadow ? 'shadow' : 'ordinary',
@@ -346,8 +359,8 @@ function addInverseChange(target: CaptureBuffer, number: number, change: Complet
 }
 
 /** Undefined if a change does not contain all old values. */
-function completeChanges(payload: Uint8Array): CompleteChange[] | undefined {
-  const changes: CompleteChange[] = [];
+function readChangesWithOldValues(payload: Uint8Array): ChangeWithOldValues[] | undefined {
+  const changes: ChangeWithOldValues[] = [];
   const reader = new RowChangeReader();
   reader.open(new ByteReader(payload));
   while (reader.next()) {

@@ -13,6 +13,7 @@ import { TableWriter, wholeRow } from './table-writer.ts';
 /** A change that could not be applied yet. */
 interface ParkedChange {
   readonly table: TableReference;
+  /** Offset of the change in the record's payload. */
   readonly start: number;
   readonly cause: QuorateError | undefined;
 }
@@ -21,10 +22,10 @@ interface ParkedChange {
 const maxParkedChanges = 1000;
 
 /**
- * Applies rows operations in order.
+ * Applies the row changes of a log record to a replica, in order, and detects rows that differ from the primary's.
  *
- * A change is applied only if the row has the same content as on the primary. Foreign-key actions are captured before the change
- * that caused them, so a change that does not match is parked and retried after each later one. Every change contains the old
+ * A change is applied only if the row has the same content as on the primary. Foreign-key actions are logged before the change
+ * that caused them, so a change that does not match is *parked*: set aside and retried after each later one. Every change contains the old
  * content of the row, so any order that matches gives the same result. A change that still does not match at the end of the
  * operation is a divergence.
  */
@@ -32,7 +33,7 @@ export class RowApplier {
   readonly #db: DatabaseSync;
   readonly #catalogue: TableCatalogue;
   #writers = new Map<TableShape, TableWriter>();
-  readonly #change = new RowChangeReader();
+  readonly #changeReader = new RowChangeReader();
   #parked: ParkedChange[] = [];
   #lastReference: TableReference | undefined;
   #lastWriter: TableWriter | undefined;
@@ -43,40 +44,40 @@ export class RowApplier {
   }
 
   /**
-   * @param tolerate called for each row that differs from the primary's and is overwritten; without it, such a row is a
+   * @param onDivergedRow called for each row that differs from the primary's and is overwritten; without it, such a row is a
    * divergence
    * @throws QuorateError DIVERGED, SCHEMA_MISMATCH, PROTOCOL_ERROR, or an error of SQLite
    */
-  apply(payload: ByteReader, tolerate?: Tolerate): void {
-    const change = this.#change;
+  apply(payload: ByteReader, onDivergedRow?: Tolerate): void {
+    const change = this.#changeReader;
     change.open(payload);
     this.#parked.length = 0;
     while (change.next()) {
       const table = change.table as TableReference;
       const { start } = change;
-      const cause = this.#attempt(table, change);
-      if (cause !== true) {
-        this.#park({ table, start, cause: cause === false ? undefined : cause }, tolerate);
+      const outcome = this.#tryApply(table, change);
+      if (outcome !== true) {
+        this.#park({ table, start, cause: outcome === false ? undefined : outcome }, onDivergedRow);
       } else if (this.#parked.length > 0) {
-        this.#retry(change);
+        this.#retryParkedChanges(change);
       }
     }
-    this.#forceAll(tolerate);
+    this.#resolveParkedChanges(onDivergedRow);
   }
 
-  /** Resolves the changes that are still parked: they are a divergence, or with `tolerate` they overwrite the rows. */
-  #forceAll(tolerate: Tolerate | undefined): void {
-    const change = this.#change;
+  /** Resolves the changes that are still parked: they are a divergence, or with `onDivergedRow` they overwrite the rows. */
+  #resolveParkedChanges(onDivergedRow: Tolerate | undefined): void {
+    const change = this.#changeReader;
     for (let first = this.#parked.shift(); first !== undefined; first = this.#parked.shift()) {
-      if (tolerate === undefined) {
-        throw diverged(first, change);
+      if (onDivergedRow === undefined) {
+        throw divergenceError(first, change);
       }
-      const writer = this.#writer(first.table);
+      const writer = this.#writerFor(first.table);
       change.rereadAt(first.table, first.start);
-      for (const row of forceChange(this.#db, this.#shape(first.table), writer, change)) {
-        tolerate(row);
+      for (const row of forceChange(this.#db, this.#requireMatchingTable(first.table), writer, change)) {
+        onDivergedRow(row);
       }
-      this.#retry(change);
+      this.#retryParkedChanges(change);
     }
   }
 
@@ -93,8 +94,8 @@ export class RowApplier {
   }
 
   /** Tries to apply a change. Returns true on success, false if no row matches its old values, or the error of a violated constraint. */
-  #attempt(table: TableReference, change: RowChangeReader): boolean | QuorateError {
-    const writer = this.#writer(table);
+  #tryApply(table: TableReference, change: RowChangeReader): boolean | QuorateError {
+    const writer = this.#writerFor(table);
     try {
       return writer.apply(change);
     } catch (error) {
@@ -106,18 +107,18 @@ export class RowApplier {
     }
   }
 
-  #park(parked: ParkedChange, tolerate: Tolerate | undefined): void {
+  #park(parked: ParkedChange, onDivergedRow: Tolerate | undefined): void {
     if (this.#parked.length >= maxParkedChanges) {
-      this.#forceAll(tolerate);
+      this.#resolveParkedChanges(onDivergedRow);
     }
     this.#parked.push(parked);
   }
 
-  #retry(change: RowChangeReader): void {
+  #retryParkedChanges(change: RowChangeReader): void {
     for (let i = 0; i < this.#parked.length; ) {
       const parked = this.#parked[i] as ParkedChange;
       change.rereadAt(parked.table, parked.start);
-      if (this.#attempt(parked.table, change) === true) {
+      if (this.#tryApply(parked.table, change) === true) {
         this.#parked.splice(i, 1);
         i = 0;
       } else {
@@ -126,11 +127,11 @@ export class RowApplier {
     }
   }
 
-  #writer(reference: TableReference): TableWriter {
+  #writerFor(reference: TableReference): TableWriter {
     if (reference === this.#lastReference && this.#lastWriter !== undefined) {
       return this.#lastWriter;
     }
-    const shape = this.#shape(reference);
+    const shape = this.#requireMatchingTable(reference);
     let writer = this.#writers.get(shape);
     if (writer === undefined) {
       writer = new TableWriter(this.#db, shape);
@@ -141,14 +142,14 @@ export class RowApplier {
     return writer;
   }
 
-  #shape(reference: TableReference): TableShape {
+  #requireMatchingTable(reference: TableReference): TableShape {
     const shape = this.#catalogue.current.tables.get(reference.name);
-    const fits =
+    const hasSameColumns =
       shape !== undefined &&
       shape.keyedByPrimaryKey === reference.keyedByPrimaryKey &&
       shape.keyColumns.length === reference.keyCount &&
       shape.valueColumns.length === reference.valueCount;
-    if (!fits) {
+    if (!hasSameColumns) {
       const what = shape === undefined ? 'is missing' : 'has different columns than on the primary';
       throw new QuorateError('SCHEMA_MISMATCH', `table ${reference.name} ${what}`, {
         details: { table: reference.name },
@@ -166,7 +167,7 @@ function formatValue(value: StoredValue): string {
   return typeof value === 'string' ? JSON.stringify(value.slice(0, 64)) : String(value);
 }
 
-function diverged({ table, start, cause }: ParkedChange, change: RowChangeReader): QuorateError {
+function divergenceError({ table, start, cause }: ParkedChange, change: RowChangeReader): QuorateError {
   change.rereadAt(table, start);
   const key = change.key.map(formatValue).join(', ');
   const why = cause === undefined ? "differs from the primary's" : `cannot be written: ${cause.message}`;
@@ -182,7 +183,7 @@ export interface ToleratedRow extends RepairedRow {
   readonly table: string;
 }
 
-/** Called for each wrong row that a change has found. */
+/** Called for each row that differs from the primary's and is overwritten. */
 export type Tolerate = (row: ToleratedRow) => void;
 
 /**
@@ -192,35 +193,35 @@ export type Tolerate = (row: ToleratedRow) => void;
  * @throws QuorateError CONSTRAINT_VIOLATION when a conflicting row cannot be found
  */
 function forceChange(db: DatabaseSync, table: TableShape, writer: TableWriter, change: RowChange): ToleratedRow[] {
-  const found = readRow(db, table, change.key);
-  const after = resultOf(table, change, found);
+  const storedRow = readRow(db, table, change.key);
+  const after = rowAfterChange(table, change, storedRow);
   const conflicting = isRekeyed(change) ? readRow(db, table, change.newKey) : undefined;
-  const others = conflicting === undefined ? [] : [conflicting];
-  for (const row of [found, conflicting]) {
+  const deletedRows = conflicting === undefined ? [] : [conflicting];
+  for (const row of [storedRow, conflicting]) {
     if (row !== undefined) {
       writer.apply(wholeRow(rowItems.delete, row));
     }
   }
   if (after !== undefined) {
-    others.push(...insertReplacing(db, table, writer, after));
+    deletedRows.push(...insertReplacing(db, table, writer, after));
   }
   const repaired = [
-    repairedRow(table, change.key, found, after),
-    ...others.map((row) => repairedRow(table, row.key, row, undefined)),
+    repairedRow(table, change.key, storedRow, after),
+    ...deletedRows.map((row) => repairedRow(table, row.key, row, undefined)),
   ];
   return repaired.map((row) => ({ table: table.name, ...row }));
 }
 
 /** The row after the change; undefined if it is deleted, or if the change does not contain all of it. */
-function resultOf(table: TableShape, change: RowChange, found: StoredRow | undefined): StoredRow | undefined {
+function rowAfterChange(table: TableShape, change: RowChange, storedRow: StoredRow | undefined): StoredRow | undefined {
   if (change.kind === rowItems.insert) {
     return { key: [...change.key], values: [...change.after] };
   }
-  const isWhole = change.changed.length === table.valueColumns.length;
-  if (change.kind === rowItems.delete || (found === undefined && !isWhole)) {
+  const hasAllColumns = change.changed.length === table.valueColumns.length;
+  if (change.kind === rowItems.delete || (storedRow === undefined && !hasAllColumns)) {
     return undefined;
   }
-  const values: StoredValue[] = [...(found?.values ?? change.after)];
+  const values: StoredValue[] = [...(storedRow?.values ?? change.after)];
   for (const [i, column] of change.changed.entries()) {
     values[column] = change.after[i] as StoredValue;
   }
@@ -234,12 +235,12 @@ function insertReplacing(db: DatabaseSync, table: TableShape, writer: TableWrite
       writer.apply(wholeRow(rowItems.insert, row));
       return removed;
     } catch (error) {
-      const clashing = conflictingRow(db, table, row, mapSqliteError(error).message);
-      if (clashing === undefined) {
+      const conflicting = conflictingRow(db, table, row, mapSqliteError(error).message);
+      if (conflicting === undefined) {
         throw error;
       }
-      writer.apply(wholeRow(rowItems.delete, clashing));
-      removed.push(clashing);
+      writer.apply(wholeRow(rowItems.delete, conflicting));
+      removed.push(conflicting);
     }
   }
 }

@@ -58,7 +58,7 @@ export function repairRows(
   db: DatabaseSync,
   catalogue: TableCatalogue,
   name: string,
-  wanted: readonly WantedRow[],
+  requested: readonly WantedRow[],
 ): RepairOutcome {
   const table = catalogue.current.tables.get(name);
   if (table === undefined || table.kind === 'virtual') {
@@ -66,7 +66,7 @@ export function repairRows(
   }
   const writer = new TableWriter(db, table);
   try {
-    return repairTable(db, table, writer, wanted);
+    return repairTable(db, table, writer, requested);
   } finally {
     writer.close();
   }
@@ -76,27 +76,27 @@ function repairTable(
   db: DatabaseSync,
   table: TableShape,
   writer: TableWriter,
-  wanted: readonly WantedRow[],
+  requested: readonly WantedRow[],
 ): RepairOutcome {
-  const accepted: Correction[] = [];
-  for (const row of wanted) {
+  const corrections: Correction[] = [];
+  for (const row of requested) {
     const correction = correctionOf(db, table, row);
     if (correction !== undefined) {
-      accepted.push(correction);
+      corrections.push(correction);
     }
   }
-  for (const { before } of accepted) {
+  for (const { before } of corrections) {
     if (before !== undefined) {
       writer.apply(wholeRow(rowItems.delete, before));
     }
   }
-  const repaired = accepted.map(({ key, before, after }) => {
+  const repaired = corrections.map(({ key, before, after }) => {
     if (after !== undefined) {
       writer.apply(wholeRow(rowItems.insert, after));
     }
     return repairedRow(table, decodeValues(key, table.keyColumns.length), before, after);
   });
-  return { repaired, skipped: wanted.length - accepted.length };
+  return { repaired, skipped: requested.length - corrections.length };
 }
 
 /** The current and the intended content of a row. */

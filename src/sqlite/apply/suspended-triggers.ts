@@ -1,6 +1,6 @@
 /**
- * A replica must not fire the triggers of the schema, because the log already contains their effects. So it moves their definitions from
- * `sqlite_schema` to an internal table, and back when it becomes primary.
+ * A replica must not fire the triggers of the schema, because the log already contains their effects. So it *suspends* them: it moves
+ * their definitions from `sqlite_schema` to an internal table, and back when it becomes primary.
  */
 import type { DatabaseSync } from 'node:sqlite';
 import { suspendedTriggersTable } from '../schema/internal-schema.ts';

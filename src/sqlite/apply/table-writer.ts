@@ -11,31 +11,35 @@ import type { SqlValue } from '../types.ts';
 /** Maximum number of prepared statements per table. */
 const maxStatements = 100;
 
-/** Generates the parameters of one statement, in order; some are texts bound as blobs. */
-function parametersWith(rawAt: ReadonlySet<number>): () => string {
+/**
+ * Returns a function that gives the placeholders of one statement, in order. `rawTextPositions`: the positions of texts that are bound as
+ * blobs.
+ */
+function placeholderGenerator(rawTextPositions: ReadonlySet<number>): () => string {
   let count = 0;
   return () => {
     count += 1;
-    return rawAt.has(count - 1) ? `CAST(?${count} AS TEXT)` : `?${count}`;
+    return rawTextPositions.has(count - 1) ? `CAST(?${count} AS TEXT)` : `?${count}`;
   };
 }
 
 /**
- * Applies row changes to one table through cached prepared statements. The WHERE clause of an update or delete also compares the old
- * values, so that a row that differs from the primary's is detected instead of overwritten (invariant I7).
+ * Applies logged row changes to one table through cached prepared statements. The WHERE clause of an update or delete also compares the old
+ * values, so that a row that differs from the primary's is detected instead of overwritten: two copies at the same position
+ * must have the same content (invariant I7).
  */
 export class TableWriter {
   readonly #db: DatabaseSync;
   readonly #table: TableShape;
-  readonly #name: string;
+  readonly #qualifiedName: string;
   readonly #statements = new StatementCache<{ readonly statement: StatementSync }>(maxStatements);
   readonly #parameters: SqlValue[] = [];
-  readonly #rawAt = new Set<number>();
+  readonly #rawTextPositions = new Set<number>();
 
   constructor(db: DatabaseSync, table: TableShape) {
     this.#db = db;
     this.#table = table;
-    this.#name = `main.${quoteIdentifier(table.name)}`;
+    this.#qualifiedName = `main.${quoteIdentifier(table.name)}`;
   }
 
   /**
@@ -44,8 +48,8 @@ export class TableWriter {
    */
   apply(change: RowChange): boolean {
     this.#parameters.length = 0;
-    this.#rawAt.clear();
-    const verified = (change.flags & changeFlags.unverified) === 0;
+    this.#rawTextPositions.clear();
+    const checksOldValues = (change.flags & changeFlags.unverified) === 0;
     switch (change.kind) {
       case rowItems.insert:
         this.#bindAll(change.key);
@@ -53,7 +57,7 @@ export class TableWriter {
         break;
       case rowItems.delete:
         this.#bindAll(change.key);
-        if (verified) {
+        if (checksOldValues) {
           this.#bindAll(change.before);
         }
         break;
@@ -61,11 +65,11 @@ export class TableWriter {
         this.#bindAll(change.newKey);
         this.#bindAll(change.after);
         this.#bindAll(change.key);
-        if (verified) {
+        if (checksOldValues) {
           this.#bindAll(change.before);
         }
     }
-    return this.#statement(change).run(...this.#parameters).changes === 1n;
+    return this.#statementFor(change).run(...this.#parameters).changes === 1n;
   }
 
   close(): void {
@@ -76,7 +80,7 @@ export class TableWriter {
     for (let i = 0; i < values.length; i++) {
       const value = values[i] as StoredValue;
       if (value instanceof RawText) {
-        this.#rawAt.add(this.#parameters.length);
+        this.#rawTextPositions.add(this.#parameters.length);
         this.#parameters.push(value.bytes);
       } else {
         this.#parameters.push(value);
@@ -84,53 +88,55 @@ export class TableWriter {
     }
   }
 
-  #statement(change: RowChange): StatementSync {
+  #statementFor(change: RowChange): StatementSync {
     const columns = change.kind === rowItems.update ? change.changedKey : '';
     const shape = `${change.kind}.${change.flags}.${columns}`;
-    const key = this.#rawAt.size === 0 ? shape : `${shape}.${[...this.#rawAt].join(',')}`;
-    const known = this.#statements.get(key);
-    if (known !== undefined) {
-      return known.statement;
+    const key = this.#rawTextPositions.size === 0 ? shape : `${shape}.${[...this.#rawTextPositions].join(',')}`;
+    const cached = this.#statements.get(key);
+    if (cached !== undefined) {
+      return cached.statement;
     }
-    const statement = this.#db.prepare(this.#sql(change, parametersWith(this.#rawAt)));
+    const statement = this.#db.prepare(this.#buildSql(change, placeholderGenerator(this.#rawTextPositions)));
     this.#statements.set(key, { statement });
     return statement;
   }
 
-  #sql(change: RowChange, next: () => string): string {
+  #buildSql(change: RowChange, nextPlaceholder: () => string): string {
     // This overrides the ON CONFLICT clauses of the table, such as ROLLBACK.
     const resolution = (change.flags & changeFlags.replace) === 0 ? 'ABORT' : 'REPLACE';
     switch (change.kind) {
       case rowItems.insert:
-        return this.#insertSql(resolution, next);
+        return this.#insertSql(resolution, nextPlaceholder);
       case rowItems.delete:
-        return `DELETE FROM ${this.#name} WHERE ${this.#condition(change, this.#table.valueColumns, next)}`;
+        return `DELETE FROM ${this.#qualifiedName} WHERE ${this.#whereSql(change, this.#table.valueColumns, nextPlaceholder)}`;
       default:
-        return this.#updateSql(change, resolution, next);
+        return this.#updateSql(change, resolution, nextPlaceholder);
     }
   }
 
-  #insertSql(resolution: string, next: () => string): string {
+  #insertSql(resolution: string, nextPlaceholder: () => string): string {
     const columns = [...this.#table.keyColumns, ...this.#table.valueColumns];
     const list = columns.map((column) => quoteIdentifier(column.name)).join(', ');
-    return `INSERT OR ${resolution} INTO ${this.#name} (${list}) VALUES (${columns.map(() => next()).join(', ')})`;
+    return `INSERT OR ${resolution} INTO ${this.#qualifiedName} (${list}) VALUES (${columns.map(() => nextPlaceholder()).join(', ')})`;
   }
 
-  #updateSql(change: RowChange, resolution: string, next: () => string): string {
+  #updateSql(change: RowChange, resolution: string, nextPlaceholder: () => string): string {
     const changed = change.changed.map((i) => this.#table.valueColumns[i] as ColumnShape);
     const rekeyed = isRekeyed(change) ? this.#table.keyColumns : [];
-    const assignments = [...rekeyed, ...changed].map((column) => `${quoteIdentifier(column.name)} = ${next()}`);
-    return `UPDATE OR ${resolution} ${this.#name} SET ${assignments.join(', ')} WHERE ${this.#condition(change, changed, next)}`;
+    const assignments = [...rekeyed, ...changed].map(
+      (column) => `${quoteIdentifier(column.name)} = ${nextPlaceholder()}`,
+    );
+    return `UPDATE OR ${resolution} ${this.#qualifiedName} SET ${assignments.join(', ')} WHERE ${this.#whereSql(change, changed, nextPlaceholder)}`;
   }
 
-  #condition(change: RowChange, columns: readonly ColumnShape[], next: () => string): string {
+  #whereSql(change: RowChange, columns: readonly ColumnShape[], nextPlaceholder: () => string): string {
     const keys = this.#table.keyColumns.map((column) => {
-      const parameter = next();
-      const found = `${quoteIdentifier(column.name)} = ${parameter}${collateClause(column)}`;
-      return this.#table.keyedByPrimaryKey ? `${found} AND ${sameAs(column, parameter)}` : found;
+      const parameter = nextPlaceholder();
+      const keyMatches = `${quoteIdentifier(column.name)} = ${parameter}${collateClause(column)}`;
+      return this.#table.keyedByPrimaryKey ? `${keyMatches} AND ${exactMatchSql(column, parameter)}` : keyMatches;
     });
-    const verified = (change.flags & changeFlags.unverified) === 0;
-    const values = verified ? columns.map((column) => sameAs(column, next())) : [];
+    const checksOldValues = (change.flags & changeFlags.unverified) === 0;
+    const values = checksOldValues ? columns.map((column) => exactMatchSql(column, nextPlaceholder())) : [];
     return conjunction([...keys, ...values]);
   }
 }
@@ -153,7 +159,7 @@ function conjunction(terms: readonly string[]): string {
 }
 
 /** True if the column has exactly this value: without collation and affinity, and with the same type where types matter. */
-function sameAs(column: ColumnShape, parameter: string): string {
+function exactMatchSql(column: ColumnShape, parameter: string): string {
   const name = quoteIdentifier(column.name);
   const same = `+${name} COLLATE BINARY IS ${parameter}`;
   return column.untyped ? `${same} AND typeof(${name}) = typeof(${parameter})` : same;

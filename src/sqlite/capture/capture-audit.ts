@@ -1,12 +1,13 @@
 /**
- * Checks on every write that the capture has seen what SQLite has changed, so that a defect fails a transaction instead of leaving
- * acknowledged rows out of the log (invariant I4).
+ * Checks on every write that the *capture*, which records changed rows for the log, has seen what SQLite has changed. A defect then fails a
+ * transaction instead of leaving acknowledged rows out of the log: the content must be exactly the result of the log (invariant I4).
  *
  * SQLite counts changed rows by itself, without any trigger. A statement must not have captured fewer. It can capture more: SQLite does
- * not count the rows that REPLACE deletes, and a net effect reports rows that stay the same.
+ * not count the rows that REPLACE deletes, and a comparison of rows before and after a statement also reports some that stay the same.
  *
  * While a full-text index has pending writes, any statement can make it write its shadow tables, which SQLite counts, too. Then only the
- * statement's own rows are counted, and the session that records the shadow tables names the other tables that must have been captured.
+ * statement's own rows are counted, and SQLite's session extension, which records the shadow tables, names the other tables that must
+ * have been captured.
  *
  * The audit does not check values. `ReplayCheck` does so in tests.
  */
@@ -27,20 +28,20 @@ export type ChangeCounter =
 
 /** Compares the captured rows with SQLite's counters. */
 export class CaptureAudit {
-  readonly #counters: StatementSync;
+  readonly #selectCounters: StatementSync;
   #counter: ChangeCounter = 'none';
   #tables: readonly string[] = [];
-  #totalBefore = 0;
+  #totalChangesBefore = 0;
   #changedRows = 0;
   #capturedRows = 0;
   /** The tables with captured rows since the session for shadow tables was opened. */
   readonly #capturedTables = new Set<string>();
 
   constructor(db: DatabaseSync) {
-    this.#counters = db.prepare('SELECT total_changes(), changes()', { readBigInts: false, returnArrays: true });
+    this.#selectCounters = db.prepare('SELECT total_changes(), changes()', { readBigInts: false, returnArrays: true });
   }
 
-  /** Call this right before a statement runs. @param tables see `WriteSet` */
+  /** Call this right before a statement runs. @param tables the ordinary tables that it may change, its own table first */
   begin(counter: ChangeCounter, tables: readonly string[]): void {
     this.#tables = tables;
     this.#counter = counter;
@@ -50,8 +51,8 @@ export class CaptureAudit {
 
   /** Ignores what SQLite has counted so far. */
   restart(): void {
-    if (this.#usesTotal) {
-      [this.#totalBefore] = this.#readCounters();
+    if (this.#usesTotalChanges) {
+      [this.#totalChangesBefore] = this.#readCounters();
     }
   }
 
@@ -73,17 +74,17 @@ export class CaptureAudit {
 
   /** Call this right after the statement. @param ownChanges as in its result */
   end(ownChanges: number): void {
-    if (this.#usesTotal) {
+    if (this.#usesTotalChanges) {
       const [total, own] = this.#readCounters();
-      this.#changedRows = total - this.#totalBefore - (this.#counter === 'indirect' ? own : 0);
+      this.#changedRows = total - this.#totalChangesBefore - (this.#counter === 'indirect' ? own : 0);
     } else {
       this.#changedRows = this.#counter === 'own' ? ownChanges : 0;
     }
   }
 
-  /** Subtracts the rows that capture triggers have written to the table of `CaptureSpill`, which `total_changes()` counts, too. */
+  /** Subtracts the rows that capture triggers have spilled to a TEMP table to save memory, which `total_changes()` counts, too. */
   rowsSpilled(count: number): void {
-    this.#changedRows -= this.#usesTotal ? count : 0;
+    this.#changedRows -= this.#usesTotalChanges ? count : 0;
   }
 
   /** The error if fewer rows were captured than changed. */
@@ -92,10 +93,12 @@ export class CaptureAudit {
     const captured = this.#capturedRows;
     return captured >= changed
       ? undefined
-      : shortfall(`SQLite counted ${changed} changes of ${this.#tables.join(', ')}, but ${captured} were captured`);
+      : uncapturedChangesError(
+          `SQLite counted ${changed} changes of ${this.#tables.join(', ')}, but ${captured} were captured`,
+        );
   }
 
-  get #usesTotal(): boolean {
+  get #usesTotalChanges(): boolean {
     return this.#counter === 'total' || this.#counter === 'indirect';
   }
 
@@ -106,8 +109,8 @@ export class CaptureAudit {
 
   /** The error if a session has recorded changes of a table for which nothing was captured. */
   checkTables(changed: Iterable<TableShape>): QuorateError | undefined {
-    const missed = [...changed].find(({ name }) => !this.#capturedTables.has(name));
-    return missed && shortfall(`rows of ${missed.name} have changed, but none were captured`);
+    const missedTable = [...changed].find(({ name }) => !this.#capturedTables.has(name));
+    return missedTable && uncapturedChangesError(`rows of ${missedTable.name} have changed, but none were captured`);
   }
 
   /** Call this when the session has ended. */
@@ -116,11 +119,11 @@ export class CaptureAudit {
   }
 
   #readCounters(): readonly [total: number, own: number] {
-    return this.#counters.get() as unknown as readonly [number, number];
+    return this.#selectCounters.get() as unknown as readonly [number, number];
   }
 }
 
-function shortfall(finding: string): QuorateError {
+function uncapturedChangesError(finding: string): QuorateError {
   return new QuorateError('INTERNAL', `the transaction cannot commit, because the log would lack changes: ${finding}`, {
     hint: 'Nothing of it is stored. Roll it back and run it again, and please report this defect with the statement and the schema.',
   });

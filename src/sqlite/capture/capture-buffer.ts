@@ -1,6 +1,7 @@
 /**
- * Encodes captured changes in the operations format (`docs/operations-format.md`). `CaptureBuffer` holds the bytes of a transaction and can
- * rewind to a mark; `RowEncoder` writes one change into it directly from the arguments of a capture trigger.
+ * Encodes the changes that a primary's triggers capture as the *operations* of a log record (`docs/operations-format.md`); consecutive row
+ * changes are the *items* of one rows operation. `CaptureBuffer` holds the bytes of a transaction and can rewind to a mark; `RowEncoder`
+ * writes one change into it directly from the arguments of a capture trigger.
  */
 import { assertInvariant } from '../../errors/interface.ts';
 import { RawText, type StoredValue } from '../operations/byte-reader.ts';
@@ -9,6 +10,7 @@ import { changeFlags, operationKinds, rowItems, tableFlags } from '../operations
 import type { ChangedValue } from '../operations/row-changes.ts';
 import type { ColumnShape, TableShape } from '../schema/table-shape.ts';
 import type { SqlValue } from '../types.ts';
+import type { ValueForm } from './capture-triggers.ts';
 
 /** A state of the buffer to rewind to. */
 export interface CaptureMark {
@@ -21,8 +23,10 @@ export interface CaptureMark {
 
 const noRows = -1;
 const noTable = -1;
-/** Size of an operation's header while it is open: its kind, and one byte for its length. `closeRows` makes room for a longer one. */
-const headBytes = 2;
+/**
+ * Size of an operation's header while it is open: its kind, and one byte for its length. `closeRowsOperation` makes room for a longer one.
+ */
+const openHeaderBytes = 2;
 
 /** What a record says about a table. */
 interface CapturedTable extends Pick<TableShape, 'number' | 'name' | 'keyedByPrimaryKey' | 'kind'> {
@@ -34,18 +38,18 @@ interface CapturedTable extends Pick<TableShape, 'number' | 'name' | 'keyedByPri
  * Collects the operations of one transaction, in order.
  *
  * Writing an item can fail halfway, for example at the size limit. The buffer counts the items that were begun and not finished, and
- * `take` refuses its content until `rewind` has dropped them: replicas could not read such a record.
+ * `finishOperations` refuses its content until `rewind` has dropped them: replicas could not read such a record.
  */
 export class CaptureBuffer {
   readonly writer: ByteWriter;
   /** Names of the tables whose updates contain the whole row, not only the changed values. */
   fullRows: ReadonlySet<string> = new Set();
-  /** Whether updates contain the primary key even if the rowid identifies the row. The hub of a multi-primary database merges by it. */
+  /** Whether updates contain the primary key even if the rowid identifies the row. Multi-primary replication merges rows by that key. */
   logsPrimaryKeys = false;
   /** Start of the open rows operation. */
-  #rowsStart = noRows;
+  #rowsStartOffset = noRows;
   /** Numbers of the tables named in the open rows operation. */
-  #tables: number[] = [];
+  #tableNumbers: number[] = [];
   #currentTable = noTable;
   #unfinishedItems = 0;
 
@@ -59,17 +63,17 @@ export class CaptureBuffer {
 
   clear(): void {
     this.writer.truncate(0);
-    this.#rowsStart = noRows;
+    this.#rowsStartOffset = noRows;
     this.#currentTable = noTable;
-    this.#tables.length = 0;
+    this.#tableNumbers.length = 0;
     this.#unfinishedItems = 0;
   }
 
   mark(): CaptureMark {
     return {
       length: this.writer.length,
-      rowsStart: this.#rowsStart,
-      tableCount: this.#tables.length,
+      rowsStart: this.#rowsStartOffset,
+      tableCount: this.#tableNumbers.length,
       currentTable: this.#currentTable,
       unfinishedItems: this.#unfinishedItems,
     };
@@ -78,10 +82,10 @@ export class CaptureBuffer {
   /** Drops everything since `mark`. */
   rewind(mark: CaptureMark): void {
     // Closing a rows operation moves its bytes, so an earlier mark inside it would now cut an item.
-    const cutsItem = mark.rowsStart !== noRows && mark.rowsStart !== this.#rowsStart;
+    const cutsItem = mark.rowsStart !== noRows && mark.rowsStart !== this.#rowsStartOffset;
     this.writer.truncate(mark.length);
-    this.#rowsStart = mark.rowsStart;
-    this.#tables.length = mark.tableCount;
+    this.#rowsStartOffset = mark.rowsStart;
+    this.#tableNumbers.length = mark.tableCount;
     this.#currentTable = mark.currentTable;
     this.#unfinishedItems = mark.unfinishedItems + Number(cutsItem);
   }
@@ -101,12 +105,12 @@ export class CaptureBuffer {
     if (table.number === this.#currentTable) {
       return;
     }
-    if (this.#rowsStart === noRows) {
-      this.#rowsStart = this.writer.length;
+    if (this.#rowsStartOffset === noRows) {
+      this.#rowsStartOffset = this.writer.length;
       this.writer.byte(operationKinds.rows);
       this.writer.byte(0);
     }
-    const index = this.#tables.indexOf(table.number);
+    const index = this.#tableNumbers.indexOf(table.number);
     if (index >= 0) {
       this.writer.byte(rowItems.switchTable);
       this.writer.varint(index);
@@ -154,20 +158,20 @@ export class CaptureBuffer {
 
   /** Ends the open rows operation by writing its length. Marks taken while it was open are no longer valid. */
   closeRows(): void {
-    const start = this.#rowsStart;
+    const start = this.#rowsStartOffset;
     if (start === noRows) {
       return;
     }
-    const payloadStart = start + headBytes;
+    const payloadStart = start + openHeaderBytes;
     const payloadLength = this.writer.length - payloadStart;
     if (payloadLength > 127) {
       this.#insertLength(payloadStart, payloadLength);
     } else {
       this.writer.bytes[start + 1] = payloadLength;
     }
-    this.#rowsStart = noRows;
+    this.#rowsStartOffset = noRows;
     this.#currentTable = noTable;
-    this.#tables.length = 0;
+    this.#tableNumbers.length = 0;
   }
 
   /** Appends an operation other than a rows operation. */
@@ -199,7 +203,7 @@ export class CaptureBuffer {
     this.writer.byte(keyed | (table.kind === 'shadow' ? tableFlags.shadow : 0));
     this.writer.varint(table.keyColumns.length);
     this.writer.varint(table.valueColumns.length);
-    this.#tables.push(table.number);
+    this.#tableNumbers.push(table.number);
   }
 
   #insertLength(payloadStart: number, payloadLength: number): void {
@@ -216,13 +220,13 @@ export class CaptureBuffer {
   }
 }
 
-/** Whether a string represents exactly the `octets` bytes in SQLite (see `ByteWriter.exactText`). */
-function isExact(text: string, octets: number): boolean {
-  return (text.length === octets || Buffer.byteLength(text) === octets) && !text.includes('\uFFFD');
+/** Whether a string represents exactly the `textBytes` bytes in SQLite (see `ByteWriter.exactText`). */
+function isExactString(text: string, textBytes: number): boolean {
+  return (text.length === textBytes || Buffer.byteLength(text) === textBytes) && !text.includes('\uFFFD');
 }
 
 /** Whether values are equal in type and in every byte. Compare strings only if both are exact. */
-function sameValue(a: StoredValue, b: StoredValue): boolean {
+function isIdentical(a: StoredValue, b: StoredValue): boolean {
   if (a === null || typeof a !== 'object') {
     return Object.is(a, b);
   }
@@ -233,7 +237,7 @@ function sameValue(a: StoredValue, b: StoredValue): boolean {
 }
 
 /** The first two arguments are the table's number and the kind of change. */
-const firstValue = 2;
+const firstValueIndex = 2;
 
 /**
  * Encodes one change from the arguments of a capture trigger; `capture-triggers.ts` defines their order.
@@ -246,13 +250,13 @@ export class RowEncoder {
   readonly #buffer: CaptureBuffer;
   readonly #oldKey: StoredValue[] = [];
   readonly #newKey: StoredValue[] = [];
-  readonly #oldKeyOctets: number[] = [];
-  readonly #newKeyOctets: number[] = [];
+  readonly #oldKeyTextBytes: number[] = [];
+  readonly #newKeyTextBytes: number[] = [];
   #arguments: readonly SqlValue[] = [];
-  #raw = false;
-  #next = firstValue;
+  #form: ValueForm = 'plain';
+  #nextArgument = firstValueIndex;
   /** Length of the last text in bytes; NaN if unknown. */
-  #octets = Number.NaN;
+  #lastTextBytes = Number.NaN;
   /** Whether the last change could not be encoded because a string may differ from the bytes that SQLite has stored. */
   #needsRawForm = false;
 
@@ -261,10 +265,10 @@ export class RowEncoder {
   }
 
   /** Encodes a change; `kind` is one of `rowItems`. Returns false if the raw form is needed. */
-  encode(table: TableShape, kind: number, values: readonly SqlValue[], raw: boolean, flags: number): boolean {
+  encode(table: TableShape, kind: number, values: readonly SqlValue[], form: ValueForm, flags: number): boolean {
     this.#arguments = values;
-    this.#raw = raw;
-    this.#next = firstValue;
+    this.#form = form;
+    this.#nextArgument = firstValueIndex;
     const mark = this.#buffer.mark();
     this.#buffer.beginChange(table);
     const written =
@@ -281,12 +285,12 @@ export class RowEncoder {
     this.#needsRawForm = true;
     this.#buffer.writer.byte(item);
     for (const column of table.keyColumns) {
-      if (!this.#write(this.#read(column, table.keyedByPrimaryKey), this.#octets)) {
+      if (!this.#writeValue(this.#readKeyValue(table, column), this.#lastTextBytes)) {
         return false;
       }
     }
     for (const column of table.valueColumns) {
-      if (!this.#write(this.#read(column, true), this.#octets)) {
+      if (!this.#writeValue(this.#readValue(column), this.#lastTextBytes)) {
         return false;
       }
     }
@@ -302,17 +306,18 @@ export class RowEncoder {
     }
     this.#buffer.writer.byte(rowItems.update | flags | (rekeyed ? changeFlags.rekeyed : 0));
     if (
-      !this.#writeKey(this.#oldKey, this.#oldKeyOctets) ||
-      (rekeyed && !this.#writeKey(this.#newKey, this.#newKeyOctets))
+      !this.#writeKey(this.#oldKey, this.#oldKeyTextBytes) ||
+      (rekeyed && !this.#writeKey(this.#newKey, this.#newKeyTextBytes))
     ) {
       return false;
     }
-    const complete = rekeyed || (flags & changeFlags.unverified) !== 0;
-    const changed = this.#writeChangedColumns(table.valueColumns, complete || this.#buffer.fullRows.has(table.name));
+    const needsAllColumns = rekeyed || (flags & changeFlags.unverified) !== 0;
+    const selection = needsAllColumns || this.#buffer.fullRows.has(table.name) ? 'all' : 'changed';
+    const changed = this.#writeChangedColumns(table.valueColumns, selection);
     this.#needsRawForm = changed === undefined;
     // With stale old values, an update that seems to change nothing may still do so, but it needs a column to set.
-    const settable = rekeyed || table.valueColumns.length > 0;
-    return changed === true || (complete && settable && changed !== undefined);
+    const hasColumnToSet = rekeyed || table.valueColumns.length > 0;
+    return changed === true || (needsAllColumns && hasColumnToSet && changed !== undefined);
   }
 
   /** Reads the old and the new key; returns whether they differ, or undefined if a text is not exact. */
@@ -320,13 +325,13 @@ export class RowEncoder {
     let rekeyed = false;
     for (let i = 0; i < table.keyColumns.length; i++) {
       const column = table.keyColumns[i] as ColumnShape;
-      this.#oldKey[i] = this.#read(column, table.keyedByPrimaryKey);
-      this.#oldKeyOctets[i] = this.#octets;
-      this.#newKey[i] = this.#read(column, table.keyedByPrimaryKey);
-      this.#newKeyOctets[i] = this.#octets;
-      const same = this.#same(
+      this.#oldKey[i] = this.#readKeyValue(table, column);
+      this.#oldKeyTextBytes[i] = this.#lastTextBytes;
+      this.#newKey[i] = this.#readKeyValue(table, column);
+      this.#newKeyTextBytes[i] = this.#lastTextBytes;
+      const same = this.#isSameValue(
         this.#oldKey[i] as StoredValue,
-        this.#oldKeyOctets[i] as number,
+        this.#oldKeyTextBytes[i] as number,
         this.#newKey[i] as StoredValue,
       );
       if (same === undefined) {
@@ -339,9 +344,9 @@ export class RowEncoder {
     return rekeyed;
   }
 
-  #writeKey(key: readonly StoredValue[], octets: readonly number[]): boolean {
+  #writeKey(key: readonly StoredValue[], textBytes: readonly number[]): boolean {
     for (let i = 0; i < key.length; i++) {
-      if (!this.#write(key[i] as StoredValue, octets[i] as number)) {
+      if (!this.#writeValue(key[i] as StoredValue, textBytes[i] as number)) {
         return false;
       }
     }
@@ -349,7 +354,7 @@ export class RowEncoder {
   }
 
   /** Writes the bitmap and both values of each changed column. Returns whether any changed, undefined if not exact. */
-  #writeChangedColumns(columns: readonly ColumnShape[], complete: boolean): boolean | undefined {
+  #writeChangedColumns(columns: readonly ColumnShape[], selection: 'all' | 'changed'): boolean | undefined {
     const writer = this.#buffer.writer;
     const bitmapAt = writer.length;
     for (let i = 0; i < columns.length; i += 8) {
@@ -358,18 +363,18 @@ export class RowEncoder {
     let anyChanged = false;
     for (let i = 0; i < columns.length; i++) {
       const column = columns[i] as ColumnShape;
-      const before = this.#read(column, true);
-      const beforeOctets = this.#octets;
-      const after = this.#read(column, true);
-      const same = this.#same(before, beforeOctets, after);
+      const before = this.#readValue(column);
+      const beforeTextBytes = this.#lastTextBytes;
+      const after = this.#readValue(column);
+      const same = this.#isSameValue(before, beforeTextBytes, after);
       if (same === undefined) {
         return undefined;
       }
       anyChanged ||= !same;
-      if (complete || !same || (column.inPrimaryKey && this.#buffer.logsPrimaryKeys)) {
+      if (selection === 'all' || !same || (column.inPrimaryKey && this.#buffer.logsPrimaryKeys)) {
         const at = bitmapAt + (i >> 3);
         writer.bytes[at] = (writer.bytes[at] as number) | (1 << (i & 7));
-        if (!this.#write(before, beforeOctets) || !this.#write(after, this.#octets)) {
+        if (!this.#writeValue(before, beforeTextBytes) || !this.#writeValue(after, this.#lastTextBytes)) {
           return undefined;
         }
       }
@@ -378,32 +383,34 @@ export class RowEncoder {
   }
 
   /** Compares an old value with the new one, which must be the last that was read. Undefined if equal strings may hide different bytes. */
-  #same(before: StoredValue, beforeOctets: number, after: StoredValue): boolean | undefined {
+  #isSameValue(before: StoredValue, beforeTextBytes: number, after: StoredValue): boolean | undefined {
     if (typeof before !== 'string' || typeof after !== 'string') {
-      return sameValue(before, after);
+      return isIdentical(before, after);
     }
-    if (before !== after || beforeOctets !== this.#octets) {
+    if (before !== after || beforeTextBytes !== this.#lastTextBytes) {
       return false;
     }
-    return isExact(before, beforeOctets) ? true : undefined;
+    return isExactString(before, beforeTextBytes) ? true : undefined;
   }
 
-  #read(column: ColumnShape, mayBeText: boolean): StoredValue {
-    if (!mayBeText) {
-      return this.#arguments[this.#next++] as SqlValue;
-    }
-    if (this.#raw) {
-      const isText = this.#arguments[this.#next++] === 1n;
-      const value = this.#arguments[this.#next++] as SqlValue;
+  /** A rowid is never a text, so it is one argument in both forms. */
+  #readKeyValue(table: TableShape, column: ColumnShape): StoredValue {
+    return table.keyedByPrimaryKey ? this.#readValue(column) : (this.#arguments[this.#nextArgument++] as SqlValue);
+  }
+
+  #readValue(column: ColumnShape): StoredValue {
+    if (this.#form === 'raw') {
+      const isText = this.#arguments[this.#nextArgument++] === 1n;
+      const value = this.#arguments[this.#nextArgument++] as SqlValue;
       return isText ? new RawText(value as Uint8Array) : value;
     }
-    this.#octets = column.textual ? Number(this.#arguments[this.#next++]) : Number.NaN;
-    return this.#arguments[this.#next++] as SqlValue;
+    this.#lastTextBytes = column.textual ? Number(this.#arguments[this.#nextArgument++]) : Number.NaN;
+    return this.#arguments[this.#nextArgument++] as SqlValue;
   }
 
-  #write(value: StoredValue, octets: number): boolean {
+  #writeValue(value: StoredValue, textBytes: number): boolean {
     if (typeof value === 'string') {
-      return !Number.isNaN(octets) && this.#buffer.writer.exactText(value, octets);
+      return !Number.isNaN(textBytes) && this.#buffer.writer.exactText(value, textBytes);
     }
     this.#buffer.writer.stored(value);
     return true;

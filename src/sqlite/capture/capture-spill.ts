@@ -21,13 +21,16 @@ const pageBytes = 4096;
 /** https://www.sqlite.org/rescode.html#full */
 const sqliteFull = 13;
 
-interface SpilledContent {
+interface SpillOptions {
+  /** Names of the tables whose updates are logged with all columns. */
   readonly fullRows: ReadonlySet<string>;
+  /** The tables in which a trigger looks up the rows that REPLACE deletes, by name. */
   readonly replacedTables: ReadonlyMap<string, string>;
 }
 
 /**
- * Keeps the changes of a large statement in a TEMP table on disk until the statement has ended.
+ * Keeps the changes of a large statement in a TEMP table on disk until the statement has ended. Normally, triggers capture each changed
+ * row for the log by passing it to a registered function.
  *
  * node:sqlite keeps all arguments of a registered function in memory until the statement ends, about 150 bytes for a small row. A
  * statement that changes millions of rows would take gigabytes and crash the process.
@@ -52,19 +55,13 @@ export class CaptureSpill {
   /**
    * Runs a statement whose changes to these tables go through the disk. Call this in a savepoint that is rolled back after an
    * error.
-   * @param fullRows see `CaptureBuffer`
-   * @param replacedTables see `SchemaSnapshot`
    * @throws QuorateError TRANSACTION_TOO_LARGE
    */
-  run<Result>(
-    tables: readonly TableShape[],
-    { fullRows, replacedTables }: SpilledContent,
-    action: () => Result,
-  ): Result {
-    const width = Math.max(...tables.map((table) => spillWidth(table) ?? 0));
-    const pages = Math.ceil((this.#limitBytes * spillSizeFactor) / pageBytes);
-    this.#db.exec(`CREATE TEMP TABLE ${spillTable} (${spillColumns(width).join(', ')})`);
-    this.#db.exec(`PRAGMA temp.max_page_count = ${pages}`);
+  run<Result>(tables: readonly TableShape[], { fullRows, replacedTables }: SpillOptions, action: () => Result): Result {
+    const columnCount = Math.max(...tables.map((table) => spillWidth(table) ?? 0));
+    const maxPages = Math.ceil((this.#limitBytes * spillSizeFactor) / pageBytes);
+    this.#db.exec(`CREATE TEMP TABLE ${spillTable} (${spillColumns(columnCount).join(', ')})`);
+    this.#db.exec(`PRAGMA temp.max_page_count = ${maxPages}`);
     this.#isOpen = true;
     try {
       const run = tables.reduce<() => Result>(
@@ -72,7 +69,7 @@ export class CaptureSpill {
           this.#triggers.withSwappedTriggers(
             table,
             [
-              ...spillTriggers(table, spillTable, { isFull: fullRows.has(table.name) }),
+              ...spillTriggers(table, spillTable, { logsAllColumns: fullRows.has(table.name) }),
               ...(replacedTables.has(table.name) ? [this.#replacedRowsTrigger(table)] : []),
             ],
             inner,
@@ -83,7 +80,7 @@ export class CaptureSpill {
       this.#db.exec(`DROP TABLE temp.${spillTable}`);
       return result;
     } catch (error) {
-      throw resultCodeOf(error) === sqliteFull ? this.#tooLarge(error) : error;
+      throw resultCodeOf(error) === sqliteFull ? this.#tooLargeError(error) : error;
     } finally {
       this.#isOpen = false;
       this.#db.exec(`PRAGMA temp.max_page_count = ${0xfffffffe}`);
@@ -109,7 +106,7 @@ export class CaptureSpill {
     return Number(this.#db.prepare(`DELETE FROM temp.${spillTable}`).run().changes);
   }
 
-  #tooLarge(cause: unknown): QuorateError {
+  #tooLargeError(cause: unknown): QuorateError {
     const message = `the changes of the statement exceed ${this.#limitBytes} bytes, or the disk is full`;
     return new QuorateError('TRANSACTION_TOO_LARGE', message, {
       cause,

@@ -1,4 +1,8 @@
-/** Chooses how the changes of a statement are captured, once, when the statement is prepared. */
+/**
+ * Chooses how the changes of a statement are *captured*, that is, recorded for the log. The choice is made once, when the statement is
+ * prepared. TEMP triggers capture ordinary tables, row by row or as the *net effect* of the whole statement; SQLite's session extension
+ * captures virtual tables.
+ */
 import type { DatabaseSync } from 'node:sqlite';
 import { droppedObject } from '../schema/schema-statements.ts';
 import type { SchemaSnapshot } from '../schema/table-catalogue.ts';
@@ -16,7 +20,10 @@ import { reorderedTable } from './update-order.ts';
 export interface WriteSet {
   /** The ordinary tables, which need capture triggers. The statement's own table is the first. */
   readonly tables: readonly string[];
-  /** The virtual tables, which need a session; undefined if it writes to none. It is empty for `optimize()` and for direct writes to shadow tables. */
+  /**
+   * The virtual tables, which need a session; undefined if it writes to none. It is empty for `optimize()` and for direct writes to shadow
+   * tables.
+   */
   readonly virtual: readonly string[] | undefined;
   /** Whether it may replace rows, which fires no delete triggers. */
   readonly replaces: boolean;
@@ -27,6 +34,7 @@ export interface WriteSet {
    * the statement has ended, so such statements need a savepoint.
    */
   readonly undoneBy: 'sqlite' | 'savepoint';
+  /** Which of SQLite's change counters the number of captured rows is checked against. */
   readonly counter: ChangeCounter;
 }
 
@@ -69,7 +77,7 @@ export type ScanOrder = Extract<CaptureStrategy, { readonly kind: 'scan-order' }
 
 export type RowByRow = Extract<CaptureStrategy, { readonly kind: 'row-by-row' }>;
 
-/** State that has no triggers. If a statement may change it, its value is logged at the end of the transaction. */
+/** State that no trigger can capture. If a statement may change it, its value is logged at the end of the transaction. */
 export interface FinalState {
   /** Names of AUTOINCREMENT tables, or `all` for the whole of sqlite_sequence. */
   readonly sequences: readonly string[] | 'all';
@@ -100,19 +108,19 @@ export function captureStrategy(
   if (kind === 'pragma' || (kind === 'read' && !effects.optimizes)) {
     return { kind: 'none' };
   }
-  const words = keywordsOf(kind === 'write' ? sql : '');
-  const writes = writeSet(db, schema, analysis, words);
+  const keywords = keywordsOf(kind === 'write' ? sql : '');
+  const writes = computeWriteSet(db, schema, analysis, keywords);
   if (kind === 'schema') {
     return { kind: 'schema', writes };
   }
-  const appended = words.has('INSERT') ? tableOfDependentRows(schema, analysis, words) : undefined;
-  const table = appended ?? (kind === 'write' ? reorderedTable(db, schema, analysis) : undefined);
+  const insertTable = keywords.has('INSERT') ? tableOfDependentRows(schema, analysis, keywords) : undefined;
+  const table = insertTable ?? (kind === 'write' ? reorderedTable(db, schema, analysis) : undefined);
   if (table === undefined) {
     return { kind: 'rows', writes };
   }
   const resolvesConflicts =
-    ['IGNORE', 'FAIL', 'ROLLBACK'].some((word) => words.has(word)) || table.fails || table.ignores;
-  if (appended !== undefined) {
+    ['IGNORE', 'FAIL', 'ROLLBACK'].some((word) => keywords.has(word)) || table.fails || table.ignores;
+  if (insertTable !== undefined) {
     return { kind: 'row-by-row', writes, table, resolvesConflicts };
   }
   return {
@@ -128,7 +136,7 @@ export function captureStrategy(
 function tableOfDependentRows(
   { tables }: SchemaSnapshot,
   { sql, effects, returnsRows }: StatementAnalysis,
-  words: ReadonlySet<string>,
+  keywords: ReadonlySet<string>,
 ): TableShape | undefined {
   const { insertTarget, functions, writtenByTriggers } = effects;
   const table = insertTarget?.isTemp === false ? tables.get(insertTarget.name) : undefined;
@@ -138,7 +146,8 @@ function tableOfDependentRows(
   }
   const tokens = tokenize(sql);
   const hasSeveralRows = outerTokens(tokens).some((i) => /^(?:SELECT|,)$/.test(tokens[i]?.text ?? ''));
-  const changesOthers = writtenByTriggers.size > 0 || table.replaces || words.has('REPLACE') || words.has('UPDATE');
+  const changesOthers =
+    writtenByTriggers.size > 0 || table.replaces || keywords.has('REPLACE') || keywords.has('UPDATE');
   return hasSeveralRows && !changesOthers ? table : undefined;
 }
 
@@ -150,17 +159,17 @@ export function writtenTables(
   return [...writtenTables].flatMap((name) => (alteredTables.has(name) ? [] : (tables.get(name) ?? [])));
 }
 
-function writeSet(
+function computeWriteSet(
   db: DatabaseSync,
   schema: SchemaSnapshot,
   analysis: StatementAnalysis,
-  words: ReadonlySet<string>,
+  keywords: ReadonlySet<string>,
 ): WriteSet {
   const { kind, effects, returnsRows } = analysis;
   const tables = writtenTables(schema, effects);
-  const keepsChanges =
+  const keepsChangesOnFailure =
     (kind === 'write' && returnsRows) ||
-    words.has('FAIL') ||
+    keywords.has('FAIL') ||
     (schema.triggersFail && effects.firesTriggers) ||
     tables.some((table) => table.fails || schema.netTables.has(table.name));
   // A schema statement that names a virtual table creates, renames or drops it, and replicas repeat that.
@@ -168,15 +177,15 @@ function writeSet(
   const writesVirtual = effects.optimizes || (mayWriteVirtual && tables.some((table) => table.kind !== 'ordinary'));
   const namesOf = (wanted: TableShape['kind']) =>
     tables.filter((table) => table.kind === wanted).map(({ name }) => name);
-  const replaces = words.has('REPLACE') || (schema.triggersReplace && effects.firesTriggers);
+  const replaces = keywords.has('REPLACE') || (schema.triggersReplace && effects.firesTriggers);
   const replaced = tables.filter((table) => (replaces || table.replaces) && schema.netTables.has(table.name));
   return {
     tables: namesOf('ordinary'),
     virtual: writesVirtual ? namesOf('virtual') : undefined,
     replaces,
-    unpredictable: effects.inserts ? replaced.filter((table) => isUnpredictable(db, table, effects)) : [],
-    undoneBy: keepsChanges ? 'savepoint' : 'sqlite',
-    counter: kind === 'schema' ? schemaCounter(schema, analysis) : rowCounter(schema, effects),
+    unpredictable: effects.inserts ? replaced.filter((table) => hasUnpredictableReplacements(db, table, effects)) : [],
+    undoneBy: keepsChangesOnFailure ? 'savepoint' : 'sqlite',
+    counter: kind === 'schema' ? counterForSchemaStatement(schema, analysis) : counterForRowStatement(schema, effects),
   };
 }
 
@@ -184,24 +193,27 @@ function writeSet(
  * Whether the rows that a REPLACE deletes may depend on a rowid that a BEFORE trigger cannot know. Only tables with an INTEGER PRIMARY KEY
  * qualify, because the session that finds such rows ignores tables without a primary key.
  */
-function isUnpredictable(db: DatabaseSync, table: TableShape, effects: StatementEffects): boolean {
+function hasUnpredictableReplacements(db: DatabaseSync, table: TableShape, effects: StatementEffects): boolean {
   const isRowidKey = !table.keyedByPrimaryKey && table.primaryKey[0] === table.keyColumns[0]?.name;
   return isRowidKey && (stabilityOf(effects.functions) === 'call' || computesUniqueFromRowid(db, table));
 }
 
-function rowCounter(schema: SchemaSnapshot, effects: StatementEffects): ChangeCounter {
+function counterForRowStatement(schema: SchemaSnapshot, effects: StatementEffects): ChangeCounter {
   // SQLite reports the statement's own table first, but connecting a virtual table can report shadow tables before it.
-  const [own, ...others] = [...effects.writtenTables].filter((name) => schema.tables.get(name)?.kind !== 'shadow');
-  const table = schema.tables.get(own ?? '');
-  if (own === undefined || own.startsWith('sqlite_') || table?.kind === 'virtual') {
+  const [ownTable, ...otherTables] = [...effects.writtenTables].filter(
+    (name) => schema.tables.get(name)?.kind !== 'shadow',
+  );
+  const table = schema.tables.get(ownTable ?? '');
+  if (ownTable === undefined || ownTable.startsWith('sqlite_') || table?.kind === 'virtual') {
     return 'none';
   }
-  const hasIndirectChanges = effects.firesTriggers || others.length > 0 || table?.foreignKeys.some((key) => key.acts);
+  const hasIndirectChanges =
+    effects.firesTriggers || otherTables.length > 0 || table?.foreignKeys.some((key) => key.acts);
   return hasIndirectChanges && !writesSqliteTables(effects) ? 'total' : 'own';
 }
 
 /** The counter that audits a schema statement. Only DROP TABLE needs one, for the rows that its foreign-key actions change. */
-function schemaCounter(schema: SchemaSnapshot, { sql, effects }: StatementAnalysis): ChangeCounter {
+function counterForSchemaStatement(schema: SchemaSnapshot, { sql, effects }: StatementAnalysis): ChangeCounter {
   const dropsTable = firstKeyword(sql) === 'DROP' && droppedObject(sql).type === 'table';
   const dropped = dropsTable ? schema.tables.get([...effects.alteredTables][0] ?? '') : undefined;
   if (dropped === undefined || writesSqliteTables(effects)) {
@@ -244,9 +256,9 @@ export function finalStateOf(
   { sql, kind, effects }: StatementAnalysis,
 ): FinalState | undefined {
   // What a schema statement itself does to sqlite_sequence, it does on replicas, too.
-  const direct = kind === 'schema' ? effects.writtenByTriggers : effects.writtenTables;
-  const counted = writtenTables(schema, effects).filter((table) => table.autoincrement);
-  const sequences = direct.has('sqlite_sequence') ? 'all' : counted.map(({ name }) => name);
+  const directlyWritten = kind === 'schema' ? effects.writtenByTriggers : effects.writtenTables;
+  const autoincrementTables = writtenTables(schema, effects).filter((table) => table.autoincrement);
+  const sequences = directlyWritten.has('sqlite_sequence') ? 'all' : autoincrementTables.map(({ name }) => name);
   const pragma = kind === 'pragma' ? parsePragma(sql) : undefined;
   const statistics =
     effects.writtenTables.has('sqlite_stat1') || firstKeyword(sql) === 'ANALYZE' || pragma?.name === 'optimize';

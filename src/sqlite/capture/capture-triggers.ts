@@ -1,4 +1,8 @@
-/** The SQL of the TEMP triggers that pass changed rows to `ChangeCapture`. */
+/**
+ * The SQL of the TEMP triggers that *capture* changed rows for the log, by passing them to functions that `ChangeCapture` registers. A row
+ * is first passed in the cheap *plain* form, with texts as strings. If a string cannot have the exact bytes, the row is passed again in
+ * the *raw* form, with texts as blobs.
+ */
 import type { DatabaseSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
 import { rowItems } from '../operations/operation-format.ts';
@@ -36,20 +40,20 @@ const maximumArguments = 1000;
 /** Whole rows are also read with type marks in between, and a SELECT returns at most 2000 columns. */
 const maximumColumns = 1900;
 
-const events = [
-  { name: 'insert', item: rowItems.insert, images: ['new'] },
-  { name: 'update', item: rowItems.update, images: ['old', 'new'] },
-  { name: 'delete', item: rowItems.delete, images: ['old'] },
+const triggerEvents = [
+  { name: 'insert', changeKind: rowItems.insert, images: ['new'] },
+  { name: 'update', changeKind: rowItems.update, images: ['old', 'new'] },
+  { name: 'delete', changeKind: rowItems.delete, images: ['old'] },
 ] as const;
 
 /** How texts are passed: as strings with their length in bytes, or as blobs with a type mark. See `RowEncoder`. */
-type ValueForm = 'plain' | 'raw';
+export type ValueForm = 'plain' | 'raw';
 
-function plainValue(column: ColumnShape, reference: string): string[] {
+function plainValueSql(column: ColumnShape, reference: string): string[] {
   return column.textual ? [`octet_length(${reference})`, reference] : [reference];
 }
 
-function rawValue(reference: string): string[] {
+function rawValueSql(reference: string): string[] {
   const isText = `typeof(${reference}) = 'text'`;
   return [isText, `iif(${isText}, CAST(${reference} AS BLOB), ${reference})`];
 }
@@ -57,7 +61,7 @@ function rawValue(reference: string): string[] {
 function columnArguments(column: ColumnShape, images: readonly string[], form: ValueForm): string[] {
   return images.flatMap((image) => {
     const reference = `${image}.${quoteIdentifier(column.name)}`;
-    return form === 'raw' ? rawValue(reference) : plainValue(column, reference);
+    return form === 'raw' ? rawValueSql(reference) : plainValueSql(column, reference);
   });
 }
 
@@ -71,7 +75,7 @@ function valueArguments(table: TableShape, images: readonly string[], form: Valu
 }
 
 /** The SQL of a function call. The leading numbers are written as reals, so that they arrive as `number` and not as `bigint`. */
-function call(name: string, first: readonly number[], rest: readonly string[]): string {
+function callSql(name: string, first: readonly number[], rest: readonly string[]): string {
   return `${name}(${[...first.map((number) => `${number}.0`), ...rest].join(', ')})`;
 }
 
@@ -86,27 +90,27 @@ export interface CapturedRows {
 /** A statement that captures rows. The raw call is only evaluated if the plain one requests it. */
 export function captureSql(
   table: TableShape,
-  item: number,
+  changeKind: number,
   images: readonly string[],
   { source, condition = 'true' }: CapturedRows = { source: '' },
 ): string {
-  const change = [table.number, item];
+  const change = [table.number, changeKind];
   const raw = valueArguments(table, images, 'raw');
   if (change.length + raw.length > maximumArguments) {
-    return `SELECT ${call(capturePartsFunction, change, partCalls(raw))} ${source} WHERE ${condition}`;
+    return `SELECT ${callSql(capturePartsFunction, change, chunkCallsSql(raw))} ${source} WHERE ${condition}`;
   }
-  const plain = call(captureFunction, change, valueArguments(table, images, 'plain'));
+  const plain = callSql(captureFunction, change, valueArguments(table, images, 'plain'));
   // SQLite may evaluate the terms of an AND in any order, but those of iif() only as needed.
   const needsRaw = condition === 'true' ? plain : `${condition} AND iif(${condition}, ${plain}, 0)`;
-  return `SELECT ${call(captureRawFunction, change, raw)} ${source} WHERE ${needsRaw}`;
+  return `SELECT ${callSql(captureRawFunction, change, raw)} ${source} WHERE ${needsRaw}`;
 }
 
 /** Splits the values of a wide row into several calls. They become arguments of the final call, so SQLite evaluates them before it. */
-function partCalls(values: readonly string[]): string[] {
+function chunkCallsSql(values: readonly string[]): string[] {
   const parts: string[] = [];
   const partLength = maximumArguments - 1;
   for (let start = 0; start < values.length; start += partLength) {
-    parts.push(call(capturePartFunction, [parts.length], values.slice(start, start + partLength)));
+    parts.push(callSql(capturePartFunction, [parts.length], values.slice(start, start + partLength)));
   }
   return parts;
 }
@@ -127,41 +131,41 @@ export function requireCapturable({ name, keyColumns, valueColumns }: TableShape
 }
 
 /** Whether two values are identical in every byte; never true for reals, because 0.0 and -0.0 count as equal. */
-function sameValues(one: string, other: string): string {
+function identicalValuesSql(one: string, other: string): string {
   return `typeof(${one}) = typeof(${other}) AND typeof(${one}) <> 'real' AND ${one} IS ${other} COLLATE BINARY`;
 }
 
-function sameColumn({ name }: ColumnShape): string {
-  return sameValues(`old.${quoteIdentifier(name)}`, `new.${quoteIdentifier(name)}`);
+function unchangedColumnSql({ name }: ColumnShape): string {
+  return identicalValuesSql(`old.${quoteIdentifier(name)}`, `new.${quoteIdentifier(name)}`);
 }
 
 /** The raw form of a change, with NULL for large unchanged values, unless the key changed: then the record needs all values. */
-function changedArguments(table: TableShape, images: readonly string[]): string[] {
+function argumentsWithoutUnchangedValues(table: TableShape, images: readonly string[]): string[] {
   const all = valueArguments(table, images, 'raw');
   if (images.length === 1) {
     return all;
   }
-  const isSameKey = table.keyColumns.map(sameColumn).join(' AND ');
+  const isSameKey = table.keyColumns.map(unchangedColumnSql).join(' AND ');
   const values = table.valueColumns.flatMap((column) => {
     const raw = columnArguments(column, images, 'raw');
     const mayBeLarge = (column.affinity === 'TEXT' || column.affinity === 'BLOB') && !column.inPrimaryKey;
-    return mayBeLarge ? raw.map((value) => `iif(${isSameKey} AND ${sameColumn(column)}, NULL, ${value})`) : raw;
+    return mayBeLarge ? raw.map((value) => `iif(${isSameKey} AND ${unchangedColumnSql(column)}, NULL, ${value})`) : raw;
   });
   return [...all.slice(0, all.length - values.length), ...values];
 }
 
 /**
  * Triggers that write the raw form of each change into the columns `c0`, `c1` … of a table of the temp schema.
- * @param isFull whether updates need unchanged values, too
+ * @param logsAllColumns whether updates need unchanged values, too
  */
 export function spillTriggers(
   table: TableShape,
   target: string,
-  { isFull }: { readonly isFull: boolean },
+  { logsAllColumns }: { readonly logsAllColumns: boolean },
 ): CaptureTrigger[] {
-  return events.map(({ name, item, images }) => {
-    const row = isFull ? valueArguments(table, images, 'raw') : changedArguments(table, images);
-    const values = [`${table.number}.0`, `${item}.0`, ...row];
+  return triggerEvents.map(({ name, changeKind, images }) => {
+    const row = logsAllColumns ? valueArguments(table, images, 'raw') : argumentsWithoutUnchangedValues(table, images);
+    const values = [`${table.number}.0`, `${changeKind}.0`, ...row];
     const columns = spillColumns(values.length).join(', ');
     const statement = `INSERT INTO ${target} (${columns}) VALUES (${values.join(', ')})`;
     return { name, event: `AFTER ${name}`, statements: [statement] };
@@ -202,10 +206,10 @@ export interface CaptureTrigger {
 
 /** Triggers that capture each change as it happens. */
 export function plainTriggers(table: TableShape): CaptureTrigger[] {
-  return events.map(({ name, item, images }) => ({
+  return triggerEvents.map(({ name, changeKind, images }) => ({
     name,
     event: `AFTER ${name}`,
-    statements: [captureSql(table, item, images)],
+    statements: [captureSql(table, changeKind, images)],
   }));
 }
 
@@ -223,7 +227,7 @@ export function installCaptureTriggers(db: DatabaseSync, table: TableShape, trig
 
 /** Removes these triggers if they exist. */
 export function removeCaptureTriggers(db: DatabaseSync, table: TableShape): void {
-  for (const name of ['before_insert', 'after_update', ...events.map((event) => event.name)]) {
+  for (const name of ['before_insert', 'after_update', ...triggerEvents.map((event) => event.name)]) {
     db.exec(`DROP TRIGGER IF EXISTS temp.${triggerName(table, name)}`);
   }
 }
@@ -236,8 +240,8 @@ export function captureRowSql(table: TableShape, rowid: bigint): string {
 }
 
 /** A query that captures all rows of a table, in key order, as if they were being inserted or deleted. */
-export function captureAllRowsSql(table: TableShape, item: number): string {
-  return `SELECT (${captureSql(table, item, ['t'])}) FROM main.${quoteIdentifier(table.name)} AS t`;
+export function captureAllRowsSql(table: TableShape, changeKind: number): string {
+  return `SELECT (${captureSql(table, changeKind, ['t'])}) FROM main.${quoteIdentifier(table.name)} AS t`;
 }
 
 /** Captures the rows that an UPDATE would change, and prevents the changes. */

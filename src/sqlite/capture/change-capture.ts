@@ -50,6 +50,7 @@ import {
   replacingFunction,
   reportingTrigger,
   spillWidth,
+  type ValueForm,
 } from './capture-triggers.ts';
 import { NetCapture } from './net-capture.ts';
 import { ReplacedRows } from './replaced-rows.ts';
@@ -57,10 +58,10 @@ import { ShadowCapture } from './shadow-capture.ts';
 import { TriggerInstaller } from './trigger-installer.ts';
 
 /** Memory that node:sqlite needs for a value passed to a function, besides its text, and the extra for a blob, in bytes. */
-const heldValueBytes = 32;
-const heldBlobBytes = 256;
+const valueOverheadBytes = 32;
+const blobOverheadBytes = 256;
 /** Memory for the net effect of a row after the statement has ended and its values are released, in bytes. */
-const heldNetRowBytes = 128;
+const netEffectRowBytes = 128;
 
 /** The reasons for which a table can be captured only by a diff of all its rows, with the texts of the error if it is too large. */
 const diffReasons = {
@@ -83,7 +84,7 @@ type DiffReason = keyof typeof diffReasons;
 /** What was captured up to a savepoint. */
 export interface CaptureState {
   readonly buffer: CaptureMark;
-  /** See `ShadowCapture.recording`. */
+  /** Identifies the recording of shadow tables that was open; undefined if there was none. */
   readonly recording: object | undefined;
 }
 
@@ -114,74 +115,76 @@ export class ChangeCapture {
   readonly #db: DatabaseSync;
   readonly #catalogue: TableCatalogue;
   readonly #encoder: RowEncoder;
-  readonly #net: NetCapture;
+  readonly #netCapture: NetCapture;
   readonly #spill: CaptureSpill;
   readonly #audit: CaptureAudit;
-  readonly #maxHeldBytes: number;
-  readonly #onShortfall: PrimaryOptions['onShortfall'];
+  readonly #maxArgumentMemoryBytes: number;
+  readonly #onUncapturedChanges: PrimaryOptions['onShortfall'];
   /** Why the transaction must not commit: SQLite has changes that the buffer lacks. */
-  #failure: QuorateError | undefined;
+  #commitRefusal: QuorateError | undefined;
   /** Whether the running statement may replace rows. */
-  #replaces = false;
+  #statementMayReplace = false;
   /** The table of a running `updateInScanOrder`. */
   #scannedTable: TableShape | undefined;
   /** The tables that `withTableDiff` is capturing. */
   readonly #diffedTables = new Map<TableShape, DiffReason>();
   /** The table of a running `withReadBack`. */
   #readBackTable: TableShape | undefined;
-  /** See `watchInserts`. */
+  /** The table for which `#hasInserted` tells whether the running statement has inserted a row. */
   #watchedTable: TableShape | undefined;
   #hasInserted = false;
   #spilledRows = 0;
   /** Memory held by trigger arguments since the statement started; SQLite releases it when the statement ends. */
-  #heldBytes = 0;
+  #argumentMemoryBytes = 0;
   /** Values of the current change, for tables whose values do not fit into one call. */
-  readonly #parts: (readonly SqlValue[])[] = [];
+  readonly #wideRowChunks: (readonly SqlValue[])[] = [];
 
   constructor(db: DatabaseSync, catalogue: TableCatalogue, keys: KeyBlocks | undefined, options: PrimaryOptions) {
     const limitBytes = options.maxTransactionBytes ?? defaultMaxTransactionBytes;
     this.#db = db;
     this.keys = keys;
-    this.#maxHeldBytes = options.maxHeldBytes ?? defaultMaxHeldBytes;
-    this.#onShortfall = options.onShortfall;
+    this.#maxArgumentMemoryBytes = options.maxHeldBytes ?? defaultMaxHeldBytes;
+    this.#onUncapturedChanges = options.onShortfall;
     this.#catalogue = catalogue;
     this.buffer = new CaptureBuffer(limitBytes);
     this.buffer.logsPrimaryKeys = keys !== undefined;
     this.#encoder = new RowEncoder(this.buffer);
-    this.#net = new NetCapture(db, catalogue, limitBytes);
+    this.#netCapture = new NetCapture(db, catalogue, limitBytes);
     this.triggers = new TriggerInstaller(db, catalogue);
     this.shadow = new ShadowCapture(db, catalogue, this.buffer);
     this.automaticMerges = new AutomaticMerges(db, catalogue);
     this.#spill = new CaptureSpill(db, this.triggers, limitBytes);
     this.#audit = new CaptureAudit(db);
-    const traits = { useBigIntArguments: true, varargs: true };
-    db.function(captureFunction, traits, (...values) => this.#chargeAndCapture(values as SqlValue[], false));
-    db.function(captureRawFunction, traits, (...values) => this.#chargeAndCapture(values as SqlValue[], true));
-    db.function(capturePartFunction, traits, (...values) => this.#storePart(values as SqlValue[]));
-    db.function(capturePartsFunction, traits, (...values) => this.#captureParts(values as SqlValue[]));
+    const functionOptions = { useBigIntArguments: true, varargs: true };
+    db.function(captureFunction, functionOptions, (...values) => this.#chargeAndCapture(values as SqlValue[], 'plain'));
+    db.function(captureRawFunction, functionOptions, (...values) =>
+      this.#chargeAndCapture(values as SqlValue[], 'raw'),
+    );
+    db.function(capturePartFunction, functionOptions, (...values) => this.#storeChunk(values as SqlValue[]));
+    db.function(capturePartsFunction, functionOptions, (...values) => this.#captureChunkedRow(values as SqlValue[]));
     db.function(replacingFunction, (table) => Number(this.#mayReplace(catalogue.shape(table as number))));
   }
 
   /**
-   * Runs one statement that changes rows, and captures its changes. Call this inside `SavepointStack.statement` or a savepoint, and
-   * after `shadow.open` if it writes to a virtual table.
+   * Runs one statement that changes rows, and captures its changes. Call this inside `SavepointStack.runWithoutSavepoint` or a savepoint,
+   * and after `shadowTables.open` if it writes to a virtual table.
    * @throws QuorateError INTERNAL if it has changed rows that were not captured; then the transaction cannot commit
    */
   run<Result extends WriteResult>(writes: WriteSet, statement: () => Result): Result {
     this.#beginStatement();
-    this.#replaces = writes.replaces;
+    this.#statementMayReplace = writes.replaces;
     const replaced = writes.unpredictable.length > 0 ? new ReplacedRows(this.#db, writes.unpredictable) : undefined;
     try {
       this.#readDiffedRows(rowItems.delete);
       this.#audit.begin(this.#usableCounter(writes.counter), writes.tables);
       const result = statement();
       this.#audit.end(result.changes);
-      this.#spilledRows = this.#spill.drain((values) => this.#capture(values, true));
+      this.#spilledRows = this.#spill.drain((values) => this.#captureChange(values, 'raw'));
       this.#audit.rowsSpilled(this.#spilledRows);
-      this.#readBack(result);
+      this.#readBackInsertedRow(result);
       this.#readDiffedRows(rowItems.insert);
-      this.#net.writeNetEffect(this.buffer, replaced?.read());
-      this.#failOnShortfall(this.#audit.checkRows());
+      this.#netCapture.writeNetEffect(this.buffer, replaced?.read());
+      this.#failIfUncaptured(this.#audit.checkRows());
       return result;
     } catch (error) {
       // A session may have recorded the row at which the statement has failed, before any trigger saw it.
@@ -195,7 +198,7 @@ export class ChangeCapture {
   }
 
   #beginStatement(): void {
-    this.#heldBytes = 0;
+    this.#argumentMemoryBytes = 0;
     this.#spilledRows = 0;
     this.#audit.resetStatement();
     this.keys?.begin();
@@ -229,7 +232,7 @@ export class ChangeCapture {
     return !this.triggers.hasSwappedTriggers(table);
   }
 
-  /** See `watchInserts`. */
+  /** Whether a row was inserted into the table of `watchInserts` since that call. */
   get hasInserted(): boolean {
     return this.#hasInserted;
   }
@@ -248,7 +251,7 @@ export class ChangeCapture {
     return counter === 'own' || counter === 'total' ? 'own' : 'none';
   }
 
-  #readBack({ changes, lastInsertRowid }: WriteResult): void {
+  #readBackInsertedRow({ changes, lastInsertRowid }: WriteResult): void {
     if (this.#readBackTable !== undefined && changes > 0) {
       this.#db.exec(captureRowSql(this.#readBackTable, lastInsertRowid));
     }
@@ -289,19 +292,19 @@ export class ChangeCapture {
     return result;
   }
 
-  #readAllRows(table: TableShape, item: number, condition = 'true'): void {
-    for (const _ of stepped(this.#db.prepare(`${captureAllRowsSql(table, item)} WHERE ${condition}`), [])) {
+  #readAllRows(table: TableShape, changeKind: number, condition = 'true'): void {
+    for (const _ of stepped(this.#db.prepare(`${captureAllRowsSql(table, changeKind)} WHERE ${condition}`), [])) {
       // SQLite releases the values of each row.
-      this.#heldBytes = this.#net.reportedRows * heldNetRowBytes;
+      this.#argumentMemoryBytes = this.#netCapture.reportedRows * netEffectRowBytes;
     }
   }
 
-  #readDiffedRows(item: number): void {
+  #readDiffedRows(changeKind: number): void {
     for (const [table, reason] of this.#diffedTables) {
       try {
-        this.#readAllRows(table, item);
+        this.#readAllRows(table, changeKind);
       } catch (error) {
-        throw asQuorateError(error).code === 'TRANSACTION_TOO_LARGE' ? diffTooLarge(table, reason, error) : error;
+        throw asQuorateError(error).code === 'TRANSACTION_TOO_LARGE' ? diffTooLargeError(table, reason, error) : error;
       }
     }
   }
@@ -315,38 +318,38 @@ export class ChangeCapture {
     if (this.shadow.recording !== undefined) {
       const missed = this.#audit.checkTables(this.shadow.flush());
       this.#audit.resetTables();
-      this.#failOnShortfall(missed);
+      this.#failIfUncaptured(missed);
     }
     this.buffer.closeRows();
   }
 
   /** Returns the operations of the transaction. @throws QuorateError if they are not complete */
   finish(): Uint8Array {
-    if (this.#failure !== undefined) {
-      throw this.#failure;
+    if (this.#commitRefusal !== undefined) {
+      throw this.#commitRefusal;
     }
-    const isFlushed = this.#net.reportedRows === 0 && this.shadow.recording === undefined;
+    const isFlushed = this.#netCapture.reportedRows === 0 && this.shadow.recording === undefined;
     assertInvariant(isFlushed, 'all captured changes are in the record of their transaction');
     return this.buffer.take();
   }
 
   /** Prevents the commit of the transaction, because a change that SQLite keeps could not be captured. */
   refuseCommit(cause: QuorateError): void {
-    this.#failure ??= cause;
+    this.#commitRefusal ??= cause;
   }
 
-  #failOnShortfall(shortfall: QuorateError | undefined): void {
-    if (shortfall !== undefined) {
-      this.refuseCommit(shortfall);
-      this.#onShortfall?.(shortfall);
-      throw shortfall;
+  #failIfUncaptured(auditError: QuorateError | undefined): void {
+    if (auditError !== undefined) {
+      this.refuseCommit(auditError);
+      this.#onUncapturedChanges?.(auditError);
+      throw auditError;
     }
   }
 
   /** Call this after a transaction was rolled back. Returns whether its commit was refused. */
   clearFailure(): boolean {
-    const hasFailed = this.#failure !== undefined;
-    this.#failure = undefined;
+    const hasFailed = this.#commitRefusal !== undefined;
+    this.#commitRefusal = undefined;
     return hasFailed;
   }
 
@@ -358,7 +361,7 @@ export class ChangeCapture {
   /** For `SavepointStack`: drops what was captured since `state`. A session that was open then follows the rollback by itself. */
   restore(state: CaptureState): void {
     this.buffer.rewind(state.buffer);
-    this.#net.clear();
+    this.#netCapture.clear();
     if (state.recording !== this.shadow.recording) {
       this.shadow.discard();
       this.#audit.resetTables();
@@ -380,7 +383,7 @@ export class ChangeCapture {
 
   /** Whether the last statement failed because the arguments of its capture triggers exceeded `maxHeldBytes`. */
   get exceedsMemoryLimit(): boolean {
-    return this.#heldBytes > this.#maxHeldBytes;
+    return this.#argumentMemoryBytes > this.#maxArgumentMemoryBytes;
   }
 
   /** The tables among `names` whose changes `withSpill` can capture; none if a spill is already running. */
@@ -417,13 +420,13 @@ export class ChangeCapture {
       const isComplete = this.triggers.withSwappedTriggers(table, [reportingTrigger(table)], () =>
         this.#succeeds(update),
       );
-      const { reportedRows } = this.#net;
+      const { reportedRows } = this.#netCapture;
       // If the first run failed, this one fails, too, with SQLite's original error.
       const result = this.triggers.withSwappedTriggers(table, [], update);
       if (!isComplete || result.changes > reportedRows) {
         return undefined;
       }
-      const differingRows = this.#net.writeNetEffect(this.buffer);
+      const differingRows = this.#netCapture.writeNetEffect(this.buffer);
       return isRepeatable || differingRows === result.changes ? result : undefined;
     } finally {
       this.#scannedTable = undefined;
@@ -464,58 +467,64 @@ export class ChangeCapture {
     return this.#diffedTables.size > 0 && this.#diffedTables.has(table);
   }
 
-  #chargeAndCapture(values: readonly SqlValue[], raw: boolean): 0 | 1 {
+  #chargeAndCapture(values: readonly SqlValue[], form: ValueForm): 0 | 1 {
     this.#chargeMemory(values);
-    return this.#capture(values, raw);
+    return this.#captureChange(values, form);
   }
 
   /** Adds the arguments of a trigger's call to the memory that the statement holds. @throws QuorateError TRANSACTION_TOO_LARGE */
   #chargeMemory(values: readonly SqlValue[]): void {
-    let bytes = this.#heldBytes;
+    let bytes = this.#argumentMemoryBytes;
     for (const value of values) {
-      bytes += typeof value === 'string' ? value.length + heldValueBytes : heldValueBytes;
+      bytes += typeof value === 'string' ? value.length + valueOverheadBytes : valueOverheadBytes;
       if (typeof value === 'object' && value !== null) {
-        bytes += value.byteLength + heldBlobBytes;
+        bytes += value.byteLength + blobOverheadBytes;
       }
     }
-    this.#heldBytes = bytes;
-    if (bytes > this.#maxHeldBytes) {
+    this.#argumentMemoryBytes = bytes;
+    if (bytes > this.#maxArgumentMemoryBytes) {
       throw new QuorateError('TRANSACTION_TOO_LARGE', 'the statement changes too much data at once', {
         hint: 'Split it into several statements, each with fewer rows.',
-        details: { limitBytes: this.#maxHeldBytes },
+        details: { limitBytes: this.#maxArgumentMemoryBytes },
       });
     }
   }
 
-  #storePart([index, ...values]: readonly SqlValue[]): number {
+  #storeChunk([index, ...values]: readonly SqlValue[]): number {
     this.#chargeMemory(values);
-    this.#parts[index as number] = values;
+    this.#wideRowChunks[index as number] = values;
     return 0;
   }
 
   /** Called for every changed row of a wide table, after its parts. */
-  #captureParts([table = null, item = null, ...parts]: readonly SqlValue[]): 0 | 1 {
-    const values = this.#parts.slice(0, parts.length).flat();
-    this.#parts.length = 0;
-    return this.#capture([table, item, ...values], true);
+  #captureChunkedRow([table = null, changeKind = null, ...parts]: readonly SqlValue[]): 0 | 1 {
+    const values = this.#wideRowChunks.slice(0, parts.length).flat();
+    this.#wideRowChunks.length = 0;
+    return this.#captureChange([table, changeKind, ...values], 'raw');
   }
 
   /** Called for every changed row. Returns 1 to be called again with the raw form. */
-  #capture(values: readonly SqlValue[], raw: boolean): 0 | 1 {
+  #captureChange(values: readonly SqlValue[], form: ValueForm): 0 | 1 {
     const table = this.#catalogue.shape(values[0] as number);
-    const item = values[1] as number;
+    const changeKind = values[1] as number;
     if (this.keys !== undefined && !table.keyedByPrimaryKey) {
-      trackRowid(this.keys, table, item, values);
+      trackRowid(this.keys, table, changeKind, values);
     }
-    this.#hasInserted ||= item === rowItems.insert && table === this.#watchedTable;
-    const isNet = this.#isNet(table);
-    if (this.#replaces && !isNet && item === rowItems.insert && !table.keyedByPrimaryKey && values[2] === -1n) {
+    this.#hasInserted ||= changeKind === rowItems.insert && table === this.#watchedTable;
+    const usesNetEffect = this.#usesNetEffect(table);
+    if (
+      this.#statementMayReplace &&
+      !usesNetEffect &&
+      changeKind === rowItems.insert &&
+      !table.keyedByPrimaryKey &&
+      values[2] === -1n
+    ) {
       throw new AmbiguousRowid(table);
     }
-    this.#heldBytes += isNet ? heldNetRowBytes : 0;
-    const encoded = isNet
-      ? this.#net.report(table, item, values, raw)
-      : this.#encoder.encode(table, item, values, raw, this.#flags(table, item));
+    this.#argumentMemoryBytes += usesNetEffect ? netEffectRowBytes : 0;
+    const encoded = usesNetEffect
+      ? this.#netCapture.report(table, changeKind, values, form)
+      : this.#encoder.encode(table, changeKind, values, form, this.#changeFlagsOf(table, changeKind));
     if (!encoded) {
       return 1;
     }
@@ -526,20 +535,20 @@ export class ChangeCapture {
     return 0;
   }
 
-  #isNet(table: TableShape): boolean {
+  #usesNetEffect(table: TableShape): boolean {
     return table === this.#scannedTable || this.#catalogue.current.netTables.has(table.name) || this.isDiffed(table);
   }
 
-  #flags(table: TableShape, item: number): number {
-    return item !== rowItems.delete && this.#mayReplace(table) ? changeFlags.replace : 0;
+  #changeFlagsOf(table: TableShape, changeKind: number): number {
+    return changeKind !== rowItems.delete && this.#mayReplace(table) ? changeFlags.replace : 0;
   }
 
   #mayReplace(table: TableShape): boolean {
-    return this.#replaces || this.#catalogue.current.triggersReplace || table.replaces;
+    return this.#statementMayReplace || this.#catalogue.current.triggersReplace || table.replaces;
   }
 }
 
-function diffTooLarge({ name }: TableShape, reason: DiffReason, cause: unknown): QuorateError {
+function diffTooLargeError({ name }: TableShape, reason: DiffReason, cause: unknown): QuorateError {
   const { problem, hint } = diffReasons[reason];
   const message = `${problem} of ${name}, and the table is too large to find all changed rows`;
   return new QuorateError('TRANSACTION_TOO_LARGE', message, { cause, hint, details: { table: name } });
@@ -549,9 +558,9 @@ function diffTooLarge({ name }: TableShape, reason: DiffReason, cause: unknown):
  * Reports a used or deleted rowid to the key allocator. `values` are the arguments of a capture trigger: the table's number, the kind of
  * change, the rowid, and for an update the new rowid.
  */
-function trackRowid(keys: KeyBlocks, table: TableShape, item: number, values: readonly SqlValue[]): void {
-  if (item !== rowItems.delete) {
-    keys.used(table.number, values[item === rowItems.update ? 3 : 2] as bigint);
+function trackRowid(keys: KeyBlocks, table: TableShape, changeKind: number, values: readonly SqlValue[]): void {
+  if (changeKind !== rowItems.delete) {
+    keys.used(table.number, values[changeKind === rowItems.update ? 3 : 2] as bigint);
   } else if (hasHiddenRowid(table)) {
     keys.deleted(table.number, values[2] as bigint);
   }

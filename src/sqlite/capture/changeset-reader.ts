@@ -12,10 +12,15 @@ export interface ChangesetChange {
 }
 
 const tableMark = 0x54;
-const operations: Readonly<Record<number, ChangesetChange['operation']>> = { 18: 'insert', 23: 'update', 9: 'delete' };
+const operationsByCode: Readonly<Record<number, ChangesetChange['operation']>> = {
+  18: 'insert',
+  23: 'update',
+  9: 'delete',
+};
 
 /**
- * Reads the changesets of SQLite's session extension.
+ * Reads the changesets of SQLite's session extension, which node:sqlite returns only as bytes. A primary needs them for changes that
+ * triggers cannot see.
  * Format: https://www.sqlite.org/session/c_changeset_format.html and the comments of sqlite3session.c.
  */
 export class ChangesetReader {
@@ -30,29 +35,30 @@ export class ChangesetReader {
     let table = '';
     let keyPositions: Uint8Array = new Uint8Array();
     while (this.#offset < this.#bytes.length) {
-      const mark = this.#byte();
+      const mark = this.#readByte();
       if (mark === tableMark) {
-        keyPositions = this.#readBytes(this.#varint());
-        table = this.#terminatedName();
+        keyPositions = this.#readBytes(this.#readVarint());
+        table = this.#readNulTerminatedName();
         continue;
       }
-      const operation = operations[mark];
+      const operation = operationsByCode[mark];
       if (operation === undefined) {
         throw new QuorateError('INTERNAL', `unknown operation ${mark} in a changeset`);
       }
-      this.#byte();
-      const before = operation === 'insert' ? [] : this.#record(keyPositions.length);
-      const after = operation === 'delete' ? [] : this.#record(keyPositions.length);
+      // The next byte tells whether the change was indirect, which does not matter here.
+      this.#readByte();
+      const before = operation === 'insert' ? [] : this.#readRecord(keyPositions.length);
+      const after = operation === 'delete' ? [] : this.#readRecord(keyPositions.length);
       yield { table, operation, keyPositions, before, after };
     }
   }
 
-  #record(columns: number): (StoredValue | undefined)[] {
-    return Array.from({ length: columns }, () => this.#value());
+  #readRecord(columns: number): (StoredValue | undefined)[] {
+    return Array.from({ length: columns }, () => this.#readValue());
   }
 
-  #value(): StoredValue | undefined {
-    switch (this.#byte()) {
+  #readValue(): StoredValue | undefined {
+    switch (this.#readByte()) {
       case 0:
         return undefined;
       case 1:
@@ -60,19 +66,19 @@ export class ChangesetReader {
       case 2:
         return this.#readBytes(8).readDoubleBE();
       case 3:
-        return new RawText(this.#readBytes(this.#varint()));
+        return new RawText(this.#readBytes(this.#readVarint()));
       case 4:
-        return this.#readBytes(this.#varint());
+        return this.#readBytes(this.#readVarint());
       default:
         return null;
     }
   }
 
   /** SQLite's own varint: big-endian groups of seven bits. Lengths need at most five bytes. */
-  #varint(): number {
+  #readVarint(): number {
     let value = 0;
     for (;;) {
-      const byte = this.#byte();
+      const byte = this.#readByte();
       value = value * 128 + (byte & 127);
       if (byte < 128) {
         return value;
@@ -80,14 +86,14 @@ export class ChangesetReader {
     }
   }
 
-  #terminatedName(): string {
+  #readNulTerminatedName(): string {
     const end = this.#bytes.indexOf(0, this.#offset);
     const name = this.#bytes.toString('utf8', this.#offset, end);
     this.#offset = end + 1;
     return name;
   }
 
-  #byte(): number {
+  #readByte(): number {
     return this.#bytes[this.#offset++] as number;
   }
 

@@ -1,5 +1,6 @@
 /**
- * The capture triggers that run before a change, and find the rows that it conflicts with.
+ * Builds the TEMP triggers that run before a change, and *capture* (record for the log) the old rows and those that the change conflicts
+ * with.
  *
  * REPLACE deletes conflicting rows without firing triggers, so these triggers predict them from the values of the new row. One value
  * is not reliable in a BEFORE trigger: the rowid is -1 if SQLite will choose it, and SQLite evaluates an explicit one a second time
@@ -23,7 +24,7 @@ interface IndexColumn {
 }
 
 /**
- * The triggers that capture the rows of a table before a statement changes them.
+ * The triggers that report the rows of a table before a statement changes them, so that its net effect can be computed afterwards.
  *
  * REPLACE deletes conflicting rows without firing triggers. So if REPLACE is possible, the rows with a unique value of the new
  * row are captured, too. Capturing an extra row is harmless: rows that have not changed in the end are omitted.
@@ -39,33 +40,35 @@ export function netTriggers(db: DatabaseSync, table: TableShape): CaptureTrigger
     : { image: 'new', source: '' };
   const insert = captureSql(table, rowItems.insert, ['new']);
   const sameKey = table.keyColumns
-    .map(({ name }) => equal(`t.${quoteIdentifier(name)}`, newValue(defaults, name)))
+    .map(({ name }) => equalsSql(`t.${quoteIdentifier(name)}`, storedValueSql(defaults, name)))
     .join(' AND ');
   const isSelf = table.keyColumns.map(({ name }) => `t.${quoteIdentifier(name)} IS old.${quoteIdentifier(name)}`);
   const source = `main.${quoteIdentifier(table.name)} AS t`;
-  const rowsWith = (condition: string, from = source) =>
+  const captureRowsWhere = (condition: string, from = source) =>
     captureSql(table, rowItems.delete, ['t'], { source: `FROM ${from}`, condition });
   // CROSS JOIN enforces this order: the table is read only if the statement can replace rows.
-  const gated = `(SELECT 1 WHERE ${replacingFunction}(${table.number}.0)) CROSS JOIN ${source}`;
+  const sourceIfReplacing = `(SELECT 1 WHERE ${replacingFunction}(${table.number}.0)) CROSS JOIN ${source}`;
   const conflicts = conflictConditions(db, table, { defaults, newRow }).map(({ condition }) => condition);
   // A row that already has the new key may stay if the statement ignores conflicts.
-  const beforeInsert = isKeyed ? [rowsWith(sameKey), captureSql(table, rowItems.insert, [after.image], after)] : [];
-  const other = `AND NOT (${isSelf.join(' AND ')})`;
+  const beforeInsert = isKeyed
+    ? [captureRowsWhere(sameKey), captureSql(table, rowItems.insert, [after.image], after)]
+    : [];
+  const andIsOtherRow = `AND NOT (${isSelf.join(' AND ')})`;
   // An AFTER trigger may see converted keys, which other rows can have. It is needed where the key is known only then.
   const isKeyComputed = isKeyed && table.keyColumns.some(({ name }) => defaults.get(name)?.isComputed);
   return [
     {
       name: 'before_insert',
       event: 'BEFORE INSERT',
-      statements: [...conflicts.map((conflict) => rowsWith(conflict, gated)), ...beforeInsert],
+      statements: [...conflicts.map((conflict) => captureRowsWhere(conflict, sourceIfReplacing)), ...beforeInsert],
     },
     { name: 'insert', event: 'AFTER INSERT', statements: isKeyed && !isKeyComputed ? [] : [insert] },
     {
       name: 'update',
       event: 'BEFORE UPDATE',
       statements: [
-        ...conflicts.map((conflict) => rowsWith(`${conflict} ${other}`, gated)),
-        rowsWith(`${sameKey} ${other}`),
+        ...conflicts.map((conflict) => captureRowsWhere(`${conflict} ${andIsOtherRow}`, sourceIfReplacing)),
+        captureRowsWhere(`${sameKey} ${andIsOtherRow}`),
         captureSql(table, rowItems.update, ['old', after.image], after),
       ],
     },
@@ -75,7 +78,7 @@ export function netTriggers(db: DatabaseSync, table: TableShape): CaptureTrigger
 }
 
 /**
- * Captures exactly the rows that a new row replaces, for statements that are `INSERT OR REPLACE` (`replacesExactly`).
+ * Captures exactly the rows that a new row replaces, for statements that are `INSERT OR REPLACE` (`canPredictReplacedRows`).
  * @param capture makes the statement for some rows `t`; by default it passes them to the capture function
  */
 export function replacedRowsTrigger(
@@ -87,7 +90,7 @@ export function replacedRowsTrigger(
   const conflicts = conflictConditions(db, table, { defaults, newRow: newRowSql(db, table, defaults) });
   const source = `FROM main.${quoteIdentifier(table.name)} AS t`;
   // With the rowid -1, the new row usually gets an automatic one, and then conflicts with no row by a key that contains the rowid.
-  const isExplicit = `new.${rowidOf(table)} <> -1`;
+  const isExplicit = `new.${rowidColumnSql(table)} <> -1`;
   const conditions = conflicts.map(({ condition, hasRowid }) =>
     hasRowid ? `${condition} AND ${isExplicit}` : condition,
   );
@@ -98,60 +101,62 @@ export function replacedRowsTrigger(
   return { name: 'before_insert', event: 'BEFORE INSERT', when: `${replacingFunction}(${table.number}.0)`, statements };
 }
 
-const wrongType = /^cannot store \w+ value in \w+ column (.*)$/s;
+const typeErrorPattern = /^cannot store \w+ value in \w+ column (.*)$/s;
 
 /**
  * The table whose BEFORE capture triggers may have caused a type error. With such a trigger, SQLite checks the types of a STRICT table
  * before its constraints, and so also for a row that it would skip, or turn into an update.
  */
 export function tableOfEarlyTypeCheck(error: unknown, schema: SchemaSnapshot): TableShape | undefined {
-  const [, column] = wrongType.exec(error instanceof Error ? error.message : '') ?? [];
+  const [, column] = typeErrorPattern.exec(error instanceof Error ? error.message : '') ?? [];
   const names = column === undefined ? [] : [...schema.netTables.keys(), ...schema.replacedTables.keys()];
   return names.flatMap((name) => schema.tables.get(name) ?? []).find(({ name }) => column?.startsWith(`${name}.`));
 }
 
-function rowidOf({ keyColumns }: TableShape): string {
+function rowidColumnSql({ keyColumns }: TableShape): string {
   return quoteIdentifier(keyColumns[0]?.name ?? '');
 }
 
 /** Whether a unique index has an expression or a generated column that depends on the rowid. */
 export function computesUniqueFromRowid(db: DatabaseSync, table: TableShape): boolean {
-  const stored = new Set([...table.keyColumns, ...table.valueColumns].map(({ name }) => foldCase(name)));
+  const storedColumns = new Set([...table.keyColumns, ...table.valueColumns].map(({ name }) => foldCase(name)));
   const generated = parseDefinition(table.sql).parts.filter(
-    ({ column }) => column !== undefined && !stored.has(column),
+    ({ column }) => column !== undefined && !storedColumns.has(column),
   );
-  const dependent = new Set(table.keyColumns.map(({ name }) => foldCase(name)));
-  for (const name of dependent) {
+  const rowidDependent = new Set(table.keyColumns.map(({ name }) => foldCase(name)));
+  for (const name of rowidDependent) {
     for (const { column = '' } of generated.filter(({ names }) => names.includes(name))) {
-      dependent.add(column);
+      rowidDependent.add(column);
     }
   }
   const mentionsDependent = (sql: string) =>
-    tokenize(sql).some((token) => dependent.has(foldCase(identifierOf(sql, token))));
+    tokenize(sql).some((token) => rowidDependent.has(foldCase(identifierOf(sql, token))));
   return uniqueIndexes(db, table).some((columns) =>
     columns.some(({ name, expression }) =>
-      name === null ? mentionsDependent(expression) : dependent.has(foldCase(name)) && !stored.has(foldCase(name)),
+      name === null
+        ? mentionsDependent(expression)
+        : rowidDependent.has(foldCase(name)) && !storedColumns.has(foldCase(name)),
     ),
   );
 }
 
 /** Whether `replacedRowsTrigger` finds exactly the replaced rows: no unique index contains only some rows, or expressions. */
 export function replacesExactly(db: DatabaseSync, table: TableShape): boolean {
-  const inexact = db
+  const inexactIndex = db
     .prepare(
       `SELECT 1 FROM pragma_index_list(?, 'main') l WHERE l."unique" AND (l.partial OR EXISTS (
          SELECT 1 FROM pragma_index_xinfo(l.name, 'main') WHERE key AND name IS NULL))`,
     )
     .get(table.name);
   const resolvesConflicts = table.replaces || table.ignores || table.fails;
-  return inexact === undefined && !resolvesConflicts && !computesUniqueFromRowid(db, table);
+  return inexactIndex === undefined && !resolvesConflicts && !computesUniqueFromRowid(db, table);
 }
 
 /**
  * `a = b`, in a form that also uses an index. With `=`, SQLite replaces `a` by `b` everywhere, and may then call the capture
  * function before it has found a row.
  */
-function equal(a: string, b: string): string {
+function equalsSql(a: string, b: string): string {
   return `${a} IS ${b} AND ${b} IS NOT NULL`;
 }
 
@@ -165,7 +170,7 @@ interface ColumnDefault {
 type ColumnDefaults = ReadonlyMap<string, ColumnDefault>;
 
 /** The value of a column of the row `new` as it is stored. */
-function newValue(defaults: ColumnDefaults, name: string): string {
+function storedValueSql(defaults: ColumnDefaults, name: string): string {
   const value = `new.${quoteIdentifier(name)}`;
   const fallback = defaults.get(name)?.sql;
   return fallback === undefined ? value : `coalesce(${value}, ${fallback})`;
@@ -174,7 +179,7 @@ function newValue(defaults: ColumnDefaults, name: string): string {
 /** A SELECT of the row `new` as it is stored. */
 function newRowSql(db: DatabaseSync, table: TableShape, defaults: ColumnDefaults): string {
   // Index expressions may use generated columns, too.
-  const columns = columnNames(db, table).map((name) => `${newValue(defaults, name)} AS ${quoteIdentifier(name)}`);
+  const columns = columnNames(db, table).map((name) => `${storedValueSql(defaults, name)} AS ${quoteIdentifier(name)}`);
   return `SELECT ${columns.join(', ')}`;
 }
 
@@ -193,13 +198,19 @@ function conflictConditions(
   const rowidName = table.keyedByPrimaryKey ? undefined : table.keyColumns[0]?.name;
   const isSame = ({ name, expression, collation }: IndexColumn) =>
     name === null
-      ? equal(expression, `(SELECT ${expression} FROM (${newRow}))`)
-      : equal(`t.${quoteIdentifier(name)}`, `${newValue(defaults, name)} COLLATE ${quoteIdentifier(collation)}`);
+      ? equalsSql(expression, `(SELECT ${expression} FROM (${newRow}))`)
+      : equalsSql(
+          `t.${quoteIdentifier(name)}`,
+          `${storedValueSql(defaults, name)} COLLATE ${quoteIdentifier(collation)}`,
+        );
   const conflicts = uniqueIndexes(db, table).map((columns) => ({
     condition: columns.map(isSame).join(' AND '),
     hasRowid: columns.some(({ name }) => name === rowidName),
   }));
-  const sameRowid = { condition: equal(`t.${rowidOf(table)}`, `new.${rowidOf(table)}`), hasRowid: true };
+  const sameRowid = {
+    condition: equalsSql(`t.${rowidColumnSql(table)}`, `new.${rowidColumnSql(table)}`),
+    hasRowid: true,
+  };
   return rowidName === undefined ? conflicts : [...conflicts, sameRowid];
 }
 
@@ -230,8 +241,8 @@ function defaultsOf(db: DatabaseSync, table: TableShape): ColumnDefaults {
   const columns = new Map([...table.keyColumns, ...table.valueColumns].map(({ name, affinity }) => [name, affinity]));
   return new Map(
     rows.map(({ name, value }) => {
-      const [only, ...others] = tokenize(value);
-      const isComputed = others.length > 0 || (only?.kind === 'word' && /^CURRENT_/.test(only.text));
+      const [firstToken, ...others] = tokenize(value);
+      const isComputed = others.length > 0 || (firstToken?.kind === 'word' && /^CURRENT_/.test(firstToken.text));
       return [name, { sql: withAffinity(`(${defaultExpression(value)})`, columns.get(name)), isComputed }];
     }),
   );
@@ -246,20 +257,22 @@ function withAffinity(value: string, affinity: Affinity | undefined): string {
     return value;
   }
   const number = `CAST(${value} AS NUMERIC)`;
-  const whole = `CAST(${value} AS INTEGER)`;
-  const stored = affinity === 'REAL' ? `CAST(${value} AS REAL)` : `iif(${number} = ${whole}, ${whole}, ${number})`;
+  const asInteger = `CAST(${value} AS INTEGER)`;
+  const stored =
+    affinity === 'REAL' ? `CAST(${value} AS REAL)` : `iif(${number} = ${asInteger}, ${asInteger}, ${number})`;
   // The comparison is true for numbers, and for text that is a number.
   return `iif(typeof${value} <> 'blob' AND ${number} = ${value}, ${stored}, ${value})`;
 }
 
 /** DEFAULT "new" and DEFAULT new are strings; in an expression they would be columns. */
 function defaultExpression(sql: string): string {
-  const [only, ...others] = tokenize(sql);
+  const [firstToken, ...others] = tokenize(sql);
   const isName =
-    only?.kind === 'quoted' || (only?.kind === 'word' && !/^(NULL|TRUE|FALSE|CURRENT_\w+)$/.test(only.text));
-  return only === undefined || others.length > 0 || !isName
+    firstToken?.kind === 'quoted' ||
+    (firstToken?.kind === 'word' && !/^(NULL|TRUE|FALSE|CURRENT_\w+)$/.test(firstToken.text));
+  return firstToken === undefined || others.length > 0 || !isName
     ? sql
-    : `'${identifierOf(sql, only).replaceAll("'", "''")}'`;
+    : `'${identifierOf(sql, firstToken).replaceAll("'", "''")}'`;
 }
 
 /** The expressions in `CREATE UNIQUE INDEX name ON table (expression [ASC | DESC], …)`. */

@@ -1,6 +1,6 @@
 /**
- * Foreign-key checks that replication needs besides those of SQLite: deferred keys must be checked for each client transaction of a batch,
- * and capture triggers change which statements SQLite accepts.
+ * Foreign-key checks that replication needs besides those of SQLite. Deferred keys must be checked for each client transaction of a batch,
+ * which shares one COMMIT. And the TEMP triggers that capture changed rows for the log change which statements SQLite accepts.
  */
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { bound } from '../digest/stored-rows.ts';
@@ -21,7 +21,7 @@ const childTable = 'temp._quorate_child';
  * The probe tables. When the key of a row changes, SQLite always searches for children of the old key. For children of the new key it
  * searches only while it has counted violations. Each search evaluates the generated column, whose function counts the calls.
  */
-const createSql = `
+const createProbeTablesSql = `
   CREATE TABLE ${parentTable} (id INTEGER PRIMARY KEY);
   CREATE TABLE ${childTable} (
     p REFERENCES _quorate_parent DEFERRABLE INITIALLY DEFERRED,
@@ -39,14 +39,14 @@ const createSql = `
  */
 export class DeferredForeignKeys {
   readonly #changeKey: StatementSync;
-  #searches = 0;
+  #searchCount = 0;
 
   constructor(db: DatabaseSync) {
     db.function(deferredFunction, { deterministic: true, varargs: true }, () => {
-      this.#searches++;
+      this.#searchCount++;
       return null;
     });
-    db.exec(createSql);
+    db.exec(createProbeTablesSql);
     this.#changeKey = db.prepare(`UPDATE ${parentTable} SET id = -id`);
   }
 
@@ -56,9 +56,9 @@ export class DeferredForeignKeys {
    * @throws QuorateError CONSTRAINT_VIOLATION
    */
   check(): void {
-    this.#searches = 0;
+    this.#searchCount = 0;
     this.#changeKey.run();
-    if (this.#searches > 1) {
+    if (this.#searchCount > 1) {
       throw violatedForeignKey(
         'A row has no parent at the end of the transaction. To list such rows, run PRAGMA foreign_key_check in the transaction.',
       );
@@ -66,7 +66,7 @@ export class DeferredForeignKeys {
   }
 }
 
-const enforcedSql =
+const isEnforcedImmediatelySql =
   'SELECT 1 FROM pragma_foreign_keys, pragma_defer_foreign_keys WHERE foreign_keys AND NOT defer_foreign_keys';
 
 /**
@@ -78,7 +78,7 @@ const enforcedSql =
 export class MissingParents {
   readonly #db: DatabaseSync;
   readonly #table: TableShape;
-  readonly #keys: readonly CheckedKey[];
+  readonly #checkedForeignKeys: readonly CheckedForeignKey[];
   /** Statements by their SQL. Prepared when needed: without enforcement, the parent key may not exist. */
   readonly #statements = new Map<string, StatementSync>();
 
@@ -89,7 +89,7 @@ export class MissingParents {
     const isConverted = all.some((child) =>
       child.foreignKeys.some((key) => foldCase(key.parent) === table.foldedName && converts(child, key, table)),
     );
-    this.#keys = (isConverted && !table.deferredForeignKeys ? table.foreignKeys : []).map((key) => {
+    this.#checkedForeignKeys = (isConverted && !table.deferredForeignKeys ? table.foreignKeys : []).map((key) => {
       const parent = all.find(({ foldedName }) => foldedName === foldCase(key.parent));
       return {
         parent: parent?.name ?? key.parent,
@@ -106,10 +106,10 @@ export class MissingParents {
    */
   check(key: readonly StoredValue[], changed: readonly number[] | undefined): void {
     const names = changed?.map((position) => foldCase(this.#table.valueColumns[position]?.name ?? ''));
-    const affected = this.#keys.filter(
+    const affected = this.#checkedForeignKeys.filter(
       ({ columns }) => names === undefined || columns.some((column) => names.includes(column)),
     );
-    if (affected.length === 0 || this.#statement(enforcedSql).get() === undefined) {
+    if (affected.length === 0 || this.#prepareCached(isEnforcedImmediatelySql).get() === undefined) {
       return;
     }
     if (affected.some((foreignKey) => this.#isOrphan(foreignKey, key))) {
@@ -117,10 +117,10 @@ export class MissingParents {
     }
   }
 
-  #isOrphan(foreignKey: CheckedKey, key: readonly StoredValue[]): boolean {
+  #isOrphan(foreignKey: CheckedForeignKey, key: readonly StoredValue[]): boolean {
     const { condition, parameters } = bound(this.#table.keyColumns, '=', key);
     try {
-      return this.#statement(`${foreignKey.orphanSql} AND ${condition}`).get(...parameters) !== undefined;
+      return this.#prepareCached(`${foreignKey.orphanSql} AND ${condition}`).get(...parameters) !== undefined;
     } catch (error) {
       if (hasTable(this.#db, foreignKey.parent)) {
         throw error;
@@ -130,14 +130,14 @@ export class MissingParents {
     }
   }
 
-  #statement(sql: string): StatementSync {
-    const known = this.#statements.get(sql) ?? this.#db.prepare(sql);
-    this.#statements.set(sql, known);
-    return known;
+  #prepareCached(sql: string): StatementSync {
+    const statement = this.#statements.get(sql) ?? this.#db.prepare(sql);
+    this.#statements.set(sql, statement);
+    return statement;
   }
 }
 
-interface CheckedKey {
+interface CheckedForeignKey {
   readonly parent: string;
   /** In lower case. */
   readonly columns: readonly string[];
@@ -161,7 +161,7 @@ export function orphanSql(
   );
 }
 
-const mismatch = /^foreign key mismatch - ".*" referencing "(.*)"$/s;
+const mismatchErrorPattern = /^foreign key mismatch - ".*" referencing "(.*)"$/s;
 
 /**
  * The table of an INSERT that failed only because of its capture triggers.
@@ -170,7 +170,7 @@ const mismatch = /^foreign key mismatch - ".*" referencing "(.*)"$/s;
  * trigger could write more of them.
  */
 export function unkeyedParent(error: unknown, sql: string, { tables }: SchemaSnapshot): TableShape | undefined {
-  const [, quoted] = mismatch.exec(error instanceof Error ? error.message : '') ?? [];
+  const [, quoted] = mismatchErrorPattern.exec(error instanceof Error ? error.message : '') ?? [];
   if (quoted === undefined || !['INSERT', 'REPLACE'].includes(verbOf(sql))) {
     return undefined;
   }

@@ -8,6 +8,7 @@ import type { SchemaSnapshot, TableCatalogue } from '../schema/table-catalogue.t
 import { type TableShape, uniqueColumns } from '../schema/table-shape.ts';
 import type { SqlValue } from '../types.ts';
 import { CaptureBuffer, RowEncoder } from './capture-buffer.ts';
+import type { ValueForm } from './capture-triggers.ts';
 import { MissingParents } from './foreign-keys.ts';
 import type { BeforeImage } from './replaced-rows.ts';
 
@@ -19,34 +20,34 @@ interface TouchedRow {
 }
 
 /**
- * Captures the effect of a statement on rows as the difference between before and after. Intermediate changes and their order do
- * not matter then.
+ * Captures for the log the *net effect* of a statement: the difference between its rows before and after it. Intermediate changes and their
+ * order do not matter then. This is for tables whose AFTER triggers would not see what SQLite finally stores.
  *
  * Triggers report each row before it changes (`capture-triggers.ts`); `writeNetEffect` reads it again when the statement has ended.
  */
 export class NetCapture {
   readonly #db: DatabaseSync;
   /** Changes reported by triggers, with their old values. */
-  readonly #reported: CaptureBuffer;
+  readonly #reportedChanges: CaptureBuffer;
   readonly #encoder: RowEncoder;
   #reportedRows = 0;
   /** The schema that `#tables` belongs to. */
   #schema: SchemaSnapshot | undefined;
-  readonly #tables = new Map<TableShape, NetTable>();
+  readonly #tables = new Map<TableShape, TableAccess>();
   readonly #catalogue: TableCatalogue;
 
   constructor(db: DatabaseSync, catalogue: TableCatalogue, limitBytes: number) {
     this.#db = db;
     this.#catalogue = catalogue;
-    this.#reported = new CaptureBuffer(limitBytes);
-    this.#encoder = new RowEncoder(this.#reported);
+    this.#reportedChanges = new CaptureBuffer(limitBytes);
+    this.#encoder = new RowEncoder(this.#reportedChanges);
   }
 
-  /** Records the arguments of a trigger's call. Returns false if the raw form is needed. */
-  report(table: TableShape, item: number, values: readonly SqlValue[], raw: boolean): boolean {
-    // The flag `unverified` makes the encoder write all columns of an update, including unchanged ones.
-    const flags = item === rowItems.update ? changeFlags.unverified : 0;
-    const encoded = this.#encoder.encode(table, item, values, raw, flags);
+  /** Records the arguments of a trigger's call. Returns false if a string was not exact, so that the trigger must pass texts as blobs. */
+  report(table: TableShape, changeKind: number, values: readonly SqlValue[], form: ValueForm): boolean {
+    // The flag `staleOldValues` makes the encoder write all columns of an update, including unchanged ones.
+    const flags = changeKind === rowItems.update ? changeFlags.unverified : 0;
+    const encoded = this.#encoder.encode(table, changeKind, values, form, flags);
     this.#reportedRows += Number(encoded);
     return encoded;
   }
@@ -61,18 +62,18 @@ export class NetCapture {
    * @param beforeImages rows that triggers may have missed, or taken for new ones
    */
   writeNetEffect(target: CaptureBuffer, beforeImages: Iterable<BeforeImage> = []): number {
-    if (this.#reported.length === 0) {
+    if (this.#reportedChanges.length === 0) {
       // An update of a table without value columns is counted, but not stored, if it keeps the key.
       this.#reportedRows = 0;
       return 0;
     }
-    const touched = this.#touchedRows();
+    const touched = this.#collectTouchedRows();
     for (const row of beforeImages) {
       this.#addBeforeImage(touched, row);
     }
     let differingRows = 0;
     for (const [table, rows] of touched) {
-      const { reader, uniqueColumns: unique, missingParents } = this.#table(table);
+      const { reader, uniqueColumns: unique, missingParents } = this.#accessTo(table);
       const differences = differencesOf(reader, rows.values());
       for (const { key, before, after, changes } of differences) {
         if (after !== undefined) {
@@ -91,10 +92,10 @@ export class NetCapture {
     const rows = touched.get(table) ?? new Map<string, TouchedRow>();
     touched.set(table, rows);
     if (rows.get(keyText(key))?.before === undefined) {
-      const now = this.#table(table).reader.read(key)?.values;
+      const currentValues = this.#accessTo(table).reader.read(key)?.values;
       rows.set(keyText(key), {
         key,
-        before: values.map((value, i) => (value === undefined ? (now?.[i] ?? null) : value)),
+        before: values.map((value, i) => (value === undefined ? (currentValues?.[i] ?? null) : value)),
       });
     }
   }
@@ -102,15 +103,16 @@ export class NetCapture {
   /** Drops the reported rows, once they are written or their statement is undone. */
   clear(): void {
     this.#reportedRows = 0;
-    this.#reported.clear();
+    this.#reportedChanges.clear();
   }
 
   /** The touched rows by key. The first report of a row has its values before the statement. */
-  #touchedRows(): Map<TableShape, Map<string, TouchedRow>> {
+  #collectTouchedRows(): Map<TableShape, Map<string, TouchedRow>> {
     const tables = new Map<TableShape, Map<string, TouchedRow>>();
     const change = new RowChangeReader();
-    this.#reported.closeRows();
-    const reader = new ByteReader(this.#reported.writer.bytes.subarray(0, this.#reported.length));
+    this.#reportedChanges.closeRows();
+    const reader = new ByteReader(this.#reportedChanges.writer.bytes.subarray(0, this.#reportedChanges.length));
+    // The buffer has one operation. Its kind and length are skipped.
     reader.byte();
     reader.varint();
     change.open(reader);
@@ -140,24 +142,24 @@ export class NetCapture {
     this.#schema = this.#catalogue.current;
   }
 
-  #table(table: TableShape): NetTable {
+  #accessTo(table: TableShape): TableAccess {
     if (this.#schema !== this.#catalogue.current) {
       this.#closeTables();
     }
-    let known = this.#tables.get(table);
-    if (known === undefined) {
-      known = {
+    let access = this.#tables.get(table);
+    if (access === undefined) {
+      access = {
         reader: new RowReader(this.#db, table),
         uniqueColumns: uniqueColumns(this.#db, table),
         missingParents: new MissingParents(this.#db, table, this.#catalogue.current),
       };
-      this.#tables.set(table, known);
+      this.#tables.set(table, access);
     }
-    return known;
+    return access;
   }
 }
 
-interface NetTable {
+interface TableAccess {
   readonly reader: RowReader;
   /** Positions of the value columns that a unique index may depend on. */
   readonly uniqueColumns: ReadonlySet<number>;
@@ -189,13 +191,13 @@ interface RowDifference extends TouchedRow {
 /** The values that the log gets for an update. */
 function loggedValues(target: CaptureBuffer, table: TableShape, row: RowDifference): readonly ChangedValue[] {
   const { before = [], after = [], changes } = row;
-  const isFull = target.fullRows.has(table.name);
-  if (!isFull && !target.logsPrimaryKeys) {
+  const logsAllColumns = target.fullRows.has(table.name);
+  if (!logsAllColumns && !target.logsPrimaryKeys) {
     return changes;
   }
   const all = after.map((value, column) => ({ column, before: before[column] ?? null, after: value }));
   const changed = new Set(changes.map(({ column }) => column));
-  return all.filter(({ column }) => isFull || changed.has(column) || table.valueColumns[column]?.inPrimaryKey);
+  return all.filter(({ column }) => logsAllColumns || changed.has(column) || table.valueColumns[column]?.inPrimaryKey);
 }
 
 /**
@@ -208,15 +210,15 @@ function writeDifferences(
   unique: ReadonlySet<number>,
   rows: readonly RowDifference[],
 ): void {
-  const changing = rows.filter(({ changes }) => changes.length > 0);
+  const updatedRows = rows.filter(({ changes }) => changes.length > 0);
   const asDeleteAndInsert =
-    changing.length > 1 && changing.some(({ changes }) => changes.some(({ column }) => unique.has(column)));
+    updatedRows.length > 1 && updatedRows.some(({ changes }) => changes.some(({ column }) => unique.has(column)));
   for (const { key, before, changes } of rows) {
     if (before !== undefined && (changes.length === 0 || asDeleteAndInsert)) {
       target.addRow(table, rowItems.delete, { key, values: before });
     }
   }
-  for (const row of asDeleteAndInsert ? [] : changing) {
+  for (const row of asDeleteAndInsert ? [] : updatedRows) {
     target.addUpdate(table, row.key, loggedValues(target, table, row));
   }
   for (const { key, after, changes } of rows) {

@@ -1,4 +1,7 @@
-/** Finds the tables of a schema that AFTER triggers cannot capture correctly, by following its foreign-key actions and triggers. */
+/**
+ * Finds the tables of a schema whose changes AFTER triggers cannot record correctly for the log, by following its foreign-key actions and
+ * triggers. For these tables the *net effect* of each statement is logged instead: the difference between the rows before and after it.
+ */
 import type { ForeignKeyShape, TableShape } from '../schema/table-shape.ts';
 import type { TriggerTraits } from '../schema/trigger-traits.ts';
 import { foldCase } from '../sql/tokenizer.ts';
@@ -13,7 +16,7 @@ interface Effect {
   readonly from: string;
   readonly to: string;
   /** Whether the effect happens before the AFTER triggers of the row fire. */
-  readonly isEarly: boolean;
+  readonly precedesAfterTriggers: boolean;
 }
 
 /**
@@ -22,42 +25,47 @@ interface Effect {
  * - Before such a trigger fires, foreign-key actions and BEFORE triggers can change the same table again.
  * - While SQLite searches for children of a parent row, it converts the parent's values to the type of the child's column.
  *
- * Their changes are captured as the net effect of each statement (`NetCapture`).
+ * Their changes are captured as the net effect of each statement (`NetEffectCapture`).
  */
 export function netTables(tables: ReadonlyMap<string, TableShape>, triggers: readonly TableTrigger[]): Set<string> {
   const all = [...tables.values()];
   const children = all.filter(({ foreignKeys }) => foreignKeys.length > 0);
   const effects = Map.groupBy([...actionEffects(children), ...triggerEffects(triggers)], ({ from }) => from);
   const converted = convertedParents(all, children);
-  const isNet = ({ foldedName }: TableShape) => converted.has(foldedName) || affectsItself(effects, foldedName);
-  return new Set(all.filter(isNet).map(({ name }) => name));
+  const needsNetEffect = ({ foldedName }: TableShape) =>
+    converted.has(foldedName) || affectsItself(effects, foldedName);
+  return new Set(all.filter(needsNetEffect).map(({ name }) => name));
 }
 
 function actionEffects(children: readonly TableShape[]): Effect[] {
   return children.flatMap(({ foldedName, foreignKeys }) =>
-    foreignKeys.filter((key) => key.acts).map((key) => ({ from: foldCase(key.parent), to: foldedName, isEarly: true })),
+    foreignKeys
+      .filter((key) => key.acts)
+      .map((key) => ({ from: foldCase(key.parent), to: foldedName, precedesAfterTriggers: true })),
   );
 }
 
 function triggerEffects(triggers: readonly TableTrigger[]): Effect[] {
   return triggers.flatMap(({ table, targets, time }) =>
-    [...targets].map((to) => ({ from: foldCase(table), to, isEarly: time === 'before' })),
+    [...targets].map((to) => ({ from: foldCase(table), to, precedesAfterTriggers: time === 'before' })),
   );
 }
 
 /** Whether an early effect of a table can lead to a change of the same table. */
 function affectsItself(effects: ReadonlyMap<string, readonly Effect[]>, table: string): boolean {
-  const own = effects.get(table);
-  if (own === undefined) {
+  const directEffects = effects.get(table);
+  if (directEffects === undefined) {
     return false;
   }
-  const seen = new Set(own.flatMap(({ to, isEarly }) => (isEarly ? [to] : [])));
-  for (const name of seen) {
+  const reachedTables = new Set(
+    directEffects.flatMap(({ to, precedesAfterTriggers }) => (precedesAfterTriggers ? [to] : [])),
+  );
+  for (const name of reachedTables) {
     for (const { to } of name === table ? [] : (effects.get(name) ?? [])) {
-      seen.add(to);
+      reachedTables.add(to);
     }
   }
-  return seen.has(table);
+  return reachedTables.has(table);
 }
 
 /** Names, in lower case, of the parents whose values SQLite converts. */
@@ -82,5 +90,5 @@ export function converts(child: TableShape, { columns, parentColumns }: ForeignK
 
 function affinityIn({ keyColumns, valueColumns }: TableShape, column: string): string | undefined {
   const name = foldCase(column);
-  return [...keyColumns, ...valueColumns].find((own) => foldCase(own.name) === name)?.affinity;
+  return [...keyColumns, ...valueColumns].find((candidate) => foldCase(candidate.name) === name)?.affinity;
 }

@@ -1,9 +1,9 @@
 /**
- * Finds the rows that REPLACE has deleted where triggers cannot predict them.
+ * Finds the rows that REPLACE has deleted where triggers cannot predict them, so that the log has these deletions, too.
  *
  * A BEFORE trigger does not see the final rowid: it is -1 if SQLite will choose one, and SQLite evaluates an expression such as `random()`
- * again afterwards. If conflicts depend on that rowid, the trigger searches for the wrong rows. SQLite tells a session about every deleted
- * row, so one runs beside such statements. It is too slow for all of them.
+ * again afterwards. If conflicts depend on that rowid, the trigger searches for the wrong rows. SQLite's session extension sees every
+ * deleted row, so a session runs beside such statements. It is too slow to use for all statements.
  */
 import type { DatabaseSync, Session } from 'node:sqlite';
 import type { StoredValue } from '../operations/byte-reader.ts';

@@ -1,9 +1,9 @@
 /**
- * Checks the capture in tests: a primary applies each of its records to a copy in memory, as a replica would, and compares the contents.
+ * Checks log records in tests: a primary applies each of its records to a copy in memory, as a replica would, and compares the contents.
  * So every test that writes to a database also tests that the log has exactly what SQLite has stored (invariant I4).
  *
- * A comparison reads all rows twice. To bound the cost, databases above `maxCopyBytes` are not checked, and each record pays for
- * comparing a few rows: a database is compared after every commit at first, later whenever enough records have paid, and at its close.
+ * A comparison reads all rows twice. To bound the cost, databases above `maxCopyBytes` are not checked, and each record adds a few
+ * rows to a budget: a database is compared after every commit at first, later whenever the budget suffices, and at its close.
  */
 import { randomUUID } from 'node:crypto';
 import path from 'node:path';
@@ -28,15 +28,15 @@ export const replayReportsVariable = 'QUORATE_REPLAY_REPORTS';
 /** Size of a database beyond which it is no longer checked, in bytes. */
 const maxCopyBytes = 1024 * 1024;
 
-/** The budget for comparisons, in rows: at the start, and what each record adds. Reading a table costs as much as `tableCost` rows. */
-const initialBudget = 500;
-const budgetPerRecord = 5;
-const tableCost = 10;
+/** The budget for comparisons, in rows: at the start, and what each record adds. Reading a table costs as much as `tableCostRows` rows. */
+const initialBudgetRows = 500;
+const budgetRowsPerRecord = 5;
+const tableCostRows = 10;
 
 /** Positions of the two bytes that mark a file as in WAL mode, which a database in memory lacks: https://www.sqlite.org/fileformat.html */
 const journalVersionOffsets = [18, 19];
 
-type Report = (difference: QuorateError) => void;
+type DifferenceReporter = (difference: QuorateError) => void;
 
 interface Copy {
   readonly db: DatabaseSync;
@@ -49,16 +49,16 @@ interface Copy {
 export class ReplayCheck {
   readonly #db: DatabaseSync;
   readonly #catalogue: TableCatalogue;
-  readonly #report: Report;
+  readonly #report: DifferenceReporter;
   #copy: Copy | undefined;
   #isTooLarge = false;
   /** The records of the open transaction. */
   #records: CapturedTransaction[] = [];
-  #budget = initialBudget;
-  #lastCost = 0;
-  #isCompared = true;
+  #budgetRows = initialBudgetRows;
+  #lastCostRows = 0;
+  #isLastCommitCompared = true;
 
-  private constructor(db: DatabaseSync, catalogue: TableCatalogue, report: Report) {
+  private constructor(db: DatabaseSync, catalogue: TableCatalogue, report: DifferenceReporter) {
     this.#db = db;
     this.#catalogue = catalogue;
     this.#report = report;
@@ -99,14 +99,14 @@ export class ReplayCheck {
   committed(): void {
     const records = this.#records;
     this.#records = [];
-    this.#isCompared = false;
-    this.#budget += records.length * budgetPerRecord;
+    this.#isLastCommitCompared = false;
+    this.#budgetRows += records.length * budgetRowsPerRecord;
     if (records.reduce((sum, { operations }) => sum + operations.length, 0) > maxCopyBytes) {
       return this.#dropCopy();
     }
-    this.#reportingFailure((copy) => {
+    this.#runOnCopy((copy) => {
       applyAll(copy, records);
-      if (this.#budget >= this.#lastCost) {
+      if (this.#budgetRows >= this.#lastCostRows) {
         this.#compare(copy);
       }
     });
@@ -114,14 +114,14 @@ export class ReplayCheck {
 
   /** Call this while the primary's connection is open and has no uncommitted changes. */
   close(): void {
-    if (!this.#isCompared && this.#copy?.dataVersion === this.#fileState().dataVersion) {
-      this.#reportingFailure((copy) => this.#compare(copy));
+    if (!this.#isLastCommitCompared && this.#copy?.dataVersion === this.#fileState().dataVersion) {
+      this.#runOnCopy((copy) => this.#compare(copy));
     }
     this.#dropCopy();
   }
 
   /** Runs an action on the copy. A failure is reported and drops the copy, so that one difference is not reported at every later commit. */
-  #reportingFailure(action: (copy: Copy) => void): void {
+  #runOnCopy(action: (copy: Copy) => void): void {
     try {
       if (this.#copy !== undefined) {
         action(this.#copy);
@@ -137,16 +137,16 @@ export class ReplayCheck {
   #compare(copy: Copy): void {
     let cost = 0;
     for (const table of this.#catalogue.current.tables.values()) {
-      cost += table.kind === 'virtual' ? 0 : tableCost + compareRows(table, this.#db, copy.db);
+      cost += table.kind === 'virtual' ? 0 : tableCostRows + compareRows(table, this.#db, copy.db);
     }
-    const primaryState = stateOf(this.#db);
-    const copyState = stateOf(copy.db);
+    const primaryState = sequencesAndHeaderText(this.#db);
+    const copyState = sequencesAndHeaderText(copy.db);
     if (primaryState !== copyState) {
       throw new Error(`the primary has ${primaryState}, the log gives ${copyState}`);
     }
-    this.#lastCost = cost + tableCost;
-    this.#budget -= this.#lastCost;
-    this.#isCompared = true;
+    this.#lastCostRows = cost + tableCostRows;
+    this.#budgetRows -= this.#lastCostRows;
+    this.#isLastCommitCompared = true;
   }
 
   #fileState(): { readonly sizeBytes: number; readonly dataVersion: unknown } {
@@ -166,6 +166,7 @@ export class ReplayCheck {
     });
     db.deserialize(image);
     db.exec('PRAGMA ignore_check_constraints = ON; BEGIN');
+    // As on a replica, triggers must not fire, because the records contain their effects.
     suspendTriggers(db);
     db.exec('COMMIT');
     return { db, applier: new OperationApplier(db), dataVersion };
@@ -176,7 +177,7 @@ export class ReplayCheck {
       closeAuthorized(this.#copy.db);
     }
     this.#copy = undefined;
-    this.#isCompared = true;
+    this.#isLastCommitCompared = true;
   }
 }
 
@@ -213,7 +214,7 @@ function rowText(row: StoredRow | undefined): string {
 }
 
 /** The rows of sqlite_sequence and the values of the file's header, as text. */
-function stateOf(db: DatabaseSync): string {
+function sequencesAndHeaderText(db: DatabaseSync): string {
   const sequences = hasTable(db, sequenceTable.name) ? [...readRows(db, sequenceTable)].map(rowText).sort() : [];
   const header = ['user_version', 'application_id'].map(
     (name) => `${name} ${db.prepare(`PRAGMA main.${name}`).get()?.[name]}`,
@@ -221,7 +222,7 @@ function stateOf(db: DatabaseSync): string {
   return [...header, `sequences ${sequences.join(' ')}`].join(', ');
 }
 
-function reportToFolder(): Report | undefined {
+function reportToFolder(): DifferenceReporter | undefined {
   const folder = process.env[replayReportsVariable];
   return folder ? (difference) => writeReport(folder, difference) : undefined;
 }

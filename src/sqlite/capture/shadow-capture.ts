@@ -7,15 +7,15 @@ import type { CaptureBuffer } from './capture-buffer.ts';
 import { type ChangesetChange, ChangesetReader } from './changeset-reader.ts';
 
 /**
- * Captures writes of virtual tables to their shadow tables. Triggers on shadow tables crash the process, so SQLite's session
- * extension records changes while a transaction may write to a virtual table. Triggers capture the changes of ordinary tables; what
- * the session has of them only serves the audit.
+ * Records for the log what virtual tables write to their *shadow tables*, the ordinary tables in which they store their data. Triggers on
+ * shadow tables crash the process, so SQLite's session extension records changes while a transaction may write to a virtual table.
+ * Triggers capture the changes of other tables; what the session has of them only serves to check that none were missed.
  */
 export class ShadowCapture {
   readonly #db: DatabaseSync;
   readonly #catalogue: TableCatalogue;
   readonly #buffer: CaptureBuffer;
-  #recording: readonly Session[] | undefined;
+  #sessions: readonly Session[] | undefined;
 
   constructor(db: DatabaseSync, catalogue: TableCatalogue, buffer: CaptureBuffer) {
     this.#db = db;
@@ -25,12 +25,12 @@ export class ShadowCapture {
 
   /** Identifies the recording between `open` and `flush`; undefined if there is none. */
   get recording(): object | undefined {
-    return this.#recording;
+    return this.#sessions;
   }
 
   /** Starts recording if necessary. */
   open(): void {
-    this.#recording ??= [this.#db.createSession({ db: 'main' })];
+    this.#sessions ??= [this.#db.createSession({ db: 'main' })];
   }
 
   /**
@@ -40,7 +40,7 @@ export class ShadowCapture {
   openFor(ordinaryTables: readonly string[]): void {
     const shadows = [...this.#catalogue.current.tables.values()].filter(({ kind }) => kind === 'shadow');
     const names = [...shadows.map(({ name }) => name), ...ordinaryTables];
-    this.#recording ??= names.map((table) => this.#db.createSession({ db: 'main', table }));
+    this.#sessions ??= names.map((table) => this.#db.createSession({ db: 'main', table }));
   }
 
   /**
@@ -51,7 +51,7 @@ export class ShadowCapture {
   flush(): ReadonlySet<TableShape> {
     // A savepoint makes full-text tables write their pending changes from memory.
     this.#db.exec('SAVEPOINT _quorate_flush; RELEASE _quorate_flush');
-    const changesets = (this.#recording ?? []).map((session) => session.changeset());
+    const changesets = (this.#sessions ?? []).map((session) => session.changeset());
     const mark = this.#buffer.mark();
     try {
       const ordinaryTables = this.#encodeAll(changesets);
@@ -65,10 +65,10 @@ export class ShadowCapture {
 
   /** Stops recording and drops the changes. */
   discard(): void {
-    for (const session of this.#recording ?? []) {
+    for (const session of this.#sessions ?? []) {
       session.close();
     }
-    this.#recording = undefined;
+    this.#sessions = undefined;
   }
 
   #encodeAll(changesets: readonly Uint8Array[]): ReadonlySet<TableShape> {
@@ -87,24 +87,27 @@ export class ShadowCapture {
   }
 
   #encode(table: TableShape, change: ChangesetChange): void {
-    const keyAt = [...change.keyPositions.keys()].filter((i) => change.keyPositions[i] !== 0);
-    keyAt.sort((a, b) => (change.keyPositions[a] as number) - (change.keyPositions[b] as number));
-    const valueAt = [...change.keyPositions.keys()].filter((i) => change.keyPositions[i] === 0);
+    const keyIndexes = [...change.keyPositions.keys()].filter((i) => change.keyPositions[i] !== 0);
+    keyIndexes.sort((a, b) => (change.keyPositions[a] as number) - (change.keyPositions[b] as number));
+    const valueIndexes = [...change.keyPositions.keys()].filter((i) => change.keyPositions[i] === 0);
     assertInvariant(
-      keyAt.length === table.keyColumns.length && valueAt.length === table.valueColumns.length,
+      keyIndexes.length === table.keyColumns.length && valueIndexes.length === table.valueColumns.length,
       `the shadow table ${table.name} has the columns that it is known by`,
     );
     const image = change.operation === 'insert' ? change.after : change.before;
-    const key = keyAt.map((i) => image[i] ?? null);
+    const key = keyIndexes.map((i) => image[i] ?? null);
     if (change.operation === 'update') {
-      const changes = valueAt.flatMap((i, column) =>
+      const changes = valueIndexes.flatMap((i, column) =>
         change.after[i] === undefined
           ? []
           : [{ column, before: change.before[i] ?? null, after: change.after[i] ?? null }],
       );
       this.#buffer.addUpdate(table, key, changes);
     } else {
-      this.#buffer.addRow(table, rowItems[change.operation], { key, values: valueAt.map((i) => image[i] ?? null) });
+      this.#buffer.addRow(table, rowItems[change.operation], {
+        key,
+        values: valueIndexes.map((i) => image[i] ?? null),
+      });
     }
   }
 }

@@ -12,8 +12,9 @@ import {
 import { netTriggers, replacedRowsTrigger } from './conflict-triggers.ts';
 
 /**
- * Creates the capture triggers of a table when the first statement that writes to it is prepared. SQLite reads all triggers again
- * when one is created or a table is altered, so triggers on thousands of tables would make each schema change slow.
+ * Manages the *capture triggers*, the TEMP triggers that record changed rows for the log. A table gets them only when the first statement
+ * that writes to it is prepared: SQLite reads all triggers again when one is created or a table is altered, so triggers on thousands of
+ * tables would make each schema change slow.
  *
  * The triggers are created inside the client's transaction, so a rollback also undoes their creation or removal. `SavepointStack`
  * calls `invalidate` then.
@@ -24,7 +25,7 @@ export class TriggerInstaller {
   /** Tables with triggers, by name; undefined if SQLite must be asked for them. */
   #installed: Map<string, TableShape> | undefined = new Map();
   /** Names of the tables for which `withSwappedTriggers` is running. */
-  readonly #swapped = new Set<string>();
+  readonly #swappedTables = new Set<string>();
   #version = 0;
 
   constructor(db: DatabaseSync, catalogue: TableCatalogue) {
@@ -42,14 +43,14 @@ export class TriggerInstaller {
   install(names: Iterable<string>): void {
     for (const name of names) {
       const table = this.#catalogue.current.tables.get(name);
-      if (table?.kind !== 'ordinary' || this.#tables().has(name)) {
+      if (table?.kind !== 'ordinary' || this.#installedTables().has(name)) {
         continue;
       }
-      if (this.#swapped.has(name)) {
+      if (this.#swappedTables.has(name)) {
         // The table gets its triggers when the swap ends. If that fails instead, the rollback must forget the statement.
         this.#version++;
       } else {
-        this.#create(table);
+        this.#createTriggers(table);
       }
     }
   }
@@ -63,25 +64,25 @@ export class TriggerInstaller {
     installCaptureTriggers(this.#db, table, triggers);
     const result = this.#whileSwapped(table, action);
     removeCaptureTriggers(this.#db, table);
-    if (this.#tables().has(table.name)) {
+    if (this.#installedTables().has(table.name)) {
       installCaptureTriggers(this.#db, table, this.#triggersOf(table));
     } else {
-      this.#create(table);
+      this.#createTriggers(table);
     }
     return result;
   }
 
   /** Whether this runs inside `withSwappedTriggers` for a table. */
   hasSwappedTriggers({ name }: TableShape): boolean {
-    return this.#swapped.has(name);
+    return this.#swappedTables.has(name);
   }
 
   #whileSwapped<Result>({ name }: TableShape, action: () => Result): Result {
-    this.#swapped.add(name);
+    this.#swappedTables.add(name);
     try {
       return action();
     } finally {
-      this.#swapped.delete(name);
+      this.#swappedTables.delete(name);
     }
   }
 
@@ -92,7 +93,7 @@ export class TriggerInstaller {
    */
   removeBeforeSchemaChange(sql: string, altered: ReadonlySet<string>): void {
     const scansAllTriggers = firstKeyword(sql) === 'ALTER';
-    this.#remove((name) => scansAllTriggers || altered.has(name));
+    this.#removeTriggersWhere((name) => scansAllTriggers || altered.has(name));
   }
 
   /**
@@ -101,7 +102,7 @@ export class TriggerInstaller {
    */
   follow(before: SchemaSnapshot): void {
     const { tables, netTables, replacedTables } = this.#catalogue.current;
-    this.#remove(
+    this.#removeTriggersWhere(
       (name, table) =>
         tables.get(name) !== table ||
         before.netTables.get(name) !== netTables.get(name) ||
@@ -118,22 +119,22 @@ export class TriggerInstaller {
   /** Drops all capture triggers, whatever is known about them, so that they are created again. */
   reset(): void {
     this.invalidate();
-    this.#remove(() => true);
+    this.#removeTriggersWhere(() => true);
     this.#version++;
   }
 
-  #remove(isRemoved: (name: string, table: TableShape) => boolean): void {
-    for (const [name, table] of this.#tables()) {
+  #removeTriggersWhere(isRemoved: (name: string, table: TableShape) => boolean): void {
+    for (const [name, table] of this.#installedTables()) {
       if (isRemoved(name, table)) {
         this.#version++;
-        this.#tables().delete(name);
+        this.#installedTables().delete(name);
         removeCaptureTriggers(this.#db, table);
       }
     }
   }
 
   /** A table has all of its triggers or none: with only some of them, it would count as installed after `invalidate`. */
-  #create(table: TableShape): void {
+  #createTriggers(table: TableShape): void {
     this.#version++;
     try {
       installCaptureTriggers(this.#db, table, this.#triggersOf(table));
@@ -141,7 +142,7 @@ export class TriggerInstaller {
       removeCaptureTriggers(this.#db, table);
       throw error;
     }
-    this.#tables().set(table.name, table);
+    this.#installedTables().set(table.name, table);
   }
 
   #triggersOf(table: TableShape): CaptureTrigger[] {
@@ -153,7 +154,7 @@ export class TriggerInstaller {
     return [...plainTriggers(table), ...replaced];
   }
 
-  #tables(): Map<string, TableShape> {
+  #installedTables(): Map<string, TableShape> {
     this.#installed ??= this.#readInstalled();
     return this.#installed;
   }
@@ -166,9 +167,9 @@ export class TriggerInstaller {
   }
 }
 
-function requireAllCapturable(tables: SchemaSnapshot['tables'], known: SchemaSnapshot['tables']): void {
+function requireAllCapturable(tables: SchemaSnapshot['tables'], checkedTables: SchemaSnapshot['tables']): void {
   for (const [name, table] of tables) {
-    if (table.kind === 'ordinary' && known.get(name) !== table) {
+    if (table.kind === 'ordinary' && checkedTables.get(name) !== table) {
       requireCapturable(table);
     }
   }

@@ -1,6 +1,6 @@
 /**
- * Detects updates whose result may depend on the order of their rows, which capture triggers would change. `ClientExecutor` runs them
- * without triggers, so that clients get the result of plain SQLite.
+ * Detects updates whose result may depend on the order of their rows. The *capture triggers*, which record changed rows for the log, would
+ * change that order. So `ClientExecutor` runs such updates without them, and clients get the result of plain SQLite.
  */
 import { createHash } from 'node:crypto';
 import type { DatabaseSync } from 'node:sqlite';
@@ -50,9 +50,10 @@ export function reorderedTable(
     return undefined;
   }
   const mayConflict = [...uniqueColumns(db, table)].some((i) => updatedColumns.has(table.valueColumns[i]?.name ?? ''));
-  const computes = selects && [...updatedColumns].some((name) => readColumns.has(name));
-  const matters = (mayConflict || computes) && !copiesToChildren(tables, table, updatedColumns) && usesIndex(db, sql);
-  return matters ? table : undefined;
+  const readsUpdatedColumns = selects && [...updatedColumns].some((name) => readColumns.has(name));
+  const orderMatters =
+    (mayConflict || readsUpdatedColumns) && !copiesToChildren(tables, table, updatedColumns) && usesIndex(db, sql);
+  return orderMatters ? table : undefined;
 }
 
 /** Looks for the words `UPDATE OR REPLACE` in sequence, because a table or column can be named `replace`, too. */
@@ -70,7 +71,7 @@ export function contentHash(db: DatabaseSync, table: TableShape): string {
   return hash.digest('hex');
 }
 
-const columnViolation = /^(?:UNIQUE|NOT NULL) constraint failed: (.*)$/s;
+const columnViolationPattern = /^(?:UNIQUE|NOT NULL) constraint failed: (.*)$/s;
 
 /** The table whose rows a trigger of the schema has updated in a different order, if that could have caused an error. */
 export function reorderedByTrigger(
@@ -78,7 +79,7 @@ export function reorderedByTrigger(
   { updatedByTriggers }: StatementEffects,
   { tables }: SchemaSnapshot,
 ): TableShape | undefined {
-  const [, columns] = columnViolation.exec(error instanceof Error ? error.message : '') ?? [];
+  const [, columns] = columnViolationPattern.exec(error instanceof Error ? error.message : '') ?? [];
   const [name = ''] = columns?.split(', ').flatMap((column) => updatedByTriggers.get(column) ?? []) ?? [];
   return tables.get(name);
 }

@@ -22,13 +22,13 @@ export interface ChangeFilterOptions {
 type ReadTables = () => ReadonlyMap<string, TableShape>;
 
 /**
- * Selects the changes of a change stream by table and row content. A request uses the current names, but can resume at an older position,
- * so tables and columns may have been created or renamed in between.
+ * Selects the changes of a change stream (change data capture) by table and row content. A request uses the current names, but can resume
+ * at an older position, so tables and columns may have been created or renamed in between.
  */
 export class ChangeFilter implements Disposable {
-  readonly #tables: ReadonlySet<string> | undefined;
-  /** All names in the request, by their folded form. */
-  readonly #names: ReadonlyMap<string, string>;
+  readonly #requestedTables: ReadonlySet<string> | undefined;
+  /** All names in the request, by their lower-case form. */
+  readonly #requestedNames: ReadonlyMap<string, string>;
   readonly #where: string | ReadonlyMap<string, string>;
   readonly #ignoresDrops: boolean;
   /** The compiled row conditions, by the requested name of their table. */
@@ -40,14 +40,14 @@ export class ChangeFilter implements Disposable {
   /** Requested names that no table has had since the start. */
   #notYetCreated: ReadonlySet<string> = new Set();
   /** The requested names of tables that had another one at the start, or have one now. By `StreamedTable.id`. */
-  readonly #renamed = new Map<number, string>();
+  readonly #requestedNamesById = new Map<number, string>();
   /** Tables with their requested names instead of the ones that they had. */
-  readonly #aliased = new WeakMap<StreamedTable, StreamedTable>();
+  readonly #aliasedTables = new WeakMap<StreamedTable, StreamedTable>();
 
   constructor({ tables, where = {}, ignoreDrops = false }: ChangeFilterOptions) {
     const names = [...(tables ?? []), ...(typeof where === 'string' ? [] : Object.keys(where))];
-    this.#names = new Map(names.map((name) => [foldCase(name), name]));
-    this.#tables = tables && new Set(tables.map(foldCase));
+    this.#requestedNames = new Map(names.map((name) => [foldCase(name), name]));
+    this.#requestedTables = tables && new Set(tables.map(foldCase));
     this.#where =
       typeof where === 'string' ? where : new Map(Object.entries(where).map(([name, sql]) => [foldCase(name), sql]));
     this.#ignoresDrops = ignoreDrops;
@@ -59,47 +59,49 @@ export class ChangeFilter implements Disposable {
    */
   start(tables: StreamedTables, readTables: ReadTables): void {
     this.#readTables = readTables;
-    this.#renamed.clear();
-    this.#notYetCreated = new Set([...this.#names.keys()].filter((name) => findFolded(tables, name) === undefined));
+    this.#requestedNamesById.clear();
+    this.#notYetCreated = new Set(
+      [...this.#requestedNames.keys()].filter((name) => findFolded(tables, name) === undefined),
+    );
     for (const name of this.#notYetCreated) {
-      const shape = this.#currentTable(name);
+      const shape = this.#findCurrentTable(name);
       if (shape === undefined) {
         throw new QuorateError('INVALID_ARGUMENT', `no such table: ${name}`, {
           hint: 'Changes are streamed from ordinary tables, not from views and virtual tables. Use the names that tables have now.',
           details: { table: name },
         });
       }
-      this.#conditionOf(name, shape);
+      this.#cachedCondition(name, shape);
     }
     for (const table of tables.values()) {
       if (this.includes(table)) {
-        this.#condition(table);
+        this.#conditionForTable(table);
       }
     }
   }
 
-  /** Follows a schema change. `has`: whether the consumer may have rows of a table. @throws QuorateError DIVERGED, INVALID_ARGUMENT */
-  follow(before: StreamedTables, after: StreamedTables, has: (table: StreamedTable) => boolean): void {
+  /** Updates the filter for tables that a schema change has created, renamed or dropped. @throws QuorateError DIVERGED, INVALID_ARGUMENT */
+  follow(before: StreamedTables, after: StreamedTables, consumerMayHaveRows: (table: StreamedTable) => boolean): void {
     const next = new Map([...after.values()].map(({ id, shape }) => [id, shape]));
     for (const table of before.values()) {
       const to = next.get(table.id);
       if (to?.foldedName !== table.shape.foldedName) {
-        this.#onDropOrRename(table, to, has(table));
+        this.#onDropOrRename(table, to, { mayHaveRows: consumerMayHaveRows(table) });
       }
     }
     this.#notYetCreated = new Set([...this.#notYetCreated].filter((name) => findFolded(after, name) === undefined));
   }
 
   /** Handles a table that loses its name. @param to the table with its new name; undefined if it was dropped */
-  #onDropOrRename(table: StreamedTable, to: TableShape | undefined, isKnown: boolean): void {
+  #onDropOrRename(table: StreamedTable, to: TableShape | undefined, consumer: { readonly mayHaveRows: boolean }): void {
     const isIncluded = this.includes(table);
-    if (isIncluded && isKnown && !this.#ignoresDrops) {
+    if (isIncluded && consumer.mayHaveRows && !this.#ignoresDrops) {
       throw this.#dropOrRenameError(table.shape, to);
     }
     if (to !== undefined && this.#notYetCreated.has(to.foldedName)) {
-      this.#renamed.set(table.id, to.foldedName);
-    } else if (to !== undefined && isIncluded && this.#names.has(this.#requestedName(table))) {
-      this.#renamed.set(table.id, this.#requestedName(table));
+      this.#requestedNamesById.set(table.id, to.foldedName);
+    } else if (to !== undefined && isIncluded && this.#requestedNames.has(this.#requestedName(table))) {
+      this.#requestedNamesById.set(table.id, this.#requestedName(table));
     }
   }
 
@@ -109,11 +111,11 @@ export class ChangeFilter implements Disposable {
    */
   #dropOrRenameError({ name, foldedName }: TableShape, to: TableShape | undefined): QuorateError {
     const details = { table: name };
-    const isAnother =
+    const isReplacedOrGone =
       to === undefined ||
-      this.#currentTable(to.foldedName) === undefined ||
-      this.#currentTable(foldedName) !== undefined;
-    if (this.#tables !== undefined && !isAnother) {
+      this.#findCurrentTable(to.foldedName) === undefined ||
+      this.#findCurrentTable(foldedName) !== undefined;
+    if (this.#requestedTables !== undefined && !isReplacedOrGone) {
       return new QuorateError('INVALID_ARGUMENT', `table ${name} was renamed to ${to.name}`, {
         hint: 'Use the new name, and continue at the same position.',
         details,
@@ -130,16 +132,20 @@ export class ChangeFilter implements Disposable {
   }
 
   /** A table that the file has now. */
-  #currentTable(name: string): TableShape | undefined {
+  #findCurrentTable(name: string): TableShape | undefined {
     return [...this.#readTables().values()].find((shape) => shape.foldedName === name && isStreamed(shape));
   }
 
   #requestedName({ id, shape }: StreamedTable): string {
-    return this.#renamed.get(id) ?? shape.foldedName;
+    return this.#requestedNamesById.get(id) ?? shape.foldedName;
   }
 
   includes({ id, shape }: StreamedTable): boolean {
-    return this.#tables === undefined || this.#tables.has(shape.foldedName) || this.#renamed.has(id);
+    return (
+      this.#requestedTables === undefined ||
+      this.#requestedTables.has(shape.foldedName) ||
+      this.#requestedNamesById.has(id)
+    );
   }
 
   /** Whether a table is included, or may be after later records were read. */
@@ -152,38 +158,38 @@ export class ChangeFilter implements Disposable {
     if (!this.includes(table)) {
       return false;
     }
-    const condition = this.#condition(table);
+    const condition = this.#conditionForTable(table);
     return condition === undefined || mayMatch(condition, after) || mayMatch(condition, before);
   }
 
   /** The change as the consumer knows its table: with the requested name. */
   withRequestedName(event: RowEvent): RowEvent {
     const { table } = event;
-    const name = this.#names.get(this.#renamed.get(table.id) ?? '');
+    const name = this.#requestedNames.get(this.#requestedNamesById.get(table.id) ?? '');
     if (name === undefined) {
       return event;
     }
-    const aliased = this.#aliased.get(table) ?? { ...table, shape: { ...table.shape, name } };
-    this.#aliased.set(table, aliased);
+    const aliased = this.#aliasedTables.get(table) ?? { ...table, shape: { ...table.shape, name } };
+    this.#aliasedTables.set(table, aliased);
     return { ...event, table: aliased };
   }
 
-  #condition(table: StreamedTable): RowExpression | undefined {
-    return this.#conditionOf(this.#requestedName(table), table.shape);
+  #conditionForTable(table: StreamedTable): RowExpression | undefined {
+    return this.#cachedCondition(this.#requestedName(table), table.shape);
   }
 
   /** Undefined if all rows match, or the condition is about columns that the table did not have yet. */
-  #conditionOf(name: string, shape: TableShape): RowExpression | undefined {
+  #cachedCondition(name: string, shape: TableShape): RowExpression | undefined {
     const sql = typeof this.#where === 'string' ? this.#where : this.#where.get(name);
     if (sql === undefined) {
       return undefined;
     }
-    const known = this.#conditions.get(name);
-    if (known?.shape === shape) {
-      return known.condition;
+    const cached = this.#conditions.get(name);
+    if (cached?.shape === shape) {
+      return cached.condition;
     }
     const condition = this.#compileCondition(name, shape, sql);
-    known?.condition?.[Symbol.dispose]();
+    cached?.condition?.[Symbol.dispose]();
     this.#conditions.set(name, { shape, condition });
     return condition;
   }
@@ -191,13 +197,13 @@ export class ChangeFilter implements Disposable {
   /** @throws QuorateError INVALID_ARGUMENT if the condition fits the table neither at that time nor now */
   #compileCondition(name: string, shape: TableShape, sql: string): RowExpression | undefined {
     try {
-      return conditionOf(shape, sql);
+      return compileRowCondition(shape, sql);
     } catch (error) {
-      const current = this.#currentTable(name);
+      const current = this.#findCurrentTable(name);
       if (current === undefined || current.sql === shape.sql) {
         throw error;
       }
-      conditionOf(current, sql)[Symbol.dispose]();
+      compileRowCondition(current, sql)[Symbol.dispose]();
       return undefined;
     }
   }
@@ -217,7 +223,7 @@ function mayMatch(condition: RowExpression, row: RowImage | undefined): boolean 
   return values.includes(undefined) || condition.isTrue(values as readonly StoredValue[]);
 }
 
-function conditionOf(shape: TableShape, sql: string): RowExpression {
+function compileRowCondition(shape: TableShape, sql: string): RowExpression {
   using columns = new RowExpression(shape, 'NULL');
   checkRowCondition(sql, { name: shape.name, columns: columns.columns });
   return new RowExpression(shape, sql);

@@ -29,32 +29,33 @@ import {
 const defaultMemoryBytes = 32 * 1024 * 1024;
 
 /**
- * Reads complete rows before and after each change from the log and the SQLite file.
+ * Produces the events of a change stream (change data capture): the complete row before and after each change, from the log and the SQLite
+ * file.
  *
  * The log has all columns of inserted and deleted rows, but only the changed ones of updates. The value of another column at that
  * time is its old value in the next change of it, or else the value in the file. So each range of records is read twice: first
- * `lookAhead` collects these values, up to the position of a snapshot of the file (`pin`), and `complete` reads the rest from the
+ * `lookAhead` collects these values, up to the position of a snapshot of the file (`pin`), and `fillMissingValues` reads the rest from the
  * file. Then `events` goes through the records again with the contents of these rows.
  */
 export class ChangeReader implements Disposable {
   readonly #db: DatabaseSync;
-  readonly #state: StateTable;
-  readonly #control: Readonly<Record<'begin' | 'commit', StatementSync>>;
+  readonly #stateTable: StateTable;
+  readonly #transactionControl: Readonly<Record<'begin' | 'commit', StatementSync>>;
   readonly #filter: ChangeFilter;
   readonly #decoder = new RecordDecoder((table) => this.#filter.mayInclude(table));
-  readonly #states: RowStates;
+  readonly #rowStates: RowStates;
   readonly #readers = new Map<string, { readonly table: StreamedTable; readonly reader: RowReader }>();
-  #existing: ExistingRows | undefined;
+  #existingRows: ExistingRows | undefined;
   #tables: FollowedTables | undefined;
   /** The tables at the start of the range, and after each schema statement in it. */
-  #versions: StreamedTables[] = [];
+  #tableVersions: StreamedTables[] = [];
 
   private constructor(db: DatabaseSync, filter: ChangeFilter, memoryBytes: number) {
     this.#db = db;
-    this.#states = new RowStates(memoryBytes);
+    this.#rowStates = new RowStates(memoryBytes);
     this.#filter = filter;
-    this.#state = new StateTable(db);
-    this.#control = { begin: db.prepare('BEGIN'), commit: db.prepare('COMMIT') };
+    this.#stateTable = new StateTable(db);
+    this.#transactionControl = { begin: db.prepare('BEGIN'), commit: db.prepare('COMMIT') };
   }
 
   /** @throws QuorateError IO_ERROR, DATABASE_CORRUPT */
@@ -70,18 +71,18 @@ export class ChangeReader implements Disposable {
   /** Pins the current content of the file and returns its position. */
   pin(): AppliedPosition {
     return withMappedErrors(() => {
-      this.#control.begin.run();
-      return this.#state.read();
+      this.#transactionControl.begin.run();
+      return this.#stateTable.read();
     });
   }
 
   unpin(): void {
-    withMappedErrors(() => this.#control.commit.run());
+    withMappedErrors(() => this.#transactionControl.commit.run());
   }
 
   /** First transaction of each term in the pinned content. */
   termStarts(): readonly TermStart[] {
-    return withMappedErrors(() => this.#state.termStarts());
+    return withMappedErrors(() => this.#stateTable.termStarts());
   }
 
   /**
@@ -101,7 +102,7 @@ export class ChangeReader implements Disposable {
       }
       this.#tables?.[Symbol.dispose]();
       this.#tables = new FollowedTables(definitions);
-      this.#existing = rows && new ExistingRows(this.#db, rows);
+      this.#existingRows = rows && new ExistingRows(this.#db, rows);
       this.#filter.start(this.#tables.current, () => new TableCatalogue(this.#db).current.tables);
       this.endRange();
     });
@@ -117,7 +118,7 @@ export class ChangeReader implements Disposable {
    * @throws QuorateError DIVERGED if a table was dropped, renamed or rebuilt, so that a copy would no longer equal it
    */
   *lookAhead({ operations }: CapturedTransaction): Generator<RecordChange> {
-    const tables = this.#followed();
+    const tables = this.#requireTables();
     const changes = this.#decoder.changes(operations, {
       get current() {
         return tables.current;
@@ -125,20 +126,20 @@ export class ChangeReader implements Disposable {
       change: (sql) => {
         const before = tables.current;
         tables.change(sql);
-        this.#existing?.checkRenames(before, tables.current);
-        this.#filter.follow(before, tables.current, (table) => this.#existing?.mayHave(table) ?? true);
-        this.#versions.push(tables.current);
+        this.#existingRows?.checkRenames(before, tables.current);
+        this.#filter.follow(before, tables.current, (table) => this.#existingRows?.mayHave(table) ?? true);
+        this.#tableVersions.push(tables.current);
       },
     });
     for (const change of changes) {
-      this.#collect(change);
+      this.#collectOldValues(change);
       yield change;
     }
   }
 
   /** Reads a record again after `lookAhead`. Call this for all records of the range, in order. */
   readAgain({ operations }: CapturedTransaction): Generator<RecordChange> {
-    const versions = this.#versions;
+    const versions = this.#tableVersions;
     return this.#decoder.changes(operations, {
       get current() {
         return versions[0] as StreamedTables;
@@ -152,14 +153,14 @@ export class ChangeReader implements Disposable {
    * then pin again, look ahead to the new position, and continue.
    */
   complete(): boolean {
-    const tables = new Map([...this.#followed().current.values()].map((table) => [table.id, table]));
-    const states = this.#states.incomplete();
+    const tables = new Map([...this.#requireTables().current.values()].map((table) => [table.id, table]));
+    const states = this.#rowStates.incomplete();
     for (const state of states) {
       const table = tables.get(state.table);
       const isMissing = table?.places.some((place) => state.values[place] === undefined);
-      const row = table && isMissing ? withMappedErrors(() => this.#reader(table).read(state.key)) : undefined;
+      const row = table && isMissing ? withMappedErrors(() => this.#readerFor(table).read(state.key)) : undefined;
       if (table !== undefined && row !== undefined) {
-        addMissing(state, table, undefined, row.values);
+        addMissingValues(state, table, undefined, row.values);
       }
       state.isComplete = true;
     }
@@ -169,8 +170,8 @@ export class ChangeReader implements Disposable {
   /** The changes that the filter selects, with complete rows. Call this for all records of the range, in order. */
   *events(changes: Iterable<RecordChange>): Generator<RowEvent> {
     for (const change of changes) {
-      const event = this.#event(change);
-      const needed = this.#existing === undefined ? event : this.#existing.restrict(event);
+      const event = this.#toEvent(change);
+      const needed = this.#existingRows === undefined ? event : this.#existingRows.restrict(event);
       if (needed !== undefined && this.#filter.selects(needed)) {
         yield this.#filter.withRequestedName(needed);
       }
@@ -179,9 +180,9 @@ export class ChangeReader implements Disposable {
 
   /** The next existing rows of the pinned content, as events without `before`, and how far they go. */
   readRows(limitBytes: number): { events: RowEvent[]; position: RowsPosition | undefined } {
-    assertInvariant(this.#existing !== undefined, 'the consumer does not have all rows');
-    const existing = this.#existing;
-    const tables = [...this.#followed().current.values()].filter((table) => this.#filter.includes(table));
+    assertInvariant(this.#existingRows !== undefined, 'the consumer does not have all rows');
+    const existing = this.#existingRows;
+    const tables = [...this.#requireTables().current.values()].filter((table) => this.#filter.includes(table));
     const { events, position } = withMappedErrors(() => existing.read(tables, limitBytes));
     return {
       events: events
@@ -197,45 +198,45 @@ export class ChangeReader implements Disposable {
    */
   moveRows(position: RowsPosition | undefined): void {
     if (position === undefined) {
-      this.#existing?.[Symbol.dispose]();
-      this.#existing = undefined;
+      this.#existingRows?.[Symbol.dispose]();
+      this.#existingRows = undefined;
     } else {
-      this.#existing?.move(position);
+      this.#existingRows?.move(position);
     }
   }
 
   /** Call this after the last record of a range. */
   endRange(): void {
-    this.#states.clear();
-    this.#versions = [this.#followed().current];
+    this.#rowStates.clear();
+    this.#tableVersions = [this.#requireTables().current];
   }
 
-  #followed(): FollowedTables {
+  #requireTables(): FollowedTables {
     assertInvariant(this.#tables !== undefined, 'the reader was started');
     return this.#tables;
   }
 
-  #collect({ table, kind, id, key, changed, before }: RecordChange): void {
-    const state = this.#states.get(id);
+  #collectOldValues({ table, kind, id, key, changed, before }: RecordChange): void {
+    const state = this.#rowStates.get(id);
     if (kind === rowItems.insert) {
       if (state !== undefined) {
         // The log may lack the deletion of a row that was replaced.
         state.isComplete = true;
       }
     } else if (state !== undefined && !state.isComplete) {
-      addMissing(state, table, changed, before);
+      addMissingValues(state, table, changed, before);
       state.isComplete = changed === undefined;
     } else if (state === undefined && changed !== undefined) {
       const values = new Array<StoredValue | undefined>(table.width).fill(undefined);
       const added: RowState = { table: table.id, key: key.map(detached), values, isComplete: false };
-      addMissing(added, table, changed, before);
-      this.#states.add(id, added);
+      addMissingValues(added, table, changed, before);
+      this.#rowStates.add(id, added);
     }
   }
 
-  #event({ table, id, newId, key, newKey, changed, before, after, order, tableOrder, kind }: RecordChange): RowEvent {
+  #toEvent({ table, id, newId, key, newKey, changed, before, after, order, tableOrder, kind }: RecordChange): RowEvent {
     if (changed !== undefined) {
-      const state = this.#states.get(id);
+      const state = this.#rowStates.get(id);
       const old = table.places.map((place) => state?.values[place]);
       const values = [...old];
       changed.forEach((column, i) => {
@@ -246,7 +247,7 @@ export class ChangeReader implements Disposable {
     }
     const isDeleted = kind === rowItems.delete;
     if (!isDeleted) {
-      setValues(this.#states.get(newId ?? id), table, undefined, after);
+      setValues(this.#rowStates.get(newId ?? id), table, undefined, after);
     }
     return {
       table,
@@ -257,29 +258,29 @@ export class ChangeReader implements Disposable {
     };
   }
 
-  #reader(table: StreamedTable): RowReader {
+  #readerFor(table: StreamedTable): RowReader {
     const { name } = table.shape;
-    const known = this.#readers.get(name);
-    if (known?.table === table) {
-      return known.reader;
+    const cached = this.#readers.get(name);
+    if (cached?.table === table) {
+      return cached.reader;
     }
-    known?.reader.close();
+    cached?.reader.close();
     const reader = new RowReader(this.#db, table.shape);
     this.#readers.set(name, { table, reader });
     return reader;
   }
 
   [Symbol.dispose](): void {
-    this.#states[Symbol.dispose]();
-    this.#existing?.[Symbol.dispose]();
+    this.#rowStates[Symbol.dispose]();
+    this.#existingRows?.[Symbol.dispose]();
     this.#tables?.[Symbol.dispose]();
     this.#filter[Symbol.dispose]();
     this.#db.close();
   }
 }
 
-/** Adds the values that a state lacks. `changed`: as in `RecordChange`. */
-function addMissing(
+/** Adds the values that a state lacks. `changed`: the positions of the columns that `old` has; undefined for all. */
+function addMissingValues(
   { values }: RowState,
   { places }: StreamedTable,
   changed: readonly number[] | undefined,
@@ -316,11 +317,11 @@ interface RowState {
 }
 
 /** Memory of a state besides its values, and of each value, in bytes. */
-const stateBytes = 200;
-const valueBytes = 32;
+const stateOverheadBytes = 200;
+const valueOverheadBytes = 32;
 
 /** Maximum number of incomplete states that are loaded at once. */
-const pageSize = 200;
+const maxLoadedStates = 200;
 
 /**
  * The states of many rows by their ids. What does not fit into memory is kept in a temporary file, which SQLite creates and removes.
@@ -366,7 +367,7 @@ class RowStates implements Disposable {
 
   #keepInMemory(id: string, state: RowState): RowState {
     this.#inMemory.set(id, state);
-    this.#inMemoryBytes += sizeOf(state);
+    this.#inMemoryBytes += estimateBytes(state);
     return state;
   }
 
@@ -402,19 +403,19 @@ class StateFile implements Disposable {
       CREATE TABLE row (id BLOB PRIMARY KEY, owner, keys, known, content, is_complete) WITHOUT ROWID;
       CREATE INDEX incomplete ON row (id) WHERE NOT is_complete;`);
     this.#select = this.#db.prepare('SELECT * FROM row WHERE id = ?');
-    this.#selectIncomplete = this.#db.prepare(`SELECT * FROM row WHERE NOT is_complete LIMIT ${pageSize}`);
+    this.#selectIncomplete = this.#db.prepare(`SELECT * FROM row WHERE NOT is_complete LIMIT ${maxLoadedStates}`);
     this.#insert = this.#db.prepare('REPLACE INTO row VALUES (?, ?, ?, ?, ?, ?)');
   }
 
   read(id: string): RowState | undefined {
     const row = this.#select.get(Buffer.from(id, 'latin1'));
-    return row && stateOf(row);
+    return row && decodeState(row);
   }
 
   incomplete(): [id: string, state: RowState][] {
     return this.#selectIncomplete
       .all()
-      .map((row) => [Buffer.from(row.id as Uint8Array).toString('latin1'), stateOf(row)]);
+      .map((row) => [Buffer.from(row.id as Uint8Array).toString('latin1'), decodeState(row)]);
   }
 
   write(states: ReadonlyMap<string, RowState>): void {
@@ -433,21 +434,21 @@ class StateFile implements Disposable {
   }
 }
 
-function stateOf({ owner, keys, known, content, is_complete }: Record<string, SqlValue>): RowState {
-  const marks = [...(known as string)];
+function decodeState({ owner, keys, known, content, is_complete }: Record<string, SqlValue>): RowState {
+  const presenceFlags = [...(known as string)];
   const keyCount = Number(keys);
-  const stored = decodeValues(content as Uint8Array, keyCount + marks.filter((mark) => mark === '1').length);
+  const stored = decodeValues(content as Uint8Array, keyCount + presenceFlags.filter((mark) => mark === '1').length);
   let next = keyCount;
   return {
     table: Number(owner),
     key: stored.slice(0, keyCount),
-    values: marks.map((mark) => (mark === '1' ? stored[next++] : undefined)),
+    values: presenceFlags.map((mark) => (mark === '1' ? stored[next++] : undefined)),
     isComplete: is_complete === 1n,
   };
 }
 
-function sizeOf({ values }: RowState): number {
-  let bytes = stateBytes + values.length * valueBytes;
+function estimateBytes({ values }: RowState): number {
+  let bytes = stateOverheadBytes + values.length * valueOverheadBytes;
   for (const value of values) {
     if (typeof value === 'string') {
       bytes += value.length;

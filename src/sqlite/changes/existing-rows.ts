@@ -35,16 +35,16 @@ interface KeyComparison {
 export class ExistingRows implements Disposable {
   readonly #db: DatabaseSync;
   #position: RowsPosition;
-  readonly #only: ReadonlySet<string> | undefined;
-  /** A consumer that continues may have received more rows than its token says. */
-  readonly #mayHaveMore: boolean;
+  readonly #onlyTables: ReadonlySet<string> | undefined;
+  /** Whether the consumer has resumed, so that it may have received more rows than its position says. */
+  readonly #hasResumed: boolean;
   #comparison: KeyComparison | undefined;
 
   constructor(db: DatabaseSync, position: RowsPosition) {
     this.#db = db;
     this.#position = position;
-    this.#only = position.only && new Set(position.only.map(foldCase));
-    this.#mayHaveMore = position !== beforeAllRows;
+    this.#onlyTables = position.only && new Set(position.only.map(foldCase));
+    this.#hasResumed = position !== beforeAllRows;
   }
 
   /** The next rows; `position` is undefined after the last one. */
@@ -52,17 +52,18 @@ export class ExistingRows implements Disposable {
     tables: Iterable<StreamedTable>,
     limitBytes: number,
   ): { events: RowEvent[]; position: RowsPosition | undefined } {
-    const { table: last, key, only } = this.#position;
+    const { table: lastTable, key, only } = this.#position;
     const events: RowEvent[] = [];
     let sizeBytes = 0;
-    const wanted = [...tables].filter(({ shape }) => this.#only?.has(shape.foldedName) ?? true);
-    const sorted = wanted.sort((a, b) => (a.shape.name < b.shape.name ? -1 : 1));
+    const selectedTables = [...tables].filter(({ shape }) => this.#onlyTables?.has(shape.foldedName) ?? true);
+    const sorted = selectedTables.sort((a, b) => (a.shape.name < b.shape.name ? -1 : 1));
     for (const table of sorted) {
       const { name } = table.shape;
-      if (name < last || (name === last && key === undefined)) {
+      if (name < lastTable || (name === lastTable && key === undefined)) {
         continue;
       }
-      const after = name === last && key !== undefined ? decodeValues(key, table.shape.keyColumns.length) : undefined;
+      const after =
+        name === lastTable && key !== undefined ? decodeValues(key, table.shape.keyColumns.length) : undefined;
       for (const row of readRows(this.#db, table.shape, { after })) {
         events.push({ table, before: undefined, after: row, order: 0, tableOrder: 0 });
         sizeBytes += encodeValues([...row.key, ...row.values]).length;
@@ -83,8 +84,8 @@ export class ExistingRows implements Disposable {
   /** Reduces a change to the part that concerns rows which the consumer has already; undefined if no part does. */
   restrict(event: RowEvent): RowEvent | undefined {
     const { table, before, after } = event;
-    const hasBefore = before !== undefined && (this.#mayHaveMore || this.#isRead(table, before));
-    const hasAfter = after !== undefined && this.#isRead(table, after);
+    const hasBefore = before !== undefined && (this.#hasResumed || this.#wasRowRead(table, before));
+    const hasAfter = after !== undefined && this.#wasRowRead(table, after);
     if (hasAfter || after === undefined) {
       return hasBefore || hasAfter ? { ...event, before: hasBefore ? before : undefined } : undefined;
     }
@@ -95,16 +96,16 @@ export class ExistingRows implements Disposable {
 
   /** Whether the consumer may have rows of a table. */
   mayHave({ shape }: StreamedTable): boolean {
-    return this.#mayHaveMore || shape.name <= this.#position.table;
+    return this.#hasResumed || shape.name <= this.#position.table;
   }
 
   /** @throws QuorateError DIVERGED if a table that was not read yet gets a name among those that were read */
   checkRenames(before: StreamedTables, after: StreamedTables): void {
-    const { table: last } = this.#position;
+    const { table: lastTable } = this.#position;
     const names = new Map([...before.values()].map(({ id, shape }) => [id, shape.name]));
     for (const { id, shape } of after.values()) {
       const name = names.get(id) ?? shape.name;
-      if (name !== shape.name && name >= last && shape.name <= last) {
+      if (name !== shape.name && name >= lastTable && shape.name <= lastTable) {
         throw new QuorateError('DIVERGED', `table ${name} was renamed to ${shape.name} before its rows were read`, {
           hint: restartAdvice,
         });
@@ -112,22 +113,22 @@ export class ExistingRows implements Disposable {
     }
   }
 
-  #isRead(table: StreamedTable, { key, values }: RowImage): boolean {
+  #wasRowRead(table: StreamedTable, { key, values }: RowImage): boolean {
     const { name, foldedName } = table.shape;
-    const { table: last, key: lastKey } = this.#position;
-    if (this.#only?.has(foldedName) === false) {
+    const { table: lastTable, key: lastKey } = this.#position;
+    if (this.#onlyTables?.has(foldedName) === false) {
       return true;
     }
-    if (name !== last || lastKey === undefined) {
-      return name <= last;
+    if (name !== lastTable || lastKey === undefined) {
+      return name <= lastTable;
     }
-    const { expression, parameters } = this.#compared(table, lastKey);
+    const { expression, parameters } = this.#comparisonWith(table, lastKey);
     // The condition uses only the key, but unknown values of other columns need placeholders, because those columns may be NOT NULL.
-    const others = values.map((value, i) => (value === undefined ? anyValue(table, i) : value));
+    const others = values.map((value, i) => (value === undefined ? placeholderValue(table, i) : value));
     return expression.isTrue([...key, ...others], parameters);
   }
 
-  #compared(table: StreamedTable, key: Uint8Array): KeyComparison {
+  #comparisonWith(table: StreamedTable, key: Uint8Array): KeyComparison {
     if (this.#comparison?.table !== table) {
       this.#disposeComparison();
       const { keyColumns } = table.shape;
@@ -149,6 +150,6 @@ export class ExistingRows implements Disposable {
 }
 
 /** A value that every column of this type can have. */
-function anyValue({ shape }: StreamedTable, column: number): StoredValue {
+function placeholderValue({ shape }: StreamedTable, column: number): StoredValue {
   return shape.valueColumns[column]?.affinity === 'BLOB' ? new Uint8Array() : 0n;
 }

@@ -1,4 +1,4 @@
-/** The events of a change stream, and their encoding as JSON. */
+/** The events of a change stream (change data capture), and their encoding as JSON. */
 import type { StoredValue } from '../operations/byte-reader.ts';
 import { readableValue } from '../operations/row-image.ts';
 import type { StreamedTable } from './streamed-tables.ts';
@@ -15,25 +15,26 @@ export interface RowEvent {
   readonly table: StreamedTable;
   readonly before: RowImage | undefined;
   readonly after: RowImage | undefined;
-  /** See `RecordChange`. */
+  /** The number of the change among all streamed changes of its transaction, from 1; 0 for a row of the initial snapshot. */
   readonly order: number;
+  /** Like `order`, but among the changes of the same table. */
   readonly tableOrder: number;
 }
 
 /** Names of the columns as JSON, with a colon; undefined for a hidden rowid. */
-const labels = new WeakMap<StreamedTable, readonly (string | undefined)[]>();
+const jsonKeysByTable = new WeakMap<StreamedTable, readonly (string | undefined)[]>();
 
-function labelsOf(table: StreamedTable): readonly (string | undefined)[] {
-  let known = labels.get(table);
-  if (known === undefined) {
+function jsonKeysOf(table: StreamedTable): readonly (string | undefined)[] {
+  let jsonKeys = jsonKeysByTable.get(table);
+  if (jsonKeys === undefined) {
     const { keyedByPrimaryKey, keyColumns, valueColumns, primaryKey } = table.shape;
     const isHidden = (i: number, name: string) => i === 0 && !keyedByPrimaryKey && !primaryKey.includes(name);
-    known = [...keyColumns, ...valueColumns].map(({ name }, i) =>
+    jsonKeys = [...keyColumns, ...valueColumns].map(({ name }, i) =>
       isHidden(i, name) ? undefined : `${JSON.stringify(name)}:`,
     );
-    labels.set(table, known);
+    jsonKeysByTable.set(table, jsonKeys);
   }
-  return known;
+  return jsonKeys;
 }
 
 /**
@@ -41,7 +42,7 @@ function labelsOf(table: StreamedTable): readonly (string | undefined)[] {
  * hexadecimal, `integer` and `real`. Values that are not known are absent.
  */
 export function rowJson(table: StreamedTable, { key, values }: RowImage): string {
-  const names = labelsOf(table);
+  const names = jsonKeysOf(table);
   let text = '';
   for (let i = 0; i < names.length; i++) {
     const value = i < key.length ? key[i] : values[i - key.length];

@@ -18,7 +18,7 @@ export interface StreamedTable {
   /** Identifies the table also after it was altered or renamed. */
   readonly id: number;
   readonly shape: TableShape;
-  /** For each value column, its place in the values of a `RowState`. A column keeps its place; a new one gets a new place. */
+  /** For each value column, its *place*: an index that stays the same when other columns are added or dropped, and is never reused. */
   readonly places: readonly number[];
   /** Number of places that were ever assigned, including those of dropped columns. */
   readonly width: number;
@@ -67,7 +67,7 @@ export class FollowedTables implements Disposable {
   /** @param definitions the tables before the first record */
   constructor(definitions: TableDefinitions) {
     this.#schema = new PastSchema(definitions);
-    this.#update(undefined);
+    this.#refreshTables(undefined);
   }
 
   /** An immutable map; each change makes a new one. */
@@ -78,10 +78,10 @@ export class FollowedTables implements Disposable {
   /** Runs a schema statement of the log. */
   change(sql: string): void {
     this.#schema.change(sql);
-    this.#update(renameIn(sql));
+    this.#refreshTables(renameIn(sql));
   }
 
-  #update(rename: Rename | undefined): void {
+  #refreshTables(rename: Rename | undefined): void {
     if (this.#schema.tables === this.#shapes) {
       return;
     }
@@ -92,23 +92,23 @@ export class FollowedTables implements Disposable {
       const isRenamed = rename?.column === undefined && foldCase(rename?.to ?? '') === shape.foldedName;
       const old = before.get(name) ?? (isRenamed ? findFolded(before, rename?.table ?? '') : undefined);
       if (isStreamed(shape)) {
-        tables.set(name, old?.shape === shape ? old : this.#follow(shape, old, rename));
+        tables.set(name, old?.shape === shape ? old : this.#trackTable(shape, old, rename));
       }
     }
     this.#current = tables;
   }
 
-  #follow(shape: TableShape, old: StreamedTable | undefined, rename: Rename | undefined): StreamedTable {
+  #trackTable(shape: TableShape, old: StreamedTable | undefined, rename: Rename | undefined): StreamedTable {
     if (old === undefined) {
       this.#nextId += 1;
       return { id: this.#nextId, shape, places: shape.valueColumns.map((_, i) => i), width: shape.valueColumns.length };
     }
-    const isOwn = rename?.column !== undefined && foldCase(rename.table) === shape.foldedName;
+    const renamesOwnColumn = rename?.column !== undefined && foldCase(rename.table) === shape.foldedName;
     const names = old.shape.valueColumns.map(({ name }) => name);
-    const known = isOwn ? renamed(names, [[rename.column as string, rename.to]]) : names;
+    const currentNames = renamesOwnColumn ? renamed(names, [[rename.column as string, rename.to]]) : names;
     let { width } = old;
     const places = shape.valueColumns.map(({ name }) => {
-      const place = old.places[known.findIndex((one) => foldCase(one) === foldCase(name))];
+      const place = old.places[currentNames.findIndex((one) => foldCase(one) === foldCase(name))];
       return place ?? width++;
     });
     return { id: old.id, shape, places, width };
@@ -185,12 +185,12 @@ export class RecordDecoder {
         tables.change(Buffer.from(payload).toString());
       } else if (kind === operationKinds.rows) {
         this.#reader.open(new ByteReader(payload));
-        yield* this.#rows(tables.current);
+        yield* this.#decodeRows(tables.current);
       }
     }
   }
 
-  *#rows(tables: StreamedTables): Generator<RecordChange> {
+  *#decodeRows(tables: StreamedTables): Generator<RecordChange> {
     const reader = this.#reader;
     let reference: TableReference | undefined;
     let table: StreamedTable | undefined;
@@ -204,14 +204,14 @@ export class RecordDecoder {
         this.#tableOrders.set(table.id, tableOrder);
         this.#order += 1;
         if (this.#isWanted(table)) {
-          yield copyOf(table, reader, { order: this.#order, tableOrder });
+          yield toRecordChange(table, reader, { order: this.#order, tableOrder });
         }
       }
     }
   }
 }
 
-function copyOf(
+function toRecordChange(
   table: StreamedTable,
   change: RowChangeReader,
   { order, tableOrder }: Pick<RecordChange, 'order' | 'tableOrder'>,

@@ -25,9 +25,9 @@ export function isSameRow(one: StoredRow | undefined, other: StoredRow | undefin
 
 /** Properties of a table that are needed for reading rows. */
 type TableColumns = Pick<TableShape, 'name' | 'keyColumns' | 'valueColumns'> & {
-  /** `temp` for the published part of a table. */
+  /** Default `main`. A publication, which offers chosen rows and columns of a table to other databases, reads them from `temp`. */
   readonly schema?: 'main' | 'temp';
-  /** Only the rows with this value in the first key column. */
+  /** Selects only the rows with this value in the first key column. */
   readonly source?: string | undefined;
 };
 
@@ -42,12 +42,12 @@ const columnsPerBitmap = 30;
  * The select list for columns: bitmaps with a bit for each column that contains text, then the values with text as blob, since node:sqlite
  * alters text that has a NUL or invalid UTF-8. Fewer cells are faster to read.
  */
-function exactColumns(columns: readonly ColumnShape[]): string {
-  return exactCells(columns.map(({ name }) => quoteIdentifier(name)));
+function exactSelectList(columns: readonly ColumnShape[]): string {
+  return exactSelectListOfSql(columns.map(({ name }) => quoteIdentifier(name)));
 }
 
 /** @param names of columns, in SQL */
-function exactCells(names: readonly string[]): string {
+function exactSelectListOfSql(names: readonly string[]): string {
   const bitmaps: string[] = [];
   for (let first = 0; first < names.length; first += columnsPerBitmap) {
     const group = names.slice(first, first + columnsPerBitmap);
@@ -59,7 +59,7 @@ function exactCells(names: readonly string[]): string {
 }
 
 /** Decodes values from a row with this select list. */
-function decode(cells: readonly SqlValue[], first: number, count: number): StoredValue[] {
+function decodeCells(cells: readonly SqlValue[], first: number, count: number): StoredValue[] {
   const values = new Array<StoredValue>(count);
   const bitmapCells = Math.ceil(cells.length / (columnsPerBitmap + 1));
   for (let i = 0; i < count; i++) {
@@ -80,7 +80,7 @@ export interface KeyInterval {
   readonly through?: readonly StoredValue[] | undefined;
 }
 
-/** A condition for columns, and the parameters that it needs. */
+/** An SQL condition that compares columns with a key, and the parameters that it needs. Without a key it is always true. */
 export function bound(
   columns: readonly ColumnShape[],
   operator: '>' | '<=' | '=',
@@ -109,7 +109,7 @@ export function readRowWith(
   where: readonly ColumnShape[],
   values: readonly StoredValue[],
 ): StoredRow | undefined {
-  const columns = exactColumns([...table.keyColumns, ...table.valueColumns]);
+  const columns = exactSelectList([...table.keyColumns, ...table.valueColumns]);
   const { condition, parameters } = bound(where, '=', values);
   const sql = `SELECT ${columns} FROM ${qualifiedName(table)} WHERE ${condition}`;
   const row = db.prepare(sql, { readBigInts: true, returnArrays: true }).get(...parameters);
@@ -127,7 +127,7 @@ export class RowReader {
   constructor(db: DatabaseSync, table: TableColumns) {
     this.#db = db;
     this.#table = table;
-    const columns = exactColumns([...table.keyColumns, ...table.valueColumns]);
+    const columns = exactSelectList([...table.keyColumns, ...table.valueColumns]);
     this.#select = `SELECT ${columns} FROM ${qualifiedName(table)} WHERE`;
   }
 
@@ -157,7 +157,7 @@ export class RowReader {
 
 function decodeRow(cells: readonly SqlValue[], table: TableColumns): StoredRow {
   const keyCount = table.keyColumns.length;
-  return { key: decode(cells, 0, keyCount), values: decode(cells, keyCount, table.valueColumns.length) };
+  return { key: decodeCells(cells, 0, keyCount), values: decodeCells(cells, keyCount, table.valueColumns.length) };
 }
 
 /** Prepares a query for keys of a table. @param from what it selects them from, in SQL */
@@ -166,33 +166,36 @@ export function prepareKeys(
   { keyColumns }: Pick<TableShape, 'keyColumns'>,
   from: string,
 ): StatementSync {
-  return db.prepare(`SELECT ${exactColumns(keyColumns)} FROM ${from}`, { readBigInts: true, returnArrays: true });
+  return db.prepare(`SELECT ${exactSelectList(keyColumns)} FROM ${from}`, { readBigInts: true, returnArrays: true });
 }
 
-/** The keys that a statement of `prepareKeys` finds. */
+/** The keys that a statement of `prepareKeyQuery` finds. */
 export function readKeys(
   statement: StatementSync,
   { keyColumns }: Pick<TableShape, 'keyColumns'>,
   parameters: readonly SqlValue[],
 ): (readonly StoredValue[])[] {
   const rows = statement.all(...parameters) as unknown as (readonly SqlValue[])[];
-  return rows.map((cells) => decode(cells, 0, keyColumns.length));
+  return rows.map((cells) => decodeCells(cells, 0, keyColumns.length));
 }
 
 /** Reads columns with exact types and bytes. Both parameters are SQL. */
 export function* readCells(db: DatabaseSync, columns: readonly string[], from: string): Generator<StoredValue[]> {
-  const statement = db.prepare(`SELECT ${exactCells(columns)} FROM ${from}`, { readBigInts: true, returnArrays: true });
+  const statement = db.prepare(`SELECT ${exactSelectListOfSql(columns)} FROM ${from}`, {
+    readBigInts: true,
+    returnArrays: true,
+  });
   for (const cells of statement.iterate() as Iterable<unknown> as Iterable<SqlValue[]>) {
-    yield decode(cells, 0, columns.length);
+    yield decodeCells(cells, 0, columns.length);
   }
 }
 
 /** Selects from the rows of a table in key order. */
-function* select(db: DatabaseSync, table: TableColumns, { after, through }: KeyInterval, columns: string) {
-  const isWhole = table.source === undefined;
-  const keys = table.keyColumns.slice(isWhole ? 0 : 1);
+function* selectInKeyOrder(db: DatabaseSync, table: TableColumns, { after, through }: KeyInterval, columns: string) {
+  const readsAllSources = table.source === undefined;
+  const keys = table.keyColumns.slice(readsAllSources ? 0 : 1);
   const order = keys.map((column) => quoteIdentifier(column.name)).join(', ');
-  const first = bound(table.keyColumns.slice(0, 1), '=', isWhole ? undefined : [table.source]);
+  const first = bound(table.keyColumns.slice(0, 1), '=', readsAllSources ? undefined : [table.source]);
   const lower = bound(keys, '>', after?.slice(-keys.length));
   const upper = bound(keys, '<=', through?.slice(-keys.length));
   const where = `WHERE ${first.condition} AND ${lower.condition} AND ${upper.condition}`;
@@ -204,14 +207,19 @@ function* select(db: DatabaseSync, table: TableColumns, { after, through }: KeyI
 
 /** Rows of an ordinary or shadow table in key order; all rows if there is no interval. */
 export function* readRows(db: DatabaseSync, table: TableColumns, interval: KeyInterval = {}): Generator<StoredRow> {
-  for (const row of select(db, table, interval, exactColumns([...table.keyColumns, ...table.valueColumns]))) {
+  for (const row of selectInKeyOrder(
+    db,
+    table,
+    interval,
+    exactSelectList([...table.keyColumns, ...table.valueColumns]),
+  )) {
     yield decodeRow(row, table);
   }
 }
 
 /**
- * Like `readRows`, but with strings instead of `RawText`, which takes a third of the time. Yields undefined for a row whose text may not be
- * exact as a string.
+ * Like `readRows`, but with strings instead of `RawText`, which takes a third of the time. Yields undefined for a row whose text
+ * may not be exact as a string.
  */
 export function* readPlainRows(
   db: DatabaseSync,
@@ -221,14 +229,16 @@ export function* readPlainRows(
   const names = [...table.keyColumns, ...table.valueColumns].map(({ name }) => quoteIdentifier(name));
   const textBytes = names.map((name) => `iif(typeof(${name}) = 'text', octet_length(${name}), 0)`);
   const keyCount = table.keyColumns.length;
-  for (const row of select(db, table, interval, [...names, textBytes.join(' + ')].join(', '))) {
-    const expected = Number(row.pop());
-    yield isExact(row, expected) ? { key: row.slice(0, keyCount), values: row.slice(keyCount) } : undefined;
+  for (const row of selectInKeyOrder(db, table, interval, [...names, textBytes.join(' + ')].join(', '))) {
+    const expectedTextBytes = Number(row.pop());
+    yield areStringsExact(row, expectedTextBytes)
+      ? { key: row.slice(0, keyCount), values: row.slice(keyCount) }
+      : undefined;
   }
 }
 
 /** Whether all strings were read unaltered. A NUL would shorten a string, and invalid UTF-8 would become U+FFFD. */
-function isExact(values: readonly SqlValue[], textBytes: number): boolean {
+function areStringsExact(values: readonly SqlValue[], textBytes: number): boolean {
   let bytes = 0;
   for (const value of values) {
     if (typeof value === 'string') {

@@ -1,3 +1,4 @@
+/** Decodes the bytes of log records: varints, names and SQL values (`docs/operations-format.md`). */
 import { QuorateError } from '../../errors/interface.ts';
 import type { SqlValue } from '../types.ts';
 import { valueTags } from './operation-format.ts';
@@ -15,7 +16,7 @@ export class RawText {
 export type StoredValue = SqlValue | RawText;
 
 /** Size of a value in bytes, without its tag, indexed by the tag. Texts and blobs store their own length. */
-const valueBytes: readonly (number | undefined)[] = [0, 1, 4, 8, 8];
+const valueBytesByTag: readonly (number | undefined)[] = [0, 1, 4, 8, 8];
 
 export function malformed(what: string): QuorateError {
   return new QuorateError('PROTOCOL_ERROR', `malformed operations: ${what}`, {
@@ -105,7 +106,7 @@ export class ByteReader {
       case valueTags.real:
         return this.bytes.readDoubleLE(this.#advance(8));
       case valueTags.text:
-        return this.#text();
+        return this.#readText();
       case valueTags.blob:
         return this.sizedView();
       default:
@@ -118,10 +119,10 @@ export class ByteReader {
     if (tag > valueTags.blob) {
       throw malformed(`unknown value tag ${tag}`);
     }
-    this.#advance(valueBytes[tag] ?? this.varint());
+    this.#advance(valueBytesByTag[tag] ?? this.varint());
   }
 
-  #text(): string | RawText {
+  #readText(): string | RawText {
     const length = this.varint();
     const at = this.#advance(length);
     const text = this.bytes.toString('utf8', at, at + length);

@@ -1,3 +1,4 @@
+/** Encodes the bytes of log records: varints, names and SQL values (`docs/operations-format.md`). */
 import { QuorateError } from '../../errors/interface.ts';
 import type { SqlValue } from '../types.ts';
 import { RawText, type StoredValue } from './byte-reader.ts';
@@ -5,11 +6,12 @@ import { valueTags } from './operation-format.ts';
 
 const initialSizeBytes = 4 * 1024;
 /** After a large transaction, a buffer above this size is released. */
-const keptSizeBytes = 4 * 1024 * 1024;
-const smallTextUnits = 24;
+const maxRetainedBytes = 4 * 1024 * 1024;
+/** A text of at most this many UTF-16 units is copied in a loop instead of by `Buffer.write`. */
+const maxShortTextLength = 24;
 const twoTo28 = 2 ** 28;
 
-/** A growing buffer for values. It is on the hot path of capture, so it allocates nothing per value. */
+/** A growing buffer for values. Every changed row passes through it, so it allocates nothing per value. */
 export class ByteWriter {
   bytes: Buffer = Buffer.allocUnsafeSlow(initialSizeBytes);
   length = 0;
@@ -23,7 +25,7 @@ export class ByteWriter {
   /** Drops everything after `length`. */
   truncate(length: number): void {
     this.length = length;
-    if (length === 0 && this.bytes.length > keptSizeBytes) {
+    if (length === 0 && this.bytes.length > maxRetainedBytes) {
       this.bytes = Buffer.allocUnsafeSlow(initialSizeBytes);
     }
   }
@@ -31,9 +33,9 @@ export class ByteWriter {
   /** Returns the written bytes and resets the buffer. A large buffer is handed over instead of copied. */
   take(): Uint8Array {
     const written = this.bytes.subarray(0, this.length);
-    const taken = this.bytes.length > keptSizeBytes ? written : Buffer.from(written);
+    const result = this.bytes.length > maxRetainedBytes ? written : Buffer.from(written);
     this.truncate(0);
-    return taken;
+    return result;
   }
 
   /** Makes room for `count` more bytes. @throws QuorateError TRANSACTION_TOO_LARGE */
@@ -83,36 +85,36 @@ export class ByteWriter {
   integer(value: bigint): void {
     const number = Number(value);
     if (number >= -128 && number <= 127) {
-      this.#tagged(valueTags.int8, 1);
+      this.#writeTag(valueTags.int8, 1);
       this.length = this.bytes.writeInt8(number, this.length);
     } else if (number >= -0x8000_0000 && number <= 0x7fff_ffff) {
-      this.#tagged(valueTags.int32, 4);
+      this.#writeTag(valueTags.int32, 4);
       this.length = this.bytes.writeInt32LE(number, this.length);
     } else {
-      this.#tagged(valueTags.int64, 8);
+      this.#writeTag(valueTags.int64, 8);
       this.length = this.bytes.writeBigInt64LE(value, this.length);
     }
   }
 
   real(value: number): void {
-    this.#tagged(valueTags.real, 8);
+    this.#writeTag(valueTags.real, 8);
     this.length = this.bytes.writeDoubleLE(value, this.length);
   }
 
   /**
-   * Writes a text that takes `octets` bytes in SQLite. Returns false if the JavaScript string does not represent exactly those
+   * Writes a text that takes `textBytes` bytes in SQLite. Returns false if the JavaScript string does not represent exactly those
    * bytes; the caller must then drop what was written. node:sqlite ends strings at NUL and replaces invalid UTF-8 by U+FFFD.
    */
-  exactText(text: string, octets: number): boolean {
-    this.reserve(octets + 16);
+  exactText(text: string, textBytes: number): boolean {
+    this.reserve(textBytes + 16);
     this.bytes[this.length++] = valueTags.text;
-    this.varint(octets);
-    if (octets === text.length && octets <= smallTextUnits) {
-      return this.#smallAscii(text);
+    this.varint(textBytes);
+    if (textBytes === text.length && textBytes <= maxShortTextLength) {
+      return this.#writeShortAscii(text);
     }
     const written = this.bytes.write(text, this.length);
     this.length += written;
-    return written === octets && (octets === text.length || !text.includes('\uFFFD'));
+    return written === textBytes && (textBytes === text.length || !text.includes('\uFFFD'));
   }
 
   text(source: Uint8Array): void {
@@ -149,7 +151,7 @@ export class ByteWriter {
     }
   }
 
-  #smallAscii(text: string): boolean {
+  #writeShortAscii(text: string): boolean {
     for (let i = 0; i < text.length; i++) {
       const unit = text.charCodeAt(i);
       if (unit > 127) {
@@ -160,17 +162,17 @@ export class ByteWriter {
     return true;
   }
 
-  #tagged(tag: number, sizeBytes: number): void {
+  #writeTag(tag: number, sizeBytes: number): void {
     this.reserve(sizeBytes + 1);
     this.bytes[this.length++] = tag;
   }
 
-  #grow(needed: number): void {
-    if (needed > this.limitBytes) {
+  #grow(neededBytes: number): void {
+    if (neededBytes > this.limitBytes) {
       const message = `the transaction is too large: its changes exceed ${this.limitBytes} bytes`;
       throw new QuorateError('TRANSACTION_TOO_LARGE', message, { details: { limitBytes: this.limitBytes } });
     }
-    const larger = Buffer.allocUnsafeSlow(Math.min(Math.max(needed, this.bytes.length * 2), this.limitBytes));
+    const larger = Buffer.allocUnsafeSlow(Math.min(Math.max(neededBytes, this.bytes.length * 2), this.limitBytes));
     larger.set(this.bytes.subarray(0, this.length));
     this.bytes = larger;
   }

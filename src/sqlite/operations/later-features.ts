@@ -1,17 +1,21 @@
-/** Protects rolling upgrades: refuses to log a feature while a known replica runs a version of Quorate that could not apply it. */
+/**
+ * Protects rolling upgrades: refuses to log a feature while a known replica runs a version of Quorate that could not apply it. A log
+ * record consists of *operations*, whose kinds are numbered as they were added, so the highest kind that a replica knows stands for its
+ * version.
+ */
 import { QuorateError } from '../../errors/interface.ts';
 import { operationKinds } from './operation-format.ts';
 
 /** Highest kind of operation that this version can apply. */
 export const latestOperation: number = Math.max(...Object.values(operationKinds));
 
-/** What replicas of some earlier versions cannot follow, with the highest kind of operation of the first version that can. */
-const laterFeatures = [
-  { name: 'multi-primary replication', since: operationKinds.merge },
-  { name: 'strings in double quotes in a schema', since: operationKinds.merge },
+/** The features that replicas of earlier versions cannot apply, each with the highest kind of operation of the first version that can. */
+const versionedFeatures = [
+  { name: 'multi-primary replication', firstOperationKind: operationKinds.merge },
+  { name: 'strings in double quotes in a schema', firstOperationKind: operationKinds.merge },
 ] as const;
 
-export type LaterFeature = (typeof laterFeatures)[number]['name'];
+export type LaterFeature = (typeof versionedFeatures)[number]['name'];
 
 /** A replica of this database, with what is known about the records that it can apply. */
 export interface ReplicaCapabilities {
@@ -30,12 +34,14 @@ export interface MissingUpgrade {
 }
 
 /** Undefined if all known replicas can follow everything. */
-export function missingUpgrade(readers: readonly ReplicaCapabilities[]): MissingUpgrade | undefined {
-  const refused = laterFeatures.filter(({ since }) => earlierThan(since, readers).length > 0);
-  const latest = Math.max(...refused.map(({ since }) => since));
+export function missingUpgrade(replicas: readonly ReplicaCapabilities[]): MissingUpgrade | undefined {
+  const refused = versionedFeatures.filter(
+    ({ firstOperationKind }) => namesOfOutdatedReplicas(firstOperationKind, replicas).length > 0,
+  );
+  const latest = Math.max(...refused.map(({ firstOperationKind }) => firstOperationKind));
   return refused.length === 0
     ? undefined
-    : { replicas: earlierThan(latest, readers), refused: refused.map(({ name }) => name) };
+    : { replicas: namesOfOutdatedReplicas(latest, replicas), refused: refused.map(({ name }) => name) };
 }
 
 /**
@@ -44,11 +50,12 @@ export function missingUpgrade(readers: readonly ReplicaCapabilities[]): Missing
  */
 export function requireReaders(
   feature: LaterFeature,
-  readers: readonly ReplicaCapabilities[],
+  replicas: readonly ReplicaCapabilities[],
   isUsed: () => boolean = () => true,
 ): void {
-  const since = laterFeatures.find(({ name }) => name === feature)?.since ?? latestOperation;
-  const names = earlierThan(since, readers).join(', ');
+  const firstOperationKind =
+    versionedFeatures.find(({ name }) => name === feature)?.firstOperationKind ?? latestOperation;
+  const names = namesOfOutdatedReplicas(firstOperationKind, replicas).join(', ');
   if (names !== '' && isUsed()) {
     throw new QuorateError(
       'UNSUPPORTED_STATEMENT',
@@ -60,7 +67,7 @@ export function requireReaders(
   }
 }
 
-function earlierThan(since: number, readers: readonly ReplicaCapabilities[]): string[] {
-  const earlier = readers.filter((reader) => (reader.latestOperation ?? latestOperation) < since);
+function namesOfOutdatedReplicas(firstOperationKind: number, replicas: readonly ReplicaCapabilities[]): string[] {
+  const earlier = replicas.filter((replica) => (replica.latestOperation ?? latestOperation) < firstOperationKind);
   return earlier.map(({ replicaName }) => replicaName);
 }

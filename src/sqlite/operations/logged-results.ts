@@ -1,4 +1,7 @@
-/** The results of a transaction that are logged with its idempotency key. `docs/operations-format.md` describes the bytes. */
+/**
+ * Encodes the results of a transaction that are logged with its idempotency key, so that a client which repeats the write gets the same
+ * answer. `docs/operations-format.md` describes the bytes.
+ */
 import { deserialize, serialize } from 'node:v8';
 import type { SqlValue, StatementResult } from '../types.ts';
 import { ByteReader, RawText } from './byte-reader.ts';
@@ -9,7 +12,7 @@ import type { ReplicaCapabilities } from './later-features.ts';
  * An empty array in the format of `v8.serialize`, which ignores the bytes after it. Earlier versions of Quorate that get such a record
  * therefore find no results in it, instead of failing.
  */
-const prefix = Uint8Array.of(0xff, 0x0f, 0x41, 0x00, 0x24, 0x00, 0x00);
+const emptyV8ArrayPrefix = Uint8Array.of(0xff, 0x0f, 0x41, 0x00, 0x24, 0x00, 0x00);
 
 const formatVersion = 1;
 
@@ -31,13 +34,13 @@ type V8Result =
  */
 export function encodeResults(
   results: readonly StatementResult[],
-  readers: readonly ReplicaCapabilities[],
+  replicas: readonly ReplicaCapabilities[],
 ): Uint8Array {
-  if (readers.some(({ versions }) => versions === undefined)) {
+  if (replicas.some(({ versions }) => versions === undefined)) {
     return serialize(results.map(toV8));
   }
   const writer = new ByteWriter(Number.POSITIVE_INFINITY);
-  writer.raw(prefix);
+  writer.raw(emptyV8ArrayPrefix);
   writer.byte(formatVersion);
   for (const result of results) {
     writeResult(writer, result);
@@ -48,7 +51,7 @@ export function encodeResults(
 /** Returns no results if a later version of Quorate or of V8 has written them. The client still learns that its write is committed. */
 export function decodeResults(bytes: Uint8Array): StatementResult[] {
   const reader = new ByteReader(bytes);
-  if (!reader.skip(prefix)) {
+  if (!reader.skip(emptyV8ArrayPrefix)) {
     return decodeV8(bytes);
   }
   const results: StatementResult[] = [];
@@ -83,7 +86,7 @@ function readResult(reader: ByteReader): StatementResult {
   const lastInsertRowid = reader.value() as bigint;
   const columns: string[] = [];
   const columnTypes: (string | null)[] = [];
-  for (let left = reader.varint(); left > 0; left--) {
+  for (let remaining = reader.varint(); remaining > 0; remaining--) {
     columns.push(reader.name());
     columnTypes.push(readValue(reader) as string | null);
   }

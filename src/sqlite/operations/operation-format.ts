@@ -1,16 +1,17 @@
+/**
+ * The constants of the format of log records, which `docs/operations-format.md` describes byte by byte. A record is a list of
+ * *operations*, each as [kind: u8][length: varint][payload]. The payload of a rows operation is a list of *items*: row changes, and the
+ * tables that they belong to.
+ */
 import { assertInvariant } from '../../errors/interface.ts';
 
-/**
- * The numbers of the operations format; `docs/operations-format.md` describes it byte by byte.
- *
- * Operations are a list of [kind: u8][length: varint][payload].
- */
+/** The first byte of an operation. */
 export const operationKinds = {
   rows: 1,
   schema: 2,
   sequences: 3,
   pragma: 4,
-  /** Changes nothing; alone in the first record of a term. */
+  /** Changes nothing; alone in the first record of a term, which is a period with one primary. */
   termStart: 5,
   /** Changes nothing; 16 bytes that mark a position in the log. */
   marker: 7,
@@ -18,7 +19,7 @@ export const operationKinds = {
   key: 8,
   /** All rows of sqlite_sequence. No longer written, because replicas of earlier versions cannot read it. */
   allSequences: 9,
-  /** How far the database has merged another one. */
+  /** How far the database has merged the log of another primary, in multi-primary replication. */
   merge: 10,
 } as const;
 
@@ -39,7 +40,7 @@ export const rowItemKindMask = 0x0f;
 export const changeFlags = {
   /** The statement could replace rows: rows that conflict with the new one are deleted. */
   replace: 0x10,
-  /** The old values may be stale (a BEFORE trigger wrote the same row); the key alone identifies the row. */
+  /** The old values may be outdated, so the key alone identifies the row. Only records of earlier versions have this flag. */
   unverified: 0x20,
   /** An update that gives the row a new key; it then carries all columns. */
   rekeyed: 0x40,

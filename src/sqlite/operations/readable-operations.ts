@@ -29,7 +29,7 @@ export type ReadableChange =
   | { readonly kind: 'key'; readonly idempotencyKey: string }
   | { readonly kind: 'sequences' | 'pragma' | 'term-start' | 'marker' | 'merge' };
 
-const plainKinds = new Map<number, 'pragma' | 'term-start' | 'merge'>([
+const kindsWithoutDetails = new Map<number, 'pragma' | 'term-start' | 'merge'>([
   [operationKinds.pragma, 'pragma'],
   [operationKinds.termStart, 'term-start'],
   [operationKinds.merge, 'merge'],
@@ -44,7 +44,7 @@ export class RecordDescriber implements Disposable {
   readonly #catalogue: TableCatalogue;
   #schema: PastSchema | undefined;
   /** Whether `#schema` is exactly that of the log. */
-  #isExact = false;
+  #isSchemaKnown = false;
   /** The schema hash of the last described record. */
   #schemaHash: bigint | undefined;
 
@@ -56,11 +56,11 @@ export class RecordDescriber implements Disposable {
   }
 
   *describe({ operations, schemaHash }: CapturedTransaction): Generator<ReadableChange> {
-    const parts = [...listOperations(operations)];
-    const changesSchema = parts.some(({ kind }) => kind === operationKinds.schema);
+    const operationList = [...listOperations(operations)];
+    const changesSchema = operationList.some(({ kind }) => kind === operationKinds.schema);
     const before = changesSchema ? this.#schemaHash : schemaHash;
     const schema = this.#schemaAt(before ?? schemaHash);
-    for (const { kind, payload } of parts) {
+    for (const { kind, payload } of operationList) {
       switch (kind) {
         case operationKinds.rows:
           yield* readableRows(payload, schema);
@@ -80,11 +80,11 @@ export class RecordDescriber implements Disposable {
           yield { kind: 'key', idempotencyKey: splitKey(decodeKey(new ByteReader(payload)).key)[0] };
           break;
         default:
-          yield { kind: plainKinds.get(kind) ?? 'sequences' };
+          yield { kind: kindsWithoutDetails.get(kind) ?? 'sequences' };
       }
     }
     this.#schemaHash = schemaHash;
-    if (changesSchema && (before === undefined || !this.#isExact)) {
+    if (changesSchema && (before === undefined || !this.#isSchemaKnown)) {
       this.#disposeSchema();
     }
   }
@@ -94,7 +94,7 @@ export class RecordDescriber implements Disposable {
       this.#disposeSchema();
       const tables = this.#history.tablesAt(schemaHash, this.#catalogue.current);
       this.#schema = new PastSchema(tables ?? new Map());
-      this.#isExact = tables !== undefined;
+      this.#isSchemaKnown = tables !== undefined;
     }
     return this.#schema;
   }
@@ -155,7 +155,7 @@ export interface ChangeSummary {
   readonly schemaChanges: readonly string[];
 }
 
-const unchanged = { inserted: 0, updated: 0, deleted: 0 } as const;
+const zeroCounts = { inserted: 0, updated: 0, deleted: 0 } as const;
 
 /** Summarizes the operations of a record without a database. @throws QuorateError PROTOCOL_ERROR */
 export function summarizeChanges(operations: Uint8Array): ChangeSummary {
@@ -169,7 +169,7 @@ export function summarizeChanges(operations: Uint8Array): ChangeSummary {
       change.open(new ByteReader(payload));
       while (change.next()) {
         const name = change.table?.name ?? '';
-        const { inserted, updated, deleted } = tables.get(name) ?? unchanged;
+        const { inserted, updated, deleted } = tables.get(name) ?? zeroCounts;
         tables.set(name, {
           name,
           inserted: inserted + Number(change.kind === rowItems.insert),

@@ -1,6 +1,7 @@
 /**
- * Decodes the operations of a log record and the row changes in them (`docs/operations-format.md`), with helpers to identify, copy and
- * compare these changes.
+ * Decodes log records (`docs/operations-format.md`), with helpers to identify, copy and compare the row changes in them. A record is a
+ * list of *operations*, such as row changes or a schema statement. A row consists of its key, which is the rowid or the primary key, and
+ * its *value columns*, which are all others.
  */
 import { hash } from 'node:crypto';
 import { compactionSql } from '../files/compaction.ts';
@@ -30,7 +31,7 @@ export interface RowChange {
   readonly newKey: readonly StoredValue[];
   /** Positions of the value columns that an update contains. */
   readonly changed: readonly number[];
-  /** Identifies `changed` as text, for looking up a prepared statement. */
+  /** Identifies `changedColumns` as text, for looking up a prepared statement. */
   readonly changedKey: string;
   /** Old values of a delete (all columns) or an update (the changed ones). */
   readonly before: readonly StoredValue[];
@@ -48,8 +49,8 @@ export class RowChangeReader implements RowChange {
   /** Whether only the keys are read, and which columns have changed, which takes half as long. */
   readonly #keysOnly: boolean;
   #reader: ByteReader = new ByteReader(new Uint8Array());
-  /** See `withValues`. */
-  #full: RowChangeReader | undefined;
+  /** The reader that `withValues` uses, which skips nothing. */
+  #readerWithValues: RowChangeReader | undefined;
   /** Offset of the values after the key. */
   #valuesOffset = 0;
   readonly #tables: TableReference[] = [];
@@ -90,7 +91,7 @@ export class RowChangeReader implements RowChange {
       } else if (item === rowItems.switchTable) {
         this.table = this.#tables[this.#reader.varint()];
       } else {
-        this.#change(item);
+        this.#readChange(item);
         return true;
       }
     }
@@ -104,17 +105,17 @@ export class RowChangeReader implements RowChange {
     this.#reader.offset = start;
     this.table = table;
     this.start = start;
-    this.#change(this.#reader.byte());
+    this.#readChange(this.#reader.byte());
     this.#reader.offset = offset;
     this.table = current;
   }
 
   /** The current change with its values, also if this reader skips them. The next call overwrites it. */
   withValues(): RowChange {
-    this.#full ??= new RowChangeReader();
-    this.#full.open(this.#reader);
-    this.#full.rereadAt(this.table as TableReference, this.start);
-    return this.#full;
+    this.#readerWithValues ??= new RowChangeReader();
+    this.#readerWithValues.open(this.#reader);
+    this.#readerWithValues.rereadAt(this.table as TableReference, this.start);
+    return this.#readerWithValues;
   }
 
   #readTableDefinition(): void {
@@ -137,14 +138,14 @@ export class RowChangeReader implements RowChange {
     this.#tables.push(this.table);
   }
 
-  #change(item: number): void {
+  #readChange(item: number): void {
     const { table } = this;
     this.kind = item & rowItemKindMask;
     this.flags = item & ~rowItemKindMask;
     if (table === undefined || (this.flags & ~knownFlags) !== 0) {
       throw malformed(table === undefined ? 'a change has no table' : `unknown item ${item} among row changes`);
     }
-    this.#values(this.key, table.keyCount);
+    this.#readValues(this.key, table.keyCount);
     this.newKey.length = 0;
     this.#valuesOffset = this.#reader.offset;
     switch (this.kind) {
@@ -153,7 +154,7 @@ export class RowChangeReader implements RowChange {
       case rowItems.delete:
         return this.#readOrSkipValues(this.before, table.valueCount);
       case rowItems.update:
-        return this.#update(table);
+        return this.#readUpdate(table);
       default:
         throw malformed(`unknown item ${item} among row changes`);
     }
@@ -164,8 +165,8 @@ export class RowChangeReader implements RowChange {
     return hash('sha256', this.#reader.bytes.subarray(this.#valuesOffset, this.#reader.offset), 'buffer');
   }
 
-  #update(table: TableReference): void {
-    this.#values(this.newKey, (this.flags & changeFlags.rekeyed) === 0 ? 0 : table.keyCount);
+  #readUpdate(table: TableReference): void {
+    this.#readValues(this.newKey, (this.flags & changeFlags.rekeyed) === 0 ? 0 : table.keyCount);
     const bitmap = this.#reader.view((table.valueCount + 7) >> 3);
     this.changedKey = bitmap.toString('latin1');
     this.changed.length = 0;
@@ -174,7 +175,7 @@ export class RowChangeReader implements RowChange {
     for (let i = 0; i < table.valueCount; i++) {
       if (((bitmap[i >> 3] as number) & (1 << (i & 7))) !== 0) {
         if (this.#keysOnly) {
-          if (this.#skipChange()) {
+          if (this.#skipValuePair()) {
             this.changed.push(i);
           }
         } else {
@@ -187,7 +188,7 @@ export class RowChangeReader implements RowChange {
   }
 
   /** Skips an old and a new value. Returns whether they differ, because an update in the log may also contain unchanged columns. */
-  #skipChange(): boolean {
+  #skipValuePair(): boolean {
     const { bytes, offset } = this.#reader;
     this.#reader.skipValue();
     const middle = this.#reader.offset;
@@ -198,14 +199,14 @@ export class RowChangeReader implements RowChange {
 
   #readOrSkipValues(target: StoredValue[], count: number): void {
     if (!this.#keysOnly) {
-      return this.#values(target, count);
+      return this.#readValues(target, count);
     }
     for (let i = 0; i < count; i++) {
       this.#reader.skipValue();
     }
   }
 
-  #values(target: StoredValue[], count: number): void {
+  #readValues(target: StoredValue[], count: number): void {
     for (let i = 0; i < count; i++) {
       target[i] = this.#reader.value();
     }
@@ -213,7 +214,7 @@ export class RowChangeReader implements RowChange {
   }
 }
 
-interface OperationPart {
+interface Operation {
   /** One of `operationKinds`. */
   readonly kind: number;
   /** A view into the operations. */
@@ -221,7 +222,7 @@ interface OperationPart {
 }
 
 /** The operations of a record, one by one. @throws QuorateError PROTOCOL_ERROR */
-export function* listOperations(operations: Uint8Array): Generator<OperationPart> {
+export function* listOperations(operations: Uint8Array): Generator<Operation> {
   const reader = new ByteReader(operations);
   while (!reader.done) {
     const kind = reader.byte();
@@ -252,7 +253,7 @@ export function schemaStatements(operations: Uint8Array): string[] {
   return statements.map(({ payload }) => Buffer.from(payload).toString());
 }
 
-/** A record of a log, as far as merging reads it. */
+/** The fields of a log record that are needed to merge it into another primary, in multi-primary replication. */
 export interface SourceRecord extends ChangeTime {
   readonly txId: number;
   readonly term: number;
@@ -263,7 +264,7 @@ export interface SourceRecord extends ChangeTime {
   readonly hash?: Uint8Array;
 }
 
-/** The log of this database, including the transactions of the open batch. */
+/** The log of this database, including the transactions that wait for their shared commit. */
 export interface RecordHistory {
   /** The oldest record kept. */
   readonly firstTxId: number;
@@ -312,7 +313,7 @@ export function valuesIn(bytes: Uint8Array): StoredValue[] {
 }
 
 /** A change and the table that it names. The next one overwrites the change. */
-interface ListedChange {
+interface ChangeWithTable {
   readonly table: TableReference;
   readonly change: RowChange;
 }
@@ -324,7 +325,7 @@ interface ListedChange {
 export function* rowChanges(
   operations: Uint8Array,
   change = new RowChangeReader(),
-): Generator<ListedChange, void, undefined> {
+): Generator<ChangeWithTable, void, undefined> {
   for (const { kind, payload } of listOperations(operations)) {
     if (kind === operationKinds.rows) {
       change.open(new ByteReader(payload));
@@ -353,8 +354,8 @@ export function updateOf(
   const changed = values.map(({ column }) => column);
   const before = values.map((value) => value.before);
   const after = values.map((value) => value.after);
-  // `changedKey` is normally a bitmap in Latin-1. The prefix is outside Latin-1, so that a list such as `0` never finds the cached
-  // statement of a bitmap with the same bytes.
+  // `changedColumnsCacheKey` is normally a bitmap in Latin-1. The prefix is outside Latin-1, so that a list such as `0` never
+  // finds the cached statement of a bitmap with the same bytes.
   const changedKey = `\u0100${changed.join()}`;
   return { kind: rowItems.update, flags, key, newKey, changed, changedKey, before, after };
 }
@@ -405,7 +406,7 @@ export function keysOf({ flags, key, newKey }: RowChange): (readonly StoredValue
   return isRekeyed({ flags }) ? [key, newKey] : [key];
 }
 
-/** Whether a record contains changes of this database's clients, which others can merge. */
+/** Whether a record has row changes of this database's own clients, as opposed to changes that were merged from another primary. */
 export function hasLocalChanges(operations: Uint8Array): boolean {
   return changesRows(operations) && mergePayload(operations) === undefined;
 }
@@ -421,7 +422,7 @@ export function changesSchema(operations: Uint8Array): boolean {
   );
 }
 
-/** The payload of the operation `merge` of a record, if it has one. */
+/** The payload that says how far a record merges the log of another primary; undefined if the record is no merge. */
 export function mergePayload(operations: Uint8Array): Uint8Array | undefined {
   return payloadOf(operations, operationKinds.merge);
 }

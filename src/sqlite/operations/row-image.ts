@@ -10,17 +10,17 @@ const writer = new ByteWriter(noLimit);
 
 /** Encodes values in the operations format, with every type and every byte. */
 export function encodeValues(values: readonly StoredValue[]): Buffer {
-  write(values);
+  writeToSharedBuffer(values);
   return Buffer.from(writer.bytes.subarray(0, writer.length));
 }
 
 /** Like `encodeValues`, but as a Latin-1 string, which can be the key of a map. */
 export function encodedText(values: readonly StoredValue[]): string {
-  write(values);
+  writeToSharedBuffer(values);
   return writer.bytes.toString('latin1', 0, writer.length);
 }
 
-function write(values: readonly StoredValue[]): void {
+function writeToSharedBuffer(values: readonly StoredValue[]): void {
   writer.truncate(0);
   for (const value of values) {
     writer.stored(value);

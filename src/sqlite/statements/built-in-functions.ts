@@ -5,14 +5,15 @@ import { isInternalName } from '../schema/internal-schema.ts';
 /** How long a function returns the same result for the same arguments. */
 export type Stability = 'always' | 'statement' | 'call';
 
-const perCall = new Set(['random', 'randomblob', 'changes', 'total_changes', 'last_insert_rowid']);
+const volatileFunctions = new Set(['random', 'randomblob', 'changes', 'total_changes', 'last_insert_rowid']);
 
 /** Functions that can read the clock, which SQLite stops during a statement: https://www.sqlite.org/lang_datefunc.html */
-const perStatement = /^(date|time|datetime|julianday|unixepoch|strftime|timediff|current_(date|time|timestamp))$/;
+const clockFunctionPattern =
+  /^(date|time|datetime|julianday|unixepoch|strftime|timediff|current_(date|time|timestamp))$/;
 
-let builtIn: ReadonlySet<unknown> | undefined;
+let cachedBuiltInNames: ReadonlySet<unknown> | undefined;
 
-function builtInNames(): ReadonlySet<unknown> {
+function readBuiltInNames(): ReadonlySet<unknown> {
   using db = new DatabaseSync(':memory:');
   const rows = db.prepare('SELECT name FROM pragma_function_list').all();
   return new Set(rows.map(({ name }) => name));
@@ -20,15 +21,15 @@ function builtInNames(): ReadonlySet<unknown> {
 
 /** Whether SQLite has a function with this name, which is in lower case. */
 export function isBuiltIn(name: string): boolean {
-  builtIn ??= builtInNames();
-  return builtIn.has(name);
+  cachedBuiltInNames ??= readBuiltInNames();
+  return cachedBuiltInNames.has(name);
 }
 
 /** The least stability among these functions. A user-defined function may return another result at each call. */
 export function stabilityOf(functions: Iterable<string>): Stability {
   const names = [...functions].map((name) => name.toLowerCase()).filter((name) => !isInternalName(name));
-  if (names.some((name) => perCall.has(name) || !isBuiltIn(name))) {
+  if (names.some((name) => volatileFunctions.has(name) || !isBuiltIn(name))) {
     return 'call';
   }
-  return names.some((name) => perStatement.test(name)) ? 'statement' : 'always';
+  return names.some((name) => clockFunctionPattern.test(name)) ? 'statement' : 'always';
 }

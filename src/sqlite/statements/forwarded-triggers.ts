@@ -1,6 +1,7 @@
 /**
- * Inspects a replica's suspended triggers for a write that it forwards to the primary. Preparing the write on the replica does not reveal
- * what these triggers will do, so their text is searched instead.
+ * Inspects a replica's triggers for a write that it forwards to the primary. They are *suspended*: kept in an internal table instead of
+ * the schema, so that they do not fire. Preparing the write on the replica therefore does not reveal what they will do, and their text is
+ * searched instead.
  */
 import type { DatabaseSync } from 'node:sqlite';
 import { suspendedTriggersTable } from '../schema/internal-schema.ts';
@@ -9,15 +10,15 @@ import { calledFunctions } from './program-functions.ts';
 
 /** The functions that triggers may call in a write to these tables. Each name in the text of a trigger counts as a table that it changes. */
 export function calledBySuspendedTriggers(db: DatabaseSync, tables: Iterable<string>): string[] {
-  const triggersOf = db.prepare(`SELECT sql FROM main.${suspendedTriggersTable} WHERE tbl_name = ? COLLATE NOCASE`);
-  const reached = new Set([...tables].map(foldCase));
+  const selectTriggers = db.prepare(`SELECT sql FROM main.${suspendedTriggersTable} WHERE tbl_name = ? COLLATE NOCASE`);
+  const reachedTables = new Set([...tables].map(foldCase));
   const called: string[] = [];
   // The loop also visits the names that it adds.
-  for (const table of reached) {
-    for (const sql of triggersOf.all(table).map((row) => String(row['sql']))) {
+  for (const table of reachedTables) {
+    for (const sql of selectTriggers.all(table).map((row) => String(row['sql']))) {
       called.push(...calledFunctions(sql));
       for (const name of namesIn(sql)) {
-        reached.add(name);
+        reachedTables.add(name);
       }
     }
   }
@@ -30,7 +31,9 @@ export function namesIn(sql: string): string[] {
   return names.map((token) => foldCase(identifierOf(sql, token)));
 }
 
-/** Whether SQLite has refused to prepare a statement for want of a suspended trigger: one that it drops, or one of the view that it changes. */
+/**
+ * Whether SQLite has refused to prepare a statement for want of a suspended trigger: one that it drops, or one of the view that it changes.
+ */
 export function needsSuspendedTrigger(db: DatabaseSync, { message }: Error): boolean {
   const trigger = /^no such trigger: (?:main\.)?(.*)$/is.exec(message)?.[1] ?? null;
   const view = /^cannot modify (.*) because it is a view$/s.exec(message)?.[1] ?? null;

@@ -49,7 +49,8 @@ interface Target {
  * @throws QuorateError SQL_ERROR for ORDER BY without LIMIT; UNSUPPORTED_STATEMENT for a view
  */
 export function withLimitAsSubquery(db: DatabaseSync, sql: string, readSchema?: () => unknown): string {
-  const write = /\b(?:limit|order)\b/i.test(sql) && /\b(?:update|delete)\b/i.test(sql) ? parse(sql) : undefined;
+  const write =
+    /\b(?:limit|order)\b/i.test(sql) && /\b(?:update|delete)\b/i.test(sql) ? parseLimitedWrite(sql) : undefined;
   if (write === undefined) {
     return sql;
   }
@@ -59,19 +60,19 @@ export function withLimitAsSubquery(db: DatabaseSync, sql: string, readSchema?: 
     throw sqlError(`ORDER BY without LIMIT on ${write.verb}`);
   }
   const hasParameters = (clause: readonly Token[] = []) => clause.some(({ kind }) => kind === 'parameter');
-  const isRepeated = write.FROM !== undefined && (hasParameters(write.FROM) || hasParameters(write.WHERE));
-  const isMoved = hasParameters(write.RETURNING) && (hasParameters(write.ORDER) || hasParameters(write.LIMIT));
-  if (!isRepeated && !isMoved) {
+  const repeatsParameters = write.FROM !== undefined && (hasParameters(write.FROM) || hasParameters(write.WHERE));
+  const movesParameters = hasParameters(write.RETURNING) && (hasParameters(write.ORDER) || hasParameters(write.LIMIT));
+  if (!repeatsParameters && !movesParameters) {
     return withSubquery(sql, write, target);
   }
   const numbered = withNumberedParameters(sql, write.RETURNING);
-  const again = parse(numbered) as LimitedWrite;
-  const limited = withSubquery(numbered, again, targetOf(db, numbered, again.target));
+  const reparsed = parseLimitedWrite(numbered) as LimitedWrite;
+  const limited = withSubquery(numbered, reparsed, targetOf(db, numbered, reparsed.target));
   return withExpressions(limited, [parameterDeclaration(sql)]);
 }
 
 /** Undefined for other statements, and for malformed ones, which SQLite reports. */
-function parse(sql: string): LimitedWrite | undefined {
+function parseLimitedWrite(sql: string): LimitedWrite | undefined {
   const all = tokenize(sql);
   const tokens = all.at(-1)?.text === ';' ? all.slice(0, -1) : all;
   const outer = outerTokens(tokens);
@@ -88,9 +89,9 @@ function parse(sql: string): LimitedWrite | undefined {
   const ranks = starts.map(rank);
   const clauses = starts.map((start, i) => tokens.slice(start, starts[i + 1]));
   const isWellFormed =
-    ranks.every((own, i) => own > (ranks[i - 1] ?? -1)) &&
+    ranks.every((clauseRank, i) => clauseRank > (ranks[i - 1] ?? -1)) &&
     clauses.every((clause) => clause.length > 1) &&
-    (verb === 'UPDATE' ? ranks[0] === 0 : ranks.every((own) => own > 1)) &&
+    (verb === 'UPDATE' ? ranks[0] === 0 : ranks.every((clauseRank) => clauseRank > 1)) &&
     !outer.some((i) => /^(?:GROUP|HAVING|UNION|INTERSECT|EXCEPT)$/.test(tokens[i]?.text ?? '')) &&
     outer.at(-1) === tokens.length - 1;
   const write: LimitedWrite = {
@@ -110,13 +111,13 @@ function withSubquery(sql: string, write: LimitedWrite, { source, key, index }: 
   const { target, SET, FROM, WHERE, RETURNING, ORDER, LIMIT } = write;
   const indexed = text(index && target.slice(target.indexOf(index)));
   // Without brackets, USING and NATURAL would also join the changed table.
-  const others = FROM === undefined ? '' : `, (${text(FROM.slice(1))})`;
+  const joinedTables = FROM === undefined ? '' : `, (${text(FROM.slice(1))})`;
   // A join can find a row several times, but it counts once.
   const group = FROM === undefined ? '' : `GROUP BY ${key}`;
-  const rows = `SELECT ${key} FROM ${source} ${indexed}${others} ${text(WHERE)} ${group} ${text(ORDER)} ${text(LIMIT)}`;
-  const joined = FROM === undefined || WHERE === undefined ? '' : `(${text(WHERE.slice(1))}) AND `;
+  const rows = `SELECT ${key} FROM ${source} ${indexed}${joinedTables} ${text(WHERE)} ${group} ${text(ORDER)} ${text(LIMIT)}`;
+  const joinCondition = FROM === undefined || WHERE === undefined ? '' : `(${text(WHERE.slice(1))}) AND `;
   const head = sql.slice(0, index?.start ?? target.at(-1)?.end);
-  return `${head} ${text(SET)} ${text(FROM)} WHERE ${joined}(${key}) IN (${rows}) ${text(RETURNING)}`;
+  return `${head} ${text(SET)} ${text(FROM)} WHERE ${joinCondition}(${key}) IN (${rows}) ${text(RETURNING)}`;
 }
 
 function targetOf(db: DatabaseSync, sql: string, tokens: readonly Token[]): Target {
@@ -135,14 +136,20 @@ function targetOf(db: DatabaseSync, sql: string, tokens: readonly Token[]): Targ
 }
 
 /** The schema of a table, and the columns that identify its rows. SQLite itself reports a missing table. */
-function keyOf(db: DatabaseSync, name: string, wanted: string | undefined): { schema: string; columns: string[] } {
+function keyOf(
+  db: DatabaseSync,
+  name: string,
+  requestedSchema: string | undefined,
+): { schema: string; columns: string[] } {
   const tables = db.prepare("SELECT schema, type, wr FROM pragma_table_list(?) ORDER BY schema <> 'temp'").all(name);
-  const table = tables.find(({ schema }) => wanted === undefined || foldCase(String(schema)) === foldCase(wanted));
-  const schema = String(table?.['schema'] ?? wanted ?? 'main');
+  const table = tables.find(
+    ({ schema }) => requestedSchema === undefined || foldCase(String(schema)) === foldCase(requestedSchema),
+  );
+  const schema = String(table?.['schema'] ?? requestedSchema ?? 'main');
   const columns = db.prepare('SELECT name, pk FROM pragma_table_xinfo(?, ?) ORDER BY pk').all(name, schema);
   const names = (rows: typeof columns) => rows.map((row) => String(row['name']));
-  const taken = new Set(names(columns).map(foldCase));
-  const rowid = Number(table?.['wr']) === 1 ? undefined : rowidNames.find((candidate) => !taken.has(candidate));
+  const columnNames = new Set(names(columns).map(foldCase));
+  const rowid = Number(table?.['wr']) === 1 ? undefined : rowidNames.find((candidate) => !columnNames.has(candidate));
   const key = rowid === undefined ? names(columns.filter(({ pk }) => Number(pk) > 0)) : [rowid];
   if (table?.['type'] === 'view' || key.length === 0) {
     throw new QuorateError(

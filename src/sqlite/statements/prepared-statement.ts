@@ -8,13 +8,13 @@ interface StatementWithStatistics {
   stat?: (counter: 'reprepare') => number;
 }
 
-/** A prepared statement with its parameters and columns. Rows are arrays. */
+/** A prepared statement that caches its list of parameters and the description of its columns, for repeated runs. Rows are arrays. */
 export class PreparedStatement {
   readonly statement: StatementSync;
   readonly parameters: ParameterList;
   #readsBigInts = false;
   #description: StatementDescription | undefined;
-  #prepares = 0;
+  #reprepareCount = 0;
 
   constructor(statement: StatementSync, sql: string) {
     this.statement = statement;
@@ -32,10 +32,10 @@ export class PreparedStatement {
 
   /** The columns at the last execution: SQLite prepares a statement again when the schema has changed. */
   get description(): StatementDescription {
-    const prepares = (this.statement as StatementWithStatistics).stat?.('reprepare');
-    if (this.#description === undefined || prepares === undefined || prepares !== this.#prepares) {
+    const reprepareCount = (this.statement as StatementWithStatistics).stat?.('reprepare');
+    if (this.#description === undefined || reprepareCount === undefined || reprepareCount !== this.#reprepareCount) {
       this.#description = descriptionOf(this.statement);
-      this.#prepares = prepares ?? 0;
+      this.#reprepareCount = reprepareCount ?? 0;
     }
     return this.#description;
   }

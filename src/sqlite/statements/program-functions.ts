@@ -6,7 +6,7 @@ import { foldCase, identifierOf, outerTokens, type Token, tokenize } from '../sq
 export interface ProgramFunction {
   /** In lower case. */
   readonly name: string;
-  /** Absent if it takes any number of arguments. */
+  /** The number of its arguments; undefined if it takes any number. */
   readonly length: number | undefined;
   readonly isAggregate: boolean;
   /** Whether SQLite accepts it in an index or a generated column. */
@@ -34,27 +34,27 @@ export interface AggregateFunction<State> extends Pick<AggregateOptions, 'direct
 }
 
 export function scalarFunction({ name, length, call, ...options }: ScalarFunction): ProgramFunction {
-  const sized = withLength(call, length ?? 0);
-  const all = { ...options, varargs: length === undefined, useBigIntArguments: true };
+  const callWithArity = withArity(call, length ?? 0);
+  const functionOptions = { ...options, varargs: length === undefined, useBigIntArguments: true };
   return {
     name: foldCase(name),
     length,
     isAggregate: false,
     isIndexable: options.deterministic === true && options.directOnly !== true,
-    register: (db) => db.function(name, all, sized),
+    register: (db) => db.function(name, functionOptions, callWithArity),
   };
 }
 
-export function aggregateFunction<State>(given: AggregateFunction<State>): ProgramFunction {
-  const { name, length, start, step, inverse, result, directOnly } = given;
+export function aggregateFunction<State>(definition: AggregateFunction<State>): ProgramFunction {
+  const { name, length, start, step, inverse, result, directOnly } = definition;
   const options = {
     start,
     result,
     directOnly,
     varargs: length === undefined,
     useBigIntArguments: true,
-    step: withLength(step, (length ?? 0) + 1),
-    ...(inverse === undefined ? {} : { inverse: withLength(inverse, (length ?? 0) + 1) }),
+    step: withArity(step, (length ?? 0) + 1),
+    ...(inverse === undefined ? {} : { inverse: withArity(inverse, (length ?? 0) + 1) }),
   };
   return {
     name: foldCase(name),
@@ -66,7 +66,7 @@ export function aggregateFunction<State>(given: AggregateFunction<State>): Progr
 }
 
 /** SQLite learns the number of arguments from the length of a function. */
-function withLength<F extends (...values: never[]) => unknown>(action: F, length: number): F {
+function withArity<F extends (...values: never[]) => unknown>(action: F, length: number): F {
   return Object.defineProperty((...values: never[]) => action(...values), 'length', { value: length }) as F;
 }
 
@@ -82,14 +82,14 @@ export function hasSameSignature(one: ProgramFunction, other: ProgramFunction): 
 const callingOperators = new Set(['LIKE', 'GLOB', 'REGEXP', 'MATCH']);
 
 /** Keywords before the name of a table that is followed by its columns. */
-const beforeTables = new Set(['TABLE', 'EXISTS', 'INTO', 'ON', 'REFERENCES']);
+const keywordsBeforeTableNames = new Set(['TABLE', 'EXISTS', 'INTO', 'ON', 'REFERENCES']);
 
 /** Keywords before the expressions in the definition of a table. Other brackets in it belong to types or list columns. */
-const beforeExpressions = ['AS', 'CHECK', 'DEFAULT'];
+const keywordsBeforeExpressions = ['AS', 'CHECK', 'DEFAULT'];
 
 /** The names in a text that may be calls of functions, in lower case. */
 export function calledFunctions(sql: string): ReadonlySet<string> {
-  return callsIn(sql, beforeExpressions);
+  return callsIn(sql, keywordsBeforeExpressions);
 }
 
 /**
@@ -105,7 +105,7 @@ function callsIn(sql: string, keywords: readonly string[]): ReadonlySet<string> 
   const all = tokenize(sql);
   const tokens = definesColumns(all) ? bracketsAfter(all, keywords) : all;
   const isDefinition = all[0]?.text === 'CREATE';
-  const namesTable = (before = '') => beforeTables.has(before) && (before !== 'ON' || isDefinition);
+  const namesTable = (before = '') => keywordsBeforeTableNames.has(before) && (before !== 'ON' || isDefinition);
   const calls = tokens.filter(
     ({ text }, i) => callingOperators.has(text) || (tokens[i + 1]?.text === '(' && !namesTable(tokens[i - 1]?.text)),
   );

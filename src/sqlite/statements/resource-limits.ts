@@ -1,4 +1,7 @@
-/** Limits on what a client's statement may use on the writer: memory for values, and the size of the database file (invariant I11). */
+/**
+ * Limits what a client's statement may use on the connection that writes: memory for values, and the size of the database file. No client
+ * may exhaust memory or disk for others (invariant I11).
+ */
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
 import { captureFunctions } from '../capture/capture-triggers.ts';
@@ -12,10 +15,10 @@ import type { StatementEffects } from './statement-authorizer.ts';
 export type LimitedRunner = <Result>(action: () => Result) => Result;
 
 /** https://www.sqlite.org/rescode.html#toobig */
-const tooBig = 18;
+const sqliteTooBig = 18;
 
 /** Whether a statement may compute or copy more values than the authorizer reports. */
-const computes = /\|\||\b(cast|select)\b/i;
+const computingSqlPattern = /\|\||\b(cast|select)\b/i;
 
 /**
  * Limits the memory for the texts, blobs and rows that one statement holds at the same time.
@@ -29,7 +32,7 @@ export class StatementMemoryLimit {
   readonly #writerMemoryBytes: number;
   readonly #onTooLarge: (() => void) | undefined;
   /** How many values a new row takes with its defaults, constraints and indexes, by table. */
-  readonly #tables = new Map<string, number | undefined>();
+  readonly #valueCountsByTable = new Map<string, number | undefined>();
 
   constructor(db: DatabaseSync, { maxValueBytes, writerMemoryBytes, onTooLarge }: PrimaryOptions) {
     this.#db = db;
@@ -44,61 +47,63 @@ export class StatementMemoryLimit {
     if (isUnlimited || kind === 'pragma' || kind === 'transaction-control' || firstKeyword(sql) === 'EXPLAIN') {
       return undefined;
     }
-    const simple = kind === 'write' ? this.#countSimple(sql, effects) : undefined;
-    const count = simple ?? countHeldValues(this.#db, sql);
+    const estimate = kind === 'write' ? this.#estimateForSimpleWrite(sql, effects) : undefined;
+    const count = estimate ?? countValuesInMemory(this.#db, sql);
     const limitBytes = Math.floor(this.#writerMemoryBytes / Math.max(1, count));
-    return limitBytes < this.#maxValueBytes ? (action) => this.#run(action, count, limitBytes) : undefined;
+    return limitBytes < this.#maxValueBytes
+      ? (action) => this.#runWithValueLimit(action, count, limitBytes)
+      : undefined;
   }
 
   /** Call this when the schema has changed. */
   clear(): void {
-    this.#tables.clear();
+    this.#valueCountsByTable.clear();
   }
 
   /** An upper bound for statements that change rows of one table with given values: they are frequent, and EXPLAIN takes time. */
-  #countSimple(sql: string, effects: StatementEffects): number | undefined {
+  #estimateForSimpleWrite(sql: string, effects: StatementEffects): number | undefined {
     const { writtenTables, firesTriggers, inserts, selects, mentions } = effects;
     const [table = 'sqlite_'] = writtenTables;
     // For SQLite, VALUES is a SELECT.
-    const mayCompute = firesTriggers || (selects && !inserts) || computes.test(sql);
+    const mayCompute = firesTriggers || (selects && !inserts) || computingSqlPattern.test(sql);
     if (writtenTables.size > 1 || table.startsWith('sqlite_') || mayCompute) {
       return undefined;
     }
-    const ofRow = this.#countNewRow(table);
-    return ofRow === undefined ? undefined : ofRow + mentions;
+    const valuesPerRow = this.#countValuesOfNewRow(table);
+    return valuesPerRow === undefined ? undefined : valuesPerRow + mentions;
   }
 
   /** Undefined if SQLite refuses new rows because of an unusable foreign key; other statements may still work. */
-  #countNewRow(table: string): number | undefined {
-    if (!this.#tables.has(table)) {
+  #countValuesOfNewRow(table: string): number | undefined {
+    if (!this.#valueCountsByTable.has(table)) {
       try {
         const insert = `INSERT INTO main.${quoteIdentifier(table)} DEFAULT VALUES`;
-        this.#tables.set(table, countHeldValues(this.#db, insert));
+        this.#valueCountsByTable.set(table, countValuesInMemory(this.#db, insert));
       } catch {
-        this.#tables.set(table, undefined);
+        this.#valueCountsByTable.set(table, undefined);
       }
     }
-    return this.#tables.get(table);
+    return this.#valueCountsByTable.get(table);
   }
 
-  #run<Result>(action: () => Result, count: number, limitBytes: number): Result {
+  #runWithValueLimit<Result>(action: () => Result, count: number, limitBytes: number): Result {
     const { limits } = this.#db;
     limits.length = limitBytes;
     try {
       return action();
     } catch (error) {
-      if (resultCodeOf(error) !== tooBig) {
+      if (resultCodeOf(error) !== sqliteTooBig) {
         throw error;
       }
       this.#onTooLarge?.();
-      throw tooLarge(error, count, limitBytes);
+      throw valueTooLargeError(error, count, limitBytes);
     } finally {
       limits.length = this.#maxValueBytes;
     }
   }
 }
 
-function tooLarge(cause: unknown, count: number, limitBytes: number): QuorateError {
+function valueTooLargeError(cause: unknown, count: number, limitBytes: number): QuorateError {
   const message = `a text, blob or row exceeds ${limitBytes} bytes, the limit for a statement that can hold ${count} of them in memory`;
   return new QuorateError('MESSAGE_TOO_LARGE', message, {
     hint: 'Split the statement, or raise writer-memory-bytes.',
@@ -111,7 +116,7 @@ function tooLarge(cause: unknown, count: number, limitBytes: number): QuorateErr
 type Instruction = readonly [address: number, opcode: string, p1: number, p2: number, p3: number, p4: string | null];
 
 /** The JSON functions of a statement share a cache of four texts and their binary forms. */
-const jsonCache = 8;
+const jsonCacheValues = 8;
 
 /** A sorter merges up to 16 sorted runs at a time, and keeps a row of each in memory. */
 const sorterRows = 16;
@@ -121,9 +126,9 @@ const sorterRows = 16;
  * triggers. Parameters and literals do not count, since the size of the request limits them.
  *
  * SQLite evaluates a statement in registers, and a register keeps its memory until the statement ends. So this counts the
- * registers that get a value of their own. It ignores the capture triggers, which only copy the changed row.
+ * registers that get a value of their own. It ignores the capture triggers, which only copy the changed row for the log.
  */
-function countHeldValues(db: DatabaseSync, sql: string): number {
+function countValuesInMemory(db: DatabaseSync, sql: string): number {
   const rows = db.prepare(`EXPLAIN ${sql}`, { readBigInts: false, returnArrays: true }).all();
   const programs: Instruction[][] = [];
   for (const row of rows as unknown as Instruction[]) {
@@ -133,64 +138,67 @@ function countHeldValues(db: DatabaseSync, sql: string): number {
     }
     programs.at(-1)?.push(row);
   }
-  return programs.reduce((sum, program) => sum + (program.some(captures) ? 0 : heldBy(program)), 0);
+  return programs.reduce(
+    (sum, program) => sum + (program.some(callsCaptureFunction) ? 0 : countValuesOfProgram(program)),
+    0,
+  );
 }
 
 /**
  * Whether an instruction calls a capture function, which identifies a capture trigger: clients cannot call these. EXPLAIN shows the number
  * of arguments in brackets after the name.
  */
-function captures([, opcode, , , , p4]: Instruction): boolean {
+function callsCaptureFunction([, opcode, , , , p4]: Instruction): boolean {
   return /^(Pure)?Func/.test(opcode) && captureFunctions.has(p4?.replace(/\(.*/, '') ?? '');
 }
 
-function heldBy(program: readonly Instruction[]): number {
-  const held = new HeldValues();
+function countValuesOfProgram(program: readonly Instruction[]): number {
+  const values = new ValuesInMemory();
   for (const instruction of program) {
-    held.add(instruction);
+    values.add(instruction);
   }
-  return held.count;
+  return values.count;
 }
 
 /** Counts the values that one bytecode program can hold in memory at the same time. */
-class HeldValues {
-  readonly #held = new Set<string>();
+class ValuesInMemory {
+  readonly #occupiedRegisters = new Set<string>();
   /** Cursors on tables. Their large values are shared by all registers that load them one after another. */
-  readonly #tables = new Set<number>();
-  readonly #loads = new Map<string, number>();
-  #others = 0;
+  readonly #tableCursors = new Set<number>();
+  readonly #loadCountsByColumn = new Map<string, number>();
+  #otherValueCount = 0;
   #usesJson = false;
 
   get count(): number {
-    return this.#held.size + this.#others + (this.#usesJson ? jsonCache : 0);
+    return this.#occupiedRegisters.size + this.#otherValueCount + (this.#usesJson ? jsonCacheValues : 0);
   }
 
   add([, opcode, p1, p2, p3, p4]: Instruction): void {
     this.#usesJson ||= p4?.startsWith('json') === true;
-    if (opcode === 'Column' && this.#tables.has(p1)) {
-      this.#load(p1, p2);
+    if (opcode === 'Column' && this.#tableCursors.has(p1)) {
+      this.#addColumnLoad(p1, p2);
     } else if (opcode === 'SorterOpen') {
-      this.#others += sorterRows;
+      this.#otherValueCount += sorterRows;
     } else if (opcode === 'Copy') {
-      this.#others += p3 + 1;
+      this.#otherValueCount += p3 + 1;
     } else if (/^Open(Read|Write|Ephemeral)$/.test(opcode) && p4?.startsWith('k(') !== true) {
-      this.#tables.add(p1);
-    } else if (Object.hasOwn(results, opcode)) {
-      this.#held.add(`${[p1, p2, p3][results[opcode] as number]}`);
+      this.#tableCursors.add(p1);
+    } else if (Object.hasOwn(resultOperandByOpcode, opcode)) {
+      this.#occupiedRegisters.add(`${[p1, p2, p3][resultOperandByOpcode[opcode] as number]}`);
     }
   }
 
   /** The columns of a row fit into one value together, unless one of them is loaded repeatedly. */
-  #load(cursor: number, column: number): void {
+  #addColumnLoad(cursor: number, column: number): void {
     const key = `${cursor}.${column}`;
-    const earlier = this.#loads.get(key) ?? 0;
-    this.#loads.set(key, earlier + 1);
-    this.#held.add(`row ${cursor} ${earlier}`);
+    const earlierLoads = this.#loadCountsByColumn.get(key) ?? 0;
+    this.#loadCountsByColumn.set(key, earlierLoads + 1);
+    this.#occupiedRegisters.add(`row ${cursor} ${earlierLoads}`);
   }
 }
 
 /** Instructions that allocate memory for their result, with the index of the operand that names its register. */
-const results: Readonly<Record<string, 0 | 1 | 2>> = {
+const resultOperandByOpcode: Readonly<Record<string, 0 | 1 | 2>> = {
   AggFinal: 0,
   Cast: 0,
   RowData: 1,
@@ -217,14 +225,14 @@ const maxPages = 4_294_967_294;
  */
 export class SizeLimit {
   readonly #maxBytes: number;
-  readonly #set: Readonly<Record<'limited' | 'unlimited', StatementSync>>;
+  readonly #setMaxPages: Readonly<Record<'limited' | 'unlimited', StatementSync>>;
   #isLimited = false;
 
   constructor(db: DatabaseSync, maxBytes: number) {
     this.#maxBytes = maxBytes;
     const [pageBytes] = Object.values(db.prepare('PRAGMA page_size').get() ?? {});
     const pages = Math.max(1, Math.floor(maxBytes / Number(pageBytes)));
-    this.#set = {
+    this.#setMaxPages = {
       limited: db.prepare(`PRAGMA max_page_count = ${pages}`),
       unlimited: db.prepare(`PRAGMA max_page_count = ${maxPages}`),
     };
@@ -233,20 +241,20 @@ export class SizeLimit {
   /** Call this before statements of a client. */
   begin(): void {
     this.#isLimited = true;
-    this.#set.limited.get();
+    this.#setMaxPages.limited.get();
   }
 
   /** Call this before other writes. */
   end(): void {
     if (this.#isLimited) {
       this.#isLimited = false;
-      this.#set.unlimited.get();
+      this.#setMaxPages.unlimited.get();
     }
   }
 
   /**
-   * Converts SQLITE_FULL to DATABASE_FULL while the limit is set. A full disk gives the same code, but `requireFreeBytes` notices it
-   * earlier.
+   * Converts SQLITE_FULL to DATABASE_FULL while the limit is set. A full disk gives the same code, but the check of free disk
+   * space notices it earlier.
    */
   explain(error: unknown): unknown {
     if (!this.#isLimited || resultCodeOf(error) !== sqliteFull) {

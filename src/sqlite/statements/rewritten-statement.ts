@@ -18,28 +18,28 @@ import {
 
 /** Options for the schema that a statement sees. */
 interface VisibleSchemaOptions {
-  /** Includes the triggers that a replica has suspended. A writer has none. */
+  /** Also lists the triggers that a replica keeps in an internal table so that they do not fire. A primary has none there. */
   readonly suspendedTriggers: boolean;
 }
 
 /** Quick check to skip statements that do not read the schema. */
-const mentionsSchema = /sqlite_(?:temp_)?(?:master|schema)|sqlite_stat[134]|pragma_table_list|dbstat/i;
+const schemaTablePattern = /sqlite_(?:temp_)?(?:master|schema)|sqlite_stat[134]|pragma_table_list|dbstat/i;
 
-const visible = (column: string) =>
+const isNotInternalSql = (column: string) =>
   `${column} NOT GLOB '_quorate_*' AND ${column} NOT GLOB 'sqlite_autoindex__quorate_*'`;
-const schemaOf = (table: string, rowids: string) =>
-  `SELECT type, name, tbl_name, rootpage, sql${rowids} FROM ${table} WHERE ${visible('name')}`;
+const filteredSchemaSql = (table: string, rowids: string) =>
+  `SELECT type, name, tbl_name, rootpage, sql${rowids} FROM ${table} WHERE ${isNotInternalSql('name')}`;
 
 /** Replacement queries for tables that list schema objects, by name; `rowids` are additional columns. */
-const queries: Readonly<Record<string, (rowids: string) => string>> = {
-  sqlite_master: (rowids) => schemaOf('main.sqlite_schema', rowids),
-  sqlite_schema: (rowids) => schemaOf('main.sqlite_schema', rowids),
-  sqlite_temp_master: (rowids) => schemaOf('temp.sqlite_schema', rowids),
-  sqlite_temp_schema: (rowids) => schemaOf('temp.sqlite_schema', rowids),
-  sqlite_stat1: () => `SELECT * FROM main.sqlite_stat1 WHERE ${visible('tbl')}`,
-  sqlite_stat4: () => `SELECT * FROM main.sqlite_stat4 WHERE ${visible('tbl')}`,
-  pragma_table_list: () => `SELECT * FROM main.pragma_table_list WHERE ${visible('name')}`,
-  dbstat: () => `SELECT * FROM main.dbstat WHERE ${visible('name')}`,
+const filteredQueries: Readonly<Record<string, (rowids: string) => string>> = {
+  sqlite_master: (rowids) => filteredSchemaSql('main.sqlite_schema', rowids),
+  sqlite_schema: (rowids) => filteredSchemaSql('main.sqlite_schema', rowids),
+  sqlite_temp_master: (rowids) => filteredSchemaSql('temp.sqlite_schema', rowids),
+  sqlite_temp_schema: (rowids) => filteredSchemaSql('temp.sqlite_schema', rowids),
+  sqlite_stat1: () => `SELECT * FROM main.sqlite_stat1 WHERE ${isNotInternalSql('tbl')}`,
+  sqlite_stat4: () => `SELECT * FROM main.sqlite_stat4 WHERE ${isNotInternalSql('tbl')}`,
+  pragma_table_list: () => `SELECT * FROM main.pragma_table_list WHERE ${isNotInternalSql('name')}`,
+  dbstat: () => `SELECT * FROM main.dbstat WHERE ${isNotInternalSql('name')}`,
 };
 
 const explainWords = new Set(['EXPLAIN', 'QUERY', 'PLAN']);
@@ -56,11 +56,11 @@ export function isSchemaTable(name: string | null): boolean {
  * Hides Quorate's internal tables from a statement that reads the schema. It adds common table expressions with the names of
  * SQLite's schema tables, which filter their rows. Other statements are returned unchanged.
  */
-export function withVisibleSchema(text: string, reader: VisibleSchemaOptions): string {
-  if (!mentionsSchema.test(text)) {
+export function withVisibleSchema(text: string, options: VisibleSchemaOptions): string {
+  if (!schemaTablePattern.test(text)) {
     return text;
   }
-  const sql = withPlainNames(text);
+  const sql = withUnqualifiedNames(text);
   const tokens = tokenize(sql);
   const verb = tokens.find(({ text: word }) => !explainWords.has(word))?.text ?? '';
   if (!verbsAllowingCte.has(verb)) {
@@ -70,19 +70,21 @@ export function withVisibleSchema(text: string, reader: VisibleSchemaOptions): s
   // A common table expression has no rowid of its own.
   const rowids = rowidNames.filter((name) => names.includes(name));
   // With an argument, these functions only return rows for that name.
-  const called = new Set(names.filter((_, i) => tokens[i + 1]?.text === '('));
+  const calledWithArguments = new Set(names.filter((_, i) => tokens[i + 1]?.text === '('));
   // A statement may define a common table expression of the same name itself.
-  const defined = new Set(
+  const definedByStatement = new Set(
     names.filter((_, i) => /^(WITH|RECURSIVE|,)$/.test(tokens[i - 1]?.text ?? '') && definesCte(tokens, i + 1)),
   );
-  const tables = Object.keys(queries).filter((name) => names.includes(name) && !called.has(name) && !defined.has(name));
-  const expressions = tables.map((name) => expression(name, rowids, reader));
+  const tables = Object.keys(filteredQueries).filter(
+    (name) => names.includes(name) && !calledWithArguments.has(name) && !definedByStatement.has(name),
+  );
+  const expressions = tables.map((name) => commonTableExpression(name, rowids, options));
   return expressions.length === 0 ? sql : withExpressions(sql, expressions);
 }
 
-/** Applies `withVisibleSchema` to the query in `CREATE TABLE name AS query`. */
+/** Applies `withInternalTablesHidden` to the query in `CREATE TABLE name AS query`. */
 export function withVisibleSource(sql: string): string {
-  const tokens = mentionsSchema.test(sql) ? tokenize(sql) : [];
+  const tokens = schemaTablePattern.test(sql) ? tokenize(sql) : [];
   const source = tokens[tokens.findIndex(({ text }) => text === 'AS' || text === '(') + 1];
   const isTable = tokens.slice(0, 3).some(({ text }) => text === 'TABLE');
   return isTable && source !== undefined && verbsAllowingCte.has(source.text)
@@ -100,8 +102,12 @@ function definesCte(tokens: readonly Token[], at: number): boolean {
   return tokens[at]?.text === 'AS' && /^(\(|NOT|MATERIALIZED)$/.test(tokens[at + 1]?.text ?? '');
 }
 
-function expression(name: string, rowids: readonly string[], { suspendedTriggers }: VisibleSchemaOptions): string {
-  const query = queries[name] as (rowids: string) => string;
+function commonTableExpression(
+  name: string,
+  rowids: readonly string[],
+  { suspendedTriggers }: VisibleSchemaOptions,
+): string {
+  const query = filteredQueries[name] as (rowids: string) => string;
   const list = query(rowids.map((column) => `, rowid AS ${column}`).join(''));
   const hasTriggers = suspendedTriggers && isSchemaTable(name);
   const positions = rowids.map((column) => `, 1000000000 + position AS ${column}`).join('');
@@ -113,14 +119,14 @@ function expression(name: string, rowids: readonly string[], { suspendedTriggers
  * Removes the qualifier of `main.sqlite_master` and the brackets of `pragma_table_list()`, because SQLite would not match them
  * with a common table expression.
  */
-function withPlainNames(sql: string): string {
+function withUnqualifiedNames(sql: string): string {
   const tokens = tokenize(sql);
   const names = tokens.map((token) => nameOf(sql, token));
   const edits = tokens.flatMap(({ start }, i): TextEdit[] => {
     const name = names[i];
     const table = names[i + 2] ?? '';
     const end = tokens[i + 2]?.end ?? start;
-    if (tokens[i + 1]?.text === '.' && Object.hasOwn(queries, table) && /^(main|temp)$/.test(name ?? '')) {
+    if (tokens[i + 1]?.text === '.' && Object.hasOwn(filteredQueries, table) && /^(main|temp)$/.test(name ?? '')) {
       return [{ start, end, text: name === 'temp' ? table.replace('sqlite_', 'sqlite_temp_') : table }];
     }
     const isCalled = tokens[i + 1]?.text === '(' && tokens[i + 2]?.text === ')';
@@ -160,7 +166,7 @@ export function withCopiedColumns(db: DatabaseSync, sql: string): string {
   const names = into === undefined ? [] : targetColumns(db, sql, tokens.slice(into + 1));
   const selects = outer.filter((i) => i > (into ?? tokens.length) && tokens[i]?.text === 'SELECT');
   const edits = selects.flatMap((select) =>
-    selectedItems(tokens, select).flatMap((item, i) => asColumn(sql, item, names[i])),
+    selectedItems(tokens, select).flatMap((item, i) => backquoteIfColumn(sql, item, names[i])),
   );
   return edits.length === 0 ? sql : withEdits(sql, edits);
 }
@@ -190,7 +196,7 @@ function selectedItems(tokens: readonly Token[], select: number): (readonly Toke
   return [first - 1, ...commas].map((start, i) => tokens.slice(start + 1, commas[i] ?? end));
 }
 
-function asColumn(sql: string, [token, next]: readonly Token[], column: string | undefined): TextEdit[] {
+function backquoteIfColumn(sql: string, [token, next]: readonly Token[], column: string | undefined): TextEdit[] {
   const isName = token?.text.startsWith('"') === true && (next === undefined || next.text === 'AS');
   const name = isName ? identifierOf(sql, token) : undefined;
   return name === undefined || column === undefined || foldCase(name) !== foldCase(column)

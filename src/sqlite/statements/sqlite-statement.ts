@@ -26,20 +26,20 @@ export class StatementCache<Entry extends Closable> {
   readonly #entries: BoundedCache<string, Entry>;
   /** The last statement, so that running the same text again needs no lookup. */
   #lastSql = '';
-  #last: Entry | undefined;
+  #lastEntry: Entry | undefined;
 
   constructor(limit: number) {
     this.#entries = new BoundedCache(limit, (entry, sql) => this.#close(sql, entry));
   }
 
   get(sql: string): Entry | undefined {
-    if (this.#last !== undefined && this.#lastSql === sql) {
-      return this.#last;
+    if (this.#lastEntry !== undefined && this.#lastSql === sql) {
+      return this.#lastEntry;
     }
     const entry = this.#entries.use(sql);
     if (entry !== undefined) {
       this.#lastSql = sql;
-      this.#last = entry;
+      this.#lastEntry = entry;
     }
     return entry;
   }
@@ -69,7 +69,7 @@ export class StatementCache<Entry extends Closable> {
       closeStatement(statement);
     }
     this.#entries.clear();
-    this.#last = undefined;
+    this.#lastEntry = undefined;
   }
 
   #close(sql: string, { statement }: Entry): void {
@@ -79,7 +79,7 @@ export class StatementCache<Entry extends Closable> {
 
   #invalidateLast(sql: string): void {
     if (this.#lastSql === sql) {
-      this.#last = undefined;
+      this.#lastEntry = undefined;
     }
   }
 }

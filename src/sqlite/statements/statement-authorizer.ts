@@ -1,6 +1,7 @@
 /**
- * Uses SQLite's authorizer callback to learn what a client's statement will read, write and call, and to refuse what cannot be replicated
- * (invariant I6) or would reach Quorate's internal objects.
+ * Uses SQLite's authorizer callback to learn what a client's statement will read, write and call. It refuses what would reach Quorate's
+ * internal objects, such as the TEMP triggers that capture changes for the log. It also refuses what cannot be replicated, because nothing
+ * may be dropped silently (invariant I6).
  */
 import { type DatabaseSync, type StatementSync, constants as sqlite } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
@@ -12,10 +13,10 @@ import { identifierOf, tokenize } from '../sql/tokenizer.ts';
 import type { StatementKind } from '../types.ts';
 
 /** Effects of a statement, recorded while SQLite prepares it. */
-export type StatementEffects = Readonly<Recording>;
+export type StatementEffects = Readonly<EffectsRecording>;
 
 /** Collects what the authorizer reports about one statement. In the comments of the fields, "it" is that statement. */
-class Recording {
+class EffectsRecording {
   readonly appliesPragmas: boolean;
   /** Names of the tables in main whose rows it may change, including changes through triggers. */
   readonly writtenTables = new Set<string>();
@@ -74,7 +75,7 @@ class Recording {
 }
 
 /** The arguments of one call of the authorizer: https://www.sqlite.org/c3ref/set_authorizer.html */
-interface Action {
+interface AuthorizerCall {
   readonly code: number;
   readonly first: string | null;
   readonly second: string | null;
@@ -99,7 +100,7 @@ const schemaCodes = new Set<number>([
 ]);
 
 /** Schema changes whose second argument is the affected table. */
-const attachingCodes = new Set<number>([
+const codesWithTableAsSecondArgument = new Set<number>([
   sqlite.SQLITE_CREATE_INDEX,
   sqlite.SQLITE_CREATE_TRIGGER,
   sqlite.SQLITE_ALTER_TABLE,
@@ -109,7 +110,7 @@ const rowCodes = new Set<number>([sqlite.SQLITE_INSERT, sqlite.SQLITE_UPDATE, sq
 
 const volatileFunctions = new Set(['random', 'randomblob', 'changes', 'total_changes']);
 
-function unsupported(message: string, hint: string): QuorateError {
+function unsupportedError(message: string, hint: string): QuorateError {
   return new QuorateError('UNSUPPORTED_STATEMENT', message, { hint });
 }
 
@@ -129,13 +130,13 @@ export class StatementAuthorizer {
   readonly appliedPragmas = new Set<string>();
   /** Further rules for each prepared statement; see `WriterFunctions.check`. @throws QuorateError to refuse it */
   checkFunctions: (sql: string, effects: StatementEffects) => void = () => {};
-  #recording: Recording | undefined;
+  #recording: EffectsRecording | undefined;
 
   constructor(db: DatabaseSync, schema: () => SchemaSnapshot) {
     this.#db = db;
     this.#schema = schema;
     db.setAuthorizer((code, first, second, schemaName, trigger) => {
-      if (revealsPath(code, first, second, this.#recording !== undefined)) {
+      if (revealsPath(code, first, second, { isClientStatement: this.#recording !== undefined })) {
         return sqlite.SQLITE_IGNORE;
       }
       return this.#recording === undefined
@@ -153,11 +154,11 @@ export class StatementAuthorizer {
     sql: string,
     { appliesPragmas }: { readonly appliesPragmas: boolean },
   ): { statement: StatementSync; effects: StatementEffects } {
-    const recording = new Recording({ appliesPragmas });
+    const recording = new EffectsRecording({ appliesPragmas });
     this.#recording = recording;
     try {
       const statement = this.#db.prepare(sql);
-      recording.refusal = lateRefusal(sql, recording);
+      recording.refusal = refusalAfterPrepare(sql, recording);
       if (recording.refusal !== undefined) {
         throw recording.refusal;
       }
@@ -182,11 +183,11 @@ export class StatementAuthorizer {
     this.appliedPragmas.clear();
   }
 
-  #authorize(recording: Recording, action: Action): number {
+  #authorize(recording: EffectsRecording, action: AuthorizerCall): number {
     if (action.trigger !== null && isInternalName(action.trigger)) {
       return sqlite.SQLITE_OK;
     }
-    const refusal = this.#refusal(action) ?? this.#shadowRefusal(action);
+    const refusal = this.#refusalOf(action) ?? this.#shadowRefusal(action);
     if (refusal !== undefined) {
       recording.refusal ??= refusal;
       return sqlite.SQLITE_DENY;
@@ -204,13 +205,13 @@ export class StatementAuthorizer {
   }
 
   /** Refuses writes to shadow tables through triggers or views. The virtual table itself writes to them directly. */
-  #shadowRefusal({ code, first, second, schema, trigger }: Action): QuorateError | undefined {
+  #shadowRefusal({ code, first, second, schema, trigger }: AuthorizerCall): QuorateError | undefined {
     const writes = rowCodes.has(code) && trigger !== null && schema === 'main';
-    const table = writes ? first : attachingCodes.has(code) ? second : null;
+    const table = writes ? first : codesWithTableAsSecondArgument.has(code) ? second : null;
     return table !== null && this.#schema().tables.get(table)?.kind === 'shadow' ? shadowRefusal(table) : undefined;
   }
 
-  #recordEffects(recording: Recording, action: Action): void {
+  #recordEffects(recording: EffectsRecording, action: AuthorizerCall): void {
     const { code, first, second, schema, trigger } = action;
     recording.firesTriggers ||= trigger !== null;
     recording.inserts ||= code === sqlite.SQLITE_INSERT;
@@ -238,7 +239,7 @@ export class StatementAuthorizer {
    * Records the target of an INSERT, and writes to TEMP tables. Shadow tables are no targets: SQLite reports writes to them whenever it
    * connects a virtual table.
    */
-  #recordTarget(recording: Recording, { code, first, schema, trigger }: Action): void {
+  #recordTarget(recording: EffectsRecording, { code, first, schema, trigger }: AuthorizerCall): void {
     const name = first as string;
     const isTemp = schema === 'temp';
     recording.writesTemp ||= isTemp && rowCodes.has(code);
@@ -251,7 +252,7 @@ export class StatementAuthorizer {
     }
   }
 
-  #recordRowChange(recording: Recording, { code, first, second, trigger }: Action): void {
+  #recordRowChange(recording: EffectsRecording, { code, first, second, trigger }: AuthorizerCall): void {
     const table = first as string;
     if (this.#schema().tables.get(table)?.kind === 'shadow') {
       recording.writtenShadowTable ??= table;
@@ -269,7 +270,7 @@ export class StatementAuthorizer {
     }
   }
 
-  #recordSchemaChange(recording: Recording, code: number, first: string | null, second: string | null): void {
+  #recordSchemaChange(recording: EffectsRecording, code: number, first: string | null, second: string | null): void {
     if (code === sqlite.SQLITE_CREATE_TABLE) {
       recording.createdTable = first as string;
     } else if (code === sqlite.SQLITE_CREATE_INDEX) {
@@ -283,16 +284,19 @@ export class StatementAuthorizer {
     }
   }
 
-  #refusal({ code, first, second, schema }: Action): QuorateError | undefined {
+  #refusalOf({ code, first, second, schema }: AuthorizerCall): QuorateError | undefined {
     switch (code) {
       case sqlite.SQLITE_PRAGMA:
         return pragmaRefusal(
           { name: (first as string).toLowerCase(), argument: second },
-          this.#schema().tables.has('quorate_members'),
+          { isMultiPrimary: this.#schema().tables.has('quorate_members') },
         );
       case sqlite.SQLITE_ATTACH:
       case sqlite.SQLITE_DETACH:
-        return unsupported('ATTACH and DETACH are not allowed', 'Open the other database separately, or import it.');
+        return unsupportedError(
+          'ATTACH and DETACH are not allowed',
+          'Open the other database separately, or import it.',
+        );
       case sqlite.SQLITE_CREATE_TEMP_TRIGGER:
         return tempTriggerRefusal();
       case sqlite.SQLITE_CREATE_VTABLE:
@@ -318,7 +322,7 @@ export class StatementAuthorizer {
 }
 
 /** Records changes in the temp schema. Creating any object there adds a row to its schema table. */
-function recordTempChange(recording: Recording, code: number, name: string): void {
+function recordTempChange(recording: EffectsRecording, code: number, name: string): void {
   if (code === sqlite.SQLITE_DROP_TEMP_TRIGGER) {
     recording.droppedCaptureTrigger = name;
   } else if (code === sqlite.SQLITE_INSERT && /^sqlite_(temp_)?master$/.test(name)) {
@@ -327,21 +331,24 @@ function recordTempChange(recording: Recording, code: number, name: string): voi
 }
 
 function shadowRefusal(table: string): QuorateError {
-  return unsupported(`table ${table} belongs to a virtual table`, 'Use the virtual table itself.');
+  return unsupportedError(`table ${table} belongs to a virtual table`, 'Use the virtual table itself.');
 }
 
 function tempTriggerRefusal(): QuorateError {
-  return unsupported('TEMP triggers are not allowed', 'Create an ordinary trigger, which is replicated.');
+  return unsupportedError('TEMP triggers are not allowed', 'Create an ordinary trigger, which is replicated.');
 }
 
 function tempRefusal(schema: string | null): QuorateError | undefined {
   return schema === 'temp'
-    ? unsupported('TEMP virtual tables are not allowed', 'Create an ordinary virtual table, and drop it afterwards.')
+    ? unsupportedError(
+        'TEMP virtual tables are not allowed',
+        'Create an ordinary virtual table, and drop it afterwards.',
+      )
     : undefined;
 }
 
 /** Refusals that need the complete recording. */
-function lateRefusal(sql: string, recording: Recording): QuorateError | undefined {
+function refusalAfterPrepare(sql: string, recording: EffectsRecording): QuorateError | undefined {
   const { droppedCaptureTrigger, writtenShadowTable, alteredTables } = recording;
   if (recording.createsTrigger && recording.createsTemp) {
     return tempTriggerRefusal();
@@ -363,7 +370,7 @@ function mentionsTable(sql: string, table: string): boolean {
 /** The error for a reserved name, or undefined if it is allowed. */
 export function internalRefusal(name: string): QuorateError | undefined {
   return isInternalName(name)
-    ? unsupported(`the name ${name} is reserved`, 'Choose a name that does not start with _quorate_.')
+    ? unsupportedError(`the name ${name} is reserved`, 'Choose a name that does not start with _quorate_.')
     : undefined;
 }
 
@@ -376,7 +383,7 @@ export function revealsPath(
   code: number,
   first: string | null,
   second: string | null,
-  isClientStatement: boolean,
+  { isClientStatement }: { readonly isClientStatement: boolean },
 ): boolean {
   return code === sqlite.SQLITE_PRAGMA
     ? isClientStatement && first?.toLowerCase() === 'database_list'
@@ -391,7 +398,7 @@ export function readRefusal(code: number, first: string | null, second: string |
     case sqlite.SQLITE_READ:
       // The only pragma that writes and has a table-valued function.
       return first?.toLowerCase() === 'pragma_optimize'
-        ? unsupported(
+        ? unsupportedError(
             'pragma_optimize is not allowed in a query, because it writes',
             'Run PRAGMA optimize as a statement.',
           )
@@ -407,7 +414,7 @@ export function readRefusal(code: number, first: string | null, second: string |
 export function moduleRefusal(module: string): QuorateError | undefined {
   return allowedModules.has(module.toLowerCase())
     ? undefined
-    : unsupported(
+    : unsupportedError(
         `virtual tables of module ${module} cannot be replicated`,
         `Use one of ${[...allowedModules].join(', ')}.`,
       );
@@ -418,15 +425,15 @@ function functionRefusal(name: string): QuorateError | undefined {
     return internalRefusal(name);
   }
   return name === 'load_extension'
-    ? unsupported('load_extension is not allowed', 'Replication does not support extensions.')
+    ? unsupportedError('load_extension is not allowed', 'Replication does not support extensions.')
     : undefined;
 }
 
 /** An internal name anywhere in a statement, but not as the end of a longer name. */
-const mention = /(?<![A-Za-z0-9_$\u0080-\uFFFF])_quorate_[A-Za-z0-9_$]*/i;
+const internalNamePattern = /(?<![A-Za-z0-9_$\u0080-\uFFFF])_quorate_[A-Za-z0-9_$]*/i;
 
 /** A string that SQLite would accept as a name where one is expected. */
-const nameLike = /^'[A-Za-z0-9_$]+'$/;
+const nameLikeStringPattern = /^'[A-Za-z0-9_$]+'$/;
 
 /**
  * Refuses statements that use internal names. The authorizer alone does not see all of them: SQLite does not call it for foreign
@@ -435,7 +442,7 @@ const nameLike = /^'[A-Za-z0-9_$]+'$/;
  * @throws QuorateError UNSUPPORTED_STATEMENT
  */
 export function refuseInternalNames(sql: string, kind: StatementKind): void {
-  const found = mention.exec(sql)?.[0];
+  const found = internalNamePattern.exec(sql)?.[0];
   if (found === undefined) {
     return;
   }
@@ -447,17 +454,19 @@ export function refuseInternalNames(sql: string, kind: StatementKind): void {
 }
 
 /** A table or view with such a name would hide the function that replication uses to read the schema. */
-const schemaFunction = /^pragma_(table|index|foreign_key)_/i;
+const schemaFunctionPattern = /^pragma_(table|index|foreign_key)_/i;
 
 /** Tokens before the name of a table or view that is created or renamed. */
-const beforeNewName = new Set(['TABLE', 'VIEW', 'EXISTS', 'TO']);
+const keywordsBeforeNewName = new Set(['TABLE', 'VIEW', 'EXISTS', 'TO']);
 
 /** @throws QuorateError UNSUPPORTED_STATEMENT for a schema statement that uses such a name for a table or view */
 export function refuseHiddenFunctions(sql: string): void {
   const tokens = /pragma_/i.test(sql) ? tokenize(sql) : [];
   const name = tokens.find((token, i) => {
     const before = tokens[i - 1]?.text === '.' ? i - 3 : i - 1;
-    return beforeNewName.has(tokens[before]?.text ?? '') && schemaFunction.test(identifierOf(sql, token));
+    return (
+      keywordsBeforeNewName.has(tokens[before]?.text ?? '') && schemaFunctionPattern.test(identifierOf(sql, token))
+    );
   });
   if (name !== undefined) {
     throw new QuorateError(
@@ -473,7 +482,10 @@ export function refuseHiddenFunctions(sql: string): void {
 /** An internal name among the tokens; longer strings are data. */
 function internalNameIn(sql: string): string | undefined {
   return tokenize(sql)
-    .filter(({ kind, text }) => kind === 'word' || kind === 'quoted' || (kind === 'string' && nameLike.test(text)))
+    .filter(
+      ({ kind, text }) =>
+        kind === 'word' || kind === 'quoted' || (kind === 'string' && nameLikeStringPattern.test(text)),
+    )
     .map((token) => identifierOf(sql, token))
     .find(isInternalName);
 }

@@ -15,7 +15,7 @@ import type { TableShape } from '../schema/table-shape.ts';
 import { pragmaToRun } from '../sql/pragmas.ts';
 import { classify, singleStatement } from '../sql/statement-splitter.ts';
 import { firstKeyword, keywordsOf, tokenize } from '../sql/tokenizer.ts';
-import type { SqlValue, Statement, StatementKind, StatementResult } from '../types.ts';
+import type { IntegerType, SqlValue, Statement, StatementKind, StatementResult } from '../types.ts';
 import { stabilityOf } from './built-in-functions.ts';
 import { withLimitAsSubquery } from './limited-write.ts';
 import { type LimitedRunner, StatementMemoryLimit } from './resource-limits.ts';
@@ -30,9 +30,12 @@ import {
 import { type BoundParameters, bindParameters, listParameters, type ParameterList } from './value-binding.ts';
 import { type CounterUse, counterUseOf, withClientTotal } from './writer-counters.ts';
 
+/** Why a statement is prepared. Some pragmas take effect when they are prepared, which `describe` prevents. */
+type Purpose = 'run' | 'describe';
+
 /**
- * Prepares clients' statements for the writer: checks and rewrites their text, installs the capture triggers that they need, and keeps them
- * in an LRU cache.
+ * Prepares clients' statements for a primary: checks and rewrites their text, and keeps them in an LRU cache. It also installs the *capture
+ * triggers* that they need, which record changed rows for the log: one by one, or as the *net effect* of the whole statement.
  */
 export class StatementPreparer {
   readonly authorizer: StatementAuthorizer;
@@ -56,12 +59,12 @@ export class StatementPreparer {
    * @throws QuorateError INVALID_ARGUMENT, UNSUPPORTED_STATEMENT, or an error of SQLite
    */
   prepare(text: string): ClientStatement {
-    return this.#cache.get(text) ?? this.#prepare(text, { runs: true });
+    return this.#cache.get(text) ?? this.#prepare(text, 'run');
   }
 
   /** Like `prepare`, for a statement that is only described. A pragma then does not change the connection. */
   prepareForDescribe(text: string): ClientStatement {
-    return this.#cache.get(text) ?? this.#prepare(text, { runs: false });
+    return this.#cache.get(text) ?? this.#prepare(text, 'describe');
   }
 
   /** Call this when the schema has changed, which invalidates the cached statements. */
@@ -73,11 +76,11 @@ export class StatementPreparer {
   /** Switches a table to net-effect capture until the schema changes. Returns false if it was already captured that way. */
   captureNetEffect({ name }: TableShape): boolean {
     const before = this.#catalogue.current;
-    return this.#invalidateIfChanged(before, this.#catalogue.captureNet([name]));
+    return this.#invalidateIfChanged(before, { hasChanged: this.#catalogue.captureNet([name]) });
   }
 
   /** Removes the triggers and statements that were made for another form of capture, if it has changed. */
-  #invalidateIfChanged(before: SchemaSnapshot, hasChanged: boolean): boolean {
+  #invalidateIfChanged(before: SchemaSnapshot, { hasChanged }: { readonly hasChanged: boolean }): boolean {
     if (hasChanged) {
       this.#capture.triggers.follow(before);
       this.clear();
@@ -85,7 +88,7 @@ export class StatementPreparer {
     return hasChanged;
   }
 
-  #prepare(text: string, { runs }: { readonly runs: boolean }): ClientStatement {
+  #prepare(text: string, purpose: Purpose): ClientStatement {
     const single = singleStatement(text);
     if (firstKeyword(single) === 'VACUUM') {
       throw vacuumRefusal(single);
@@ -95,19 +98,21 @@ export class StatementPreparer {
     if (kind === 'schema') {
       refuseHiddenFunctions(single);
     }
-    const rewritten = this.#rewritten(single, kind);
-    const counted = kind === 'read' || kind === 'write' ? withClientTotal(rewritten) : rewritten;
+    const rewritten = this.#rewrite(single, kind);
+    const withTotalRewritten = kind === 'read' || kind === 'write' ? withClientTotal(rewritten) : rewritten;
     // A column without an alias is named after the text of its expression, so the names must come from the text before this rewrite.
     const original =
-      counted === rewritten ? undefined : this.authorizer.prepare(rewritten, { appliesPragmas: false }).statement;
-    const { sql, statement, effects } = this.#compileWithStableRowid(counted, kind, runs);
+      withTotalRewritten === rewritten
+        ? undefined
+        : this.authorizer.prepare(rewritten, { appliesPragmas: false }).statement;
+    const { sql, statement, effects } = this.#compileWithStableRowid(withTotalRewritten, kind, purpose);
     if (kind === 'write' || (kind === 'schema' && effects.firesTriggers)) {
-      this.#captureReplaced(sql, effects);
+      this.#chooseReplaceCapture(sql, effects);
     }
     const schema = this.#catalogue.current;
     this.#capture.triggers.install(writtenTables(schema, effects).map(({ name }) => name));
-    const limited = this.#memoryLimit.limit(sql, kind, effects);
-    const prepared = new ClientStatement(this.#db, schema, { sql, statement, kind, effects, original }, limited);
+    const runLimited = this.#memoryLimit.limit(sql, kind, effects);
+    const prepared = new ClientStatement(this.#db, schema, { sql, statement, kind, effects, original }, runLimited);
     // Some pragmas take effect when they are prepared, and schema statements run only once.
     if (kind === 'read' || kind === 'write') {
       this.#cache.set(text, prepared);
@@ -115,35 +120,40 @@ export class StatementPreparer {
     return prepared;
   }
 
-  /** Hides internal tables from a statement, and replaces syntax that node:sqlite lacks. Declarations in schema statements are not changed. */
-  #rewritten(sql: string, kind: StatementKind): string {
+  /**
+   * Hides internal tables from a statement, and replaces syntax that node:sqlite lacks. Declarations in schema statements are not changed.
+   */
+  #rewrite(sql: string, kind: StatementKind): string {
     switch (kind) {
       case 'pragma':
         return pragmaToRun(sql, { writes: true });
       case 'schema':
         return withVisibleSource(sql);
       default: {
-        const copied = kind === 'write' ? withCopiedColumns(this.#db, sql) : sql;
-        return withLimitAsSubquery(this.#db, withVisibleSchema(copied, { suspendedTriggers: false }));
+        const withColumnsQuoted = kind === 'write' ? withCopiedColumns(this.#db, sql) : sql;
+        return withLimitAsSubquery(this.#db, withVisibleSchema(withColumnsQuoted, { suspendedTriggers: false }));
       }
     }
   }
 
   /** The search for replaced rows needs the final rowid, so an INSERT must not evaluate a function such as `random()` twice. */
-  #compileWithStableRowid(sql: string, kind: StatementKind, runs: boolean) {
-    const compiled = this.#compile(sql, kind, runs);
+  #compileWithStableRowid(sql: string, kind: StatementKind, purpose: Purpose) {
+    const compiled = this.#compile(sql, kind, purpose);
     const mayDiffer = kind === 'write' && /replace/i.test(sql) && stabilityOf(compiled.effects.functions) === 'call';
-    const selected = mayDiffer && keywordsOf(sql).has('REPLACE') ? withSelectedValues(sql) : undefined;
-    return selected === undefined ? compiled : this.#compile(selected, kind, runs);
+    const asInsertSelect = mayDiffer && keywordsOf(sql).has('REPLACE') ? withSelectedValues(sql) : undefined;
+    return asInsertSelect === undefined ? compiled : this.#compile(asInsertSelect, kind, purpose);
   }
 
   /** Prepares a statement. In a database with several primaries, a write is first rewritten to assign keys from this primary's blocks. */
-  #compile(sql: string, kind: StatementKind, runs: boolean) {
-    const keyed = kind === 'write' ? (this.#capture.keys?.addTo(sql) ?? sql) : sql;
+  #compile(sql: string, kind: StatementKind, purpose: Purpose) {
+    const sqlWithKeys = kind === 'write' ? (this.#capture.keys?.addTo(sql) ?? sql) : sql;
     try {
-      return { sql: keyed, ...this.authorizer.prepare(keyed, { appliesPragmas: runs && kind === 'pragma' }) };
+      return {
+        sql: sqlWithKeys,
+        ...this.authorizer.prepare(sqlWithKeys, { appliesPragmas: purpose === 'run' && kind === 'pragma' }),
+      };
     } catch (error) {
-      if (keyed === sql) {
+      if (sqlWithKeys === sql) {
         throw error;
       }
       // The client must get the error of its original text. If that text is valid and writes no table of `main`, it names a TEMP table,
@@ -160,7 +170,7 @@ export class StatementPreparer {
    * Chooses how to capture the rows that a statement may replace, which fire no delete triggers: with a trigger that looks them up where
    * that is exact, otherwise as net effect.
    */
-  #captureReplaced(sql: string, effects: StatementEffects): void {
+  #chooseReplaceCapture(sql: string, effects: StatementEffects): void {
     const { keys } = this.#capture;
     const before = this.#catalogue.current;
     const words = keywordsOf(/replace/i.test(sql) ? sql : '');
@@ -168,20 +178,18 @@ export class StatementPreparer {
     const replaces = triggersReplace || words.has('REPLACE');
     const tables = writtenTables(before, effects);
     const replaced = tables.filter((table) => table.kind === 'ordinary' && (replaces || table.replaces));
-    const [only, ...others] = replaced;
+    const [firstTable, ...others] = replaced;
     const isExact =
       keys === undefined &&
-      only !== undefined &&
+      firstTable !== undefined &&
       others.length === 0 &&
       !before.triggersReplace &&
       !effects.firesTriggers &&
       isInsertOrReplace(sql, words) &&
-      replacesExactly(this.#db, only);
+      replacesExactly(this.#db, firstTable);
     const names = replaced.map(({ name }) => name);
-    this.#invalidateIfChanged(
-      before,
-      isExact ? this.#catalogue.captureReplaced(names) : this.#catalogue.captureNet(names),
-    );
+    const hasChanged = isExact ? this.#catalogue.captureReplaced(names) : this.#catalogue.captureNet(names);
+    this.#invalidateIfChanged(before, { hasChanged });
   }
 }
 
@@ -198,21 +206,24 @@ export class ClientStatement {
   readonly parameters: ParameterList;
   readonly columns: readonly string[];
   readonly columnTypes: readonly (string | null)[];
+  /**
+   * State that the statement may change and that no trigger captures, such as `sqlite_sequence`. It is logged when the transaction ends.
+   */
   readonly finalState: FinalState | undefined;
   readonly strategy: CaptureStrategy;
   readonly counterUse: CounterUse;
-  readonly #limited: LimitedRunner | undefined;
-  #bigint = true;
+  readonly #runLimited: LimitedRunner | undefined;
+  #integerType: IntegerType = 'bigint';
 
   /**
    * @param parts `original` has the names of the columns, if those of `statement` differ
-   * @param limited see `StatementMemoryLimit.limit`
+   * @param runLimited runs the statement with a lower size limit for its values, if it needs one
    */
   constructor(
     db: DatabaseSync,
     schema: SchemaSnapshot,
     parts: Pick<ClientStatement, 'sql' | 'statement' | 'kind' | 'effects'> & { original: StatementSync | undefined },
-    limited: LimitedRunner | undefined,
+    runLimited: LimitedRunner | undefined,
   ) {
     const { sql, statement, kind, effects, original = statement } = parts;
     const columns = original.columns();
@@ -220,7 +231,7 @@ export class ClientStatement {
     this.statement = statement;
     this.kind = kind;
     this.effects = effects;
-    this.#limited = limited;
+    this.#runLimited = runLimited;
     this.parameters = listParameters(sql);
     this.columns = columns.length === 0 ? noColumns : columns.map((column) => column.name);
     this.columnTypes = columns.length === 0 ? [] : columns.map((column) => column.type);
@@ -237,13 +248,13 @@ export class ClientStatement {
   }
 
   bind({ parameters, exactNumbers }: Statement): BoundParameters {
-    return bindParameters(this.parameters, parameters, exactNumbers);
+    return bindParameters(this.parameters, parameters, { exactNumbers });
   }
 
   /** Runs a statement that returns no rows. The result has SQLite's counters if the statement may have set them. */
   execute(bound: BoundParameters): StatementResult {
     const run = () => this.statement.run(...(bound as SqlValue[]));
-    const { changes, lastInsertRowid } = this.#limited === undefined ? run() : this.#limited(run);
+    const { changes, lastInsertRowid } = this.#runLimited === undefined ? run() : this.#runLimited(run);
     const { setsChanges, setsRowid } = this.counterUse;
     return {
       columns: noColumns,
@@ -255,13 +266,13 @@ export class ClientStatement {
   }
 
   /** Runs a statement to its end and returns its rows. @throws QuorateError RESULT_TOO_LARGE */
-  fetch(bound: BoundParameters, bigint: boolean, limits: ResultLimits): readonly (readonly SqlValue[])[] {
-    if (bigint !== this.#bigint) {
-      this.statement.setReadBigInts(bigint);
-      this.#bigint = bigint;
+  fetch(bound: BoundParameters, integerType: IntegerType, limits: ResultLimits): readonly (readonly SqlValue[])[] {
+    if (integerType !== this.#integerType) {
+      this.statement.setReadBigInts(integerType === 'bigint');
+      this.#integerType = integerType;
     }
     const collect = () => collectRows(this.statement, bound, limits);
-    return this.#limited === undefined ? collect() : this.#limited(collect);
+    return this.#runLimited === undefined ? collect() : this.#runLimited(collect);
   }
 }
 

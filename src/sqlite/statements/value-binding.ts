@@ -26,12 +26,12 @@ const maxParameters = 32_766;
 /** Lists the parameters of a statement in SQLite's numbering, up to the first invalid one, which SQLite reports. */
 export function listParameters(sql: string): ParameterList {
   const names: (string | null)[] = [];
-  const known = new Set<string>();
+  const seenNames = new Set<string>();
   const hasParameters = sql.includes('?') || /[:@$]/.test(sql);
   let token = hasParameters ? nextToken(sql, 0) : undefined;
   for (; token !== undefined; token = nextToken(sql, token.end)) {
     const { kind, text } = token;
-    if (kind !== 'parameter' || known.has(text)) {
+    if (kind !== 'parameter' || seenNames.has(text)) {
       continue;
     }
     const number = text.startsWith('?') && text.length > 1 ? Number(text.slice(1)) : names.length + 1;
@@ -40,7 +40,7 @@ export function listParameters(sql: string): ParameterList {
     }
     addParameter(names, number, text);
     if (text !== '?') {
-      known.add(text);
+      seenNames.add(text);
     }
   }
   return {
@@ -74,21 +74,21 @@ export function bindValue(value: SqlValue): SqlValue {
   throw unsupportedValue(value);
 }
 
-type BindOne = (value: SqlValue) => SqlValue;
+type ValueConverter = (value: SqlValue) => SqlValue;
 
 /** Binds a number as REAL. */
-function bindExactly(value: SqlValue): SqlValue {
+function bindNumberAsReal(value: SqlValue): SqlValue {
   return typeof value === 'number' ? value : bindValue(value);
 }
 
-function wrongCount(expected: number, given: number): QuorateError {
+function wrongCountError(expected: number, given: number): QuorateError {
   return new QuorateError('INVALID_ARGUMENT', `the statement has ${expected} parameters, but got ${given} values`, {
     hint: 'Pass one value for each parameter, or null.',
     details: { expected, given },
   });
 }
 
-const nothing: readonly SqlValue[] = [];
+const noValues: readonly SqlValue[] = [];
 
 /**
  * Checks and converts the parameters of one execution.
@@ -99,32 +99,32 @@ const nothing: readonly SqlValue[] = [];
 export function bindParameters(
   list: ParameterList,
   parameters: SqlParameters | undefined,
-  exactNumbers = false,
+  { exactNumbers = false }: { readonly exactNumbers?: boolean | undefined } = {},
 ): BoundParameters {
   if (parameters === undefined) {
     if (list.names.length > 0 && !list.optional) {
-      throw wrongCount(list.names.length, 0);
+      throw wrongCountError(list.names.length, 0);
     }
-    return nothing;
+    return noValues;
   }
-  const bindOne = exactNumbers ? bindExactly : bindValue;
+  const convert = exactNumbers ? bindNumberAsReal : bindValue;
   return Array.isArray(parameters)
-    ? bindPositional(list, parameters as readonly SqlValue[], bindOne)
-    : bindNamed(list, parameters as Readonly<Record<string, SqlValue>>, bindOne);
+    ? bindPositional(list, parameters as readonly SqlValue[], convert)
+    : bindNamed(list, parameters as Readonly<Record<string, SqlValue>>, convert);
 }
 
 /** Whether a statement accepts this number of values. */
-export function acceptsValues({ names, optional }: ParameterList, given: number): boolean {
-  return given === names.length || (optional && given < names.length);
+export function acceptsValues({ names, optional }: ParameterList, valueCount: number): boolean {
+  return valueCount === names.length || (optional && valueCount < names.length);
 }
 
-function bindPositional(list: ParameterList, values: readonly SqlValue[], bindOne: BindOne): BoundParameters {
+function bindPositional(list: ParameterList, values: readonly SqlValue[], convert: ValueConverter): BoundParameters {
   if (!acceptsValues(list, values.length)) {
-    throw wrongCount(list.names.length, values.length);
+    throw wrongCountError(list.names.length, values.length);
   }
   const bound = new Array<SqlValue>(values.length);
   for (let i = 0; i < values.length; i++) {
-    bound[i] = bindOne(values[i] as SqlValue);
+    bound[i] = convert(values[i] as SqlValue);
   }
   return list.named ? positionalToNamed(list, bound) : bound;
 }
@@ -148,7 +148,11 @@ function positionalToNamed(list: ParameterList, values: readonly SqlValue[]): Bo
   return [named, ...plain] as unknown as BoundParameters;
 }
 
-function bindNamed(list: ParameterList, values: Readonly<Record<string, SqlValue>>, bindOne: BindOne): BoundParameters {
+function bindNamed(
+  list: ParameterList,
+  values: Readonly<Record<string, SqlValue>>,
+  convert: ValueConverter,
+): BoundParameters {
   const bound: Record<string, SqlValue> = {};
   for (const name of list.names) {
     if (name === null && list.optional) {
@@ -159,21 +163,21 @@ function bindNamed(list: ParameterList, values: Readonly<Record<string, SqlValue
         hint: 'Pass the values as an array, or name all parameters.',
       });
     }
-    const given = Object.hasOwn(values, name) ? values[name] : values[name.slice(1)];
-    const value = given === undefined && list.optional ? null : given;
+    const passedValue = Object.hasOwn(values, name) ? values[name] : values[name.slice(1)];
+    const value = passedValue === undefined && list.optional ? null : passedValue;
     if (value === undefined) {
       throw new QuorateError('INVALID_ARGUMENT', `missing value for parameter ${name}`);
     }
-    bound[name] = bindOne(value);
+    bound[name] = convert(value);
   }
-  refuseUnknown(list, values);
+  refuseUnknownNames(list, values);
   return [bound];
 }
 
-function refuseUnknown(list: ParameterList, values: Readonly<Record<string, SqlValue>>): void {
-  const known = new Set(list.names.flatMap((name) => (name === null ? [] : [name, name.slice(1)])));
+function refuseUnknownNames(list: ParameterList, values: Readonly<Record<string, SqlValue>>): void {
+  const validNames = new Set(list.names.flatMap((name) => (name === null ? [] : [name, name.slice(1)])));
   for (const key of Object.keys(values)) {
-    if (!known.has(key)) {
+    if (!validNames.has(key)) {
       throw new QuorateError('INVALID_ARGUMENT', `the statement has no parameter named ${key}`);
     }
   }

@@ -2,7 +2,7 @@
  * Gives each client its own `changes()`, `last_insert_rowid()` and `total_changes()` on the writer's connection, which all clients share.
  *
  * SQLite's own functions stay in use, because their values change while a statement and its triggers run. A statement that calls them
- * finds the values of its client there. Others cost nothing: their effect on the counters follows from their result.
+ * finds the values of its client there. Other statements cost nothing: their effect on the counters follows from their result.
  */
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import type { StatementAnalysis } from '../capture/capture-strategy.ts';
@@ -37,11 +37,11 @@ export interface CounterUse {
   readonly changesOthers: boolean;
 }
 
-const counterName = /changes|last_insert_rowid/i;
+const counterNamePattern = /changes|last_insert_rowid/i;
 
 /** The calls without arguments in a text, by the name of their function in lower case. */
-function callsIn(sql: string): TextEdit[] {
-  const tokens = counterName.test(sql) ? tokenize(sql) : [];
+function callsWithoutArguments(sql: string): TextEdit[] {
+  const tokens = counterNamePattern.test(sql) ? tokenize(sql) : [];
   return tokens.flatMap((token, i) => {
     const close = tokens[i + 1]?.text === '(' ? tokens[i + 2] : undefined;
     return close?.text === ')'
@@ -50,7 +50,10 @@ function callsIn(sql: string): TextEdit[] {
   });
 }
 
-/** Converts the total of the connection to that of the client. SQLite's total cannot be set, and the audit needs it. */
+/**
+ * Converts the total of the connection to that of the client. SQLite's total cannot be set, and the *audit* needs it: the check that as
+ * many rows were captured for the log as SQLite has changed.
+ */
 const totalFunction = '_quorate_total';
 
 /** Makes the calls of `total_changes()` in a statement count only the changes of its client. */
@@ -58,7 +61,7 @@ export function withClientTotal(sql: string): string {
   if (!/total_changes/i.test(sql)) {
     return sql;
   }
-  const calls = callsIn(sql).filter(({ text }) => text === 'total_changes');
+  const calls = callsWithoutArguments(sql).filter(({ text }) => text === 'total_changes');
   return withEdits(
     sql,
     calls.map((call) => ({ ...call, text: `${totalFunction}(total_changes())` })),
@@ -66,23 +69,23 @@ export function withClientTotal(sql: string): string {
 }
 
 /**
- * Applies `withClientTotal` to the definition of a table, view or trigger. A view gets a list of its columns, whose names would otherwise
- * follow the changed text.
+ * Applies `withClientTotalChanges` to the definition of a table, view or trigger. A view gets a list of its columns, whose names would
+ * otherwise follow the changed text.
  */
 export function definitionWithClientTotal(
   db: DatabaseSync,
   { type, name, sql }: Record<'type' | 'name' | 'sql', string>,
 ): string {
-  const counted = withClientTotal(sql);
-  const tokens = type === 'view' && counted !== sql ? tokenize(counted) : [];
+  const rewritten = withClientTotal(sql);
+  const tokens = type === 'view' && rewritten !== sql ? tokenize(rewritten) : [];
   const next = tokens.find(({ text }) => text === 'AS' || text === '(');
   if (next?.text !== 'AS') {
-    return counted;
+    return rewritten;
   }
   try {
     const columns = db.prepare(`SELECT * FROM main.${quoteIdentifier(name)}`).columns();
     const list = columns.map((column) => quoteIdentifier(column.name)).join(', ');
-    return withEdits(counted, [{ start: next.start, end: next.start, text: `(${list}) ` }]);
+    return withEdits(rewritten, [{ start: next.start, end: next.start, text: `(${list}) ` }]);
   } catch {
     // The view refers to something that does not exist, so no statement can use it.
     return sql;
@@ -94,8 +97,8 @@ export function counterUseOf(db: DatabaseSync, { tables }: SchemaSnapshot, analy
   const written = [...effects.writtenTables].map((name) => tables.get(name)).filter((table) => table !== undefined);
   const temp = effects.writesTemp && kind === 'write' ? tempTables(db) : [];
   // The authorizer does not report the functions of defaults and CHECK constraints.
-  const inTables = callsIn([...written, ...temp].map((table) => table.sql).join('\n'));
-  const calls = (name: string) => effects.functions.has(name) || inTables.some(({ text }) => text === name);
+  const callsInDefinitions = callsWithoutArguments([...written, ...temp].map((table) => table.sql).join('\n'));
+  const calls = (name: string) => effects.functions.has(name) || callsInDefinitions.some(({ text }) => text === name);
   const isRowChange = setsChanges(sql);
   const target = isRowChange ? effects.insertTarget : undefined;
   const table = target?.isTemp === false ? tables.get(target.name) : undefined;
@@ -113,11 +116,11 @@ export function counterUseOf(db: DatabaseSync, { tables }: SchemaSnapshot, analy
       effects.firesTriggers ||
       effects.writesTemp ||
       written.length > 1 ||
-      written.some((own) => own.kind !== 'ordinary' || actsOnItself(own)),
+      written.some((writtenTable) => writtenTable.kind !== 'ordinary' || hasSelfReferencingAction(writtenTable)),
   };
 }
 
-function actsOnItself({ foreignKeys, foldedName }: TableShape): boolean {
+function hasSelfReferencingAction({ foreignKeys, foldedName }: TableShape): boolean {
   return foreignKeys.some((key) => key.acts && foldCase(key.parent) === foldedName);
 }
 
@@ -131,13 +134,13 @@ function tempTables(db: DatabaseSync): readonly { name: string; sql: string; wr:
 const counterTable = 'temp._quorate_counters';
 
 /** Replaces one row several times, which sets both the last rowid and the number of changes. */
-const setSql = `WITH RECURSIVE endless (x) AS (SELECT 1 UNION ALL SELECT 1 FROM endless)
+const setCountersSql = `WITH RECURSIVE endless (x) AS (SELECT 1 UNION ALL SELECT 1 FROM endless)
   REPLACE INTO ${counterTable} SELECT ? FROM endless LIMIT ?`;
 
 /** No table is expected to have this rowid, so a statement that leaves it in place has inserted no row. */
-const unusedRowid = -0x71c3_9a5e_04b7_d26fn;
+const sentinelRowid = -0x71c3_9a5e_04b7_d26fn;
 
-interface NativeCounters {
+interface RawCounters {
   readonly changes: bigint;
   readonly totalChanges: bigint;
   readonly lastInsertRowid: bigint;
@@ -146,11 +149,11 @@ interface NativeCounters {
 /** Runs statements with the counters of their client, and finds their effect on them. */
 export class WriterCounters {
   readonly #capture: ChangeCapture;
-  readonly #read: StatementSync;
-  readonly #set: StatementSync;
-  readonly #clear: StatementSync;
-  readonly #changeNothing: StatementSync;
-  readonly #total = { offset: 0n };
+  readonly #selectCounters: StatementSync;
+  readonly #setCounters: StatementSync;
+  readonly #clearCounterTable: StatementSync;
+  readonly #resetChanges: StatementSync;
+  readonly #clientTotal = { offset: 0n };
   /** What the last attempt has done. */
   #hasSetChanges = false;
   #hasSetRowid = false;
@@ -162,19 +165,23 @@ export class WriterCounters {
 
   constructor(db: DatabaseSync, capture: ChangeCapture) {
     this.#capture = capture;
-    const total = this.#total;
-    db.function(totalFunction, { useBigIntArguments: true }, (native) => (native as bigint) - total.offset);
+    const total = this.#clientTotal;
+    db.function(totalFunction, { useBigIntArguments: true }, (rawCounters) => (rawCounters as bigint) - total.offset);
     db.exec(`CREATE TABLE ${counterTable} (id INTEGER PRIMARY KEY)`);
     const exact = { readBigInts: true, returnArrays: true };
-    this.#read = db.prepare('SELECT changes(), total_changes(), last_insert_rowid()', exact);
-    this.#set = db.prepare(setSql);
-    this.#clear = db.prepare(`DELETE FROM ${counterTable}`);
-    this.#changeNothing = db.prepare(`DELETE FROM ${counterTable} WHERE false`);
+    this.#selectCounters = db.prepare('SELECT changes(), total_changes(), last_insert_rowid()', exact);
+    this.#setCounters = db.prepare(setCountersSql);
+    this.#clearCounterTable = db.prepare(`DELETE FROM ${counterTable}`);
+    this.#resetChanges = db.prepare(`DELETE FROM ${counterTable} WHERE false`);
   }
 
   /** The current counters of SQLite's connection. */
-  get native(): NativeCounters {
-    const [changes, totalChanges, lastInsertRowid] = this.#read.get() as unknown as readonly [bigint, bigint, bigint];
+  get native(): RawCounters {
+    const [changes, totalChanges, lastInsertRowid] = this.#selectCounters.get() as unknown as readonly [
+      bigint,
+      bigint,
+      bigint,
+    ];
     return { changes, totalChanges, lastInsertRowid };
   }
 
@@ -186,7 +193,7 @@ export class WriterCounters {
     const { setsRowid, insertedTable } = use;
     // Capture triggers show whether an upsert has inserted a row, which is cheaper than setting the last rowid before.
     const isWatched = setsRowid === 'maybe' && insertedTable !== undefined && this.#capture.watchInserts(insertedTable);
-    const before = this.#loadClientCounters(use, client, setsRowid === 'maybe' && !isWatched);
+    const before = this.#loadClientCounters(use, client, { needsRowidSentinel: setsRowid === 'maybe' && !isWatched });
     const result = run();
     this.#recordChanges(use, before);
     const changes = this.#hasSetChanges ? result.changes : 0;
@@ -197,7 +204,7 @@ export class WriterCounters {
     return isSame ? result : { ...result, changes, lastInsertRowid };
   }
 
-  #recordChanges({ setsChanges, changesOthers }: CounterUse, before: NativeCounters | undefined): void {
+  #recordChanges({ setsChanges, changesOthers }: CounterUse, before: RawCounters | undefined): void {
     this.#hasSetChanges = setsChanges === true;
     this.#totalChanges = undefined;
     if (before !== undefined && (changesOthers || setsChanges === 'maybe')) {
@@ -226,31 +233,35 @@ export class WriterCounters {
    * shows afterwards whether it did.
    * @returns SQLite's counters after that; undefined if the statement does not need them
    */
-  #loadClientCounters(use: CounterUse, client: ConnectionCounters, marksRowid: boolean): NativeCounters | undefined {
-    const markedChanges = use.setsChanges === 'maybe' ? 1 : undefined;
-    const changes = use.readsChanges ? client.changes : markedChanges;
-    const rowid = use.readsRowid ? client.lastInsertRowid : marksRowid ? unusedRowid : undefined;
+  #loadClientCounters(
+    use: CounterUse,
+    client: ConnectionCounters,
+    { needsRowidSentinel }: { readonly needsRowidSentinel: boolean },
+  ): RawCounters | undefined {
+    const sentinelChanges = use.setsChanges === 'maybe' ? 1 : undefined;
+    const changes = use.readsChanges ? client.changes : sentinelChanges;
+    const rowid = use.readsRowid ? client.lastInsertRowid : needsRowidSentinel ? sentinelRowid : undefined;
     const needsTotal = use.changesOthers && this.#capture.auditedTotal === undefined;
     if (changes === undefined && rowid === undefined && !use.readsTotal && !needsTotal) {
       return undefined;
     }
-    let native = this.native;
+    let rawCounters = this.native;
     if (
-      BigInt(changes ?? native.changes) !== native.changes ||
-      (rowid ?? native.lastInsertRowid) !== native.lastInsertRowid
+      BigInt(changes ?? rawCounters.changes) !== rawCounters.changes ||
+      (rowid ?? rawCounters.lastInsertRowid) !== rawCounters.lastInsertRowid
     ) {
-      this.#setNative(changes ?? 1, rowid ?? native.lastInsertRowid);
-      native = this.native;
+      this.#setConnectionCounters(changes ?? 1, rowid ?? rawCounters.lastInsertRowid);
+      rawCounters = this.native;
     }
-    this.#total.offset = native.totalChanges - BigInt(client.totalChanges);
-    return native;
+    this.#clientTotal.offset = rawCounters.totalChanges - BigInt(client.totalChanges);
+    return rawCounters;
   }
 
-  #setNative(changes: number, rowid: bigint): void {
-    this.#clear.run();
-    this.#set.run(rowid, BigInt(Math.max(changes, 1)));
+  #setConnectionCounters(changes: number, rowid: bigint): void {
+    this.#clearCounterTable.run();
+    this.#setCounters.run(rowid, BigInt(Math.max(changes, 1)));
     if (changes === 0) {
-      this.#changeNothing.run();
+      this.#resetChanges.run();
     }
     this.#capture.restartAudit();
   }

@@ -1,12 +1,13 @@
 /**
- * Gives each client of a primary's shared connection only its own functions, and keeps them out of what replicas compute.
+ * Gives each client of a primary's shared connection only its own user-defined functions, and keeps them out of what replicas compute.
  *
- * node:sqlite can replace a function, but not remove it. So the function of an earlier client is replaced by one that fails, and statements with
- * its name are refused. That does not work if the name has another meaning for the next client: a function of SQLite, or one of its own with
- * another number of arguments. Then only a new connection helps.
+ * node:sqlite can replace a function, but not remove it. So the function of an earlier client is replaced by one that fails, and statements
+ * with its name are refused. That does not work if the name has another meaning for the next client: a function of SQLite, or one of its
+ * own with another number of arguments. Then only a new connection helps.
  *
  * Statements, views and triggers may call the functions, because the log has their results. But each replica computes indexes and
- * generated columns itself, with SQLite's functions. A primary that used the program's `lower` for an index would get other entries (I7).
+ * generated columns itself, with SQLite's functions. A primary that used the program's `lower` for an index would get other entries,
+ * although two copies at the same position must have the same content (invariant I7).
  */
 import type { DatabaseSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
@@ -25,20 +26,20 @@ import {
 } from './program-functions.ts';
 import type { StatementEffects } from './statement-authorizer.ts';
 
-/** Capture triggers and the audit call these functions of SQLite. Other functions in their place would put wrong values into the log. */
+/** The code that captures changed rows for the log calls these functions of SQLite. Replacing them would put wrong values into the log. */
 const usedByCapture = new Set(['typeof', 'octet_length', 'iif', 'changes', 'total_changes', 'last_insert_rowid']);
 
 /** Manages the user-defined functions on the writer's connection as clients change. */
 export class WriterFunctions {
   readonly #db: DatabaseSync;
   readonly #catalogue: TableCatalogue;
-  #current = noFunctions;
+  #clientFunctions = noFunctions;
   /** The functions of the current client that the writer can call. */
-  #usable = noFunctions;
+  #usableFunctions = noFunctions;
   /** Each signature that was ever registered on the connection. */
-  #registered = noFunctions;
-  /** For each table whose index or generated column calls one of the usable functions, its name. */
-  #dependent: { readonly schema: SchemaSnapshot; readonly tables: ReadonlyMap<string, string> } | undefined;
+  #registeredFunctions = noFunctions;
+  /** For each table whose index or generated column calls one of the usable functions, the name of that function. */
+  #dependentTablesCache: { readonly schema: SchemaSnapshot; readonly tables: ReadonlyMap<string, string> } | undefined;
 
   constructor(db: DatabaseSync, catalogue: TableCatalogue) {
     this.#db = db;
@@ -46,43 +47,47 @@ export class WriterFunctions {
   }
 
   get current(): readonly ProgramFunction[] {
-    return this.#current;
+    return this.#clientFunctions;
   }
 
   /** Whether every name would mean the same as on a new connection with these functions. */
   canSwitchTo(functions: readonly ProgramFunction[]): boolean {
-    const isNeeded = ({ name }: ProgramFunction) => isBuiltIn(name) || functions.some((own) => own.name === name);
-    return functions === this.#current || !this.#staleFunctions(this.#usableOf(functions)).some(isNeeded);
+    const isNeeded = ({ name }: ProgramFunction) =>
+      isBuiltIn(name) || functions.some((candidate) => candidate.name === name);
+    return functions === this.#clientFunctions || !this.#staleFunctions(this.#selectUsable(functions)).some(isNeeded);
   }
 
   switchTo(functions: readonly ProgramFunction[]): void {
-    this.#usable = this.#usableOf(functions);
-    this.#registered = [...this.#staleFunctions(this.#usable).map(throwingStub), ...this.#usable];
-    this.#current = functions;
-    this.#dependent = undefined;
-    for (const registered of this.#registered) {
+    this.#usableFunctions = this.#selectUsable(functions);
+    this.#registeredFunctions = [
+      ...this.#staleFunctions(this.#usableFunctions).map(throwingStub),
+      ...this.#usableFunctions,
+    ];
+    this.#clientFunctions = functions;
+    this.#dependentTablesCache = undefined;
+    for (const registered of this.#registeredFunctions) {
       registered.register(this.#db);
     }
   }
 
   /** Call this for each statement that was prepared. @throws QuorateError SQL_ERROR, UNSUPPORTED_STATEMENT */
   check(sql: string, effects: StatementEffects): void {
-    if (this.#registered.length === 0 && this.#current.length === 0) {
+    if (this.#registeredFunctions.length === 0 && this.#clientFunctions.length === 0) {
       return;
     }
     for (const called of effects.functions) {
       this.#requireCallable(foldCase(called));
     }
-    const stored = effects.changesSchema && effects.tableFromSelect === undefined && !runsOnlyOnPrimary(sql);
-    const inDefinition = stored ? this.#firstOf(calledFunctions(sql)) : undefined;
+    const storesDefinition = effects.changesSchema && effects.tableFromSelect === undefined && !runsOnlyOnPrimary(sql);
+    const inDefinition = storesDefinition ? this.#firstUsableAmong(calledFunctions(sql)) : undefined;
     if (inDefinition !== undefined) {
-      throw neededByReplicas(`the definition of a table or index cannot call ${inDefinition}() of this program`);
+      throw missingOnReplicasError(`the definition of a table or index cannot call ${inDefinition}() of this program`);
     }
     const rebuildsIndexes = firstKeyword(sql) === 'REINDEX';
     for (const [table, name] of this.#dependentTables) {
       const isChanged = effects.writtenTables.has(table) || effects.alteredTables.has(table);
       if (rebuildsIndexes || isChanged || effects.indexedTable === table) {
-        throw neededByReplicas(
+        throw missingOnReplicasError(
           `table ${table} cannot be changed while this connection replaces ${name}(), which it uses`,
         );
       }
@@ -90,27 +95,27 @@ export class WriterFunctions {
   }
 
   #requireCallable(name: string): void {
-    const own = this.#current.filter((defined) => defined.name === name);
-    if (own.some((defined) => !this.#usable.includes(defined))) {
+    const sameNamed = this.#clientFunctions.filter((defined) => defined.name === name);
+    if (sameNamed.some((defined) => !this.#usableFunctions.includes(defined))) {
       throw onlyInQueries(name, 'replication needs the function of SQLite with this name');
     }
-    if (own.length === 0 && this.#registered.some((registered) => registered.name === name)) {
-      throw noSuchFunction(name);
+    if (sameNamed.length === 0 && this.#registeredFunctions.some((registered) => registered.name === name)) {
+      throw noSuchFunctionError(name);
     }
   }
 
   get #dependentTables(): ReadonlyMap<string, string> {
     const schema = this.#catalogue.current;
-    if (this.#dependent?.schema !== schema) {
-      this.#dependent = { schema, tables: this.#findDependentTables() };
+    if (this.#dependentTablesCache?.schema !== schema) {
+      this.#dependentTablesCache = { schema, tables: this.#findDependentTables() };
     }
-    return this.#dependent.tables;
+    return this.#dependentTablesCache.tables;
   }
 
   #findDependentTables(): ReadonlyMap<string, string> {
     const tables = new Map<string, string>();
-    for (const { table, called } of this.#callsOfSchema(this.#usable)) {
-      const name = this.#firstOf(called);
+    for (const { table, called } of this.#callsOfSchema(this.#usableFunctions)) {
+      const name = this.#firstUsableAmong(called);
       if (name !== undefined) {
         tables.set(table, name);
       }
@@ -122,10 +127,12 @@ export class WriterFunctions {
    * Omits reserved functions, and those that would replace a function in an index or generated column without being allowed there: SQLite
    * could then not read the schema again.
    */
-  #usableOf(functions: readonly ProgramFunction[]): readonly ProgramFunction[] {
-    const unreserved = functions.filter((own) => !isReserved(own));
-    const calls = this.#callsOfSchema(unreserved.filter((own) => !own.isIndexable));
-    return unreserved.filter((own) => own.isIndexable || !calls.some(({ called }) => called.has(own.name)));
+  #selectUsable(functions: readonly ProgramFunction[]): readonly ProgramFunction[] {
+    const unreserved = functions.filter((candidate) => !isReserved(candidate));
+    const calls = this.#callsOfSchema(unreserved.filter((candidate) => !candidate.isIndexable));
+    return unreserved.filter(
+      (candidate) => candidate.isIndexable || !calls.some(({ called }) => called.has(candidate.name)),
+    );
   }
 
   /**
@@ -139,12 +146,14 @@ export class WriterFunctions {
   }
 
   /** The first of these names that is a usable function of the present client. */
-  #firstOf(called: ReadonlySet<string>): string | undefined {
-    return this.#usable.find(({ name }) => called.has(name))?.name;
+  #firstUsableAmong(called: ReadonlySet<string>): string | undefined {
+    return this.#usableFunctions.find(({ name }) => called.has(name))?.name;
   }
 
   #staleFunctions(functions: readonly ProgramFunction[]): readonly ProgramFunction[] {
-    return this.#registered.filter((earlier) => !functions.some((own) => hasSameSignature(own, earlier)));
+    return this.#registeredFunctions.filter(
+      (earlier) => !functions.some((candidate) => hasSameSignature(candidate, earlier)),
+    );
   }
 }
 
@@ -158,16 +167,16 @@ function throwingStub({ name, length }: ProgramFunction): ProgramFunction {
     name,
     length,
     call: () => {
-      throw noSuchFunction(name);
+      throw noSuchFunctionError(name);
     },
   });
 }
 
-function noSuchFunction(name: string): QuorateError {
+function noSuchFunctionError(name: string): QuorateError {
   return sqlError(`no such function: ${name}`);
 }
 
-function neededByReplicas(what: string): QuorateError {
+function missingOnReplicasError(what: string): QuorateError {
   return new QuorateError('UNSUPPORTED_STATEMENT', `${what}: replicas do not have the function`, {
     hint: 'Store its result in an ordinary column, and give it a name that no function of SQLite has.',
   });

@@ -1,3 +1,4 @@
+/** Test helper: makes database files as an application leaves them when it is killed. */
 import fs from 'node:fs';
 import { DatabaseSync } from 'node:sqlite';
 

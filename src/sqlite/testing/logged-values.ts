@@ -1,3 +1,4 @@
+/** Test helper: compares the values in a log record with those that the primary has stored. */
 import assert from 'node:assert/strict';
 import { readRow } from '../digest/stored-rows.ts';
 import type { StoredValue } from '../operations/byte-reader.ts';

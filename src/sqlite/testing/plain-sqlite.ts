@@ -64,14 +64,14 @@ export class PlainSqlite implements Disposable {
       statement.sql.includes(String(largestInteger)) ||
       Object.values(statement.parameters ?? []).includes(largestInteger);
     if (/^(SAVEPOINT|RELEASE|ROLLBACK)/.test(statement.sql)) {
-      return attempt(() => this.#execute(statement));
+      return outcomeOf(() => this.#execute(statement));
     }
     checkParsedSchema(db);
     db.exec('SAVEPOINT one');
-    let outcome = attempt(() => this.#execute(statement));
+    let outcome = outcomeOf(() => this.#execute(statement));
     if (db.isTransaction && (onPrimary === violatedKey) !== (outcome === violatedKey)) {
       db.exec('ROLLBACK TO one');
-      outcome = this.#withUpdateTriggers(() => attempt(() => this.#execute(statement)));
+      outcome = this.#withUpdateTriggers(() => outcomeOf(() => this.#execute(statement)));
     }
     if (db.isTransaction) {
       db.exec(typeof outcome === 'string' ? 'ROLLBACK TO one; RELEASE one' : 'RELEASE one');
@@ -81,7 +81,7 @@ export class PlainSqlite implements Disposable {
 
   /** Ends the client transaction, which is rolled back if SQLite refuses to commit it. */
   commit(): Outcome {
-    const outcome = attempt(() => this.#execute({ sql: 'COMMIT' }));
+    const outcome = outcomeOf(() => this.#execute({ sql: 'COMMIT' }));
     this.rollback();
     return outcome;
   }
@@ -131,7 +131,7 @@ export class PlainSqlite implements Disposable {
   get hasOrphans(): boolean {
     const tables = this.#db.prepare("SELECT name FROM sqlite_schema WHERE type = 'table' AND rootpage > 0").all();
     return tables.some(({ name }) => {
-      const outcome = attempt(() =>
+      const outcome = outcomeOf(() =>
         this.#execute({ sql: `PRAGMA foreign_key_check(${quoteIdentifier(String(name))})` }),
       );
       return typeof outcome !== 'string' && outcome.rows.length > 0;
@@ -160,9 +160,11 @@ export class PlainSqlite implements Disposable {
     const values = Array.isArray(parameters)
       ? parameters.map(bind)
       : [Object.fromEntries(Object.entries(parameters).map(([name, value]) => [name, bind(value)]))];
-    const [, rowidBefore, totalBefore] = this.#lastChange();
-    const rows = this.#prepare(withoutTransfer(sql)).all(...(values as SqlValue[])) as unknown as SqlValue[][];
-    const [changes, rowid, total] = this.#lastChange();
+    const [, rowidBefore, totalBefore] = this.#readCounters();
+    const rows = this.#prepare(withoutTransferOptimization(sql)).all(
+      ...(values as SqlValue[]),
+    ) as unknown as SqlValue[][];
+    const [changes, rowid, total] = this.#readCounters();
     const hasDeletedRows = /^DROP TABLE/i.test(sql) && total !== totalBefore;
     if (!hasDeletedRows && !/^(INSERT|REPLACE|UPDATE|DELETE|WITH)/i.test(sql)) {
       return { changes: 0, rows };
@@ -180,7 +182,7 @@ export class PlainSqlite implements Disposable {
     return statement;
   }
 
-  #lastChange(): readonly [changes: bigint, rowid: bigint, total: bigint] {
+  #readCounters(): readonly [changes: bigint, rowid: bigint, total: bigint] {
     return this.#prepare('SELECT changes(), last_insert_rowid(), total_changes()').get() as never;
   }
 
@@ -210,7 +212,7 @@ function open(file: string): DatabaseSync {
  * SQLite has a shortcut for copying a whole table into one without triggers, which a primary's tables never are. The copied rows may then
  * get other hidden rowids, about which SQLite promises nothing: https://sqlite.org/rowidtable.html
  */
-function withoutTransfer(sql: string): string {
+function withoutTransferOptimization(sql: string): string {
   return /^INSERT .* SELECT \* FROM (\S+|\[.*\])$/.test(sql) ? `${sql} WHERE true` : sql;
 }
 
@@ -218,7 +220,7 @@ function isInteger(value: SqlValue): value is number {
   return Number.isSafeInteger(value) && !Object.is(value, -0);
 }
 
-function attempt(action: () => Success): Outcome {
+function outcomeOf(action: () => Success): Outcome {
   try {
     return action();
   } catch (error) {
@@ -235,13 +237,17 @@ export type Content = Record<string, unknown[]>;
  */
 export function contentOf(db: DatabaseSync): Content {
   const all = (sql: string) => db.prepare(sql, exactRows).all() as unknown as SqlValue[][];
-  const isOwn = "name NOT GLOB '*_quorate_*' AND name NOT GLOB 'sqlite_stat*' AND name != 'sqlite_schema'";
+  const isApplicationObject =
+    "name NOT GLOB '*_quorate_*' AND name NOT GLOB 'sqlite_stat*' AND name != 'sqlite_schema'";
   const content: Content = {
-    sqlite_schema: all(`SELECT type, name, tbl_name, sql FROM sqlite_schema WHERE ${isOwn} ORDER BY type, name`),
+    sqlite_schema: all(
+      `SELECT type, name, tbl_name, sql FROM sqlite_schema WHERE ${isApplicationObject} ORDER BY type, name`,
+    ),
     pragmas: all('SELECT * FROM pragma_user_version, pragma_application_id'),
   };
   // `pragma_table_list` would compile every view.
-  const tables = all(`SELECT name, sql FROM sqlite_schema AS t WHERE type = 'table' AND ${isOwn} AND NOT EXISTS
+  const tables =
+    all(`SELECT name, sql FROM sqlite_schema AS t WHERE type = 'table' AND ${isApplicationObject} AND NOT EXISTS
     (SELECT 1 FROM sqlite_schema WHERE sql LIKE 'CREATE VIRTUAL %' AND t.name GLOB name || '_*')`);
   for (const [name, sql] of tables) {
     const table = quoteIdentifier(String(name));

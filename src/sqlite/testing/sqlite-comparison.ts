@@ -55,8 +55,8 @@ const limitErrors: Partial<Record<keyof PrimaryOptions, ErrorCode>> = {
 export class SqliteComparison implements Disposable {
   readonly pair: ReplicatedPair;
   /** Errors with which the primary may refuse what SQLite alone would do. */
-  readonly #refusals: ReadonlySet<ErrorCode | undefined>;
-  #plain: PlainSqlite | undefined;
+  readonly #allowedRefusals: ReadonlySet<ErrorCode | undefined>;
+  #plainSqlite: PlainSqlite | undefined;
   /** The records of the open commit batch. */
   #batch: CapturedTransaction[] = [];
   #foreignKeys = true;
@@ -68,9 +68,9 @@ export class SqliteComparison implements Disposable {
       this.#replayDifference ??= difference;
     };
     this.pair = new ReplicatedPair({ ...limits, replay: { onDifference } }, parent);
-    this.#plain = new PlainSqlite(path.join(this.pair.directory, 'plain.sqlite'));
-    const reachable = Object.keys(limits).map((limit) => limitErrors[limit as keyof PrimaryOptions]);
-    this.#refusals = new Set(['UNSUPPORTED_STATEMENT', ...reachable]);
+    this.#plainSqlite = new PlainSqlite(path.join(this.pair.directory, 'plain.sqlite'));
+    const limitErrorCodes = Object.keys(limits).map((limit) => limitErrors[limit as keyof PrimaryOptions]);
+    this.#allowedRefusals = new Set(['UNSUPPORTED_STATEMENT', ...limitErrorCodes]);
   }
 
   get inBatch(): boolean {
@@ -82,7 +82,7 @@ export class SqliteComparison implements Disposable {
   }
 
   get comparesPlain(): boolean {
-    return this.#plain !== undefined;
+    return this.#plainSqlite !== undefined;
   }
 
   /** SQLite damages its file when a trigger deletes the row that an upsert is about to update. Nothing can be compared after that. */
@@ -127,25 +127,29 @@ export class SqliteComparison implements Disposable {
       this.#foreignKeys = pragmas.foreignKeys ?? true;
       primary.begin({ foreignKeys: this.#foreignKeys });
     }
-    primary.beginClient(pragmas, isFirst && undoesBatch);
-    this.#plain?.begin({ ...pragmas, foreignKeys: this.#foreignKeys });
+    primary.beginClient({ pragmas, mayUndoBatch: isFirst && undoesBatch });
+    this.#plainSqlite?.begin({ ...pragmas, foreignKeys: this.#foreignKeys });
     this.#inClient = true;
   }
 
   execute(statement: Statement): Outcome {
     this.beginClient();
     const schema = this.pair.primary.merging.catalogue.current;
-    const result = this.#attempt(() => this.pair.primary.run(statement, { bigint: true }));
+    const result = this.#catchClientError(() => this.pair.primary.run(statement, { bigint: true }));
     const outcome = isQuorateError(result) ? result.message : result;
-    if (this.#plain !== undefined && !this.#isRefusal(result)) {
-      const alone = this.#plain.run(statement, outcome);
-      if (typeof outcome !== 'string' || typeof alone !== 'string' || !this.#mayNameEither(outcome, alone, schema)) {
-        this.#compare(this.#plain, outcome, alone);
+    if (this.#plainSqlite !== undefined && !this.#isRefusal(result)) {
+      const onPlainSqlite = this.#plainSqlite.run(statement, outcome);
+      if (
+        typeof outcome !== 'string' ||
+        typeof onPlainSqlite !== 'string' ||
+        !this.#mayReportEitherError(outcome, onPlainSqlite, schema)
+      ) {
+        this.#compare(this.#plainSqlite, outcome, onPlainSqlite);
       }
       expectEqual(
         'outcome',
         { inTransaction: this.inBatch },
-        { inTransaction: this.#plain?.inTransaction ?? this.inBatch },
+        { inTransaction: this.#plainSqlite?.inTransaction ?? this.inBatch },
       );
     }
     if (!this.inBatch) {
@@ -156,7 +160,7 @@ export class SqliteComparison implements Disposable {
 
   /** Prepares a statement without running it, as drivers do to learn its columns. */
   describe(sql: string): void {
-    this.#attempt(() => this.pair.primary.describe(sql));
+    this.#catchClientError(() => this.pair.primary.describe(sql));
   }
 
   /** Completes the client transaction, or aborts it if the primary refuses that. */
@@ -164,14 +168,14 @@ export class SqliteComparison implements Disposable {
     if (!this.#inClient) {
       return noChanges;
     }
-    const result = this.#attempt(() => this.pair.primary.endClient());
+    const result = this.#catchClientError(() => this.pair.primary.endClient());
     const outcome = isQuorateError(result) ? result.message : noChanges;
-    if (this.#plain !== undefined && !this.#isRefusal(result)) {
-      const alone = this.#plain.commit();
-      if (this.#isFailedFts3Commit(alone)) {
+    if (this.#plainSqlite !== undefined && !this.#isRefusal(result)) {
+      const onPlainSqlite = this.#plainSqlite.commit();
+      if (this.#isFailedFts3Commit(onPlainSqlite)) {
         this.dropPlain();
       } else {
-        this.#compare(this.#plain, outcome, alone);
+        this.#compare(this.#plainSqlite, outcome, onPlainSqlite);
       }
     }
     if (isQuorateError(result)) {
@@ -179,14 +183,14 @@ export class SqliteComparison implements Disposable {
     } else {
       this.#inClient = false;
       this.#batch.push(result);
-      checking('logged values', () => assertLoggedValues(this.pair.primary, result.operations));
+      runCheck('logged values', () => assertLoggedValues(this.pair.primary, result.operations));
     }
     return outcome;
   }
 
   abortClient(): void {
     this.pair.primary.abortClient();
-    this.#plain?.rollback();
+    this.#plainSqlite?.rollback();
     this.#inClient = false;
     if (!this.inBatch) {
       this.rollback();
@@ -197,11 +201,11 @@ export class SqliteComparison implements Disposable {
   commit(): void {
     this.endClient();
     if (this.inBatch) {
-      checking('primary', () => this.#commitPrimary());
-      this.#plain?.keepBatch();
+      runCheck('primary', () => this.#commitPrimary());
+      this.#plainSqlite?.keepBatch();
       for (const captured of this.#batch.splice(0).filter(({ operations }) => operations.length > 0)) {
         this.pair.captured.push(captured);
-        checking('replica', () => this.pair.apply(captured));
+        runCheck('replica', () => this.pair.apply(captured));
       }
     }
     if (this.#replayDifference !== undefined) {
@@ -234,7 +238,7 @@ export class SqliteComparison implements Disposable {
   /** Rolls back the batch with its completed client transactions, as after a failed write to the log. */
   rollback(): void {
     this.pair.primary.rollback();
-    this.#plain?.undoBatch();
+    this.#plainSqlite?.undoBatch();
     this.#batch = [];
     this.#inClient = false;
   }
@@ -243,26 +247,26 @@ export class SqliteComparison implements Disposable {
   compact(): void {
     this.commit();
     this.pair.compact();
-    this.#plain?.compact();
+    this.#plainSqlite?.compact();
   }
 
   /** From now on, only the primary and its replica are compared. */
   dropPlain(): void {
-    this.#plain?.[Symbol.dispose]();
-    this.#plain = undefined;
+    this.#plainSqlite?.[Symbol.dispose]();
+    this.#plainSqlite = undefined;
   }
 
   /** Commits, and compares the contents. */
   assertEqual(): void {
     this.commit();
-    if (this.#plain !== undefined) {
+    if (this.#plainSqlite !== undefined) {
       using primary = new DatabaseSync(this.pair.primaryFile, { readOnly: true });
       const content = contentOf(primary);
-      for (const [name, rows] of Object.entries(this.#plain.content())) {
+      for (const [name, rows] of Object.entries(this.#plainSqlite.content())) {
         expectEqual('content', { [name]: content[name] }, { [name]: rows });
       }
     }
-    checking('replica', () => this.pair.assertEqual());
+    runCheck('replica', () => this.pair.assertEqual());
   }
 
   [Symbol.dispose](): void {
@@ -271,7 +275,7 @@ export class SqliteComparison implements Disposable {
   }
 
   /** Returns the errors that a client can cause. Any other, such as INTERNAL, is a fault of the primary. */
-  #attempt<Result>(action: () => Result): Result | QuorateError {
+  #catchClientError<Result>(action: () => Result): Result | QuorateError {
     try {
       return action();
     } catch (error) {
@@ -283,28 +287,28 @@ export class SqliteComparison implements Disposable {
   }
 
   #isRefusal(result: unknown): boolean {
-    return isQuorateError(result) && this.#refusals.has(result.code);
+    return isQuorateError(result) && this.#allowedRefusals.has(result.code);
   }
 
-  #compare(plain: PlainSqlite, onPrimary: Outcome, alone: Outcome): void {
+  #compare(plain: PlainSqlite, onPrimary: Outcome, onPlainSqlite: Outcome): void {
     if (plain.choosesRandomRowids) {
       return this.dropPlain();
     }
-    if ((onPrimary === violatedKey) !== (alone === violatedKey) && (plain.setsOwnNull || plain.hasOrphans)) {
+    if ((onPrimary === violatedKey) !== (onPlainSqlite === violatedKey) && (plain.setsOwnNull || plain.hasOrphans)) {
       // SQLite has miscounted the rows without a parent (see `PlainSqlite.run`), so it is no model any more.
       return this.dropPlain();
     }
-    if (typeof onPrimary === 'string' || typeof alone === 'string') {
-      return expectEqual('outcome', onPrimary, alone);
+    if (typeof onPrimary === 'string' || typeof onPlainSqlite === 'string') {
+      return expectEqual('outcome', onPrimary, onPlainSqlite);
     }
     const { changes, rows, lastInsertRowid } = onPrimary;
-    expectEqual('outcome', { changes, rows }, { changes: alone.changes, rows: alone.rows });
-    expectEqual('outcome', { lastInsertRowid }, { lastInsertRowid: alone.lastInsertRowid ?? lastInsertRowid });
+    expectEqual('outcome', { changes, rows }, { changes: onPlainSqlite.changes, rows: onPlainSqlite.rows });
+    expectEqual('outcome', { lastInsertRowid }, { lastInsertRowid: onPlainSqlite.lastInsertRowid ?? lastInsertRowid });
   }
 
   /** Whether a statement has two faults, and SQLite reports the one that comes first in an order that it does not specify. */
-  #mayNameEither(onPrimary: string, alone: string, before: SchemaSnapshot): boolean {
-    const messages = [onPrimary, alone];
+  #mayReportEitherError(onPrimary: string, onPlainSqlite: string, before: SchemaSnapshot): boolean {
+    const messages = [onPrimary, onPlainSqlite];
     // ALTER TABLE checks the rows of sqlite_schema one by one. VACUUM and a change of roles sort them by their type.
     const [type, otherType] = messages.map((message) => /^error in (index|view|trigger) /.exec(message)?.[1]);
     if (type !== undefined && otherType !== undefined) {
@@ -325,14 +329,14 @@ function updatedTables(sql: string): string[] {
   return tokens.flatMap((token, i) => (tokens[i + 1]?.text === 'SET' ? [identifierOf(sql, token)] : []));
 }
 
-function expectEqual(check: Check, onPrimary: unknown, alone: unknown): void {
-  if (!isDeepStrictEqual(onPrimary, alone)) {
-    const show = (value: unknown) => inspect(value, { depth: 4, breakLength: 160, maxStringLength: 200 });
-    throw new Difference(check, `the primary has ${show(onPrimary)}, but SQLite alone has ${show(alone)}`);
+function expectEqual(check: Check, onPrimary: unknown, onPlainSqlite: unknown): void {
+  if (!isDeepStrictEqual(onPrimary, onPlainSqlite)) {
+    const format = (value: unknown) => inspect(value, { depth: 4, breakLength: 160, maxStringLength: 200 });
+    throw new Difference(check, `the primary has ${format(onPrimary)}, but SQLite alone has ${format(onPlainSqlite)}`);
   }
 }
 
-function checking(check: Check, action: () => void): void {
+function runCheck(check: Check, action: () => void): void {
   try {
     action();
   } catch (error) {

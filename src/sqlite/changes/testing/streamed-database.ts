@@ -1,3 +1,7 @@
+/**
+ * Test helpers for change streams: a primary that remembers its content after each transaction, and a consumer that checks the streamed
+ * changes against it.
+ */
 import assert from 'node:assert/strict';
 import fs from 'node:fs';
 import os from 'node:os';
@@ -153,11 +157,13 @@ export class ReaderAtWork implements Disposable {
       }
       const rows = replayed.get(table.shape.name) ?? [];
       const old = before && rowJson(table, before);
-      const at = old === undefined ? rows.length : rows.findIndex((row) => row === old || isPart(old, row));
+      const at = old === undefined ? rows.length : rows.findIndex((row) => row === old || matchesKnownValues(old, row));
       assert.ok(at >= 0, `transaction ${txId}: ${table.shape.name} has no row ${old}, but ${rows.join(' ')}`);
       const [found = '{}'] = rows.splice(at, 1);
       if (after !== undefined) {
-        rows.push(after.values.includes(undefined) ? merged(found, rowJson(table, after)) : rowJson(table, after));
+        rows.push(
+          after.values.includes(undefined) ? mergeRowJson(found, rowJson(table, after)) : rowJson(table, after),
+        );
       }
     }
     for (const [name, rows] of replayed) {
@@ -177,17 +183,17 @@ export class ReaderAtWork implements Disposable {
 }
 
 /** Whether a row has the known values of another one, which lacks columns that were dropped since. */
-function isPart(known: string, row: string): boolean {
-  const all = exactly(row);
-  return Object.entries(exactly(known)).every(([name, value]) => isDeepStrictEqual(all[name], value));
+function matchesKnownValues(known: string, row: string): boolean {
+  const all = parseExactJson(row);
+  return Object.entries(parseExactJson(known)).every(([name, value]) => isDeepStrictEqual(all[name], value));
 }
 
-function merged(before: string, after: string): string {
-  return JSON.stringify({ ...exactly(before), ...exactly(after) });
+function mergeRowJson(before: string, after: string): string {
+  return JSON.stringify({ ...parseExactJson(before), ...parseExactJson(after) });
 }
 
 /** Parses JSON so that 1.0 stays different from 1. */
-function exactly(text: string): Record<string, unknown> {
+function parseExactJson(text: string): Record<string, unknown> {
   return exactJson.parse(text, (_, value, { source }) =>
     typeof value === 'number' ? exactJson.rawJSON(source) : value,
   );
