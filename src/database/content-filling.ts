@@ -1,4 +1,7 @@
-/** Gives a closed or new primary its first content: from a SQLite file, from another folder, or as a copy of another database. */
+/**
+ * Gives a closed or new primary its first content (a SQLite file and its log): from a SQLite file, from another folder, or as a copy of
+ * another database. To *adopt* a file or folder is to use it as it is, instead of importing its rows.
+ */
 import path from 'node:path';
 import { TransactionLog } from '../log/interface.ts';
 import { type AppliedPosition, copySnapshot } from '../sqlite/interface.ts';
@@ -33,22 +36,22 @@ export interface ContentFilling {
  */
 export function adoptContent(
   { runtime, directory }: Pick<DatabaseContext, 'runtime' | 'directory'>,
-  from: string,
+  sourceDirectory: string,
 ): void {
   const { files } = runtime;
   const stored = readSettings(files, directory);
-  const { settings, content, promise } = readSettings(files, from);
-  const next = stored.content + 1;
-  files.renameSync(contentPath(from, content), contentPath(directory, next));
+  const { settings, content, promise } = readSettings(files, sourceDirectory);
+  const nextContent = stored.content + 1;
+  files.renameSync(contentPath(sourceDirectory, content), contentPath(directory, nextContent));
   files.syncDirectorySync(directory);
   const { term } = settings;
-  // A repair belongs to the history that is replaced.
+  // The record of the last repair is dropped, because it belongs to the history that is replaced.
   writeSettings(files, directory, {
     ...stored,
     settings: { ...stored.settings, term },
     promise,
     repair: undefined,
-    content: next,
+    content: nextContent,
   });
 }
 
@@ -56,7 +59,7 @@ export function adoptContent(
  * A file of at least this many bytes is adopted as the content. A smaller one is imported row by row, so that its rows are in the log for
  * consumers of change streams.
  */
-const adoptedBytes = 16 * 1024 * 1024;
+const minAdoptedFileBytes = 16 * 1024 * 1024;
 
 interface ImportedDatabase {
   readonly sqlitePath: string;
@@ -69,20 +72,21 @@ export async function createFromFile(context: DatabaseContext, imported: Importe
   const { runtime, directory, limits } = context;
   const { sqlitePath, databaseId, settings } = imported;
   const sizeBytes = runtime.files.fileSizeSync(sqlitePath);
-  const isAdopted = sizeBytes >= adoptedBytes && sizeBytes <= (limits.maxDatabaseBytes || Number.POSITIVE_INFINITY);
-  if (isAdopted && (await adopt(context, imported))) {
+  const isAdopted =
+    sizeBytes >= minAdoptedFileBytes && sizeBytes <= (limits.maxDatabaseBytes || Number.POSITIVE_INFINITY);
+  if (isAdopted && (await tryAdoptFile(context, imported))) {
     return;
   }
   makeDatabase(context, settings);
   TransactionLog.make(runtime.files, logPath(contentPath(directory, firstContent)), databaseId, {
     segmentSizeBytes: limits.logSegmentBytes,
   });
-  await using unfinished = await Database.open(context);
-  await unfinished.importFrom(sqlitePath, { inParts: true });
+  await using database = await Database.open(context);
+  await database.importFrom(sqlitePath, { inParts: true });
 }
 
-/** Returns false if the rows must be imported one by one. */
-async function adopt(context: DatabaseContext, imported: ImportedDatabase): Promise<boolean> {
+/** Makes a copy of the file the content of the new database. Returns false if the rows must be imported one by one. */
+async function tryAdoptFile(context: DatabaseContext, imported: ImportedDatabase): Promise<boolean> {
   const { runtime, directory, limits } = context;
   const { files, random } = runtime;
   const { sqlitePath: sourcePath, databaseId, settings } = imported;

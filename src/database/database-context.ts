@@ -1,3 +1,7 @@
+/**
+ * The dependencies that a node passes to each of its databases, and the interface through which a database starts its writer, the component
+ * that runs all its writes. Tests replace them to run a database without threads.
+ */
 import type { DatabaseLimits } from '../config/interface.ts';
 import type { QuorateError } from '../errors/interface.ts';
 import type { Logger, Runtime } from '../runtime/interface.ts';
@@ -20,11 +24,14 @@ export interface DatabaseContext {
   readonly signal?: AbortSignal | undefined;
   /** Starts the writer. Default: on a thread of its own. */
   readonly startWriter?: WriterStarter | undefined;
-  /** URL of the module for inbound streams on the writer's thread; without it there are none. */
+  /** URL of the module that runs inbound replication streams (feeds) on the writer's thread; without it there are none. */
   readonly feedModule?: string | undefined;
-  /** Whether a reader will call `ReplicationSource.keep` soon after the database is opened; until then, no log is deleted. */
+  /**
+   * Whether a reader of the log, such as a backup, will call `ReplicationSource.keep` soon after opening. Until then, no log is
+   * deleted.
+   */
   readonly awaitsReader?: boolean | undefined;
-  /** For a member of a group: its settings when this process closed it cleanly. See `resumedSettings`. */
+  /** For a member of a failover group: its settings when this process closed it cleanly, so that it can continue without an election. */
   readonly resumes?: DatabaseSettings | undefined;
   /** Runs long work on whole files. Default: on separate threads. */
   readonly fileWork?: FileWork | undefined;
@@ -39,11 +46,11 @@ export interface DatabaseContext {
 /** The writer of an open database. */
 export interface StartedWriter {
   readonly client: WriterClient;
-  /** How long other databases of its thread have kept it from answering, in milliseconds. */
+  /** How long other databases of the same thread have kept the writer from answering, in milliseconds. */
   blockedMs?(): number;
   /** Called before other threads send requests to the writer directly. */
   prepareClients?(): Promise<void>;
-  /** Moves the writer to the thread of a program; see `Database.lendWriter`. */
+  /** Moves the writer to the thread of a program, an application that embeds the node. Returns false if it is not free within `limitMs`. */
   lend?(program: DataThreadStart, limitMs: number): Promise<boolean>;
   /** Ends the writer after it has closed its files; does not wait if its client has failed. */
   stop(): Promise<void>;

@@ -1,6 +1,7 @@
 /**
- * The folder of a database: `settings.json` with its role, term and promise, and numbered content folders, each with a SQLite file and its
- * log. The settings name the current content, so one atomic write replaces it, also across a crash (I10).
+ * The folder of a database: `settings.json` with its role, term and promise (its vote in an election), and numbered content folders, each
+ * with a SQLite file and its log. The settings name the current content, so one atomic write replaces it, and a crash leaves either the old
+ * or the new one (I10). A *group* is a failover group: the copies of a database that elect a primary.
  */
 import path from 'node:path';
 import * as v from 'valibot';
@@ -13,12 +14,12 @@ import type { DatabaseSettings, RepairPoint, Upstream } from './types.ts';
 import type { RoleSettings } from './writer/writer-messages.ts';
 
 /** How long replaced content is kept, in milliseconds. */
-const oldContentMs = 5000;
+const oldContentRetentionMs = 5000;
 
-type Place = Pick<DatabaseContext, 'runtime' | 'directory'>;
-type NewPlace = Pick<DatabaseContext, 'runtime' | 'directory' | 'limits'>;
+type DatabaseLocation = Pick<DatabaseContext, 'runtime' | 'directory'>;
+type NewDatabaseLocation = Pick<DatabaseContext, 'runtime' | 'directory' | 'limits'>;
 
-export function databaseExists({ runtime, directory }: Place): boolean {
+export function databaseExists({ runtime, directory }: DatabaseLocation): boolean {
   return settingsExist(runtime.files, directory);
 }
 
@@ -27,19 +28,19 @@ export function databaseExists({ runtime, directory }: Place): boolean {
  * its promise. Returns the new path of the content. After a crash in between, the replica has no content, and this can be repeated.
  * @throws QuorateError IO_ERROR, DATABASE_CORRUPT when the settings cannot be read
  */
-export function setContentAside({ runtime, directory }: Place): string {
+export function setContentAside({ runtime, directory }: DatabaseLocation): string {
   const { files } = runtime;
   const { settings, content, promise } = readSettings(files, directory);
   const target = moveToSaved({ runtime, directory }, content);
   files.makeDirectorySync(contentPath(directory, content + 1));
   files.syncDirectorySync(directory);
-  const isMember = settings.group !== undefined;
-  writeSettings(files, directory, { settings, content: content + 1, promise: isMember ? promise : undefined });
+  const isGroupMember = settings.group !== undefined;
+  writeSettings(files, directory, { settings, content: content + 1, promise: isGroupMember ? promise : undefined });
   return target;
 }
 
 /** The settings that a database was closed with. @throws QuorateError DATABASE_CORRUPT, IO_ERROR */
-export function lastSettings({ runtime, directory }: Place): DatabaseSettings {
+export function lastSettings({ runtime, directory }: DatabaseLocation): DatabaseSettings {
   return readSettings(runtime.files, directory).settings;
 }
 
@@ -55,21 +56,21 @@ export function settingsAtOpening(settings: DatabaseSettings): DatabaseSettings 
 function resumedSettings(
   stored: DatabaseSettings,
   promise: TermPromise | undefined,
-  resumes: DatabaseSettings | undefined,
+  closedWith: DatabaseSettings | undefined,
 ): DatabaseSettings | undefined {
-  if (stored.group === undefined || resumes?.role !== stored.role) {
+  if (stored.group === undefined || closedWith?.role !== stored.role) {
     return undefined;
   }
   if (stored.role === 'replica') {
-    return { ...stored, replication: resumes.replication };
+    return { ...stored, replication: closedWith.replication };
   }
-  return stored.term === resumes.term && promise?.term === resumes.term ? stored : undefined;
+  return stored.term === closedWith.term && promise?.term === closedWith.term ? stored : undefined;
 }
 
 /** The same settings, as a replica without an upstream and its schedule. */
 export function withoutUpstream({ replication, ...settings }: DatabaseSettings): DatabaseSettings {
-  const { upstream, snapshotSchedule, ...lasting } = replication;
-  return { ...settings, role: 'replica', replication: { ...lasting, enabled: false } };
+  const { upstream, snapshotSchedule, ...remainingSettings } = replication;
+  return { ...settings, role: 'replica', replication: { ...remainingSettings, enabled: false } };
 }
 
 /** Makes the folders of a new database. @throws QuorateError DATABASE_EXISTS, IO_ERROR, DISK_FULL */
@@ -97,7 +98,7 @@ export interface NewContent {
  * `settings.json` refers to it.
  */
 export function buildContent(
-  { runtime, directory: databaseDirectory, limits }: NewPlace,
+  { runtime, directory: databaseDirectory, limits }: NewDatabaseLocation,
   content: number,
   { databaseId, position, filePath }: NewContent,
 ): void {
@@ -117,16 +118,16 @@ export function buildContent(
 }
 
 /** Durably creates a closed database with this content, in a folder that exists. */
-export function makeDatabaseWith(place: NewPlace, settings: DatabaseSettings, content: NewContent): void {
-  buildContent(place, firstContent, content);
-  writeSettings(place.runtime.files, place.directory, { settings, content: firstContent });
+export function makeDatabaseWith(location: NewDatabaseLocation, settings: DatabaseSettings, content: NewContent): void {
+  buildContent(location, firstContent, content);
+  writeSettings(location.runtime.files, location.directory, { settings, content: firstContent });
 }
 
 /** The files of one database: its settings, and the folder of its current content. */
 export class DatabaseFiles {
   readonly #context: DatabaseContext;
   #settings: DatabaseSettings;
-  #content: number;
+  #contentNumber: number;
   /** Cached, because every read request needs it. */
   #sqlitePath: string;
   #replaceThrough: number | undefined;
@@ -138,7 +139,7 @@ export class DatabaseFiles {
    * Whether this copy last ran as a primary that waited for no replicas, and nothing was saved since: everything durable in its log is
    * committed.
    */
-  #hasCommittedAll: boolean;
+  #isWholeLogCommitted: boolean;
 
   /** @throws QuorateError DATABASE_NOT_FOUND, DATABASE_CORRUPT, IO_ERROR */
   constructor(context: DatabaseContext) {
@@ -149,15 +150,15 @@ export class DatabaseFiles {
     const { settings, content, replaceThrough, promise } = stored;
     this.#context = context;
     this.#settings = resumedSettings(settings, promise, context.resumes) ?? settingsAtOpening(settings);
-    this.#hasCommittedAll = this.#settings.role === 'replica' && isAsyncPrimary(settings);
+    this.#isWholeLogCommitted = this.#settings.role === 'replica' && isAsyncPrimary(settings);
     this.#promise = promise;
     this.#promotedFrom = stored.promotedFrom;
     this.#repair = stored.repair;
     this.#awaitedRepair = stored.awaitedRepair;
-    this.#content = content;
+    this.#contentNumber = content;
     this.#sqlitePath = sqlitePath(this.contentDirectory);
     this.#replaceThrough = replaceThrough;
-    this.#removeOld();
+    this.#removeOldContent();
   }
 
   /** Syncs the parent folders: a process that was killed may have created them without doing so. */
@@ -173,20 +174,20 @@ export class DatabaseFiles {
 
   /** Number of the content folder; it changes when a snapshot is installed. */
   get content(): number {
-    return this.#content;
+    return this.#contentNumber;
   }
 
-  /** Set while the replica accepts only a snapshot; see `StoredSettings`. */
+  /** Set while the replica accepts only a snapshot: the last of its own transactions that the snapshot may lack. */
   get replaceThrough(): number | undefined {
     return this.#replaceThrough;
   }
 
-  /** The last repair that the content includes. */
+  /** The last repair that the content includes. A repair declares one copy to be right, and makes the others take a snapshot of it. */
   get repair(): RepairPoint | undefined {
     return this.#repair;
   }
 
-  /** See `StoredSettings`. */
+  /** The generation of the repair that the awaited snapshot will bring, if any. */
   get awaitedRepair(): number | undefined {
     return this.#awaitedRepair;
   }
@@ -197,7 +198,7 @@ export class DatabaseFiles {
   }
 
   get contentDirectory(): string {
-    return contentPath(this.#context.directory, this.#content);
+    return contentPath(this.#context.directory, this.#contentNumber);
   }
 
   get sqlitePath(): string {
@@ -228,18 +229,18 @@ export class DatabaseFiles {
     const { enabled, upstream, delayMs, snapshotSchedule } = replication;
     const isHeld = enabled && snapshotSchedule !== undefined;
     const primary = upstream === undefined ? '' : `${upstream.host}:${upstream.port}/${upstream.database}`;
-    return { role, term, primary, acks, delayMs, isHeld, hasCommittedAll: this.#hasCommittedAll };
+    return { role, term, primary, acks, delayMs, isHeld, hasCommittedAll: this.#isWholeLogCommitted };
   }
 
-  /** `replaceThrough` belongs to one upstream, so it is dropped when the upstream changes. */
+  /** Durably stores the settings. `replaceThrough` belongs to one upstream, so it is dropped when the upstream changes. */
   saveSettings(settings: DatabaseSettings, promise = this.#promise): void {
     const replaceThrough = hasSameUpstream(settings, this.#settings) ? this.#replaceThrough : undefined;
-    this.#write({ settings, content: this.#content, replaceThrough, promise });
+    this.#write({ settings, content: this.#contentNumber, replaceThrough, promise });
   }
 
   /**
    * Makes this copy a replica without an upstream. In a group it opens as one whatever is stored, so a full or read-only disk does not
-   * keep the role from the other members.
+   * stop another member of the group from becoming primary.
    */
   stepDown(): void {
     const settings = withoutUpstream(this.#settings);
@@ -267,37 +268,37 @@ export class DatabaseFiles {
 
   /** Durably declares the content to be the result of a repair. */
   setRepair(repair: RepairPoint): void {
-    this.#write({ settings: this.#settings, content: this.#content, promise: this.#promise, repair });
+    this.#write({ settings: this.#settings, content: this.#contentNumber, promise: this.#promise, repair });
   }
 
   /**
    * Durably restricts the replica to taking a snapshot, which may lack transactions up to this one.
-   * @param awaitedRepair see `StoredSettings`
+   * @param awaitedRepair the generation of the repair that the snapshot will bring
    */
   requireSnapshot(replaceThrough: number, awaitedRepair?: number): void {
     const promise = this.#promise;
-    this.#write({ settings: this.#settings, content: this.#content, replaceThrough, awaitedRepair, promise });
+    this.#write({ settings: this.#settings, content: this.#contentNumber, replaceThrough, awaitedRepair, promise });
   }
 
   /** Durably allows the replica to follow a lower term than it has promised. */
   forgetPromise(): void {
-    this.#write({ settings: this.#settings, content: this.#content, replaceThrough: this.#replaceThrough });
+    this.#write({ settings: this.#settings, content: this.#contentNumber, replaceThrough: this.#replaceThrough });
   }
 
   /** Removes the replaced content after a delay, because readers may be about to open it. */
   removeOldLater(isOpen: () => boolean): void {
-    this.#context.runtime.timers.after(oldContentMs, () => {
+    this.#context.runtime.timers.after(oldContentRetentionMs, () => {
       if (isOpen()) {
-        this.#tryToRemoveOld();
+        this.#tryToRemoveOldContent();
       }
     });
   }
 
   /** Files that cannot be removed now are removed when the database is next opened. */
-  #tryToRemoveOld(): void {
+  #tryToRemoveOldContent(): void {
     const { runtime, name } = this.#context;
     try {
-      this.#removeOld();
+      this.#removeOldContent();
     } catch (error) {
       runtime.logger.warn(
         { database: name, error: String(error) },
@@ -306,8 +307,8 @@ export class DatabaseFiles {
     }
   }
 
-  #removeOld(): void {
-    removeOtherContents(this.#context, this.#content);
+  #removeOldContent(): void {
+    removeOtherContents(this.#context, this.#contentNumber);
   }
 
   #formerUpstream({ role }: DatabaseSettings): StoredSettings['promotedFrom'] {
@@ -331,8 +332,8 @@ export class DatabaseFiles {
     this.#repair = repair;
     this.#awaitedRepair = awaitedRepair;
     this.#settings = stored.settings;
-    this.#hasCommittedAll = false;
-    this.#content = stored.content;
+    this.#isWholeLogCommitted = false;
+    this.#contentNumber = stored.content;
     this.#sqlitePath = sqlitePath(this.contentDirectory);
     this.#replaceThrough = stored.replaceThrough;
     this.#promise = stored.promise;
@@ -345,9 +346,9 @@ function isAsyncPrimary({ role, acks }: DatabaseSettings): boolean {
 }
 
 function hasSameUpstream(one: DatabaseSettings, other: DatabaseSettings): boolean {
-  const where = ({ role, replication: { upstream } }: DatabaseSettings) =>
+  const upstreamKey = ({ role, replication: { upstream } }: DatabaseSettings) =>
     `${role} ${upstream?.host}:${upstream?.port}/${upstream?.database}`;
-  return where(one) === where(other);
+  return upstreamKey(one) === upstreamKey(other);
 }
 
 const contentPattern = /^content-[1-9]\d*$/;
@@ -389,13 +390,13 @@ export function logPath(contentDirectory: string): string {
 const keepFileName = 'keep';
 
 /** Removes unused content folders: unfinished ones, and those that a snapshot has replaced. Those to keep are moved to `saved`. */
-function removeOtherContents(place: Place, content: number): void {
-  const { files } = place.runtime;
-  for (const name of files.listSync(place.directory)) {
+function removeOtherContents(location: DatabaseLocation, content: number): void {
+  const { files } = location.runtime;
+  for (const name of files.listSync(location.directory)) {
     if (isContentName(name) && contentNumber(name) !== content) {
-      const folder = path.join(place.directory, name);
+      const folder = path.join(location.directory, name);
       if (files.existsSync(path.join(folder, keepFileName))) {
-        moveToSaved(place, contentNumber(name));
+        moveToSaved(location, contentNumber(name));
       } else {
         files.removeSync(folder);
       }
@@ -404,7 +405,7 @@ function removeOtherContents(place: Place, content: number): void {
 }
 
 /** Moves a content folder to `saved`, if it exists. Returns its new path. */
-function moveToSaved({ runtime: { files, clock }, directory }: Place, content: number): string {
+function moveToSaved({ runtime: { files, clock }, directory }: DatabaseLocation, content: number): string {
   const saved = savedFolder(files, directory);
   const target = path.join(saved, `${contentName(content)}-${Math.floor(clock.nowMs())}`);
   if (files.existsSync(contentPath(directory, content))) {
@@ -414,11 +415,11 @@ function moveToSaved({ runtime: { files, clock }, directory }: Place, content: n
   return target;
 }
 
-const fileName = 'settings.json';
+const settingsFileName = 'settings.json';
 
 type Json = Record<string, unknown>;
 
-/** Steps run in memory; the file gets the latest version when it is next written. */
+/** The upgrade steps of this format run in memory; the file gets the latest version when it is next written. */
 const settingsFormat: StoredFormat<(settings: Json) => void> = { name: 'settings file', first: 1, steps: [] };
 
 /** Files of Quorate 0.1.0 have no version. */
@@ -432,14 +433,14 @@ const upstreamSchema = v.object({
   password: v.string(),
 });
 
-const count = v.pipe(v.number(), v.integer(), v.minValue(1));
+const positiveInteger = v.pipe(v.number(), v.integer(), v.minValue(1));
 
 const ackSchema = v.object({
   level: v.variant('kind', [
     v.object({ kind: v.literal('async') }),
-    v.object({ kind: v.literal('sync'), acks: count }),
+    v.object({ kind: v.literal('sync'), acks: positiveInteger }),
     v.object({ kind: v.literal('quorum') }),
-    v.object({ kind: v.literal('applied'), acks: count }),
+    v.object({ kind: v.literal('applied'), acks: positiveInteger }),
   ]),
   members: v.array(v.string()),
   whenShort: v.picklist(['block', 'degrade']),
@@ -458,8 +459,8 @@ const settingsSchema = v.object({
   promisedTerm: v.optional(term),
   promisedTo: v.optional(v.string()),
   promotedFrom: v.optional(v.pick(upstreamSchema, ['host', 'port'])),
-  repair: v.optional(v.object({ generation: count, txId: v.pipe(v.number(), v.integer(), v.minValue(0)) })),
-  awaitedRepair: v.optional(count),
+  repair: v.optional(v.object({ generation: positiveInteger, txId: v.pipe(v.number(), v.integer(), v.minValue(0)) })),
+  awaitedRepair: v.optional(positiveInteger),
   backupTo: v.optional(v.array(v.string())),
   acks: v.optional(ackSchema),
   replication: v.object({
@@ -498,12 +499,12 @@ export interface TermPromise {
 }
 
 export function settingsExist(files: FileSystem, directory: string): boolean {
-  return files.existsSync(path.join(directory, fileName));
+  return files.existsSync(path.join(directory, settingsFileName));
 }
 
 /** @throws QuorateError DATABASE_CORRUPT when the file is not what Quorate wrote; FORMAT_VERSION */
 export function readSettings(files: FileSystem, directory: string): StoredSettings {
-  const file = path.join(directory, fileName);
+  const file = path.join(directory, settingsFileName);
   const text = Buffer.from(files.readFileSync(file)).toString('utf8');
   try {
     const stored = v.parse(versionSchema, JSON.parse(text));
@@ -548,7 +549,7 @@ export function writeSettings(files: FileSystem, directory: string, stored: Stor
     awaitedRepair,
   };
   const text = Buffer.from(`${JSON.stringify({ ...state, ...settings }, null, 2)}\n`);
-  const file = path.join(directory, fileName);
+  const file = path.join(directory, settingsFileName);
   if (settingsExist(files, directory) && Buffer.compare(files.readFileSync(file), text) === 0) {
     // An earlier attempt may have failed just before this step.
     return files.syncDirectorySync(directory);

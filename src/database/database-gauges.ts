@@ -42,6 +42,7 @@ export interface DatabaseCounts {
   readonly tracesNotFollowed: number;
 }
 
+/** The components of an open database whose state is read. */
 export interface GaugedParts {
   /** @throws QuorateError DATABASE_UNLOADED */
   readonly client: () => WriterClient;
@@ -53,39 +54,42 @@ export interface GaugedParts {
   readonly files: DatabaseFiles;
 }
 
-/** Status and metrics of a database that need no request to its writer. */
+/**
+ * Status and metrics of a database. They come from shared memory and from the node's thread, so they are available while the writer is
+ * busy.
+ */
 export class DatabaseGauges {
-  readonly #parts: GaugedParts;
+  readonly #components: GaugedParts;
   /** Named consumers of change streams, as the writer has last seen them. */
   consumers: readonly ConsumerHold[] = [];
 
-  constructor(parts: GaugedParts) {
-    this.#parts = parts;
+  constructor(components: GaugedParts) {
+    this.#components = components;
   }
 
   /** Durations of the writer's steps since the database was opened. */
   get timings(): Pick<WriterTimings, 'read'> {
-    return this.#parts.positions.timings;
+    return this.#components.positions.timings;
   }
 
-  /** Whether this is a publication or a copy of one, so that it has only a part of another database. */
+  /** Whether this is a publication (chosen rows and columns of another database), or a copy of one. */
   get isPartial(): boolean {
-    return this.#parts.positions.get('partial') > 0;
+    return this.#components.positions.get('partial') > 0;
   }
 
   /** Whether this is a copy of a publication that lacks rows, because the publication was still copying them. */
   get isIncomplete(): boolean {
-    return this.#parts.positions.get('partial') === 2;
+    return this.#components.positions.get('partial') === 2;
   }
 
-  /** Whether requests wait for the writer, or snapshots are read. The stream of a replica is no request. */
+  /** Whether requests wait for the writer, snapshots are in use, or a verification runs. An open replication stream does not count. */
   get isBusy(): boolean {
-    const { client, snapshots, verifications } = this.#parts;
+    const { client, snapshots, verifications } = this.#components;
     return client().isWaiting || snapshots.isNeeded || verifications.size > 0;
   }
 
   counts(): DatabaseCounts {
-    const { positions, source } = this.#parts;
+    const { positions, source } = this.#components;
     return {
       tooLarge: positions.get('tooLarge'),
       keysTaken: positions.get('keysTaken'),
@@ -97,7 +101,7 @@ export class DatabaseGauges {
 
   /** @throws QuorateError DATABASE_UNLOADED */
   usage(): DatabaseUsage {
-    const { client, source, positions, snapshots, verifications, files } = this.#parts;
+    const { client, source, positions, snapshots, verifications, files } = this.#components;
     const { waitingCount, waitingBytes } = client();
     return {
       writerQueue: waitingCount,
@@ -114,30 +118,30 @@ export class DatabaseGauges {
 
   /** Replicas that follow or have followed this database, except forgotten ones. */
   knownReplicas(): readonly ReplicaHold[] {
-    return this.#parts.holds.list();
+    return this.#components.holds.list();
   }
 
   /** How far each named consumer of change streams is behind. */
   consumerReports(): ConsumerReport[] {
-    const { positions } = this.#parts;
-    const first = positions.get('logFirst');
+    const { positions } = this.#components;
+    const firstTxId = positions.get('logFirst');
     const tip = positions.get('tip');
     const tipBytes = positions.get('tipBytes');
     return this.consumers.map(({ bytesBefore, ...row }) => ({
       ...row,
       behind: Math.max(0, tip - row.txId),
       behindBytes: Math.max(0, tipBytes - bytesBefore),
-      lost: row.txId + 1 < first,
+      lost: row.txId + 1 < firstTxId,
     }));
   }
 
   get logBytes(): number {
-    return this.#parts.positions.get('logBytes');
+    return this.#components.positions.get('logBytes');
   }
 
   /** Disk usage, and the replicas and consumers for which log is kept. */
   storage(): StorageReport {
-    const { positions, source, files } = this.#parts;
+    const { positions, source, files } = this.#components;
     return {
       firstTxId: positions.get('logFirst'),
       logBytes: this.logBytes,

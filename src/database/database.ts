@@ -48,26 +48,33 @@ import { WriterWatchdog } from './writer/writer-pulse.ts';
 /** How long a repair of a primary waits for running writes, in milliseconds. */
 const repairPauseMs = 10_000;
 
-/** One database on this node: its writer, its log for replicas, and its role. */
+/**
+ * One open database, as the node's thread sees it. It starts the writer, which runs all writes on another thread, and connects it to the
+ * other components: the `source` of records for replicas, the `sink` for those from an upstream, snapshots, and leadership.
+ */
 export class Database implements AsyncDisposable {
-  readonly #ended = Promise.withResolvers<void>();
+  readonly #closed = Promise.withResolvers<void>();
   readonly #context: DatabaseContext;
   readonly #positions: SharedPositions;
   readonly #source: DatabaseSource;
   readonly #sink: DatabaseSink;
-  readonly #holds: ReplicaHolds;
+  /** The known replicas, for which the log is retained. */
+  readonly #replicaHolds: ReplicaHolds;
   readonly #snapshots: SnapshotStore;
-  readonly #inbox: FileInbox;
-  readonly #waiters: AppliedWaiters;
+  /** Receives snapshots from the upstream. */
+  readonly #snapshotInbox: FileInbox;
+  readonly #appliedWaiters: AppliedWaiters;
   readonly #walLimit: WalLimit;
   /** Comparisons with the same database on other nodes. */
   readonly verifications: Verifications;
+  /** Reports that a copy of this database differs from the primary. */
   readonly differences: DifferenceReports;
   /** Whether this database may write, in which term, and until when. */
   readonly leadership: Leadership;
   readonly gauges: DatabaseGauges;
   /** Inbound streams that run on the writer's thread. */
   readonly feeds = new Feeds(() => this.#client);
+  /** Multi-primary replication. */
   readonly merging = new DatabaseMerging(
     this,
     () => this.#client,
@@ -80,7 +87,7 @@ export class Database implements AsyncDisposable {
   #isOpen = false;
   readonly #watchdog: WriterWatchdog;
   #failure: DatabaseFailure | undefined;
-  readonly #acks = new AckRelay((update) => this.#send('acksChanged', update));
+  readonly #ackRelay = new AckRelay((update) => this.#send('acksChanged', update));
   #firstTxId = 0;
 
   /** Creates an empty database. @throws QuorateError DATABASE_EXISTS, IO_ERROR, DISK_FULL */
@@ -112,7 +119,7 @@ export class Database implements AsyncDisposable {
     this.#positions.set('content', this.#files.content);
     this.#watchdog = new WriterWatchdog(this.#positions, context.runtime.clock);
     const client = () => this.#client;
-    this.#waiters = new AppliedWaiters(context, this.#positions);
+    this.#appliedWaiters = new AppliedWaiters(context, this.#positions);
     const lease = new Lease(this.#positions, context.runtime.clock);
     this.#source = new DatabaseSource({
       files: context.runtime.files,
@@ -120,16 +127,16 @@ export class Database implements AsyncDisposable {
       positions: this.#positions,
       tailCacheBytes: context.limits.tailCacheBytes,
       settings: () => this.settings,
-      acks: this.#acks,
+      acks: this.#ackRelay,
       // Appended records are copied to this thread only while a replica is connected.
-      onDemand: (wanted) => this.#send('stream', wanted),
+      onDemand: (hasSubscribers) => this.#send('stream', hasSubscribers),
       databaseBytes: () => this.#positions.get('fileBytes') || this.#files.sqliteBytes(),
       isLeaseExpired: () => this.settings.role === 'primary' && !lease.isValid,
       bytesAt: (txId) => client().call('bytesAt', txId),
       offerDirect: (request) => client().call('offerDirect', request),
-      holds: () => this.#holds,
+      holds: () => this.#replicaHolds,
     });
-    this.#holds = new ReplicaHolds({
+    this.#replicaHolds = new ReplicaHolds({
       ...context,
       database: context.name,
       source: this.#source,
@@ -156,8 +163,8 @@ export class Database implements AsyncDisposable {
       saveRecords: () => client().call('saveRecords', { commonTxId: undefined }),
       changeContent: (content, txId) => this.#changeContent(content, txId),
     });
-    this.#inbox = new FileInbox(context, installer);
-    this.leadership = this.#newLeadership();
+    this.#snapshotInbox = new FileInbox(context, installer);
+    this.leadership = this.#createLeadership();
     this.verifications = new Verifications({
       ...context,
       file: () => this.filePath,
@@ -165,29 +172,29 @@ export class Database implements AsyncDisposable {
       failure: () => this.#failure,
     });
     this.differences = new DifferenceReports({ ...context, isPrimary: () => this.settings.role === 'primary' });
-    this.gauges = new DatabaseGauges(this.#parts());
-    this.#walLimit = new WalLimit(context, this.#parts());
+    this.gauges = new DatabaseGauges(this.#components());
+    this.#walLimit = new WalLimit(context, this.#components());
   }
 
-  #parts(): GaugedParts {
+  #components(): GaugedParts {
     return {
       client: () => this.#client,
       source: this.#source,
       positions: this.#positions,
       snapshots: this.#snapshots,
       verifications: this.verifications,
-      holds: this.#holds,
+      holds: this.#replicaHolds,
       files: this.#files,
     };
   }
 
-  #newLeadership(): Leadership {
+  #createLeadership(): Leadership {
     return new Leadership({
       context: this.#context,
       client: () => this.#client,
       files: this.#files,
       positions: this.#positions,
-      inbox: () => this.#inbox,
+      inbox: () => this.#snapshotInbox,
       databaseId: () => this.#source.databaseId,
       onRole: () => this.#resetRoleState(),
       onChanged: () => {
@@ -207,14 +214,14 @@ export class Database implements AsyncDisposable {
       role: this.#files.role,
       positions: this.#positions.buffer,
       directory: this.#files.contentDirectory,
-      neededFrom: this.#holds.neededFrom,
+      neededFrom: this.#replicaHolds.neededFrom,
       feedModule: this.#context.feedModule,
     };
     this.#writer = await startWriter(start, runtime.logger, (event) => this.#onEvent(event), signal);
     this.#isOpen = true;
     this.leadership.opened(this.#writer.client);
     this.#checkLogStart();
-    this.#holds.resume();
+    this.#replicaHolds.resume();
   }
 
   /** @throws QuorateError DATABASE_UNLOADED */
@@ -246,7 +253,7 @@ export class Database implements AsyncDisposable {
       }
       case 'truncated':
         this.#source.forget();
-        return this.#holds.truncated(event[1]);
+        return this.#replicaHolds.truncated(event[1]);
       case 'feed':
         return this.feeds.reported(event[1]);
       case 'log-opened':
@@ -266,16 +273,17 @@ export class Database implements AsyncDisposable {
         this.gauges.consumers = event[1];
         return;
       case 'acks-wanted':
-        return this.#acks.wanted(event[1]);
+        return this.#ackRelay.wanted(event[1]);
       case 'ack-status':
-        return this.#acks.changed(event[1]);
+        return this.#ackRelay.changed(event[1]);
+      // The positions of the log have advanced.
       case 'moved': {
         const [, tip, commit, byProgram] = event;
         this.#checkLogStart();
         this.#source.moved({ tip, commit });
         this.#sink.moved();
-        this.#waiters.moved();
-        return this.#walLimit.check(byProgram);
+        this.#appliedWaiters.moved();
+        return this.#walLimit.check({ byProgram });
       }
     }
   }
@@ -295,12 +303,12 @@ export class Database implements AsyncDisposable {
     if (first !== this.#firstTxId) {
       this.#firstTxId = first;
       this.#source.dropped();
-      this.#holds.logMoved();
+      this.#replicaHolds.logMoved();
     }
   }
 
   ackReport(): AckReport {
-    return this.#acks.report;
+    return this.#ackRelay.report;
   }
 
   get name(): string {
@@ -353,13 +361,13 @@ export class Database implements AsyncDisposable {
   }
 
   get inbox(): SnapshotInbox {
-    return this.#inbox;
+    return this.#snapshotInbox;
   }
 
   async #changeContent(content: number, txId: number): Promise<void> {
     const oldPath = this.filePath;
-    const mayHaveOwnRows = !this.differences.isEmpty || this.#files.awaitedRepair !== undefined;
-    if (mayHaveOwnRows && this.#positions.get('applied') > 0) {
+    const mayHaveUniqueRows = !this.differences.isEmpty || this.#files.awaitedRepair !== undefined;
+    if (mayHaveUniqueRows && this.#positions.get('applied') > 0) {
       this.#files.keepContent();
     }
     // Mark the content as partial until the writer has opened the new file, so that nobody mistakes a publication for a whole database.
@@ -368,7 +376,7 @@ export class Database implements AsyncDisposable {
     const { contentDirectory: directory, role } = this.#files;
     await this.#client.call('setContent', { directory, content, role });
     this.#source.reopen();
-    this.#holds.truncated(this.#positions.get('tip'));
+    this.#replicaHolds.truncated(this.#positions.get('tip'));
     this.#snapshots.discard();
     this.#resetRoleState();
     this.differences.clearOwn();
@@ -378,7 +386,7 @@ export class Database implements AsyncDisposable {
 
   /** Clears state that belongs to the previous role or content. */
   #resetRoleState(): void {
-    this.#acks.forget();
+    this.#ackRelay.forget();
     this.#failure = undefined;
     this.#sink.setFailure(undefined);
   }
@@ -397,7 +405,7 @@ export class Database implements AsyncDisposable {
     return this.#positions.buffer;
   }
 
-  /** See `WatchedWriter`. */
+  /** The writer's seqlock: if it is the same even number before and after a read, the SQLite file has not changed in between. */
   get seqlockVersion(): number {
     return this.#positions.seqlockVersion;
   }
@@ -413,14 +421,14 @@ export class Database implements AsyncDisposable {
 
   /** Replicas that have followed, also disconnected ones. */
   get knownReplicas(): Pick<ReplicaHolds, 'forget' | 'handOver' | 'updateVersions' | 'watch'> {
-    return this.#holds;
+    return this.#replicaHolds;
   }
 
   /**
    * How long the writer has been busy with one statement or fsync, or has waited for that of another database on its thread, in
-   * milliseconds; see `WriterWatchdog.stalledMs`.
+   * milliseconds. A compaction counts only with `countsLongWork`.
    */
-  writerStalledMs(countsLongWork = false): number {
+  writerStalledMs({ countsLongWork = false } = {}): number {
     return Math.max(this.#watchdog.stalledMs({ countsLongWork }), this.#writer?.blockedMs?.() ?? 0);
   }
 
@@ -444,7 +452,7 @@ export class Database implements AsyncDisposable {
 
   /** Resolves when reads on this node include the transaction. @throws as `AppliedWaiters.wait` does */
   waitFor(position: Position | number, timeoutMs: number, signal?: AbortSignal): Promise<void> {
-    return this.#waiters.wait(position, timeoutMs, signal);
+    return this.#appliedWaiters.wait(position, timeoutMs, signal);
   }
 
   /** Whether a transaction committed after its client lost the answer. `term` is 0 when it is unknown. */
@@ -453,8 +461,8 @@ export class Database implements AsyncDisposable {
   }
 
   /**
-   * Lets a program write on its own thread: its `WriterHost` gets the writer, until other clients need it while the program computes.
-   * Returns false if the writer is not free within `limitMs`.
+   * Lets a program, an application that embeds the node, write on its own thread. It keeps the writer until other clients need it while the
+   * program computes. Returns false if the writer is not free within `limitMs`.
    */
   async lendWriter(program: DataThreadStart, limitMs: number): Promise<boolean> {
     return (await this.#openWriter.lend?.(program, limitMs)) === true;
@@ -475,7 +483,7 @@ export class Database implements AsyncDisposable {
 
   /** Resolves when this is closed, for example because the database was deleted. */
   get ended(): Promise<void> {
-    return this.#ended.promise;
+    return this.#closed.promise;
   }
 
   /** @throws QuorateError DATABASE_UNLOADED */
@@ -531,7 +539,10 @@ export class Database implements AsyncDisposable {
     return this.#files.repair;
   }
 
-  /** Declares the content of this primary to be the right one: see `RepairPoint`. @throws QuorateError IO_ERROR, DISK_FULL */
+  /**
+   * Declares the content of this primary to be the right one, so that all replicas must take a snapshot. @throws QuorateError IO_ERROR,
+   * DISK_FULL
+   */
   beginRepairGeneration(): void {
     const nowMs = Math.floor(this.#context.runtime.clock.nowMs());
     const generation = Math.max(nowMs, (this.lastRepair?.generation ?? 0) + 1);
@@ -552,7 +563,7 @@ export class Database implements AsyncDisposable {
     return this.#client.call('setRepairPhase', phase);
   }
 
-  /** See `Leadership.update`. */
+  /** Changes the settings; a new role is in effect when this resolves. See `Leadership.update`. */
   updateSettings(settings: DatabaseSettings, options?: UpdateOptions): Promise<void> {
     return this.leadership.update(settings, options);
   }
@@ -583,11 +594,11 @@ export class Database implements AsyncDisposable {
     await this.#snapshots.end();
     this.#isOpen = false;
     this.#source.close();
-    this.#holds.close();
-    await this.#inbox.pause();
+    this.#replicaHolds.close();
+    await this.#snapshotInbox.pause();
     await this.#writer?.stop();
     this.#writer = undefined;
     this.#snapshots.closeFiles();
-    this.#ended.resolve();
+    this.#closed.resolve();
   }
 }

@@ -4,7 +4,7 @@ import { failureOf } from './primary/write-errors.ts';
 import type { DatabaseFailure } from './types.ts';
 
 /** Minimum interval between two checks of the free space, in milliseconds. */
-const intervalMs = 500;
+const checkIntervalMs = 500;
 
 export interface DiskFloorOptions {
   readonly files: FileSystem;
@@ -23,7 +23,7 @@ export interface DiskFloorOptions {
  */
 export class DiskFloor {
   readonly #options: DiskFloorOptions;
-  #nextMs = 0;
+  #nextCheckAtMs = 0;
   #freeBytes = Number.MAX_SAFE_INTEGER;
 
   constructor(options: DiskFloorOptions) {
@@ -37,30 +37,30 @@ export class DiskFloor {
    */
   check(neededBytes = 0): void {
     const { minFreeBytes, onFull } = this.#options;
-    const leastBytes = Math.max(minFreeBytes, neededBytes);
-    if (minFreeBytes > 0 && this.#free() < leastBytes) {
+    const requiredBytes = Math.max(minFreeBytes, neededBytes);
+    if (minFreeBytes > 0 && this.#cachedFreeBytes() < requiredBytes) {
       onFull?.();
-      throw tooLittleFree(this.#freeBytes, leastBytes);
+      throw diskFullError(this.#freeBytes, requiredBytes);
     }
   }
 
   /** Whether writes are refused. @throws QuorateError IO_ERROR */
   get isReached(): boolean {
     const { minFreeBytes } = this.#options;
-    return minFreeBytes > 0 && this.#free() < minFreeBytes;
+    return minFreeBytes > 0 && this.#cachedFreeBytes() < minFreeBytes;
   }
 
   /** Whether writes will soon be refused. @throws QuorateError IO_ERROR */
   get isNear(): boolean {
     const { minFreeBytes } = this.#options;
-    return minFreeBytes > 0 && this.#free() < 2 * minFreeBytes;
+    return minFreeBytes > 0 && this.#cachedFreeBytes() < 2 * minFreeBytes;
   }
 
-  #free(): number {
+  #cachedFreeBytes(): number {
     const { files, clock, directory } = this.#options;
     const nowMs = clock.monotonicMs();
-    if (nowMs >= this.#nextMs) {
-      this.#nextMs = nowMs + intervalMs;
+    if (nowMs >= this.#nextCheckAtMs) {
+      this.#nextCheckAtMs = nowMs + checkIntervalMs;
       this.#freeBytes = files.freeBytesSync(directory());
     }
     return this.#freeBytes;
@@ -72,7 +72,7 @@ export function diskSpaceFailure(
   { freeBytes, minFreeBytes }: { readonly freeBytes: number; readonly minFreeBytes: number },
   nowMs: number,
 ): DatabaseFailure | undefined {
-  return freeBytes < minFreeBytes ? failureOf(tooLittleFree(freeBytes, minFreeBytes), nowMs) : undefined;
+  return freeBytes < minFreeBytes ? failureOf(diskFullError(freeBytes, minFreeBytes), nowMs) : undefined;
 }
 
 /** @throws QuorateError DISK_FULL when less than `minFreeBytes` would stay free after `neededBytes` are written */
@@ -84,11 +84,11 @@ export function requireFreeBytes(
 ): void {
   const freeBytes = files.freeBytesSync(directory);
   if (freeBytes < neededBytes + minFreeBytes) {
-    throw tooLittleFree(freeBytes, neededBytes + minFreeBytes);
+    throw diskFullError(freeBytes, neededBytes + minFreeBytes);
   }
 }
 
-function tooLittleFree(freeBytes: number, neededBytes: number): QuorateError {
+function diskFullError(freeBytes: number, neededBytes: number): QuorateError {
   return new QuorateError('DISK_FULL', `the disk has ${freeBytes} bytes free, but ${neededBytes} are needed`, {
     hint: 'Free some space, or lower min-free-bytes. Reads still work; writes resume when there is enough space.',
     details: { freeBytes, neededBytes },

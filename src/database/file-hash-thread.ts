@@ -1,4 +1,7 @@
-/** Entry of the thread that hashes a file while it is being written or read. */
+/**
+ * Entry of the thread that computes the SHA-256 of a large file, such as a snapshot, while another thread writes or reads it. Each message
+ * says how far the file may be hashed.
+ */
 import { createHash } from 'node:crypto';
 import { parentPort, workerData } from 'node:worker_threads';
 import { asQuorateError, assertInvariant, QuorateError } from '../errors/interface.ts';
@@ -14,8 +17,8 @@ const hash = createHash('sha256');
 const buffer = Buffer.allocUnsafeSlow(bufferBytes);
 let hashedBytes = 0;
 
-/** The descriptor belongs to another thread, which closes it after this one has ended. */
-function advance(toBytes: number): void {
+/** Hashes the file up to this offset. The descriptor belongs to another thread, which closes it after this one has ended. */
+function hashUpTo(toBytes: number): void {
   while (hashedBytes < toBytes) {
     const count = readDescriptorSync(descriptor, buffer.subarray(0, toBytes - hashedBytes), hashedBytes);
     if (count === 0) {
@@ -29,7 +32,7 @@ function advance(toBytes: number): void {
 port.on('message', ({ toBytes, ends }: HashRequest) => {
   let answer: HashAnswer | undefined;
   try {
-    advance(toBytes);
+    hashUpTo(toBytes);
     answer = ends ? { sha256: Uint8Array.from(hash.digest()) } : undefined;
   } catch (error) {
     answer = { error: asQuorateError(error).serialize() };

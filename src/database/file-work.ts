@@ -42,7 +42,7 @@ const smallFileBytes = 1024 * 1024;
 class LazyHasher implements AsyncDisposable {
   readonly #handle: FileHandle;
   #thread: FileHasher | undefined;
-  #small: Promise<Uint8Array> | undefined;
+  #smallFileDigest: Promise<Uint8Array> | undefined;
 
   constructor(handle: FileHandle) {
     this.#handle = handle;
@@ -50,31 +50,31 @@ class LazyHasher implements AsyncDisposable {
 
   advance(toBytes: number): void {
     if (toBytes > smallFileBytes) {
-      this.#started().advance(toBytes);
+      this.#threadHasher().advance(toBytes);
     }
   }
 
   digest(sizeBytes: number): Promise<Uint8Array> {
     if (this.#thread !== undefined || sizeBytes > smallFileBytes) {
-      return this.#started().digest(sizeBytes);
+      return this.#threadHasher().digest(sizeBytes);
     }
-    this.#small ??= this.#hash(sizeBytes);
-    return this.#small;
+    this.#smallFileDigest ??= this.#hashOnThisThread(sizeBytes);
+    return this.#smallFileDigest;
   }
 
-  #started(): FileHasher {
+  #threadHasher(): FileHasher {
     this.#thread ??= new FileHasher(this.#handle.descriptor);
     return this.#thread;
   }
 
-  async #hash(sizeBytes: number): Promise<Uint8Array> {
+  async #hashOnThisThread(sizeBytes: number): Promise<Uint8Array> {
     const content = Buffer.alloc(sizeBytes);
     const count = await this.#handle.read(content, 0);
     return createHash('sha256').update(content.subarray(0, count)).digest();
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    await Promise.allSettled([this.#small]);
+    await Promise.allSettled([this.#smallFileDigest]);
     await this.#thread?.[Symbol.asyncDispose]();
   }
 }
@@ -91,7 +91,7 @@ export interface HashRequest {
 
 export type HashAnswer = { readonly sha256: Uint8Array } | { readonly error: SerializedError };
 
-const hashEntry = siblingModule('file-hash-thread', import.meta.url);
+const hashThreadUrl = siblingModule('file-hash-thread', import.meta.url);
 
 /**
  * SHA-256 of a file, computed on its own thread while other threads read or write the same bytes, so that it reads them from the
@@ -101,12 +101,12 @@ class FileHasher implements AsyncDisposable {
   readonly #worker: Worker;
   readonly #answer = Promise.withResolvers<Uint8Array>();
   #toBytes = 0;
-  #ended = false;
+  #isDigestRequested = false;
 
   /** `descriptor`: an open file; dispose of this object before closing it. */
   constructor(descriptor: number) {
     const workerData: HashStart = { descriptor };
-    this.#worker = new Worker(hashEntry, { workerData, name: 'quorate hash' });
+    this.#worker = new Worker(hashThreadUrl, { workerData, name: 'quorate hash' });
     this.#worker.on('message', (answer: HashAnswer) => {
       if ('error' in answer) {
         this.#answer.reject(QuorateError.deserialize(answer.error));
@@ -122,7 +122,7 @@ class FileHasher implements AsyncDisposable {
 
   /** The bytes up to this offset can be hashed now. */
   advance(toBytes: number): void {
-    if (toBytes > this.#toBytes && !this.#ended) {
+    if (toBytes > this.#toBytes && !this.#isDigestRequested) {
       this.#toBytes = toBytes;
       this.#send({ toBytes, ends: false });
     }
@@ -130,8 +130,8 @@ class FileHasher implements AsyncDisposable {
 
   /** SHA-256 of the whole file, 32 bytes. @throws QuorateError IO_ERROR, CANCELLED */
   digest(sizeBytes: number): Promise<Uint8Array> {
-    if (!this.#ended) {
-      this.#ended = true;
+    if (!this.#isDigestRequested) {
+      this.#isDigestRequested = true;
       this.#send({ toBytes: sizeBytes, ends: true });
     }
     return this.#answer.promise;
@@ -151,6 +151,7 @@ class FileHasher implements AsyncDisposable {
 export type ThreadTask =
   | { readonly task: 'digest'; readonly file: string }
   | { readonly task: 'export'; readonly file: string; readonly target: string }
+  /** Turns a copy of a plain SQLite file into the content of a new database. */
   | ({ readonly task: 'adopt' } & AdoptedFile)
   | { readonly task: 'check'; readonly file: string; readonly sizeBytes?: number }
   | { readonly task: 'integrity'; readonly file: string }
@@ -158,7 +159,7 @@ export type ThreadTask =
   | { readonly task: 'checkpoint'; readonly file: string }
   | { readonly task: 'replay'; readonly file: string; readonly records: ReadableStream<Uint8Array> };
 
-/** `snapshot` needs no thread of its own: Node.js copies on other threads. */
+/** All tasks. `snapshot` needs no worker, because Node.js copies the database on its own thread pool. */
 export type MaintenanceTask =
   | ThreadTask
   | { readonly task: 'snapshot'; readonly file: string; readonly target: string };
@@ -167,12 +168,12 @@ type MaintenanceRunner = <T>(task: MaintenanceTask) => Promise<T>;
 
 export type MaintenanceAnswer = { readonly value: unknown } | { readonly error: SerializedError };
 
-const maintenanceEntry = siblingModule('maintenance-thread', import.meta.url);
+const maintenanceThreadUrl = siblingModule('maintenance-thread', import.meta.url);
 
 /** Runs a task on its own thread. */
 export async function runMaintenance<T>(task: ThreadTask): Promise<T> {
   const transferList = task.task === 'replay' ? [task.records] : [];
-  const worker = new Worker(maintenanceEntry, { workerData: task, transferList, name: `quorate ${task.task}` });
+  const worker = new Worker(maintenanceThreadUrl, { workerData: task, transferList, name: `quorate ${task.task}` });
   const answer = Promise.withResolvers<MaintenanceAnswer>();
   worker.once('message', answer.resolve);
   worker.once('error', (error) => answer.reject(asQuorateError(error)));

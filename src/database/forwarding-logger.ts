@@ -1,3 +1,4 @@
+/** Lets worker threads and child processes log through the node's logger: they send each entry as a message, and the node writes it. */
 import type { Logger } from '../runtime/interface.ts';
 
 export type LogLevel = keyof Logger;
@@ -11,9 +12,9 @@ export interface LogEntry {
 
 /** A logger that forwards its entries. */
 export function forwardingLogger(forward: (entry: LogEntry) => void): Logger {
-  const at = (level: LogLevel) => (fields: Readonly<Record<string, unknown>>, message: string) =>
+  const loggerFor = (level: LogLevel) => (fields: Readonly<Record<string, unknown>>, message: string) =>
     forward({ level, fields, message });
-  return { debug: at('debug'), info: at('info'), warn: at('warn'), error: at('error') };
+  return { debug: loggerFor('debug'), info: loggerFor('info'), warn: loggerFor('warn'), error: loggerFor('error') };
 }
 
 export function writeLogEntry(logger: Logger, entry: LogEntry): void {

@@ -1,4 +1,7 @@
-/** Interface of the `database` layer: one database on one node. */
+/**
+ * The exports of the `database` layer, which runs one database on one node: its files, its writer, its readers, and its role as primary or
+ * replica. Higher layers import only from this file.
+ */
 
 export { decodePosition, encodePosition, type Position } from '../position/interface.ts';
 export {

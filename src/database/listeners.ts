@@ -7,10 +7,11 @@ export class Listeners {
   }
 
   subscribe(listener: () => void): () => void {
-    const own = () => listener();
-    this.#listeners.add(own);
+    // The wrapper makes each subscription distinct, even if the same function subscribes twice.
+    const subscription = () => listener();
+    this.#listeners.add(subscription);
     return () => {
-      this.#listeners.delete(own);
+      this.#listeners.delete(subscription);
     };
   }
 

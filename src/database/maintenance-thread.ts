@@ -1,4 +1,7 @@
-/** Entry of the thread for work on a whole database file. */
+/**
+ * Entry of the worker thread that runs one long task on a whole database file, such as an export or an integrity check, so that the task
+ * blocks neither the node's thread nor a writer.
+ */
 import { parentPort, workerData } from 'node:worker_threads';
 import { asQuorateError, type ErrorCode, QuorateError } from '../errors/interface.ts';
 import { decodeRecords, type TxId } from '../log/interface.ts';
@@ -16,7 +19,7 @@ import type { MaintenanceAnswer, ThreadTask } from './file-work.ts';
 import { applyRecords } from './writer/recovery.ts';
 
 /** Errors that say nothing about the record that was being applied. */
-const fileFailures: ReadonlySet<ErrorCode> = new Set(['IO_ERROR', 'DATABASE_CORRUPT']);
+const fileErrorCodes: ReadonlySet<ErrorCode> = new Set(['IO_ERROR', 'DATABASE_CORRUPT']);
 
 async function run(task: ThreadTask): Promise<unknown> {
   switch (task.task) {
@@ -46,22 +49,22 @@ const answer: MaintenanceAnswer = await run(workerData as ThreadTask).then(
 parentPort?.postMessage(answer);
 
 /**
- * Applies consecutive records to a SQLite file that has no log. Each item becomes one SQLite transaction. In the end, everything is
- * in the file itself, and on disk.
+ * Applies consecutive records to a SQLite file that has no log. Each chunk of records becomes one SQLite transaction. In the end,
+ * everything is in the file itself, and on disk.
  * @throws QuorateError DIVERGED …, with `failedTxId` in its details if a record is the cause; DISK_FULL, IO_ERROR; the errors of `records`
  */
 export async function replayRecords(file: string, records: AsyncIterable<Uint8Array>): Promise<void> {
   using connection = ReplicaConnection.open(file);
-  for await (const item of records) {
-    replayItem(connection, item);
+  for await (const chunk of records) {
+    replayChunk(connection, chunk);
   }
   connection.checkpoint('truncate');
 }
 
-function replayItem(connection: ReplicaConnection, item: Uint8Array): void {
+function replayChunk(connection: ReplicaConnection, chunk: Uint8Array): void {
   let applyingTxId: TxId | undefined;
   const records = function* () {
-    for (const record of decodeRecords(item)) {
+    for (const record of decodeRecords(chunk)) {
       applyingTxId = record.txId;
       yield record;
     }
@@ -71,7 +74,7 @@ function replayItem(connection: ReplicaConnection, item: Uint8Array): void {
     applyRecords(connection, records());
   } catch (cause) {
     const { code, message, hint, details, retryable } = asQuorateError(cause);
-    if (applyingTxId === undefined || retryable || fileFailures.has(code)) {
+    if (applyingTxId === undefined || retryable || fileErrorCodes.has(code)) {
       throw cause;
     }
     throw new QuorateError(code, message, { cause, hint, details: { ...details, failedTxId: applyingTxId } });

@@ -15,7 +15,8 @@ import { threadedFileWork } from './file-work.ts';
 import { FileInbox } from './snapshots/snapshot-inbox.ts';
 import type { SnapshotInbox } from './snapshots/types.ts';
 
-const unusable: ReadonlySet<ErrorCode> = new Set(['DATABASE_CORRUPT', 'FORMAT_VERSION']);
+/** Errors after which an interrupted restore cannot continue with its file. */
+const unusableFileCodes: ReadonlySet<ErrorCode> = new Set(['DATABASE_CORRUPT', 'FORMAT_VERSION']);
 
 /**
  * The content of a database while it is restored: a snapshot to which transactions are applied without logging them. Its folder is
@@ -57,7 +58,7 @@ export class RestoredContent {
       using connection = ReadConnection.open(this.#file);
       return connection.readPosition();
     } catch (error) {
-      if (isQuorateError(error) && unusable.has(error.code)) {
+      if (isQuorateError(error) && unusableFileCodes.has(error.code)) {
         return undefined;
       }
       throw error;
@@ -65,7 +66,7 @@ export class RestoredContent {
   }
 
   /**
-   * Applies consecutive records, and checks the structure of the file meanwhile. Each item becomes one SQLite transaction.
+   * Applies consecutive records, and checks the structure of the file meanwhile. Each chunk of records becomes one SQLite transaction.
    * @throws QuorateError DATABASE_CORRUPT, DIVERGED, DISK_FULL, IO_ERROR, and the errors of `records`
    */
   async apply(records: AsyncIterable<Uint8Array>): Promise<void> {
@@ -122,12 +123,13 @@ export function startNewHistory({ runtime, directory, limits, name }: DatabaseCo
   const { databaseId, after, term, earlier } = history;
   const { content } = readSettings(files, directory);
   writeSettings(files, directory, { settings: { role: 'primary', term, replication: { enabled: false } }, content });
-  const place = contentPath(directory, content);
-  // In multi-primary replication, the changes in the log of a new member would count as its own, which the hub lacks.
-  const isAlone = partOfFile(sqlitePath(place), { name, databaseId }) === undefined;
-  const start = isAlone && earlier !== undefined ? earlier : { after, records: [] };
-  files.removeSync(logPath(place));
-  using log = TransactionLog.create(files, logPath(place), databaseId, {
+  const contentDirectory = contentPath(directory, content);
+  // Earlier records are kept only for an ordinary database. A new multi-primary member would take them for changes of its own that its hub
+  // still lacks.
+  const isOrdinary = partOfFile(sqlitePath(contentDirectory), { name, databaseId }) === undefined;
+  const start = isOrdinary && earlier !== undefined ? earlier : { after, records: [] };
+  files.removeSync(logPath(contentDirectory));
+  using log = TransactionLog.create(files, logPath(contentDirectory), databaseId, {
     // An empty log starts with the database id.
     after: start.after.txId === 0 ? undefined : start.after,
     segmentSizeBytes: limits.logSegmentBytes,

@@ -51,7 +51,7 @@ export type AckStatus =
   /** Too few arrived for too long: writes do not wait until enough replicas are back. */
   | 'degraded';
 
-/** The counted replicas that are connected. */
+/** The connected replicas, among those whose acknowledgements count. */
 export interface ConnectedReplicas {
   readonly count: number;
   /** Names of the missing ones, if known. */
@@ -80,11 +80,11 @@ export interface DatabaseSettings {
   readonly backupTo?: readonly string[] | undefined;
   /** For a primary. Default: `async`. */
   readonly acks?: AckSettings | undefined;
-  /** Replication group of the database. A member always opens as a replica without an upstream. */
+  /** Failover group of the database. A member of one always opens as a replica without an upstream. */
   readonly group?: { readonly id: string } | undefined;
 }
 
-/** The position of a group member, as it reports with a promise. */
+/** The position that a member of a failover group reports when it promises a term, which is its vote in an election. */
 export interface MemberPosition {
   readonly promisedTerm: Term;
   /** End of its log; `txId` 0 when it has no log. */
@@ -104,7 +104,7 @@ export interface LeadRequest {
   /** Id of this node, as in the requests for promises. */
   readonly candidate: string;
   readonly acks?: AckSettings | undefined;
-  /** See `Leadership.setLease`. */
+  /** End of the lease, by the monotonic clock; undefined for no limit. */
   readonly leaseUntilMs?: number | undefined;
   /** Allows a database without a log to start as a new, empty one. Default: false. */
   readonly startsDatabase?: boolean | undefined;
@@ -258,8 +258,8 @@ export interface ReplicationSource {
   readonly role: Role;
   positions(): DatabasePositions;
   /**
-   * Highest record that may be sent: the tip of a primary and, for its candidate, of a member that has promised a term; the
-   * commit position of another replica.
+   * Highest record that may be sent: the tip of a primary and, for its candidate, of a replica that has promised a term in an
+   * election; the commit position of any other replica.
    */
   exportableTxId(): TxId;
   /** Position of a record; undefined when the log lacks it. */
@@ -270,9 +270,9 @@ export interface ReplicationSource {
   traces(fromTxId: TxId, throughTxId: TxId, limit: number): readonly RecordTrace[];
   /**
    * Calls `listener` after records were appended or committed, until the returned function is called.
-   * @param readsAtOnce whether it reads new records at once, so that they should be kept in memory. Default: true
+   * @param options.readsAtOnce whether the listener reads new records at once, so that they should be kept in memory. Default: true
    */
-  subscribe(listener: () => void, readsAtOnce?: boolean): () => void;
+  subscribe(listener: () => void, options?: { readonly readsAtOnce?: boolean }): () => void;
   /** Sends the writer the positions of the counted replicas, highest first. */
   acknowledge(durable: readonly TxId[], applied: readonly TxId[]): void;
   /** Tells the writer which counted replicas are connected: a write that needs more does not start. */
@@ -293,7 +293,7 @@ export interface ReplicationSource {
   bytesAt(txId: TxId): Promise<number>;
   /** Bytes of the SQLite file. */
   databaseBytes(): number;
-  /** Whether the database has only a part of another one. A new replica must then not see rows that this part contained earlier. */
+  /** Whether the database has only a subset of another one. A new replica must then not see rows that this subset contained earlier. */
   isPartial(): boolean;
   /**
    * Keeps the log after `durableTxId` for a replica.
@@ -307,7 +307,7 @@ export interface ReplicationSource {
   keep(reader: string, fromTxId: TxId | undefined): void;
   /** Names or ids of the replicas whose acknowledgements count; all when empty. */
   ackMembers(): readonly string[];
-  /** Whether only nodes of the cluster count, as in a group. */
+  /** Whether only acknowledgements from nodes of the cluster count, as in a failover group. */
   countsNodesOnly(): boolean;
   /** Whether the settings require acknowledgements and the database has not degraded. */
   asksForAcks(): boolean;
@@ -319,12 +319,12 @@ export interface ReplicationSource {
 
 /** A named consumer of change streams, for which log is kept. */
 export interface ConsumerHold extends ConsumerRow {
-  /** Bytes of all records up to `txId`, in terms of `tipBytes`. */
+  /** Total size of all records up to `txId`. Its difference to `tipBytes` is the lag of the consumer. */
   readonly bytesBefore: number;
 }
 
 /** How far a named consumer is behind. */
-export interface ConsumerReport extends Omit<ConsumerHold, 'bytesBefore'> {
+export interface ConsumerReport extends ConsumerRow {
   /** Transactions after its position, and the bytes that they have in the log. */
   readonly behind: number;
   readonly behindBytes: number;
@@ -356,7 +356,7 @@ export interface LogEnds {
   readonly between: readonly LogPosition[];
 }
 
-/** The interface of a replica for its inbound stream. */
+/** The receiving side of replication: what the inbound stream of a replica calls to store and apply records. */
 export interface ReplicationSink {
   readonly databaseId: Uint8Array | undefined;
   positions(): DatabasePositions;
@@ -413,7 +413,7 @@ export function nodeIdOf(replicaId: string): string {
 /** The user who has opened the stream of a replica. */
 export interface ReplicaUser {
   readonly name: string;
-  /** Whether it has authenticated as a node with the cluster secret; only such replicas can be members of a group. */
+  /** Whether it has authenticated as a node with the cluster secret; only such replicas can be members of a failover group. */
   readonly isNode: boolean;
   /** Whether it may take over the id and name of a replica of another user. */
   readonly mayReplace: (owner: string) => boolean;
@@ -428,7 +428,7 @@ export interface KnownReplica {
   readonly durableTxId: TxId;
   /** Whether it connects only at intervals, so that no log is kept for it. Default: false. */
   readonly refreshes?: boolean | undefined;
-  /** Highest kind of operation that it and its own replicas can apply; undefined if it has not said it here yet. */
+  /** Highest kind of log operation that it and its own replicas can apply; undefined if it has not reported that to this node yet. */
   readonly latestOperation?: number | undefined;
   /** Undefined if unknown. */
   readonly versions?: NodeVersions | undefined;

@@ -16,6 +16,7 @@ export interface LeadershipOptions {
   readonly client: () => WriterClient;
   readonly files: Pick<DatabaseFiles, 'settings' | 'promise' | 'saveSettings' | 'stepDown' | 'role'>;
   readonly positions: SharedPositions;
+  /** Where snapshots from an upstream arrive. A primary discards them. */
   readonly inbox: () => Pick<SnapshotInbox, 'discard'>;
   readonly databaseId: () => Uint8Array | undefined;
   /** Called before the writer changes its role. */
@@ -30,21 +31,21 @@ export interface UpdateOptions {
 }
 
 /**
- * Decides whether this node may write to the database: its role, its term, its promises to other nodes, and its lease. Changes
- * run one after the other, and are on disk before they take effect.
+ * Decides whether this node may write to the database: its role, its term, its promises (durable votes in the elections of its failover
+ * group), and its lease. Changes run one after the other, and are on disk before they take effect.
  */
 export class Leadership {
   readonly #options: LeadershipOptions;
   readonly #lease: Lease;
-  readonly #answers: AnswerLease;
-  #tail: Promise<unknown> = Promise.resolve();
+  readonly #answerLease: AnswerLease;
+  #lastChange: Promise<unknown> = Promise.resolve();
   /** End of the log when this node became primary: reads are linearizable once it is committed. */
-  #leadsFrom = 0;
+  #leadershipStartTxId = 0;
 
   constructor(options: LeadershipOptions) {
     this.#options = options;
     this.#lease = new Lease(options.positions, options.context.runtime.clock);
-    this.#answers = new AnswerLease(this.#lease, options.context.runtime.timers);
+    this.#answerLease = new AnswerLease(this.#lease, options.context.runtime.timers);
     options.positions.set('promised', options.files.promise?.term ?? 0);
     if (this.#settings.group !== undefined && this.#settings.role === 'primary') {
       this.#lease.set(-Infinity);
@@ -73,8 +74,8 @@ export class Leadership {
 
   /** Call this after the database has been opened. */
   opened(client: Pick<WriterClient, 'answerOnlyUnder'>): void {
-    client.answerOnlyUnder(this.#answers);
-    this.#leadsFrom = this.#options.positions.get('tip');
+    client.answerOnlyUnder(this.#answerLease);
+    this.#leadershipStartTxId = this.#options.positions.get('tip');
   }
 
   /**
@@ -83,16 +84,17 @@ export class Leadership {
    * @throws QuorateError WRONG_ROLE for the promotion of a group member; INVALID_ARGUMENT, IO_ERROR, DISK_FULL
    */
   update(settings: DatabaseSettings, { startsDatabase = false }: UpdateOptions = {}): Promise<void> {
-    return this.#exclusively(async () => {
+    return this.#serialize(async () => {
       const before = this.#settings;
       const isPromoted = before.role === 'replica' && settings.role === 'primary';
       if (isPromoted) {
-        this.#checkPromotion(before, startsDatabase);
+        this.#checkPromotion(before, { startsDatabase });
         this.#lease.set(undefined);
       }
       const term = isPromoted ? Math.max(before.term, this.#latestTerm) + 1 : before.term;
-      const others = { term: 0, acks: undefined, group: undefined, backupTo: undefined };
-      const isSameRole = !isPromoted && isDeepStrictEqual({ ...settings, ...others }, { ...before, ...others });
+      const ignoredFields = { term: 0, acks: undefined, group: undefined, backupTo: undefined };
+      const isSameRole =
+        !isPromoted && isDeepStrictEqual({ ...settings, ...ignoredFields }, { ...before, ...ignoredFields });
       checkAckSettings(settings.acks ?? defaultAckSettings);
       this.#options.files.saveSettings({ ...settings, term });
       if (settings.role === 'primary') {
@@ -116,17 +118,17 @@ export class Leadership {
     }
   }
 
-  #checkPromotion({ group }: DatabaseSettings, startsDatabase: boolean): void {
+  #checkPromotion({ group }: DatabaseSettings, { startsDatabase }: UpdateOptions): void {
     const { name } = this.#options.context;
     if (group !== undefined) {
       throw new QuorateError('WRONG_ROLE', `${name} belongs to group ${group.id}, which elects its primary`, {
         hint: `Use quorate switchover ${name}, or quorate failover ${name} if the primary is down.`,
       });
     }
-    this.#requireDatabase(startsDatabase);
+    this.#requireContent({ startsDatabase });
   }
 
-  #requireDatabase(startsDatabase: boolean): void {
+  #requireContent({ startsDatabase }: UpdateOptions): void {
     const { context, databaseId } = this.#options;
     const { name } = context;
     if (databaseId() === undefined && !startsDatabase) {
@@ -149,7 +151,7 @@ export class Leadership {
    * @throws QuorateError STALE_TERM, IO_ERROR, DISK_FULL
    */
   promise(term: Term, candidate: string): Promise<MemberPosition> {
-    return this.#exclusively(async () => {
+    return this.#serialize(async () => {
       this.#checkPromise({ term, candidate });
       const { files, client, databaseId, onChanged } = this.#options;
       const before = files.settings;
@@ -166,8 +168,8 @@ export class Leadership {
 
   #checkPromise({ term, candidate }: TermPromise): void {
     const { promise } = this.#options.files;
-    const isSame = promise?.term === term && promise.candidate === candidate;
-    if (term < this.#latestTerm || (term === this.#latestTerm && !isSame)) {
+    const isRepeatedPromise = promise?.term === term && promise.candidate === candidate;
+    if (term < this.#latestTerm || (term === this.#latestTerm && !isRepeatedPromise)) {
       throw staleTerm(term, this.#latestTerm);
     }
   }
@@ -179,14 +181,14 @@ export class Leadership {
    * IO_ERROR, DISK_FULL. The database is a replica then.
    */
   lead({ term, candidate, acks, leaseUntilMs, startsDatabase = false }: LeadRequest): Promise<void> {
-    return this.#exclusively(async () => {
+    return this.#serialize(async () => {
       const { files, positions } = this.#options;
       const { promise, settings } = files;
-      const isOthers = promise?.term === term && promise.candidate !== candidate;
-      if (term < this.#latestTerm || term <= positions.get('term') || isOthers) {
+      const isPromisedToOther = promise?.term === term && promise.candidate !== candidate;
+      if (term < this.#latestTerm || term <= positions.get('term') || isPromisedToOther) {
         throw staleTerm(term, this.#latestTerm);
       }
-      this.#requireDatabase(startsDatabase);
+      this.#requireContent({ startsDatabase });
       checkAckSettings(acks ?? defaultAckSettings);
       files.saveSettings(
         { ...settings, role: 'primary', term, acks, replication: { enabled: false } },
@@ -206,7 +208,7 @@ export class Leadership {
 
   /** Makes this database a replica without an upstream. Requests that have not started fail with STEPPED_DOWN. */
   stepDown(): Promise<void> {
-    return this.#exclusively(() => this.#stepDown());
+    return this.#serialize(() => this.#stepDown());
   }
 
   async #stepDown(): Promise<void> {
@@ -217,9 +219,9 @@ export class Leadership {
     }
   }
 
-  /** Opens the content again, after its part in multi-primary replication has changed. */
+  /** Opens the content again in the same role, for example after it has become or ceased to be a multi-primary hub or member. */
   reopen(): Promise<void> {
-    return this.#exclusively(() => this.#setRole());
+    return this.#serialize(() => this.#setRole());
   }
 
   /**
@@ -229,13 +231,15 @@ export class Leadership {
    */
   setLease(untilMs: number | undefined): void {
     this.#lease.set(untilMs);
-    this.#answers.changed();
+    this.#answerLease.changed();
   }
 
   /** Whether reads here see everything that any primary has committed. */
   isLeaseValid(): boolean {
     const { positions } = this.#options;
-    return this.#settings.role === 'primary' && positions.get('commit') >= this.#leadsFrom && this.#lease.isValid;
+    return (
+      this.#settings.role === 'primary' && positions.get('commit') >= this.#leadershipStartTxId && this.#lease.isValid
+    );
   }
 
   /**
@@ -255,18 +259,18 @@ export class Leadership {
 
   async #setRole({ beginsTerm = false } = {}): Promise<void> {
     const { client, files, positions, onRole, onChanged } = this.#options;
-    this.#answers.termEnded();
+    this.#answerLease.termEnded();
     onRole();
     // Unknown until the writer has reported the end of its log.
-    this.#leadsFrom = Number.POSITIVE_INFINITY;
+    this.#leadershipStartTxId = Number.POSITIVE_INFINITY;
     await client().call('setRole', { ...files.role, beginsTerm });
-    this.#leadsFrom = positions.get('tip');
+    this.#leadershipStartTxId = positions.get('tip');
     onChanged();
   }
 
-  #exclusively<T>(action: () => Promise<T>): Promise<T> {
-    const run = this.#tail.then(action);
-    this.#tail = run.catch(() => {});
+  #serialize<T>(action: () => Promise<T>): Promise<T> {
+    const run = this.#lastChange.then(action);
+    this.#lastChange = run.catch(() => {});
     return run;
   }
 }

@@ -1,4 +1,7 @@
-/** Fencing on the writer's thread: promises of terms (I5), and the lease that limits how long a primary may commit. */
+/**
+ * Fencing on the writer's thread. A promise is a durable vote for a term, after which the database refuses lower terms, so that at most one
+ * primary commits in a term (I5). The lease limits how long a primary may commit.
+ */
 import { QuorateError } from '../../errors/interface.ts';
 import type { LogPosition, Term, TransactionLog } from '../../log/interface.ts';
 import type { Clock } from '../../runtime/interface.ts';
@@ -40,7 +43,7 @@ export function staleTerm(term: Term, laterTerm: Term): QuorateError {
 export const renewalGraceMs = 3_000;
 
 /** The stored end of a lease that was withdrawn. 0 means no limit. */
-const withdrawn = 1;
+const withdrawnLeaseEnd = 1;
 
 /**
  * The end of a primary's lease, in shared memory: renewing it takes no message to the writer, and a process that was suspended
@@ -58,7 +61,7 @@ export class Lease {
   /** `untilMs`: by the monotonic clock; undefined for no limit. */
   set(untilMs: number | undefined): void {
     // Rounded down, since too early is safe and too late is not.
-    this.#positions.set('leaseUntilMs', untilMs === undefined ? 0 : Math.max(withdrawn, Math.floor(untilMs)));
+    this.#positions.set('leaseUntilMs', untilMs === undefined ? 0 : Math.max(withdrawnLeaseEnd, Math.floor(untilMs)));
   }
 
   get isValid(): boolean {
@@ -70,7 +73,7 @@ export class Lease {
   get graceLeftMs(): number {
     const untilMs = this.#positions.get('leaseUntilMs');
     const expiredForMs = this.#clock.monotonicMs() - untilMs;
-    return untilMs <= withdrawn || expiredForMs < 0 ? 0 : Math.max(0, renewalGraceMs - expiredForMs);
+    return untilMs <= withdrawnLeaseEnd || expiredForMs < 0 ? 0 : Math.max(0, renewalGraceMs - expiredForMs);
   }
 
   /** Call this before starting a request. @throws QuorateError LEASE_LOST */

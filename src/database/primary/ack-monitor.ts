@@ -8,7 +8,7 @@ import { quorumUnreachable } from './write-errors.ts';
  * A degraded database waits for replicas again once enough of them have the transaction that it gave up waiting for and are
  * within this many transactions of the end of the log. Under load they always lag a little.
  */
-const catchUpSlack = 1000;
+const maxCatchUpLagTransactions = 1000;
 
 interface AckMonitorOptions {
   readonly database: string;
@@ -17,15 +17,15 @@ interface AckMonitorOptions {
   readonly settings: AckSettings | undefined;
   readonly onStatus: (status: AckStatus) => void;
   /**
-   * The last record that a replica has acknowledged over a direct connection. `update` may report the same replica, so the two must not be
-   * added up.
+   * The last record that a replica has acknowledged over a direct connection. `updateReplicaPositions` may report the same replica, so
+   * the two must not be added up.
    */
   readonly directTxId: () => number;
 }
 
 /**
- * Decides from the replicas' acknowledgements whether enough of them hold a transaction. A database that may degrade stops
- * waiting after a time with too few replicas, and waits again when they are back.
+ * Decides, on the writer of a primary, whether enough replicas have acknowledged a transaction. A database that may *degrade* stops waiting
+ * for them after a time with too few replicas, and waits again when they are back.
  */
 export class AckMonitor {
   readonly #options: AckMonitorOptions;
@@ -35,7 +35,7 @@ export class AckMonitor {
   #status: AckStatus = 'reached';
   #waitingSinceMs: number | undefined;
   /** The last transaction that timed out waiting for acknowledgements. */
-  #missedTxId = 0;
+  #lastTimedOutTxId = 0;
   readonly #gate: ReplicaGate;
 
   constructor(options: AckMonitorOptions) {
@@ -62,7 +62,7 @@ export class AckMonitor {
     this.#settings = settings ?? defaultAckSettings;
     this.#rule = ackRuleOf(this.#settings.level, this.#settings.members);
     this.#gate.reset();
-    this.#enter('reached');
+    this.#setStatus('reached');
   }
 
   /** Updates which of the counted replicas are connected. */
@@ -91,8 +91,12 @@ export class AckMonitor {
   update(state: AckState, tipTxId: number): void {
     this.#state = state;
     const reached = reachedBy(state.durable, this.#rule.durable);
-    if (this.#status === 'degraded' && reached >= this.#missedTxId && reached >= tipTxId - catchUpSlack) {
-      this.#enter('reached');
+    if (
+      this.#status === 'degraded' &&
+      reached >= this.#lastTimedOutTxId &&
+      reached >= tipTxId - maxCatchUpLagTransactions
+    ) {
+      this.#setStatus('reached');
     }
   }
 
@@ -126,26 +130,26 @@ export class AckMonitor {
     }
     const { whenShort, degradeAfterMs } = this.#settings;
     const waitedMs = this.#options.clock.monotonicMs() - this.#waitingSinceMs;
-    this.#missedTxId = tipTxId;
-    this.#enter(whenShort === 'degrade' && waitedMs >= degradeAfterMs ? 'degraded' : 'waiting');
+    this.#lastTimedOutTxId = tipTxId;
+    this.#setStatus(whenShort === 'degrade' && waitedMs >= degradeAfterMs ? 'degraded' : 'waiting');
   }
 
   /** Called when nothing waits any more. */
   released(): void {
     this.#waitingSinceMs = undefined;
     if (this.#status === 'waiting') {
-      this.#enter('reached');
+      this.#setStatus('reached');
     }
   }
 
   /** Logs only changes to or from `degraded`; waiting for an acknowledgement is normal. */
-  #enter(status: AckStatus): void {
-    const before = this.#status;
+  #setStatus(status: AckStatus): void {
+    const previous = this.#status;
     this.#status = status;
-    if (before === status) {
+    if (previous === status) {
       return;
     }
-    if (status === 'degraded' || before === 'degraded') {
+    if (status === 'degraded' || previous === 'degraded') {
       const { logger, database } = this.#options;
       const message =
         status === 'degraded'
@@ -170,38 +174,38 @@ const minGraceMs = 15_000;
 class ReplicaGate {
   readonly #clock: Clock;
   /** Number of connected replicas; infinite until the node has reported it, so that no write is refused before. */
-  #count = Number.POSITIVE_INFINITY;
-  #missing: readonly string[] = [];
+  #connectedCount = Number.POSITIVE_INFINITY;
+  #missingReplicas: readonly string[] = [];
   /** At index n: when the number of connected replicas last fell below n, by the monotonic clock. */
   #lostAtMs: number[] = [];
   /** The start of the grace period for writes that need more replicas than were ever connected. */
-  #firstAtMs: number;
+  #graceStartMs: number;
 
   constructor(clock: Clock) {
     this.#clock = clock;
-    this.#firstAtMs = clock.monotonicMs();
+    this.#graceStartMs = clock.monotonicMs();
   }
 
   update({ count, missing }: ConnectedReplicas): void {
-    if (Number.isFinite(this.#count)) {
+    if (Number.isFinite(this.#connectedCount)) {
       const nowMs = this.#clock.monotonicMs();
-      for (let lost = count + 1; lost <= this.#count; lost += 1) {
+      for (let lost = count + 1; lost <= this.#connectedCount; lost += 1) {
         this.#lostAtMs[lost] = nowMs;
       }
     }
-    this.#count = count;
-    this.#missing = missing;
+    this.#connectedCount = count;
+    this.#missingReplicas = missing;
   }
 
   /** Restarts the grace period. Call this when the set of replicas that count may have changed. */
   reset(): void {
     this.#lostAtMs = [];
-    this.#firstAtMs = this.#clock.monotonicMs();
+    this.#graceStartMs = this.#clock.monotonicMs();
   }
 
   /** Whether a write that needs this many replicas must not start now. */
   lacksReplicas(needed: number): boolean {
-    return needed > this.#count;
+    return needed > this.#connectedCount;
   }
 
   /**
@@ -210,8 +214,10 @@ class ReplicaGate {
    */
   refusal(needed: number, timeoutMs: number, sinceMs = Number.POSITIVE_INFINITY): QuorateError | undefined {
     const nowMs = this.#clock.monotonicMs();
-    const lostAtMs = this.#lostAtMs[needed] ?? this.#firstAtMs;
-    const isOver = nowMs - sinceMs >= timeoutMs || nowMs - lostAtMs >= Math.max(minGraceMs, timeoutMs);
-    return isOver ? quorumUnreachable({ needed, connected: this.#count, missing: this.#missing }) : undefined;
+    const lostAtMs = this.#lostAtMs[needed] ?? this.#graceStartMs;
+    const hasExpired = nowMs - sinceMs >= timeoutMs || nowMs - lostAtMs >= Math.max(minGraceMs, timeoutMs);
+    return hasExpired
+      ? quorumUnreachable({ needed, connected: this.#connectedCount, missing: this.#missingReplicas })
+      : undefined;
   }
 }

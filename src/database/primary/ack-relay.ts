@@ -13,14 +13,14 @@ export interface AckReport {
 }
 
 /**
- * Passes acknowledgements from replicas to the writer, and the writer's status back. It wakes the writer only for
- * acknowledgements that matter: with one client at a time, most do not.
+ * Runs on the node's thread, and passes acknowledgements from replicas to the writer's thread, and the writer's status back. It wakes the
+ * writer only for acknowledgements that it waits for. The *counted* replicas are those whose acknowledgements count toward a commit.
  */
 export class AckRelay {
   readonly #notifyWriter: (update: AckUpdate) => void;
   #connected: ConnectedReplicas | undefined;
   #state: AckState = { durable: [], applied: [] };
-  #reported: AckState = this.#state;
+  #reportedState: AckState = this.#state;
   #ackTarget: AckTarget = { durable: noGoal, applied: noGoal };
   #status: AckStatus = 'reached';
   #degradations = 0;
@@ -40,23 +40,23 @@ export class AckRelay {
 
   acknowledge(state: AckState): void {
     this.#state = state;
-    this.#notify();
+    this.#notifyWriterIfNeeded();
   }
 
   /** Resets the state when the writer changes its role: all positions must be reported again. */
   forget(): void {
     this.#state = { durable: [], applied: [] };
-    this.#reported = this.#state;
+    this.#reportedState = this.#state;
     this.#connected = undefined;
   }
 
   /** Sets the acknowledgements that the writer waits for. */
   wanted(ackTarget: AckTarget): void {
     this.#ackTarget = ackTarget;
-    this.#notify();
+    this.#notifyWriterIfNeeded();
   }
 
-  #notify(): void {
+  #notifyWriterIfNeeded(): void {
     const { durable, applied } = this.#ackTarget;
     const isDurable = isReached(durable, this.#state.durable);
     const isApplied = isReached(applied, this.#state.applied);
@@ -64,10 +64,10 @@ export class AckRelay {
       isDurable ||
       isApplied ||
       this.#status === 'degraded' ||
-      hasRegressed(this.#state.durable, this.#reported.durable)
+      hasRegressed(this.#state.durable, this.#reportedState.durable)
     ) {
       this.#ackTarget = { durable: isDurable ? noGoal : durable, applied: isApplied ? noGoal : applied };
-      this.#reported = this.#state;
+      this.#reportedState = this.#state;
       this.#notifyWriter(this.#state);
     }
   }
@@ -84,7 +84,10 @@ export class AckRelay {
     return this.#ackTarget.durable.count;
   }
 
-  /** Whether transactions currently wait for replicas under these settings. */
+  /**
+   * Whether transactions currently wait for replicas under these settings: the level is not `async`, and the database has not degraded to
+   * it.
+   */
   asksFor(settings: AckSettings = defaultAckSettings): boolean {
     return settings.level.kind !== 'async' && this.#status !== 'degraded';
   }

@@ -11,7 +11,7 @@ export interface AckRule {
   readonly applied: number;
 }
 
-/** The lower requirement of the two. */
+/** The lower of the two requirements, separately for `durable` and `applied`. */
 export function lowerOf(one: AckRule, other: AckRule): AckRule {
   return { durable: Math.min(one.durable, other.durable), applied: Math.min(one.applied, other.applied) };
 }
@@ -26,9 +26,13 @@ export const defaultAckSettings: AckSettings = {
   timeoutMs: 30_000,
 };
 
-/** @throws QuorateError INVALID_ARGUMENT when the level needs more replicas than are named */
+/**
+ * The rule for a level.
+ * @param members names of the replicas whose acknowledgements count; empty for all
+ * @throws QuorateError INVALID_ARGUMENT when the level needs more replicas than are named
+ */
 export function ackRuleOf(level: AckLevel, members: readonly string[]): AckRule {
-  const rule = numbersOf(level, members.length);
+  const rule = requiredReplicas(level, members.length);
   if (members.length > 0 && rule.durable > members.length) {
     throw new QuorateError(
       'INVALID_ARGUMENT',
@@ -46,7 +50,7 @@ export function checkAckSettings({ level, members }: AckSettings): void {
   ackRuleOf(level, members);
 }
 
-function numbersOf(level: AckLevel, members: number): AckRule {
+function requiredReplicas(level: AckLevel, replicaCount: number): AckRule {
   switch (level.kind) {
     case 'async':
       return asyncRule;
@@ -55,13 +59,13 @@ function numbersOf(level: AckLevel, members: number): AckRule {
     case 'applied':
       return { durable: level.acks, applied: level.acks };
     case 'quorum':
-      if (members === 0) {
+      if (replicaCount === 0) {
         throw new QuorateError('INVALID_ARGUMENT', 'level quorum needs the names of the replicas', {
           hint: 'Set --replication-sync-members to their names, or set a number of replicas with --replication-sync-acks.',
         });
       }
       // Together with the primary, these are a majority of the group.
-      return { durable: Math.floor((members + 1) / 2), applied: 0 };
+      return { durable: Math.floor((replicaCount + 1) / 2), applied: 0 };
   }
 }
 
@@ -79,7 +83,7 @@ export interface AckTarget {
 
 export const noGoal: AckGoal = { count: 0, txId: 0 };
 
-/** Positions of the counted replicas, the highest first. */
+/** Positions of the replicas whose acknowledgements count, the highest first. */
 export interface AckState {
   readonly durable: readonly number[];
   readonly applied: readonly number[];

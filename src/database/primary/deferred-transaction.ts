@@ -21,6 +21,11 @@ import type { ReadSnapshot } from '../readers/snapshot-readers.ts';
 import type { ClientTransaction, InteractiveTransaction, Position, TransactOptions } from '../types.ts';
 import { transactionTimeout } from './write-errors.ts';
 
+interface ResultFormat {
+  /** Whether integers are returned as `bigint`. */
+  readonly bigint: boolean;
+}
+
 interface DeferredOptions {
   /** Pins the latest committed state for reading. */
   readonly pin: () => Promise<ReadSnapshot>;
@@ -45,8 +50,8 @@ interface DeferredOptions {
  */
 export class DeferredTransaction implements ClientTransaction {
   readonly #options: DeferredOptions;
-  readonly #history: ReadHistory;
-  readonly #totalTimer: Timer;
+  readonly #readHistory: ReadHistory;
+  readonly #totalTimeoutTimer: Timer;
   readonly #settings: ConnectionSettings;
   /** Pragmas set before the first write, by name; they are repeated on the writer's connection. */
   readonly #pragmas = new Map<string, Statement>();
@@ -54,23 +59,24 @@ export class DeferredTransaction implements ClientTransaction {
   readonly #savepoints: string[] = [];
   #snapshot: ReadSnapshot | undefined;
   #writer: InteractiveTransaction | undefined;
+  /** Set when a repeated read had another result. All later writes fail with it. */
   #conflict: QuorateError | undefined;
-  #refusal: QuorateError | undefined;
-  #ended: QuorateError | undefined;
-  #tail: Promise<unknown> = Promise.resolve();
+  #acquireError: QuorateError | undefined;
+  #endReason: QuorateError | undefined;
+  #lastRequest: Promise<unknown> = Promise.resolve();
 
   constructor(options: DeferredOptions) {
     this.#options = options;
     const { runtime, totalTimeoutMs } = options;
-    this.#history = new ReadHistory(runtime.clock);
+    this.#readHistory = new ReadHistory(runtime.clock);
     this.#settings = new ConnectionSettings(() => {}, options.pragmas);
     const expire = () => this.#end(transactionTimeout('total', totalTimeoutMs));
-    this.#totalTimer = runtime.timers.after(totalTimeoutMs, expire);
+    this.#totalTimeoutTimer = runtime.timers.after(totalTimeoutMs, expire);
   }
 
-  /** Whether the error only means that the writer was unavailable; the transaction is unchanged then. */
+  /** Whether the transaction is still usable after this error, which is so if it only failed to acquire the writer. */
   survives(error: QuorateError): boolean {
-    return error === this.#refusal && this.#ended === undefined;
+    return error === this.#acquireError && this.#endReason === undefined;
   }
 
   run(statement: Statement, options: TransactOptions = {}): Promise<StatementResult> {
@@ -83,7 +89,7 @@ export class DeferredTransaction implements ClientTransaction {
   describe(sql: string): Promise<StatementDescription> {
     return this.#serialize(async () => {
       this.#requireOpen();
-      return await (this.#writer?.describe(sql) ?? this.#peek((snapshot) => snapshot.describe(sql)));
+      return await (this.#writer?.describe(sql) ?? this.#readMetadata((snapshot) => snapshot.describe(sql)));
     });
   }
 
@@ -95,7 +101,7 @@ export class DeferredTransaction implements ClientTransaction {
       try {
         return await this.#writer?.commit(key);
       } catch (error) {
-        this.#ended = leavesTransactionOpen(error) ? undefined : this.#ended;
+        this.#endReason = leavesTransactionOpen(error) ? undefined : this.#endReason;
         throw error;
       }
     });
@@ -110,24 +116,24 @@ export class DeferredTransaction implements ClientTransaction {
 
   /** Runs requests in order, even if the caller does not wait for the answers. */
   #serialize<T>(action: () => Promise<T>): Promise<T> {
-    const result = this.#tail.then(action);
-    this.#tail = result.catch(() => {});
+    const result = this.#lastRequest.then(action);
+    this.#lastRequest = result.catch(() => {});
     return result;
   }
 
   #requireOpen(): void {
-    if (this.#ended !== undefined) {
-      throw this.#ended;
+    if (this.#endReason !== undefined) {
+      throw this.#endReason;
     }
   }
 
   #end(reason = new QuorateError('TRANSACTION_CLOSED', 'the transaction has already ended')): void {
-    this.#ended ??= reason;
-    this.#totalTimer.cancel();
-    this.#release();
+    this.#endReason ??= reason;
+    this.#totalTimeoutTimer.cancel();
+    this.#releaseSnapshot();
   }
 
-  #release(): void {
+  #releaseSnapshot(): void {
     this.#snapshot?.release();
     this.#snapshot = undefined;
   }
@@ -137,16 +143,16 @@ export class DeferredTransaction implements ClientTransaction {
     if (kind === 'transaction-control') {
       return this.#runSavepoint(statement.sql);
     }
-    const setting = kind === 'pragma' ? settingOf(statement.sql) : undefined;
+    const setting = kind === 'pragma' ? transactionPragmaOf(statement.sql) : undefined;
     const bigint = options.bigint ?? false;
     if (setting !== undefined) {
-      return this.#runSetting(setting, bigint);
+      return this.#runPragma(setting, { bigint });
     }
     const { begin, isImmediate = false } = this.#options;
     const mayWrite = begin !== undefined;
     if (!isImmediate && (kind === 'read' || kind === 'pragma' || !mayWrite)) {
       try {
-        return await this.#read(statement, bigint);
+        return await this.#read(statement, { bigint });
       } catch (error) {
         if (!mayWrite || asQuorateError(error).code !== 'READ_ONLY_QUERY') {
           throw error;
@@ -157,16 +163,16 @@ export class DeferredTransaction implements ClientTransaction {
     return await writer.run(statement, options);
   }
 
-  async #read(statement: Statement, bigint: boolean): Promise<StatementResult> {
+  async #read(statement: Statement, { bigint }: ResultFormat): Promise<StatementResult> {
     this.#snapshot ??= await this.#options.pin();
-    return await this.#onSnapshot((snapshot) => {
+    return await this.#readSnapshot((snapshot) => {
       const query = () => snapshot.query(statement, { bigint });
-      return readsContent(statement.sql) ? this.#history.add(statement, bigint, query) : query();
+      return readsContent(statement.sql) ? this.#readHistory.add({ statement, bigint }, query) : query();
     });
   }
 
   /** Sets or answers a transaction pragma without a connection. */
-  #runSetting(setting: PragmaCall, bigint: boolean): StatementResult {
+  #runPragma(setting: PragmaCall, { bigint }: ResultFormat): StatementResult {
     // SQLite ignores foreign_keys inside a transaction.
     if (setting.argument !== null && setting.name !== 'foreign_keys') {
       this.#settings.set(setting, { inTransaction: false });
@@ -176,17 +182,17 @@ export class DeferredTransaction implements ClientTransaction {
     return bigint ? answer : { ...answer, rows: answer.rows.map((row) => row.map(Number)) };
   }
 
-  /** Reads metadata only, so it pins nothing: the next read may see a newer state. */
-  async #peek<Result>(action: (snapshot: ReadSnapshot) => Promise<Result>): Promise<Result> {
+  /** Reads metadata without keeping a snapshot pinned, so the next read may see a newer state. */
+  async #readMetadata<Result>(action: (snapshot: ReadSnapshot) => Promise<Result>): Promise<Result> {
     if (this.#snapshot !== undefined) {
-      return await this.#onSnapshot(action);
+      return await this.#readSnapshot(action);
     }
     const snapshot = await this.#options.pin();
     return await action(snapshot).finally(() => snapshot.release());
   }
 
   /** Reads the pinned snapshot; if it is lost, pins another one that shows the same data. */
-  async #onSnapshot<Result>(action: (snapshot: ReadSnapshot) => Promise<Result>): Promise<Result> {
+  async #readSnapshot<Result>(action: (snapshot: ReadSnapshot) => Promise<Result>): Promise<Result> {
     const snapshot = this.#snapshot;
     assertInvariant(snapshot !== undefined, 'a snapshot is pinned before it is read');
     try {
@@ -207,26 +213,26 @@ export class DeferredTransaction implements ClientTransaction {
     const next = await this.#options.pin();
     const run = (statement: Statement, { bigint = false }: TransactOptions = {}) => next.query(statement, { bigint });
     const isSame = await this.#validateReads({ position: next.position, run });
-    if (isSame && this.#ended === undefined) {
+    if (isSame && this.#endReason === undefined) {
       return next;
     }
     next.release();
-    throw this.#ended ?? reason;
+    throw this.#endReason ?? reason;
   }
 
   async #acquireWriter(): Promise<InteractiveTransaction> {
     try {
-      this.#writer = await this.#begin();
+      this.#writer = await this.#beginOnWriter();
     } catch (error) {
-      this.#refusal = asQuorateError(error);
-      throw this.#refusal;
+      this.#acquireError = asQuorateError(error);
+      throw this.#acquireError;
     }
-    this.#totalTimer.cancel();
-    this.#release();
+    this.#totalTimeoutTimer.cancel();
+    this.#releaseSnapshot();
     return this.#writer;
   }
 
-  async #begin(): Promise<InteractiveTransaction> {
+  async #beginOnWriter(): Promise<InteractiveTransaction> {
     if (this.#options.begin === undefined || this.#conflict !== undefined) {
       throw this.#conflict ?? new QuorateError('READ_ONLY_QUERY', 'the transaction is read-only');
     }
@@ -234,7 +240,7 @@ export class DeferredTransaction implements ClientTransaction {
     try {
       if (!(await this.#validateReads(writer))) {
         // Later writes must fail, too: without this one they would commit half of the transaction.
-        this.#conflict = conflict();
+        this.#conflict = readConflictError();
         throw this.#conflict;
       }
       this.#requireOpen();
@@ -254,7 +260,7 @@ export class DeferredTransaction implements ClientTransaction {
     const pinned = this.#snapshot?.position;
     const { txId, term } = target.position;
     const isLatest = pinned?.txId === txId && pinned.term === term;
-    return isLatest || this.#history.isEmpty || (await this.#history.isRepeatedBy(target));
+    return isLatest || this.#readHistory.isEmpty || (await this.#readHistory.hasSameResultsIn(target));
   }
 
   /** Runs SAVEPOINT, RELEASE or ROLLBACK TO before the first write, when only the names of the savepoints need to be tracked. */
@@ -274,13 +280,13 @@ export class DeferredTransaction implements ClientTransaction {
 }
 
 /** The transaction pragma in a statement, if it is one. */
-function settingOf(sql: string): PragmaCall | undefined {
+function transactionPragmaOf(sql: string): PragmaCall | undefined {
   const [first, second] = readStatements(sql);
   return second === undefined ? first?.setting : undefined;
 }
 
 /** The error for a failed validation of reads. Clients know SQLite's code for it: https://www.sqlite.org/rescode.html#busy_snapshot */
-function conflict(): QuorateError {
+function readConflictError(): QuorateError {
   return new QuorateError(
     'DATABASE_LOCKED',
     'database is locked: data that this transaction has read may have changed',
@@ -299,45 +305,47 @@ const maxReadMs = 1_000;
 const maxValues = 100_000;
 const maxStatementBytes = 1024 * 1024;
 
-interface Read {
+interface Read extends ResultFormat {
   readonly statement: Statement;
-  readonly bigint: boolean;
+}
+
+interface RecordedRead extends Read {
   readonly digest: string;
 }
 
 /** The reads of a transaction, kept as long as they can be repeated without delaying other writes. */
 class ReadHistory {
   readonly #clock: Clock;
-  readonly #reads: Read[] = [];
+  readonly #reads: RecordedRead[] = [];
   #statementBytes = 0;
   #readMs = 0;
-  #isComplete = true;
+  #canValidate = true;
 
   constructor(clock: Clock) {
     this.#clock = clock;
   }
 
   get isEmpty(): boolean {
-    return this.#isComplete && this.#reads.length === 0;
+    return this.#canValidate && this.#reads.length === 0;
   }
 
   /** Runs a read and stores a digest of its result. */
-  async add(statement: Statement, bigint: boolean, run: () => Promise<StatementResult>): Promise<StatementResult> {
+  async add({ statement, bigint }: Read, run: () => Promise<StatementResult>): Promise<StatementResult> {
     const startMs = this.#clock.monotonicMs();
     const result = await run().catch((error: unknown) => {
       // After READ_ONLY_QUERY or a lost snapshot, the statement runs again. Any other error may reveal data to the client, and has no
       // digest, so the reads can no longer be validated.
-      this.#isComplete &&= isSnapshotLost(error) || (isQuorateError(error) && error.code === 'READ_ONLY_QUERY');
+      this.#canValidate &&= isSnapshotLost(error) || (isQuorateError(error) && error.code === 'READ_ONLY_QUERY');
       throw error;
     });
     this.#readMs += this.#clock.monotonicMs() - startMs;
     this.#statementBytes += bytesOf(statement);
-    this.#isComplete &&=
+    this.#canValidate &&=
       this.#reads.length < maxReads &&
       this.#readMs <= maxReadMs &&
       this.#statementBytes <= maxStatementBytes &&
       result.rows.length * result.columns.length <= maxValues;
-    if (this.#isComplete) {
+    if (this.#canValidate) {
       this.#reads.push({ statement, bigint, digest: digestOf(result) });
     } else {
       this.#reads.length = 0;
@@ -346,8 +354,8 @@ class ReadHistory {
   }
 
   /** Whether all reads give the same results again. */
-  async isRepeatedBy(transaction: Pick<InteractiveTransaction, 'run'>): Promise<boolean> {
-    if (!this.#isComplete) {
+  async hasSameResultsIn(transaction: Pick<InteractiveTransaction, 'run'>): Promise<boolean> {
+    if (!this.#canValidate) {
       return false;
     }
     const repeated = this.#reads.map(async ({ statement, bigint, digest }) => {

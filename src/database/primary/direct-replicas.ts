@@ -1,6 +1,7 @@
 /**
  * The fast path of synchronous replication: a socket between the writer's thread and a replica, which spares a commit the detour through
- * the node's thread. The replica authenticates with a secret from its invitation (I3). If the socket fails, gRPC resends the records.
+ * the node's thread. Only an authenticated replica may acknowledge (I3), so it must send a secret from the invitation that it got over
+ * gRPC. If the socket fails, gRPC resends the records.
  */
 import { timingSafeEqual } from 'node:crypto';
 import net, { type AddressInfo, type Socket } from 'node:net';
@@ -60,7 +61,7 @@ function tlsOptions({ cert, key, ca }: DirectCertificate): tls.TlsOptions {
 const ackTimeoutMs = 500;
 
 /** How often connections are checked while records are sent, in milliseconds. */
-const checkMs = 50;
+const staleCheckIntervalMs = 50;
 
 /** Maximum number of connections and open ports. The node uses one at a time. */
 const maxLinks = 8;
@@ -101,8 +102,8 @@ export class DirectReplicas {
     this.#links.add(link);
     try {
       const port = await openPort(address, (channel) => link.accept(channel));
-      link.opened(port);
-      runtime.timers.after(offerTimeoutMs, () => link.expire());
+      link.setPort(port);
+      runtime.timers.after(offerTimeoutMs, () => link.expireOffer());
       return { port: port.port, secret };
     } catch (error) {
       link.end();
@@ -118,9 +119,9 @@ export class DirectReplicas {
     if (this.#links.size === 0 || durable.count !== 1 || applied.count > 0 || records.length > maxDirectBytes) {
       return false;
     }
-    this.#schedule.within(checkMs, () => this.#closeStaleLinks(), 'tidy');
+    this.#schedule.within(staleCheckIntervalMs, () => this.#closeStaleLinks(), 'tidy');
     const firstTxId = decodeRecord(records).txId;
-    const ready = [...this.#links].filter((link) => link.continuesWith(firstTxId));
+    const ready = [...this.#links].filter((link) => link.canSendWithoutGap(firstTxId));
     if (ready.length === 0) {
       return false;
     }
@@ -140,8 +141,8 @@ export class DirectReplicas {
         link.end();
       }
     }
-    if ([...this.#links].some(({ isWaiting }) => isWaiting)) {
-      this.#schedule.within(checkMs, () => this.#closeStaleLinks(), 'tidy');
+    if ([...this.#links].some(({ isAwaitingAck }) => isAwaitingAck)) {
+      this.#schedule.within(staleCheckIntervalMs, () => this.#closeStaleLinks(), 'tidy');
     }
   }
 
@@ -159,7 +160,7 @@ export class DirectReplicas {
     return [...this.#links].some(({ positions }) => positions.isOpen && positions.get('sent') >= txId);
   }
 
-  /** Ends all connections. What they were sent is sent again over gRPC. */
+  /** Ends all connections. Their unacknowledged records are sent again over gRPC. */
   close(): void {
     this.#schedule.cancel('tidy');
     for (const link of this.#links) {
@@ -169,7 +170,7 @@ export class DirectReplicas {
 }
 
 /** The end of the records that were sent. */
-interface SentEnd {
+interface SentPosition {
   readonly txId: number;
   readonly bytes: number;
   readonly commitTxId: number;
@@ -181,7 +182,7 @@ class DirectLink {
   readonly #secret: Uint8Array;
   readonly #options: DirectReplicasOptions;
   readonly #onEnd: () => void;
-  readonly #unauthenticated = new Set<FrameChannel>();
+  readonly #unauthenticatedChannels = new Set<FrameChannel>();
   #port: DirectPort | undefined;
   #channel: FrameChannel | undefined;
   /** When the oldest record without an acknowledgement was sent, by the monotonic clock. */
@@ -195,7 +196,7 @@ class DirectLink {
     this.#onEnd = onEnd;
   }
 
-  opened(port: DirectPort): void {
+  setPort(port: DirectPort): void {
     if (this.#hasEnded) {
       port.close();
       throw new QuorateError('CANCELLED', 'the database has changed its role');
@@ -204,12 +205,12 @@ class DirectLink {
   }
 
   accept(channel: FrameChannel): FrameListener {
-    this.#unauthenticated.add(channel);
+    this.#unauthenticatedChannels.add(channel);
     return {
       onFrame: (content) =>
         channel === this.#channel ? this.#acknowledge(content) : this.#authenticate(channel, content),
       onEnd: () => {
-        this.#unauthenticated.delete(channel);
+        this.#unauthenticatedChannels.delete(channel);
         if (channel === this.#channel) {
           this.end();
         }
@@ -225,7 +226,7 @@ class DirectLink {
       channel.end();
       return;
     }
-    this.#unauthenticated.delete(channel);
+    this.#unauthenticatedChannels.delete(channel);
     this.#channel = channel;
     this.#closePort();
     channel.send(this.#secret.subarray(proofBytes));
@@ -234,7 +235,7 @@ class DirectLink {
   #closePort(): void {
     this.#port?.close();
     this.#port = undefined;
-    for (const channel of this.#unauthenticated) {
+    for (const channel of this.#unauthenticatedChannels) {
       channel.end();
     }
   }
@@ -258,13 +259,13 @@ class DirectLink {
   }
 
   /** Whether a record can be sent without a gap: the one before it was sent on this connection, or acknowledged over gRPC. */
-  continuesWith(txId: number): boolean {
+  canSendWithoutGap(txId: number): boolean {
     const { positions } = this;
     return positions.isOpen && (positions.get('sent') === txId - 1 || positions.get('confirmed') >= txId - 1);
   }
 
-  /** The positions are stored first, because the replica may also acknowledge the records over gRPC. */
-  send(content: Uint8Array, { txId, bytes, commitTxId }: SentEnd): void {
+  /** Sends a frame with records. The positions are stored first, because the replica may also acknowledge the records over gRPC. */
+  send(content: Uint8Array, { txId, bytes, commitTxId }: SentPosition): void {
     this.positions.set('sentBytes', bytes);
     this.positions.set('sentCommit', commitTxId);
     this.positions.set('sent', txId);
@@ -273,7 +274,7 @@ class DirectLink {
   }
 
   /** Whether the replica has not acknowledged all that it was sent. */
-  get isWaiting(): boolean {
+  get isAwaitingAck(): boolean {
     return this.#waitingSinceMs !== undefined;
   }
 
@@ -284,7 +285,7 @@ class DirectLink {
   }
 
   /** Ends the offer if nobody has accepted it. */
-  expire(): void {
+  expireOffer(): void {
     if (this.#channel === undefined) {
       this.end();
     }
@@ -297,7 +298,7 @@ class DirectLink {
       this.#closePort();
       this.#channel?.end();
       this.#onEnd();
-      if (this.isWaiting) {
+      if (this.isAwaitingAck) {
         this.#options.onLinkLost();
       }
     }

@@ -27,33 +27,36 @@ interface InteractiveSessionOptions {
   readonly onEnd: (reason: QuorateError | undefined) => void;
 }
 
-/** One BEGIN … COMMIT over several requests. It has exclusive use of the writer. */
+/**
+ * One BEGIN … COMMIT that a client sends in several requests. It has exclusive use of the primary's writer, so all other writes wait, and
+ * it is rolled back when it exceeds its idle or total time limit.
+ */
 export class InteractiveSession {
   readonly id: number;
   readonly #options: InteractiveSessionOptions;
   readonly #totalTimer: Timer;
   #idleTimer: Timer | undefined;
   /** When the last statement ended. The idle timer checks this when it fires, which is cheaper than a new timer for each statement. */
-  #usedAtMs: number;
-  #ended = false;
+  #lastUsedAtMs: number;
+  #hasEnded = false;
 
   constructor(options: InteractiveSessionOptions) {
     this.id = options.id;
     this.#options = options;
     options.connection.begin(options.begin);
-    options.connection.beginClient(options.begin, true);
+    options.connection.beginClient({ pragmas: options.begin, mayUndoBatch: true });
     const { transactionTotalTimeoutMs: totalMs, transactionIdleTimeoutMs: idleMs } = options.limits;
     this.#totalTimer = options.timers.after(totalMs, () => this.abort(transactionTimeout('total', totalMs)));
-    this.#usedAtMs = options.clock.monotonicMs();
+    this.#lastUsedAtMs = options.clock.monotonicMs();
     this.#armIdleTimer(idleMs, idleMs);
   }
 
   #armIdleTimer(limitMs: number, delayMs: number): void {
     const { timers, clock } = this.#options;
     this.#idleTimer = timers.after(delayMs, () => {
-      const leftMs = this.#usedAtMs + limitMs - clock.monotonicMs();
-      if (leftMs > 0) {
-        this.#armIdleTimer(limitMs, leftMs);
+      const remainingMs = this.#lastUsedAtMs + limitMs - clock.monotonicMs();
+      if (remainingMs > 0) {
+        this.#armIdleTimer(limitMs, remainingMs);
       } else {
         this.abort(transactionTimeout('idle', limitMs));
       }
@@ -61,18 +64,18 @@ export class InteractiveSession {
   }
 
   /** Runs a statement. If it fails, its changes are undone and the transaction continues. */
-  run(statement: Statement, bigint: boolean): StatementResult {
+  run(statement: Statement, { bigint }: { readonly bigint: boolean }): StatementResult {
     const sinceMs = this.#options.clock.monotonicMs();
-    const result = this.#work((connection) => connection.run(statement, { bigint }));
-    result.elapsedMs = this.#usedAtMs - sinceMs;
+    const result = this.#useConnection((connection) => connection.run(statement, { bigint }));
+    result.elapsedMs = this.#lastUsedAtMs - sinceMs;
     return result;
   }
 
   describe(sql: string): StatementDescription {
-    return this.#work((connection) => connection.describe(sql));
+    return this.#useConnection((connection) => connection.describe(sql));
   }
 
-  #work<Result>(action: (connection: PrimaryConnection) => Result): Result {
+  #useConnection<Result>(action: (connection: PrimaryConnection) => Result): Result {
     const { connection, clock } = this.#options;
     try {
       return action(connection);
@@ -84,14 +87,14 @@ export class InteractiveSession {
       }
       throw error;
     } finally {
-      this.#usedAtMs = clock.monotonicMs();
+      this.#lastUsedAtMs = clock.monotonicMs();
     }
   }
 
   commit(reply: Pick<PendingTransaction, 'succeed' | 'fail' | 'acks' | 'key' | 'trace'>): void {
     const { connection, pipeline } = this.#options;
     try {
-      const keyed = this.#keyed(reply.key);
+      const keyed = this.#requireUnusedKey(reply.key);
       this.#checkDeferredForeignKeys();
       const captured = connection.endClient(keyed);
       pipeline.checkReplicas(captured, reply.acks);
@@ -116,13 +119,16 @@ export class InteractiveSession {
       }
     } catch (thrown) {
       const error = asQuorateError(thrown);
-      this.#usedAtMs = clock.monotonicMs();
+      this.#lastUsedAtMs = clock.monotonicMs();
       throw error.code === 'CONSTRAINT_VIOLATION' && connection.inTransaction ? withOpenTransaction(error) : error;
     }
   }
 
-  /** @throws QuorateError TRANSACTION_CLOSED when another transaction has used the key */
-  #keyed(key: string | undefined): KeyedTransaction | undefined {
+  /**
+   * What is logged with an idempotency key. Transaction 0 stands for one that a multi-primary member has forwarded to its hub.
+   * @throws QuorateError TRANSACTION_CLOSED when another transaction has used the key; COMMIT_IN_DOUBT when the hub may have
+   */
+  #requireUnusedKey(key: string | undefined): KeyedTransaction | undefined {
     if (key === undefined) {
       return undefined;
     }
@@ -143,7 +149,7 @@ export class InteractiveSession {
   /** Rolls back; later requests of this transaction fail with `reason`. */
   abort(reason: QuorateError | undefined): void {
     const { connection } = this.#options;
-    if (this.#ended) {
+    if (this.#hasEnded) {
       return;
     }
     try {
@@ -154,7 +160,7 @@ export class InteractiveSession {
   }
 
   #finish(reason: QuorateError | undefined): void {
-    this.#ended = true;
+    this.#hasEnded = true;
     this.#idleTimer?.cancel();
     this.#totalTimer.cancel();
     this.#options.onEnd(reason);

@@ -3,30 +3,33 @@ import type { Clock } from '../../runtime/interface.ts';
 import type { TransactOptions } from '../types.ts';
 import { lockTimedOut } from './write-errors.ts';
 
-/** The `lockTimeoutMs` of a write that needs several attempts. All of them share it, so that none begins after the caller has stopped waiting. */
+/**
+ * The lock timeout of a write that may need several attempts, for example during a failover. All attempts share one deadline, so that none
+ * begins after the caller has stopped waiting.
+ */
 export class LockDeadline {
   readonly #clock: Clock;
   readonly timeoutMs: number | undefined;
-  readonly #untilMs: number;
+  readonly #deadlineMs: number;
 
   /** @param timeoutMs undefined: there is no deadline */
   constructor(clock: Clock, timeoutMs: number | undefined) {
     this.#clock = clock;
     this.timeoutMs = timeoutMs;
-    this.#untilMs = timeoutMs === undefined ? Number.POSITIVE_INFINITY : clock.monotonicMs() + timeoutMs;
+    this.#deadlineMs = timeoutMs === undefined ? Number.POSITIVE_INFINITY : clock.monotonicMs() + timeoutMs;
   }
 
-  /** In whole milliseconds; infinite without a deadline. */
+  /** The time until the deadline, in whole milliseconds; infinite without a deadline. */
   get leftMs(): number {
-    return Math.max(0, Math.ceil(this.#untilMs - this.#clock.monotonicMs()));
+    return Math.max(0, Math.ceil(this.#deadlineMs - this.#clock.monotonicMs()));
   }
 
-  /** The options for the next attempt. */
+  /** The options for the next attempt, with the remaining time as its lock timeout. */
   limit<Options extends Pick<TransactOptions, 'lockTimeoutMs'>>(options: Options): Options {
     return this.timeoutMs === undefined ? options : { ...options, lockTimeoutMs: this.leftMs };
   }
 
-  /** The error for a write that has not begun, after its last attempt. */
+  /** The error for a write whose last attempt has failed: DATABASE_LOCKED if the failure was transient and the time is up. */
   explain({ error, isTransient }: Pick<FailedAttempt, 'error' | 'isTransient'>): QuorateError {
     const { timeoutMs } = this;
     return timeoutMs !== undefined && isTransient && this.leftMs === 0 ? lockTimedOut(timeoutMs, error) : error;

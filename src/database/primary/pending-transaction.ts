@@ -1,3 +1,7 @@
+/**
+ * One client transaction on its way through a primary, and how it runs inside a commit batch: the transactions that share one SQLite commit
+ * and one fsync of the log. Running it captures the changed rows, from which its log record is made.
+ */
 import { asQuorateError, QuorateError } from '../../errors/interface.ts';
 import type { LogRecord } from '../../log/interface.ts';
 import type { Clock } from '../../runtime/interface.ts';
@@ -22,15 +26,19 @@ import type { AckRule } from './acks.ts';
 /** A client's transaction that waits for its commit batch. Exactly one of `succeed` and `fail` is called, once. */
 export interface PendingTransaction {
   readonly statements: readonly Statement[];
-  /** Makes the changes instead of `statements`, as one client transaction. `next` describes the record that it will write. */
+  /** Makes the changes instead of `statements`, as one client transaction. `nextRecord` describes the record that it will write. */
   readonly run?:
-    | ((connection: PrimaryConnection, next: Omit<KeyedTransaction, 'key'>, isFirst: boolean) => CapturedTransaction)
+    | ((
+        connection: PrimaryConnection,
+        nextRecord: Omit<KeyedTransaction, 'key'>,
+        options: Pick<RunOptions, 'isFirst'>,
+      ) => CapturedTransaction)
     | undefined;
   readonly bigint: boolean;
   /** False: foreign keys are not enforced, and their actions do not run. */
   readonly foreignKeys: boolean;
   readonly pragmas?: TransactionPragmas | undefined;
-  /** Functions of its client. Default: none. */
+  /** SQL functions that its client has defined. Default: none. */
   readonly functions?: readonly ProgramFunction[] | undefined;
   /** Deadline by the monotonic clock: if the transaction has not begun by then, it is withdrawn. Default: none. */
   readonly lockDeadlineMs?: number | undefined;
@@ -48,13 +56,13 @@ export interface PendingTransaction {
   readonly sinceMs?: number | undefined;
   /** Only for traced transactions. */
   readonly trace?: WriteTrace | undefined;
-  /** `acks`: replicas that had it on disk when it was answered. `parts`: only for traced transactions. */
+  /** `acks`: replicas that had it on disk when it was answered. `steps`: only for traced transactions. */
   succeed(
     term: number,
     txId: number,
     results: readonly CompactResult[],
     acks: number,
-    parts?: readonly WritePart[],
+    steps?: readonly WritePart[],
   ): void;
   fail(error: QuorateError): void;
 }
@@ -69,41 +77,42 @@ interface RunOptions {
   /** Whether it is the first transaction of its batch. */
   readonly isFirst: boolean;
   /** The replicas of other versions, which may be unable to decode newer record formats. */
-  readonly readers: readonly ReplicaCapabilities[];
+  readonly earlierVersionReplicas: readonly ReplicaCapabilities[];
 }
 
 /**
  * Runs one client transaction inside the open batch. When it throws, its changes are undone; a statement may also have rolled back the
- * whole batch. `next` describes the record that it will write, if any.
+ * whole batch. `nextRecord` describes the record that it will write, if any.
  */
 export function runTransaction(
   connection: PrimaryConnection,
   pending: PendingTransaction,
-  next: Omit<KeyedTransaction, 'key'>,
-  { clock, isFirst, readers }: RunOptions,
+  nextRecord: Omit<KeyedTransaction, 'key'>,
+  { clock, isFirst, earlierVersionReplicas }: RunOptions,
 ): TransactionRun {
   const { key } = pending;
-  const earlier = key === undefined ? undefined : connection.findKey(key, next.timeMs);
+  const earlier = key === undefined ? undefined : connection.findKey(key, nextRecord.timeMs);
   if (earlier !== undefined) {
     return { repeats: earlier };
   }
   try {
     if (pending.run !== undefined) {
-      return { results: [], captured: pending.run(connection, next, isFirst) };
+      return { results: [], captured: pending.run(connection, nextRecord, { isFirst }) };
     }
     refuseLoneSavepoint(pending.statements);
-    connection.beginClient(pending.pragmas, isFirst);
+    connection.beginClient({ pragmas: pending.pragmas, mayUndoBatch: isFirst });
     const results: CompactResult[] = [];
     let sinceMs = clock.monotonicMs();
     for (const statement of pending.statements) {
-      const result = runNumbered(connection, statement, pending.bigint, results.length);
+      const result = runStatement(connection, statement, { bigint: pending.bigint, index: results.length });
       const nowMs = clock.monotonicMs();
       result.elapsedMs = nowMs - sinceMs;
       sinceMs = nowMs;
       results.push(compactResult(result));
     }
-    const outcome = pending.keepsResults === true ? encodeResults(results.map(expandResult), readers) : undefined;
-    return { results, captured: connection.endClient(key === undefined ? undefined : { key, ...next, outcome }) };
+    const outcome =
+      pending.keepsResults === true ? encodeResults(results.map(expandResult), earlierVersionReplicas) : undefined;
+    return { results, captured: connection.endClient(key === undefined ? undefined : { key, ...nextRecord, outcome }) };
   } catch (error) {
     connection.abortClient(error);
     throw error;
@@ -116,17 +125,16 @@ export function resultsOf(record: Pick<LogRecord, 'operations'> | undefined): re
   return outcome === undefined ? [] : decodeResults(outcome).map(compactResult);
 }
 
-/** Adds the number of the statement to its error. */
-function runNumbered(
+/** Runs a statement, and adds its index in the transaction to its error. */
+function runStatement(
   connection: PrimaryConnection,
-  request: Statement,
-  bigint: boolean,
-  statement: number,
+  statement: Statement,
+  { bigint, index }: { readonly bigint: boolean; readonly index: number },
 ): StatementResult {
   try {
-    return connection.run(request, { bigint });
+    return connection.run(statement, { bigint });
   } catch (thrown) {
     const { code, message, hint, details } = asQuorateError(thrown);
-    throw new QuorateError(code, message, { hint, details: { ...details, statement }, cause: thrown });
+    throw new QuorateError(code, message, { hint, details: { ...details, statement: index }, cause: thrown });
   }
 }

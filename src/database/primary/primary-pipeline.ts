@@ -6,17 +6,18 @@
  * replica would ever get them (I4). It also costs one fsync for each transaction.
  *
  * Instead, SQLite commits last, and waiting transactions share the work as one batch:
- * 1. Execute: all of them run in one SQLite transaction. A failed one is rolled back to its savepoint (I8). If it rolls back the whole
- *    SQLite transaction, the others run again. The first has no savepoint: if it fails, the batch starts again without it.
+ * 1. Execute: all of them run in one SQLite transaction. A failed one is rolled back to its savepoint and leaves no trace (I8). If it rolls
+ *    back the whole SQLite transaction, the others run again. The first has no savepoint: if it fails, the batch starts again without it.
  * 2. Log: the new position is written into the open SQLite transaction, and all records are appended with one write and one fsync. If
  *    clients need acknowledgements, the records are sent before that fsync, so that the replicas sync at the same time.
- * 3. Await acknowledgements: the SQLite transaction stays open, and no other batch starts, until enough replicas have the records on disk
- *    (I1). The lease is checked before logging, before the commit and before each answer, which fences a former primary.
+ * 3. Await acknowledgements: the SQLite transaction stays open, and no other batch starts, until enough replicas have the records on disk,
+ *    so that an acknowledged write survives a failover (I1). The lease is checked before logging, before the commit and before each answer,
+ *    which fences a former primary.
  * 4. Commit in SQLite, publish the position, and answer the clients. Those at the level `applied` wait longer, but block nobody.
  *
- * After a crash, SQLite can therefore be behind the log but never ahead, and opening replays the missing records (I10). The price is that
- * this primary cannot take back a batch once it is logged. Its clients then get COMMIT_IN_DOUBT after a timeout, the end of the lease or a
- * failed fsync, and the batch may still commit later.
+ * After a crash, SQLite can therefore be behind the log but never ahead, and opening replays the missing records, so no acknowledged write
+ * is lost (I10). The price is that this primary cannot take back a batch once it is logged. Its clients then get COMMIT_IN_DOUBT after a
+ * timeout, the end of the lease or a failed fsync, and the batch may still commit later.
  */
 import { asQuorateError, assertInvariant, FatalError, QuorateError, rethrowIfFatal } from '../../errors/interface.ts';
 import { decodeRecords, type LogRecord, RecordEncoder, type TransactionLog } from '../../log/interface.ts';
@@ -57,11 +58,11 @@ export interface PrimaryPipelineOptions {
 interface CommitBatch {
   readonly executed: readonly ExecutedTransaction[];
   /** Whether the batch has written records. If not, it has changed nothing. */
-  readonly logged: boolean;
+  readonly hasRecords: boolean;
   /** The end of the log after this batch. */
   readonly txId: number;
   /** Number of replicas that must have the batch on disk before it commits. */
-  readonly durable: number;
+  readonly requiredAcks: number;
   readonly sinceMs: number;
 }
 
@@ -86,13 +87,13 @@ export class PrimaryPipeline {
   /** Committed transactions whose answer waits until replicas have applied them or the lease is renewed, oldest first. */
   #awaitingApply: AwaitingApply[] = [];
   /** Traced transactions of the current batch. */
-  #traced: { readonly txId: number; readonly trace: WriteTrace }[] = [];
+  #tracedTransactions: { readonly txId: number; readonly trace: WriteTrace }[] = [];
   /** The end of the log has not been acknowledged since this role started: reads do not see it, and writes wait. */
   #tailAwaitsAcks = false;
   #failure: QuorateError | undefined;
   #isFatal = false;
-  #nextReopenMs = 0;
-  #retry: Timer | undefined;
+  #nextReopenAtMs = 0;
+  #reopenTimer: Timer | undefined;
 
   /** Opens SQLite at the end of the log. If that end is not yet committed, waits for acknowledgements first. */
   constructor({ services, log, term, acks, lease }: PrimaryPipelineOptions) {
@@ -148,10 +149,13 @@ export class PrimaryPipeline {
   /** Commits a transaction that ran in its own SQLite transaction, outside any batch. */
   commitAlone(captured: CapturedTransaction, pending: ExecutedTransaction['pending']): void {
     this.#beginBatch();
-    this.#persist([{ pending, results: [], txId: this.#encode(captured, pending.trace) }]);
+    this.#persist([{ pending, results: [], txId: this.#encodeRecord(captured, pending.trace) }]);
   }
 
-  /** Writes a record that contains only a marker. If a verification waits for it, nothing else commits until that is done. */
+  /**
+   * Writes a record that contains only a marker, at which copies are compared. If a verification waits for it, nothing else commits until
+   * that is done.
+   */
   commitMarker(marker: Uint8Array, call: Call): void {
     const { markers } = this.#services;
     const connection = this.#openConnection;
@@ -185,13 +189,14 @@ export class PrimaryPipeline {
     const { limits } = start;
     const ran: PendingTransaction[] = [];
     const executed: ExecutedTransaction[] = [];
+    // The limits `maxGroup…` bound one batch (group commit).
     const endMs = clock.monotonicMs() + limits.maxGroupMs;
     this.#beginBatch();
     connection.begin(options);
-    let full = false;
-    for (let pending = next(); pending !== undefined; pending = full ? undefined : next()) {
+    let isFull = false;
+    for (let pending = next(); pending !== undefined; pending = isFull ? undefined : next()) {
       try {
-        executed.push(this.#run(pending, ran.length === 0));
+        executed.push(this.#executeTransaction(pending, { isFirst: ran.length === 0 }));
         ran.push(pending);
       } catch (error) {
         pending.fail(asQuorateError(error));
@@ -199,7 +204,7 @@ export class PrimaryPipeline {
           return { executed: [], rolledBack: ran };
         }
       }
-      full =
+      isFull =
         ran.length >= limits.maxGroupTransactions ||
         clock.monotonicMs() > endMs ||
         this.#encoder.bytes.length >= limits.maxGroupBytes;
@@ -211,29 +216,33 @@ export class PrimaryPipeline {
   #beginBatch(): void {
     assertInvariant(this.#awaitingAcks === undefined, 'I2: no batch begins while another one waits for its commit');
     this.#encoder.reset(this.#log.tip);
-    this.#traced = [];
+    this.#tracedTransactions = [];
   }
 
-  /** Describes the record that would follow `txId`. */
+  /** The id, term and time of the record that would follow `txId`. */
   recordAfter(txId = this.#log.tip.txId): Omit<KeyedTransaction, 'key'> {
     return { txId: txId + 1, term: this.#term, timeMs: Math.floor(this.#services.runtime.clock.nowMs()) };
   }
 
-  #run(pending: PendingTransaction, isFirst: boolean): ExecutedTransaction {
+  #executeTransaction(pending: PendingTransaction, { isFirst }: { readonly isFirst: boolean }): ExecutedTransaction {
     const { trace } = pending;
     trace?.done('queue');
     this.#services.positions.set('request', pending.request ?? 0);
     const connection = this.#openConnection;
     const { clock } = this.#services.runtime;
-    const readers = this.#services.earlierReplicas();
-    const run = runTransaction(connection, pending, this.recordAfter(this.#lastTxId()), { clock, isFirst, readers });
+    const earlierVersionReplicas = this.#services.earlierReplicas();
+    const run = runTransaction(connection, pending, this.recordAfter(this.#lastTxId()), {
+      clock,
+      isFirst,
+      earlierVersionReplicas,
+    });
     trace?.done('execute');
     if ('repeats' in run) {
       const { txId, term } = run.repeats;
       return { pending, results: pending.keepsResults === true ? this.#loggedResults(txId) : [], txId, term };
     }
     try {
-      return { pending, results: run.results, txId: this.#encode(run.captured, trace) };
+      return { pending, results: run.results, txId: this.#encodeRecord(run.captured, trace) };
     } catch (error) {
       // The changes of this transaction must not commit without a record, so roll back the batch; the others run again.
       connection.rollback();
@@ -248,7 +257,7 @@ export class PrimaryPipeline {
   }
 
   /** Adds the record of a transaction, if it needs one, and returns the transaction id for the client. */
-  #encode(captured: CapturedTransaction, trace: WriteTrace | undefined): number {
+  #encodeRecord(captured: CapturedTransaction, trace: WriteTrace | undefined): number {
     const { hybridClock, start } = this.#services;
     const last = this.#lastTxId();
     if (captured.operations.length === 0) {
@@ -266,14 +275,14 @@ export class PrimaryPipeline {
       operations,
     });
     if (trace !== undefined) {
-      this.#traced.push({ txId: last + 1, trace });
+      this.#tracedTransactions.push({ txId: last + 1, trace });
     }
     return last + 1;
   }
 
   /** Ends a trace step for the whole batch. */
   #endTraceStep(step: WriteStep): void {
-    for (const { trace } of this.#traced) {
+    for (const { trace } of this.#tracedTransactions) {
       trace.done(step);
     }
   }
@@ -288,17 +297,17 @@ export class PrimaryPipeline {
       this.#openConnection.rollback();
       return failAll(executed, leaseLost());
     }
-    const logged = this.#encoder.count > 0;
-    const durable = logged ? Math.max(0, ...executed.map(({ pending }) => pending.acks.durable)) : 0;
-    if (logged && !(this.#append(executed, durable) && this.#makeDurable(executed))) {
+    const hasRecords = this.#encoder.count > 0;
+    const requiredAcks = hasRecords ? Math.max(0, ...executed.map(({ pending }) => pending.acks.durable)) : 0;
+    if (hasRecords && !(this.#append(executed, requiredAcks) && this.#makeDurable(executed))) {
       return;
     }
     const sinceMs = this.#services.runtime.clock.monotonicMs();
-    this.#awaitingAcks = { executed, logged, txId: this.#log.tip.txId, durable, sinceMs };
+    this.#awaitingAcks = { executed, hasRecords, txId: this.#log.tip.txId, requiredAcks, sinceMs };
     this.acknowledged();
   }
 
-  #append(executed: readonly ExecutedTransaction[], durable: number): boolean {
+  #append(executed: readonly ExecutedTransaction[], requiredAcks: number): boolean {
     const { positions, outbox } = this.#services;
     const log = this.#log;
     assertInvariant(positions.isWriterBusy, 'I5: a primary appends to its log only under the writer lock');
@@ -314,8 +323,9 @@ export class PrimaryPipeline {
     }
     const { txId } = log.tip;
     positions.set('tip', txId);
-    const ackTarget = durable > 0 ? { durable: { count: durable, txId }, applied: this.#appliedGoal } : undefined;
-    const traced = this.#traced.map(({ txId: id, trace }): RecordTrace => [id, trace.traceparent]);
+    const ackTarget =
+      requiredAcks > 0 ? { durable: { count: requiredAcks, txId }, applied: this.#appliedGoal } : undefined;
+    const traced = this.#tracedTransactions.map(({ txId: id, trace }): RecordTrace => [id, trace.traceparent]);
     outbox.appended(this.#encoder.bytes, ackTarget, traced);
     // Do not keep a large record in memory until the next write.
     this.#encoder.reset(log.tip);
@@ -333,11 +343,12 @@ export class PrimaryPipeline {
     } catch (error) {
       this.#openConnection.rollback();
       failAll(executed, inDoubt(tip, error));
-      this.#fail(error, { isFatal: true });
+      this.#enterFailedState(error, { isFatal: true });
       return false;
     }
     positions.set('durable', tip.txId);
     positions.timings.observeMs('fsync', sinceMs, runtime.clock.monotonicMs());
+    // `groupSize` is the metric for the size of a commit batch.
     positions.timings.observe('groupSize', executed.length);
     this.#endTraceStep('fsync');
     return true;
@@ -348,34 +359,34 @@ export class PrimaryPipeline {
     if (this.#tailAwaitsAcks && this.#isTailCommitted) {
       this.#tailAwaitsAcks = false;
       this.#acks.released();
-      this.#openTail();
+      this.#replayTail();
     }
     const batch = this.#awaitingAcks;
     if (batch !== undefined) {
-      if (batch.logged && !this.#lease.isValid) {
+      if (batch.hasRecords && !this.#lease.isValid) {
         return this.#awaitRenewal(batch);
       }
-      if (!this.#acks.isDurable(batch.txId, batch.durable)) {
+      if (!this.#acks.isDurable(batch.txId, batch.requiredAcks)) {
         return this.#acks.waiting();
       }
       this.#assertCommittable(batch);
       this.#awaitingAcks = undefined;
       this.#acks.released();
-      this.#timeAckWait(batch);
+      this.#recordAckWaitTime(batch);
       if (this.#commit(batch.executed)) {
-        this.#answerCommitted(batch.executed, batch.logged);
+        this.#answerCommitted(batch);
       }
     }
     this.#answerApplied();
   }
 
-  #assertCommittable({ txId, logged }: CommitBatch): void {
+  #assertCommittable({ txId, hasRecords }: CommitBatch): void {
     const { positions } = this.#services;
     const { tip, durable } = this.#log;
     assertInvariant(positions.isWriterBusy, 'I2: a primary commits only under the writer lock');
     assertInvariant(txId === tip.txId, 'I4: the batch that commits is the end of the log');
-    assertInvariant(!logged || durable.txId === txId, 'I1: a batch is durable before it commits');
-    assertInvariant(!logged || tip.term === this.#term, 'I5: a primary logs only records of its own term');
+    assertInvariant(!hasRecords || durable.txId === txId, 'I1: a batch is durable before it commits');
+    assertInvariant(!hasRecords || tip.term === this.#term, 'I5: a primary logs only records of its own term');
     assertInvariant(positions.get('commit') <= txId, 'I1: the commit position of a primary never goes back');
   }
 
@@ -391,8 +402,8 @@ export class PrimaryPipeline {
     this.#acks.waiting();
   }
 
-  #timeAckWait({ durable, sinceMs }: CommitBatch): void {
-    if (durable > 0) {
+  #recordAckWaitTime({ requiredAcks, sinceMs }: CommitBatch): void {
+    if (requiredAcks > 0) {
       const { positions, runtime } = this.#services;
       positions.timings.observeMs('ackWait', sinceMs, runtime.clock.monotonicMs());
       this.#endTraceStep('acks');
@@ -415,23 +426,20 @@ export class PrimaryPipeline {
     positions.set('term', this.#term);
     positions.set('commit', tip.txId);
     positions.publishApplied(tip, this.#openConnection);
-    countKeys(executed, positions);
+    countIdempotencyKeys(executed, positions);
     this.#endTraceStep('commit');
     return true;
   }
 
-  /**
-   * Answers the clients of committed transactions, at once, or when enough replicas have applied them and an expired lease is renewed.
-   * @param logged whether they were logged now, and not by an earlier transaction with the same key
-   */
-  #answerCommitted(executed: readonly ExecutedTransaction[], logged: boolean): void {
+  /** Answers the clients of a committed batch, at once, or when enough replicas have applied it and an expired lease is renewed. */
+  #answerCommitted({ executed, hasRecords }: CommitBatch): void {
     const sinceMs = this.#services.runtime.clock.monotonicMs();
-    const awaitsRenewal = logged && this.#lease.graceLeftMs > 0;
+    const awaitsRenewal = hasRecords && this.#lease.graceLeftMs > 0;
     for (const transaction of executed) {
       if (awaitsRenewal || transaction.pending.acks.applied > 0) {
         this.#awaitingApply.push({ transaction, sinceMs });
       } else {
-        this.#answer(transaction, sinceMs, logged);
+        this.#answer(transaction, sinceMs, { hasRecords });
       }
     }
   }
@@ -444,41 +452,41 @@ export class PrimaryPipeline {
       }
       this.#awaitingApply.shift();
       transaction.pending.trace?.done('applied');
-      this.#answer(transaction, this.#services.runtime.clock.monotonicMs(), true);
+      this.#answer(transaction, this.#services.runtime.clock.monotonicMs(), { hasRecords: true });
     }
   }
 
-  /** Checks the lease again, because the process may have been suspended since the commit. */
-  #answer(transaction: ExecutedTransaction, nowMs: number, logged: boolean): void {
+  /** Answers one client. It checks the lease again, because the process may have been suspended since the commit. */
+  #answer(transaction: ExecutedTransaction, nowMs: number, { hasRecords }: { readonly hasRecords: boolean }): void {
     const { pending, results, txId, term = this.#term } = transaction;
     // The id of a repeated transaction comes from the table of keys, and need not belong to this log.
     const isRepeated = transaction.term !== undefined;
     const commitTxId = this.#services.positions.get('commit');
     assertInvariant(isRepeated || txId <= commitTxId, 'I1: a transaction is committed before its client is answered');
     if (!this.#lease.isValid) {
-      return pending.fail(logged ? leaseEnded({ txId, term }) : leaseLost());
+      return pending.fail(hasRecords ? leaseEnded({ txId, term }) : leaseLost());
     }
     if (pending.sinceMs !== undefined) {
       this.#services.positions.timings.observeMs('write', pending.sinceMs, nowMs);
     }
-    const holders = this.#acks.holders(txId);
+    const durableReplicaCount = this.#acks.holders(txId);
     if (pending.trace === undefined) {
-      pending.succeed(term, txId, results, holders);
+      pending.succeed(term, txId, results, durableReplicaCount);
     } else {
-      pending.succeed(term, txId, results, holders, pending.trace.parts);
+      pending.succeed(term, txId, results, durableReplicaCount, pending.trace.parts);
     }
   }
 
-  /** Lowers the requirements of waiting transactions to this rule after the settings have changed. */
+  /** Lowers the number of acknowledgements that waiting transactions need to this rule, after the settings have changed. */
   relax(rule: AckRule): void {
     const relaxed = (transaction: ExecutedTransaction): ExecutedTransaction => {
       const { pending } = transaction;
       return { ...transaction, pending: { ...pending, acks: lowerOf(pending.acks, rule) } };
     };
     if (this.#awaitingAcks !== undefined) {
-      const { executed, durable } = this.#awaitingAcks;
-      const lower = Math.min(durable, rule.durable);
-      this.#awaitingAcks = { ...this.#awaitingAcks, executed: executed.map(relaxed), durable: lower };
+      const { executed, requiredAcks } = this.#awaitingAcks;
+      const lower = Math.min(requiredAcks, rule.durable);
+      this.#awaitingAcks = { ...this.#awaitingAcks, executed: executed.map(relaxed), requiredAcks: lower };
     }
     this.#awaitingApply = this.#awaitingApply.map(({ transaction, sinceMs }) => ({
       transaction: relaxed(transaction),
@@ -510,7 +518,7 @@ export class PrimaryPipeline {
       return { durable: { count: this.#acks.rule(undefined).durable, txId: this.#log.tip.txId }, applied: noGoal };
     }
     const batch = this.#awaitingAcks;
-    const durable = batch === undefined ? noGoal : { count: batch.durable, txId: batch.txId };
+    const durable = batch === undefined ? noGoal : { count: batch.requiredAcks, txId: batch.txId };
     return { durable, applied: this.#appliedGoal };
   }
 
@@ -554,14 +562,16 @@ export class PrimaryPipeline {
       onShortfall: ({ message }: QuorateError) =>
         runtime.logger.error({ database: start.name, error: message }, 'the audit has refused a transaction'),
     };
-    const connection = openAtLogEnd(file(), log, options, isTailCommitted);
+    const connection = openAtLogEnd(file(), log, options, { isTailCommitted });
     if ('appliedTxId' in connection) {
-      return this.#awaitTail(connection);
+      return this.#awaitTailAcks(connection);
     }
     const { multi } = connection;
+    // `multi` is the role of the database in multi-primary replication, or as a publication or collection; `alone` means that it has none.
     positions.set('alone', Number(multi === undefined));
     positions.set('partialPrimary', Number(isPartial(multi)));
     if (multi?.kind === 'member') {
+      // A multi-primary member logs whole rows for the tables that have a conflict rule.
       connection.logFullRows(tablesWithRules(connection.merging));
     }
     connection.disableAutoCheckpoints();
@@ -573,13 +583,13 @@ export class PrimaryPipeline {
 
   /**
    * Records that SQLite lacks may be unacknowledged: the node stopped while they waited, or they are from an earlier term. Reads
-   * must not see them before enough replicas have them (invariants I1, I2).
+   * must not see them before enough replicas have them, because a failover could still lose them (I1, I2).
    */
   get #isTailCommitted(): boolean {
     return this.#lease.isValid && this.#acks.isDurable(this.#log.tip.txId, this.#acks.rule(undefined).durable);
   }
 
-  #awaitTail({ appliedTxId, termStarts }: ShownHistory): void {
+  #awaitTailAcks({ appliedTxId, termStarts }: ShownHistory): void {
     const { positions } = this.#services;
     this.#tailAwaitsAcks = true;
     positions.set('term', this.#term);
@@ -590,11 +600,11 @@ export class PrimaryPipeline {
   }
 
   /** Replays the end of the log, now that it is committed. No client waits for this, so an error is only reported in the status. */
-  #openTail(): void {
+  #replayTail(): void {
     try {
       this.#open({ isTailCommitted: true });
     } catch (error) {
-      this.#fail(error, { isFatal: false });
+      this.#enterFailedState(error, { isFatal: false });
     }
   }
 
@@ -610,22 +620,22 @@ export class PrimaryPipeline {
       this.close();
       this.#open({ isTailCommitted: true });
     } catch (error) {
-      this.#fail(error, { isFatal: false });
+      this.#enterFailedState(error, { isFatal: false });
       throw error;
     }
   }
 
-  #fail(cause: unknown, { isFatal }: { readonly isFatal: boolean }): void {
+  #enterFailedState(cause: unknown, { isFatal }: { readonly isFatal: boolean }): void {
     const { runtime, onFailure, wake } = this.#services;
     this.#failure = asQuorateError(cause);
     this.#isFatal = isFatal;
-    this.#nextReopenMs = runtime.clock.monotonicMs() + reopenIntervalMs;
+    this.#nextReopenAtMs = runtime.clock.monotonicMs() + reopenIntervalMs;
     onFailure(this.#failure);
     if (!isFatal) {
       // Clients that know the database is down send no writes that would trigger a retry.
-      this.#retry?.cancel();
-      this.#retry = runtime.timers.after(reopenIntervalMs, () => {
-        this.#nextReopenMs = 0;
+      this.#reopenTimer?.cancel();
+      this.#reopenTimer = runtime.timers.after(reopenIntervalMs, () => {
+        this.#nextReopenAtMs = 0;
         wake();
       });
     }
@@ -646,13 +656,13 @@ export class PrimaryPipeline {
   ensureOpen(): PrimaryConnection {
     const { runtime, onFailure } = this.#services;
     if (this.#failure !== undefined) {
-      if (this.#isFatal || runtime.clock.monotonicMs() < this.#nextReopenMs) {
+      if (this.#isFatal || runtime.clock.monotonicMs() < this.#nextReopenAtMs) {
         throw this.#failure;
       }
       try {
         this.#open({ isTailCommitted: this.#isTailCommitted });
       } catch (error) {
-        this.#fail(error, { isFatal: false });
+        this.#enterFailedState(error, { isFatal: false });
         throw error;
       }
       this.#failure = undefined;
@@ -692,7 +702,7 @@ export class PrimaryPipeline {
   }
 
   close(): void {
-    this.#retry?.cancel();
+    this.#reopenTimer?.cancel();
     this.#services.positions.set('alone', 0);
     this.#connection?.close();
     this.#connection = undefined;
@@ -716,7 +726,7 @@ function failAll(executed: readonly ExecutedTransaction[], error: QuorateError):
 }
 
 /** Counts the idempotency keys of committed transactions. */
-function countKeys(executed: readonly ExecutedTransaction[], positions: Pick<SharedPositions, 'add'>): void {
+function countIdempotencyKeys(executed: readonly ExecutedTransaction[], positions: Pick<SharedPositions, 'add'>): void {
   for (const { pending, term } of executed) {
     if (pending.key !== undefined) {
       positions.add(term === undefined ? 'keysTaken' : 'keysRepeated', 1);

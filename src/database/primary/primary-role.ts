@@ -1,6 +1,7 @@
 /**
  * What the writer does while its database is primary. It queues requests and decides what runs next: a batch of transactions, an
- * interactive transaction, an import, a marker or a compaction. All of them commit through `PrimaryPipeline`.
+ * interactive transaction, an import, a compaction, or a marker (an empty record at which a verification compares copies). All of them
+ * commit through `PrimaryPipeline`.
  */
 import { isDeepStrictEqual } from 'node:util';
 import { asQuorateError, QuorateError, rethrowIfFatal } from '../../errors/interface.ts';
@@ -45,7 +46,20 @@ import { PrimaryPipeline } from './primary-pipeline.ts';
 import { closing, lockTimedOut, notBegun } from './write-errors.ts';
 
 /** How often time limits are checked while something waits for replicas, in milliseconds. */
-const waitTickMs = 50;
+const timeoutCheckIntervalMs = 50;
+
+interface StatementOptions {
+  /** Whether integers are returned as `bigint`. */
+  readonly bigint: boolean;
+  /** The SQL functions that the client has defined. */
+  readonly functions: readonly ProgramFunction[] | undefined;
+}
+
+interface ClientStatements {
+  readonly statements: readonly Statement[];
+  readonly bigint: boolean;
+  readonly user?: string | undefined;
+}
 
 /** The primary role: runs client requests, in batches or one interactive transaction at a time. */
 export class PrimaryRole implements WriterRole {
@@ -53,15 +67,16 @@ export class PrimaryRole implements WriterRole {
   readonly #log: TransactionLog;
   readonly #pipeline: PrimaryPipeline;
   readonly #queue: WriterQueue;
+  /** The work of multi-primary replication, which is queued like the transactions of clients. */
   readonly merging: MergeWork;
   #session: InteractiveSession | undefined;
-  #import: ImportRun | undefined;
-  #lastTransaction = 0;
+  #runningImport: ImportRun | undefined;
+  #lastTransactionId = 0;
   readonly #endReasons = new EndReasons();
   readonly #acks: AckMonitor;
   readonly #lease: Lease;
   readonly #pause: WritePause;
-  #tick: Timer | undefined;
+  #timeoutTimer: Timer | undefined;
 
   constructor(services: WriterServices, log: TransactionLog, settings: RoleSettings) {
     this.#services = services;
@@ -93,7 +108,7 @@ export class PrimaryRole implements WriterRole {
       enqueue: (pending) => this.#enqueue({ kind: 'transact', pending, sinceMs: services.runtime.clock.monotonicMs() }),
     });
     if (this.#pipeline.waitsForReplicas) {
-      this.#startTick();
+      this.#startTimeoutChecks();
     }
   }
 
@@ -132,24 +147,24 @@ export class PrimaryRole implements WriterRole {
     this.#services.wake();
   }
 
-  /** Starts a periodic timer that enforces time limits, and degrades the database if allowed, while something waits for replicas. */
-  #startTick({ resend = false } = {}): void {
+  /** Starts a periodic timer that enforces time limits, and degrades to async replication if allowed, while something waits for replicas. */
+  #startTimeoutChecks({ resend = false } = {}): void {
     this.#services.outbox.requestAcks(this.#pipeline.ackTarget, { resend });
-    this.#tick ??= this.#services.runtime.timers.after(waitTickMs, () => {
-      this.#tick = undefined;
+    this.#timeoutTimer ??= this.#services.runtime.timers.after(timeoutCheckIntervalMs, () => {
+      this.#timeoutTimer = undefined;
       if (this.#hasWaiters) {
         this.#acks.tick(this.#log.tip.txId);
         this.acknowledged();
         this.#pipeline.expire(this.#acks.settings.timeoutMs);
         this.#expireQueued(this.#acks.settings.timeoutMs);
-        this.#startTick({ resend: true });
+        this.#startTimeoutChecks({ resend: true });
       }
     });
   }
 
   /** Whether anything waits for replicas or for the end of a pause, so that time limits must be checked. */
   get #hasWaiters(): boolean {
-    return this.#pipeline.waitsForReplicas || this.#pause.isOn || this.#queue.lacksReplicas;
+    return this.#pipeline.waitsForReplicas || this.#pause.isPaused || this.#queue.lacksReplicas;
   }
 
   /** Fails queued requests that have waited too long for replicas; they were not started. */
@@ -159,7 +174,7 @@ export class PrimaryRole implements WriterRole {
     }
     this.#queue.expireParked();
     const latestMs = this.#services.runtime.clock.monotonicMs() - limitMs;
-    this.#queue.failOlderThan(latestMs, notBegun(limitMs, this.#pipeline.waitsForReplicas));
+    this.#queue.failOlderThan(latestMs, notBegun(limitMs, this.#pipeline.waitsForReplicas ? 'too-few-acks' : 'paused'));
     this.#services.wake();
   }
 
@@ -167,8 +182,8 @@ export class PrimaryRole implements WriterRole {
     switch (request[0]) {
       case 'transact': {
         const [, id, statements, bigint, extras, user] = request;
-        return this.#withLockTimeout(call, extras?.lockTimeoutMs, (timed, lockDeadlineMs) => {
-          const pending = this.#createPending(timed, statements, bigint, extras, user);
+        return this.#withLockTimeout(call, extras?.lockTimeoutMs, (timedCall, lockDeadlineMs) => {
+          const pending = this.#createPending(timedCall, { statements, bigint, user }, extras);
           pending.request = id;
           pending.lockDeadlineMs = lockDeadlineMs;
           const kind = isCompaction(pending.statements) ? 'compact' : 'transact';
@@ -177,26 +192,28 @@ export class PrimaryRole implements WriterRole {
       }
       case 'begin': {
         const [, , options, user] = request;
-        return this.#withLockTimeout(call, options?.lockTimeoutMs, (timed, lockDeadlineMs) => {
+        return this.#withLockTimeout(call, options?.lockTimeoutMs, (timedCall, lockDeadlineMs) => {
           const sinceMs = this.#services.runtime.clock.monotonicMs();
-          this.#enqueue({ kind: 'begin', call: timed, options, user: user ?? '', sinceMs, lockDeadlineMs });
+          this.#enqueue({ kind: 'begin', call: timedCall, options, user: user ?? '', sinceMs, lockDeadlineMs });
         });
       }
       case 'run': {
         const [, , transaction, statement, bigint] = request;
-        return call.succeed(compactResult(this.run(transaction, statement, bigint, call.functions)));
+        return call.succeed(compactResult(this.run(transaction, statement, { bigint, functions: call.functions })));
       }
       case 'describe': {
         const [, , transaction, sql] = request;
-        return call.succeed(this.#sessionWith(transaction, call.functions).describe(sql));
+        return call.succeed(this.#sessionWithFunctions(transaction, call.functions).describe(sql));
       }
       case 'commit': {
         const [, , transaction, extras] = request;
-        return this.#sessionOf(transaction).commit(this.#createPending(call, [], false, extras));
+        return this.#requireSession(transaction).commit(
+          this.#createPending(call, { statements: [], bigint: false }, extras),
+        );
       }
       case 'rollback': {
         const [, , transaction] = request;
-        this.#sessionOf(transaction).abort(undefined);
+        this.#requireSession(transaction).abort(undefined);
         return call.succeed(undefined);
       }
     }
@@ -210,7 +227,7 @@ export class PrimaryRole implements WriterRole {
     const { clock, timers } = this.#services.runtime;
     const deadlineMs = clock.monotonicMs() + limitMs;
     let timer: Timer | undefined;
-    const timed: Call = {
+    const timedCall: Call = {
       functions: call.functions,
       succeed: (value) => {
         timer?.cancel();
@@ -221,19 +238,19 @@ export class PrimaryRole implements WriterRole {
         call.fail(error);
       },
     };
-    enqueue(timed, deadlineMs);
+    enqueue(timedCall, deadlineMs);
     timer = timers.after(limitMs, () => this.#queue.withdrawUntil(deadlineMs, lockTimedOut(limitMs)));
   }
 
   /** Runs a statement of an interactive transaction. */
-  run(transaction: number, statement: Statement, bigint: boolean, functions?: Call['functions']): StatementResult {
+  run(transaction: number, statement: Statement, { bigint, functions }: StatementOptions): StatementResult {
     this.#lease.check();
-    return this.#sessionWith(transaction, functions).run(statement, bigint);
+    return this.#sessionWithFunctions(transaction, functions).run(statement, { bigint });
   }
 
   /** Returns an open transaction, after defining the client's SQL functions again: it may have added some since the last statement. */
-  #sessionWith(id: number, functions = noFunctions): InteractiveSession {
-    const session = this.#sessionOf(id);
+  #sessionWithFunctions(id: number, functions = noFunctions): InteractiveSession {
+    const session = this.#requireSession(id);
     this.#pipeline.connection?.useFunctions(functions);
     return session;
   }
@@ -243,7 +260,7 @@ export class PrimaryRole implements WriterRole {
     this.#services.wake();
   }
 
-  #sessionOf(id: number): InteractiveSession {
+  #requireSession(id: number): InteractiveSession {
     if (this.#session?.id === id) {
       return this.#session;
     }
@@ -257,38 +274,38 @@ export class PrimaryRole implements WriterRole {
 
   work(): boolean {
     if (this.#hasWaiters) {
-      this.#startTick();
+      this.#startTimeoutChecks();
     }
     if (this.#pipeline.isBlocked && this.#session === undefined) {
-      this.#settlePause();
+      this.#answerPauseIfDrained();
     }
     if (this.#isBlocked) {
       return false;
     }
-    if (this.#import !== undefined) {
-      this.#importChunk(this.#import);
+    if (this.#runningImport !== undefined) {
+      this.#importChunk(this.#runningImport);
       return true;
     }
     if (this.#session !== undefined) {
       return false;
     }
-    if (this.#pause.isOn) {
-      this.#settlePause();
+    if (this.#pause.isPaused) {
+      this.#answerPauseIfDrained();
       return false;
     }
     this.#pipeline.reopenWhenDue();
     const { first } = this.#queue;
     if (first !== undefined) {
-      this.#run(first);
+      this.#runNextRequest(first);
     }
     if (this.#hasWaiters) {
-      this.#startTick();
+      this.#startTimeoutChecks();
     }
     return this.#session === undefined && !this.#isBlocked && this.#queue.first !== undefined;
   }
 
   /** Runs the first request of the queue, and with a transaction those that can share its commit. */
-  #run(first: Queued): void {
+  #runNextRequest(first: Queued): void {
     try {
       this.#lease.check();
       const connection = this.#pipeline.ensureOpenWith(functionsOf(first));
@@ -300,7 +317,7 @@ export class PrimaryRole implements WriterRole {
           break;
         }
         case 'begin':
-          this.#begin(connection, first);
+          this.#beginSession(connection, first);
           this.#queue.shift();
           break;
         case 'marker':
@@ -309,7 +326,7 @@ export class PrimaryRole implements WriterRole {
           break;
         case 'import':
           this.#queue.shift();
-          this.#import = new ImportRun(connection, first.spec, first.call, () => {
+          this.#runningImport = new ImportRun(connection, first.spec, first.call, () => {
             // A large import runs in one critical section, and would look like a stall unless it reported its progress.
             this.#services.positions.resetWatchdog();
           });
@@ -345,10 +362,10 @@ export class PrimaryRole implements WriterRole {
     }
   }
 
-  #begin(connection: PrimaryConnection, { call, options }: Extract<Queued, { kind: 'begin' }>): void {
+  #beginSession(connection: PrimaryConnection, { call, options }: Extract<Queued, { kind: 'begin' }>): void {
     // Ids must not repeat after a change of the role or the thread: a late request for an ended transaction would run in a new one.
-    this.#lastTransaction = Math.max(this.#lastTransaction + 1, this.#services.positions.logicalClock);
-    const id = this.#lastTransaction;
+    this.#lastTransactionId = Math.max(this.#lastTransactionId + 1, this.#services.positions.logicalClock);
+    const id = this.#lastTransactionId;
     this.#session = new InteractiveSession({
       id,
       connection,
@@ -385,12 +402,12 @@ export class PrimaryRole implements WriterRole {
   #importChunk(running: ImportRun): void {
     const fail = (error: QuorateError) => running.fail(error);
     const reply = { acks: this.#acks.rule(undefined), succeed: () => {}, fail };
-    const hasMore = running.step((captured) => {
+    const hasMore = running.importNextChunk((captured) => {
       this.#services.floor.check();
       this.#pipeline.commitAlone(captured, reply);
     });
     if (!hasMore) {
-      this.#import = undefined;
+      this.#runningImport = undefined;
     }
   }
 
@@ -399,7 +416,7 @@ export class PrimaryRole implements WriterRole {
    * transaction is rolled back if it does not finish within the time limit.
    */
   pauseWrites(limits: PauseLimits, call: Call): void {
-    if (this.#import !== undefined) {
+    if (this.#runningImport !== undefined) {
       throw new QuorateError('OVERLOADED', 'an import is running', { hint: 'Retry when it has finished.' });
     }
     this.#pause.begin(limits, call, () => this.#onPauseTimeout(limits.limitMs));
@@ -420,9 +437,9 @@ export class PrimaryRole implements WriterRole {
   }
 
   /** Completes a pause when nothing runs any more and all writes are committed, or at least logged. */
-  #settlePause(): void {
+  #answerPauseIfDrained(): void {
     if (this.#pause.isAwaited(this.#pipeline.waitsForReplicas ? 'logged' : 'committed')) {
-      this.#pause.settle(this.#log.tip);
+      this.#pause.answerCaller(this.#log.tip);
     }
   }
 
@@ -432,7 +449,7 @@ export class PrimaryRole implements WriterRole {
   }
 
   get mayMove(): boolean {
-    const isIdle = this.#session === undefined && this.#import === undefined && !this.#hasWaiters;
+    const isIdle = this.#session === undefined && this.#runningImport === undefined && !this.#hasWaiters;
     return isIdle && this.#pipeline.isHealthy && this.#acks.status === 'reached';
   }
 
@@ -447,11 +464,11 @@ export class PrimaryRole implements WriterRole {
   }
 
   close(reason = closing()): void {
-    this.#tick?.cancel();
+    this.#timeoutTimer?.cancel();
     this.#session?.abort(reason);
     this.#pipeline.abandon(reason);
-    this.#import?.abort(reason);
-    this.#import = undefined;
+    this.#runningImport?.abort(reason);
+    this.#runningImport = undefined;
     this.#queue.failAll(reason);
     this.#pause.end(reason);
     this.merging.close();
@@ -460,10 +477,8 @@ export class PrimaryRole implements WriterRole {
 
   #createPending(
     call: Call,
-    statements: PendingTransaction['statements'],
-    bigint: boolean,
+    { statements, bigint, user }: ClientStatements,
     { acks, key, keepsResults = false, pragmas, trace: traceparent }: TransactionExtras = {},
-    user?: string,
   ): PendingTransaction & { readonly sinceMs: number; request: number; lockDeadlineMs: number | undefined } {
     if (key !== undefined) {
       checkKey(key);
@@ -473,7 +488,7 @@ export class PrimaryRole implements WriterRole {
     const sinceMs = clock.monotonicMs();
     const rule = this.#acks.rule(acks);
     const trace = traceparent === undefined ? undefined : new WriteTrace(traceparent, clock);
-    const foreignKeys = enforcesForeignKeys(statements, pragmas?.foreignKeys);
+    const foreignKeys = enforcesForeignKeys(statements, pragmas);
     const fail = (error: QuorateError) => call.fail(error);
     return {
       statements,
@@ -506,36 +521,36 @@ class WritePause {
   readonly #timers: Timers;
   /** The caller that waits until all writes have finished. */
   #call: Call | undefined;
-  #until: PauseUntil = 'committed';
+  #awaitedState: PauseUntil = 'committed';
   #timer: Timer | undefined;
-  #isOn = false;
+  #isPaused = false;
 
   constructor(timers: Timers) {
     this.#timers = timers;
   }
 
-  get isOn(): boolean {
-    return this.#isOn;
+  get isPaused(): boolean {
+    return this.#isPaused;
   }
 
-  /** @param onLimit called when the writes do not finish in time, before the call is answered */
-  begin({ limitMs, until }: PauseLimits, call: Call, onLimit: () => void): void {
-    if (this.#isOn) {
+  /** @param onTimeout called when the writes do not finish in time, before the call is answered */
+  begin({ limitMs, until }: PauseLimits, call: Call, onTimeout: () => void): void {
+    if (this.#isPaused) {
       throw new QuorateError('OVERLOADED', 'writes are already paused', { hint: 'Resume them first.' });
     }
-    this.#isOn = true;
+    this.#isPaused = true;
     this.#call = call;
-    this.#until = until;
-    this.#timer = this.#timers.after(limitMs, onLimit);
+    this.#awaitedState = until;
+    this.#timer = this.#timers.after(limitMs, onTimeout);
   }
 
   /** Whether a caller waits for this state. */
   isAwaited(reached: PauseUntil): boolean {
-    return this.#call !== undefined && (reached === 'committed' || this.#until === 'logged');
+    return this.#call !== undefined && (reached === 'committed' || this.#awaitedState === 'logged');
   }
 
   /** Answers the caller: all writes have finished. */
-  settle(position: LogPosition): void {
+  answerCaller(position: LogPosition): void {
     this.#timer?.cancel();
     this.#call?.succeed(position);
     this.#call = undefined;
@@ -544,14 +559,14 @@ class WritePause {
   /** Resumes writes; a caller that still waits fails with `reason`. */
   end(reason: QuorateError): void {
     this.#timer?.cancel();
-    this.#isOn = false;
+    this.#isPaused = false;
     this.#call?.fail(reason);
     this.#call = undefined;
   }
 }
 
 /** Chunk limits with which a whole file is imported in one transaction. */
-const whole = { chunkBytes: Number.POSITIVE_INFINITY, chunkSteps: Number.POSITIVE_INFINITY };
+const noChunkLimits = { chunkBytes: Number.POSITIVE_INFINITY, chunkSteps: Number.POSITIVE_INFINITY };
 
 /** Imports a SQLite file, in one transaction or chunk by chunk. */
 class ImportRun {
@@ -560,12 +575,12 @@ class ImportRun {
   #hasFailed = false;
 
   constructor(connection: PrimaryConnection, spec: ImportSpec, call: Call, onProgress: () => void) {
-    this.#chunks = importDatabase(connection, spec.sourcePath, { ...(spec.inParts ? {} : whole), onProgress });
+    this.#chunks = importDatabase(connection, spec.sourcePath, { ...(spec.inParts ? {} : noChunkLimits), onProgress });
     this.#call = call;
   }
 
   /** Imports one chunk and passes it to `commit`; returns whether there is more to do. */
-  step(commit: (captured: CapturedTransaction) => void): boolean {
+  importNextChunk(commit: (captured: CapturedTransaction) => void): boolean {
     if (this.#hasFailed) {
       this.#chunks.return();
       return false;
@@ -585,7 +600,7 @@ class ImportRun {
     }
   }
 
-  /** Fails the client's call. Only the next step ends the import, because its last chunk may still wait for replicas. */
+  /** Fails the client's call. Only the next `importNextChunk` ends the import, because its last chunk may still wait for replicas. */
   fail(reason: QuorateError): void {
     if (!this.#hasFailed) {
       this.#hasFailed = true;

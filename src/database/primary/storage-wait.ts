@@ -5,7 +5,7 @@ import type { RoleSettings } from '../writer/writer-messages.ts';
 import { readOnlyReplica, type WriterServices } from '../writer/writer-role.ts';
 
 /** How often a database tries to open while its disk refuses writes, in milliseconds. */
-const retryMs = 1000;
+const minRetryDelayMs = 1000;
 
 /** The pause after an attempt is this many times its duration, because an attempt may read the whole log. */
 const backoffFactor = 10;
@@ -20,7 +20,7 @@ export class StorageWait {
   readonly #services: StorageWaitServices;
   #role: RoleSettings | undefined;
   #failure: QuorateError | undefined;
-  #timer: Timer | undefined;
+  #retryTimer: Timer | undefined;
 
   constructor(services: StorageWaitServices) {
     this.#services = services;
@@ -38,14 +38,14 @@ export class StorageWait {
       open();
     } catch (thrown) {
       const error = asQuorateError(thrown);
-      if (!refusesWrites(error) || role.beginsTerm || !this.#publishReadable()) {
+      if (!refusesWrites(error) || role.beginsTerm || !this.#publishReadablePosition()) {
         throw error;
       }
       this.#failure = error;
       this.#services.onFailure(error);
       const { clock, timers } = this.#services.runtime;
-      const delayMs = Math.max(retryMs, backoffFactor * (clock.monotonicMs() - startMs));
-      this.#timer = timers.after(delayMs, () => this.#retry(role, open));
+      const delayMs = Math.max(minRetryDelayMs, backoffFactor * (clock.monotonicMs() - startMs));
+      this.#retryTimer = timers.after(delayMs, () => this.#retry(role, open));
     }
   }
 
@@ -65,7 +65,7 @@ export class StorageWait {
   }
 
   /** Publishes the position of the readable content; false if it cannot be read. */
-  #publishReadable(): boolean {
+  #publishReadablePosition(): boolean {
     const { positions, file } = this.#services;
     try {
       using connection = ReadConnection.open(file());
@@ -91,7 +91,7 @@ export class StorageWait {
     return this.#failure ?? new QuorateError('UNAVAILABLE', `database ${name} is not open for writing`, { hint });
   }
 
-  /** For requests that need the log, such as a promise to a candidate. @throws QuorateError why the database is not open */
+  /** Refuses a request that needs the log, such as a vote in an election, while the database is not open. @throws QuorateError the cause */
   check(): void {
     if (this.#failure !== undefined) {
       throw this.#failure;
@@ -100,8 +100,8 @@ export class StorageWait {
 
   /** Stops retrying: the database is closed, or is opened in another role. */
   end(): void {
-    this.#timer?.cancel();
-    this.#timer = undefined;
+    this.#retryTimer?.cancel();
+    this.#retryTimer = undefined;
     this.#failure = undefined;
   }
 }

@@ -60,10 +60,11 @@ export function quorumUnreachable({
 }
 
 /** A write has waited too long, because too few replicas acknowledge or writes are paused. */
-export function notBegun(limitMs: number, isShort: boolean): QuorateError {
-  const why = isShort ? 'too few replicas acknowledge' : 'writes are paused while the primary changes';
+export function notBegun(limitMs: number, reason: 'too-few-acks' | 'paused'): QuorateError {
+  const lacksAcks = reason === 'too-few-acks';
+  const why = lacksAcks ? 'too few replicas acknowledge' : 'writes are paused while the primary changes';
   return new QuorateError('QUORUM_UNAVAILABLE', `${why}; the write was not started within ${limitMs} ms`, {
-    hint: isShort
+    hint: lacksAcks
       ? 'Check the replicas with quorate status DATABASE. Start the missing ones, or lower the level with quorate database update.'
       : 'Retry in a moment.',
     details: { limitMs },
@@ -83,7 +84,7 @@ export function lockTimedOut(limitMs: number, cause?: unknown): QuorateError {
   });
 }
 
-/** For writes that were not started. */
+/** A write was not started, because the database is closing. */
 export function closing(): QuorateError {
   return new QuorateError('CANCELLED', 'the database is closing', {
     hint: 'Nothing was written. Retry when the database is open again.',
@@ -115,6 +116,7 @@ interface PositionWait {
   readonly timeoutMs: number;
 }
 
+/** A client has waited too long until a database has applied a position. */
 export function positionTimeout({ name, position, appliedTxId, timeoutMs }: PositionWait): QuorateError {
   const { txId } = position;
   const message = `${name} did not reach transaction ${txId} within ${timeoutMs} ms; it is at ${appliedTxId}`;

@@ -1,20 +1,24 @@
+/**
+ * The queries that wait for a reader process, the child process in which a node runs reads. The queue is bounded and fair between users, so
+ * that one user's load cannot starve another's.
+ */
 import { QuorateError } from '../../errors/interface.ts';
 import type { Statement } from '../../sqlite/interface.ts';
 import { bytesOf } from '../primary/deferred-transaction.ts';
 import type { QueryOutcome, ReadAnswer, ReaderQuery } from './reader-messages.ts';
 
 /** Maximum size of all waiting statements, in bytes. */
-const maxBytes = 256 * 1024 * 1024;
+const maxQueuedBytes = 256 * 1024 * 1024;
 
-/** How many queries of a user, and on one file for that user, are running; Infinity when no more may start. */
+/** How many queries of a user are running, in total and on one file; Infinity when no more may start. */
 export interface ReadLoad {
   ofUser(user: string): number;
   ofFile(user: string, filePath: string): number;
 }
 
 /** The waiting queries of one user. */
-interface Waiting {
-  /** By file; the next one first. */
+interface UserQueue {
+  /** One FIFO queue for each file, in round-robin order. */
   readonly lanes: Map<string, ReadRequest[]>;
   size: number;
   bytes: number;
@@ -27,7 +31,7 @@ interface Waiting {
 export class ReadQueue {
   readonly #limit: number;
   readonly #load: ReadLoad;
-  readonly #users = new Map<string, Waiting>();
+  readonly #users = new Map<string, UserQueue>();
   #size = 0;
   #bytes = 0;
 
@@ -43,7 +47,7 @@ export class ReadQueue {
   /** @throws QuorateError OVERLOADED when the queue is full and no other user has more in it */
   push(request: ReadRequest): void {
     request.sizeBytes ??= request.statements.reduce((sum, statement) => sum + bytesOf(statement), 0);
-    while (this.#size >= this.#limit || (this.#size > 0 && this.#bytes + request.sizeBytes > maxBytes)) {
+    while (this.#size >= this.#limit || (this.#size > 0 && this.#bytes + request.sizeBytes > maxQueuedBytes)) {
       this.#makeRoomFor(request);
     }
     const waiting = this.#users.get(request.user) ?? { lanes: new Map<string, ReadRequest[]>(), size: 0, bytes: 0 };
@@ -54,7 +58,7 @@ export class ReadQueue {
     } else {
       lane.push(request);
     }
-    this.#count(waiting, request, 1);
+    this.#adjustTotals(waiting, request, 1);
   }
 
   /** The next query, of one user or of all; it stays in the queue. */
@@ -80,9 +84,9 @@ export class ReadQueue {
     const lane = waiting?.lanes.get(filePath);
     if (waiting !== undefined && lane !== undefined) {
       lane.shift();
-      this.#count(waiting, request, -1);
-      moveToEnd(waiting.lanes, filePath, lane.length > 0);
-      moveToEnd(this.#users, user, waiting.size > 0);
+      this.#adjustTotals(waiting, request, -1);
+      rotateOrRemove(waiting.lanes, filePath, { isEmpty: lane.length === 0 });
+      rotateOrRemove(this.#users, user, { isEmpty: waiting.size === 0 });
     }
   }
 
@@ -123,7 +127,7 @@ export class ReadQueue {
     return requests;
   }
 
-  #count(waiting: Waiting, { sizeBytes = 0 }: ReadRequest, change: 1 | -1): void {
+  #adjustTotals(waiting: UserQueue, { sizeBytes = 0 }: ReadRequest, change: 1 | -1): void {
     waiting.size += change;
     waiting.bytes += change * sizeBytes;
     this.#size += change;
@@ -132,26 +136,30 @@ export class ReadQueue {
 
   /** @throws QuorateError OVERLOADED when this user has the most */
   #makeRoomFor({ user, sizeBytes = 0 }: ReadRequest): void {
-    const shareOf = ({ size, bytes }: Omit<Waiting, 'lanes'>) => size / this.#limit + bytes / maxBytes;
+    const shareOf = ({ size, bytes }: Omit<UserQueue, 'lanes'>) => size / this.#limit + bytes / maxQueuedBytes;
     const { size, bytes } = this.#users.get(user) ?? { size: 0, bytes: 0 };
-    const [name, most] = [...this.#users].reduce((one, other) => (shareOf(other[1]) > shareOf(one[1]) ? other : one));
-    const full = new QuorateError('OVERLOADED', 'the reader queue is full', {
+    const [name, largestQueue] = [...this.#users].reduce((one, other) =>
+      shareOf(other[1]) > shareOf(one[1]) ? other : one,
+    );
+    const queueFullError = new QuorateError('OVERLOADED', 'the reader queue is full', {
       hint: 'Send fewer queries at once, or raise reader-queue-limit.',
-      details: { limit: this.#limit, maxBytes },
+      details: { limit: this.#limit, maxBytes: maxQueuedBytes },
     });
-    if (name === user || shareOf(most) <= shareOf({ size: size + 1, bytes: bytes + sizeBytes })) {
-      throw full;
+    if (name === user || shareOf(largestQueue) <= shareOf({ size: size + 1, bytes: bytes + sizeBytes })) {
+      throw queueFullError;
     }
-    const [file, lane] = [...most.lanes].reduce((one, other) => (other[1].length > one[1].length ? other : one));
+    const [file, lane] = [...largestQueue.lanes].reduce((one, other) =>
+      other[1].length > one[1].length ? other : one,
+    );
     const last = lane.pop();
     if (last !== undefined) {
-      last.fail(full);
-      this.#count(most, last, -1);
+      last.fail(queueFullError);
+      this.#adjustTotals(largestQueue, last, -1);
     }
     if (lane.length === 0) {
-      most.lanes.delete(file);
+      largestQueue.lanes.delete(file);
     }
-    if (most.size === 0) {
+    if (largestQueue.size === 0) {
       this.#users.delete(name);
     }
   }
@@ -174,9 +182,10 @@ function leastBusy(keys: Iterable<string>, loadOf: (key: string) => number): str
   return best;
 }
 
-function moveToEnd<Value>(map: Map<string, Value>, key: string, stays: boolean): void {
+/** Moves an entry to the end of the round-robin order, or removes it if it has no more queries. */
+function rotateOrRemove<Value>(map: Map<string, Value>, key: string, { isEmpty }: { readonly isEmpty: boolean }): void {
   const value = map.get(key);
-  if (!stays) {
+  if (isEmpty) {
     map.delete(key);
   } else if (map.size > 1 && value !== undefined) {
     map.delete(key);
@@ -233,7 +242,7 @@ export class ReadRequest {
   onCancel: (() => void) | undefined;
   #resolve: (answer: ReadAnswer) => void = () => {};
   #reject: (error: QuorateError) => void = () => {};
-  #settled = false;
+  #isSettled = false;
   readonly #cancel = () =>
     this.#stop(new QuorateError('CANCELLED', 'the query was cancelled', { cause: this.options.signal?.reason }));
 
@@ -274,24 +283,24 @@ export class ReadRequest {
   }
 
   get isSettled(): boolean {
-    return this.#settled;
+    return this.#isSettled;
   }
 
   succeed(answer: ReadAnswer): void {
-    if (this.#settle()) {
+    if (this.#markSettled()) {
       this.#resolve(answer);
     }
   }
 
   fail(error: QuorateError): void {
-    if (this.#settle()) {
+    if (this.#markSettled()) {
       this.#reject(error);
     }
   }
 
-  #settle(): boolean {
-    const first = !this.#settled;
-    this.#settled = true;
+  #markSettled(): boolean {
+    const first = !this.#isSettled;
+    this.#isSettled = true;
     this.options.signal?.removeEventListener('abort', this.#cancel);
     return first;
   }

@@ -21,25 +21,25 @@ const maxConnections = 32;
 /** Size of the answers after which they are sent before the next query runs, in bytes. */
 const maxAnswersBytes = 1024 * 1024;
 
-/** A query that takes no more than this may run in a batch. */
-const quickMs = 1;
-const quickBytes = 8 * 1024;
+/** A query that needs no more than this time and result size may later be sent in a batch with others. */
+const maxQuickQueryMs = 1;
+const maxQuickQueryBytes = 8 * 1024;
 
 const { clock } = createNodeRuntime();
 
 /** A connection with a pinned snapshot. */
-interface Pinned {
+interface PinnedSnapshot {
   readonly filePath: string;
   readonly connection: ReadConnection;
   readonly position: AppliedPosition;
 }
 
 /** By snapshot id; the node limits their number. */
-const snapshots = new Map<number, Pinned>();
+const snapshots = new Map<number, PinnedSnapshot>();
 
 /** Connections for reuse: opening one takes longer than most transactions. */
-const spare: Pick<Pinned, 'filePath' | 'connection'>[] = [];
-const maxSpare = 16;
+const spareConnections: Pick<PinnedSnapshot, 'filePath' | 'connection'>[] = [];
+const maxSpareConnections = 16;
 
 /** An LRU cache of connections, by file. */
 const connections = new BoundedCache<string, ReadConnection>(maxConnections, (connection, filePath) => {
@@ -47,7 +47,7 @@ const connections = new BoundedCache<string, ReadConnection>(maxConnections, (co
   closeSnapshotConnections(filePath);
 });
 
-function release(filePath: string): void {
+function closeFile(filePath: string): void {
   connections.get(filePath)?.close();
   connections.delete(filePath);
   closeSnapshotConnections(filePath);
@@ -60,18 +60,18 @@ function closeSnapshotConnections(filePath: string): void {
       unpin(snapshot);
     }
   }
-  for (let found = takeSpare(filePath); found !== undefined; found = takeSpare(filePath)) {
+  for (let found = takeSpareConnection(filePath); found !== undefined; found = takeSpareConnection(filePath)) {
     found.close();
   }
 }
 
-function takeSpare(filePath: string): ReadConnection | undefined {
-  const at = spare.findIndex((entry) => entry.filePath === filePath);
-  return at < 0 ? undefined : spare.splice(at, 1)[0]?.connection;
+function takeSpareConnection(filePath: string): ReadConnection | undefined {
+  const at = spareConnections.findIndex((entry) => entry.filePath === filePath);
+  return at < 0 ? undefined : spareConnections.splice(at, 1)[0]?.connection;
 }
 
 function pin({ filePath, snapshot, maxValueBytes }: Extract<ReaderRequest, { kind: 'pin' }>): ReadAnswer {
-  const connection = takeSpare(filePath) ?? ReadConnection.open(filePath, { maxValueBytes });
+  const connection = takeSpareConnection(filePath) ?? ReadConnection.open(filePath, { maxValueBytes });
   try {
     const position = connection.pin();
     snapshots.set(snapshot, { filePath, connection, position });
@@ -90,13 +90,14 @@ function unpin(snapshot: number): void {
   } catch {
     return pinned?.connection.close();
   }
+  // A connection that was opened on a full or read-only disk cannot be reused.
   if (pinned?.connection.isSingleUse) {
     pinned.connection.close();
   } else if (pinned !== undefined) {
-    spare.push(pinned);
+    spareConnections.push(pinned);
   }
-  if (spare.length > maxSpare) {
-    spare.shift()?.connection.close();
+  if (spareConnections.length > maxSpareConnections) {
+    spareConnections.shift()?.connection.close();
   }
 }
 
@@ -106,14 +107,14 @@ function connectionTo({ filePath, maxValueBytes }: ReaderQuery): ReadConnection 
   return connection;
 }
 
-function sizeOf({ rows }: StatementResult): number {
+function resultBytes({ rows }: StatementResult): number {
   return rows.reduce((size, row) => size + rowBytes(row), 0);
 }
 
 /** Runs all statements in one read transaction, so that they and the position belong to the same snapshot. */
-function answer(query: ReaderQuery): ReadAnswer {
+function answerQuery(query: ReaderQuery): ReadAnswer {
   if (query.snapshot !== undefined) {
-    const { connection, position } = pinned(query.snapshot);
+    const { connection, position } = requirePinned(query.snapshot);
     return answerAt(position, resultsOf(connection, query));
   }
   const connection = connectionTo(query);
@@ -134,7 +135,7 @@ function answerAt({ txId, term }: AppliedPosition, results: readonly StatementRe
   return { results, appliedTxId: txId, appliedTerm: term };
 }
 
-function pinned(snapshot: number): Pinned {
+function requirePinned(snapshot: number): PinnedSnapshot {
   const found = snapshots.get(snapshot);
   if (found === undefined) {
     throw snapshotLost("its database was closed, or it prevented SQLite's WAL from being reset");
@@ -153,7 +154,7 @@ function resultsOf(
     const result: StatementResult = describe
       ? { ...connection.describe(statement.sql), rows: [], changes: 0, lastInsertRowid: 0n }
       : connection.query(statement, { bigint, maxBytes });
-    maxBytes -= statements.length > 1 ? sizeOf(result) : 0;
+    maxBytes -= statements.length > 1 ? resultBytes(result) : 0;
     const nowMs = clock.monotonicMs();
     result.elapsedMs = nowMs - sinceMs;
     sinceMs = nowMs;
@@ -168,15 +169,15 @@ function answerAll(queries: readonly ReaderQuery[]): Extract<ReaderReply, { kind
   const outcomes: QueryOutcome[] = [];
   let size = 0;
   for (const query of queries) {
-    const outcome = outcomeOf(() => answer(query));
+    const outcome = outcomeOf(() => answerQuery(query));
     outcomes.push(outcome);
-    size += outcome.kind === 'answer' ? sizeOfAll(outcome.answer.results) : 0;
+    size += outcome.kind === 'answer' ? totalResultBytes(outcome.answer.results) : 0;
     if (size > maxAnswersBytes) {
       break;
     }
   }
   const elapsedMs = clock.monotonicMs() - startMs;
-  const wasQuick = elapsedMs <= quickMs * queries.length && size <= quickBytes * queries.length;
+  const wasQuick = elapsedMs <= maxQuickQueryMs * queries.length && size <= maxQuickQueryBytes * queries.length;
   return { kind: 'done', outcomes, wasQuick };
 }
 
@@ -188,10 +189,10 @@ function outcomeOf(run: () => ReadAnswer): QueryOutcome {
   }
 }
 
-function sizeOfAll(results: readonly StatementResult[]): number {
+function totalResultBytes(results: readonly StatementResult[]): number {
   let size = 0;
   for (const result of results) {
-    size += sizeOf(result);
+    size += resultBytes(result);
   }
   return size;
 }
@@ -204,7 +205,7 @@ function reply(message: ReaderReply): void {
 function handle(request: ReaderRequest): void {
   switch (request.kind) {
     case 'release':
-      return release(request.filePath);
+      return closeFile(request.filePath);
     case 'unpin':
       return unpin(request.snapshot);
     case 'queries':

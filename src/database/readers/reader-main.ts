@@ -1,4 +1,7 @@
-/** Entry of a reader process; `ReaderProcess` starts it. */
+/**
+ * Entry of a reader process, a child process in which the node runs queries so that it can stop them by killing it. It starts a watchdog
+ * thread that enforces the memory limit, and then serves the node's requests.
+ */
 import process from 'node:process';
 import { Worker } from 'node:worker_threads';
 import { siblingModule } from '../../runtime/interface.ts';
@@ -18,9 +21,9 @@ process.emitWarning = (warning: string | Error, ...rest: unknown[]) => {
 process.on('SIGINT', () => {});
 process.on('SIGTERM', () => {});
 
-const watched: WatchdogOptions = { nodeProcessId: Number(process.argv[3]), maxBytes: Number(process.argv[2]) };
+const watchdogOptions: WatchdogOptions = { nodeProcessId: Number(process.argv[3]), maxBytes: Number(process.argv[2]) };
 const watchdog = new Worker(siblingModule('reader-watchdog', import.meta.url), {
-  workerData: watched,
+  workerData: watchdogOptions,
   execArgv: [],
   resourceLimits: { maxOldGenerationSizeMb: 32, maxYoungGenerationSizeMb: 2, stackSizeMb: 1 },
 });

@@ -1,4 +1,7 @@
-/** The messages between a node and its reader processes, and the errors of reads. */
+/**
+ * The messages between a node and its reader processes, the child processes that run its queries, and the errors of reads. To *pin* a
+ * snapshot is to keep a read transaction open over several requests.
+ */
 import { QuorateError, type SerializedError } from '../../errors/interface.ts';
 import type { Statement, StatementResult } from '../../sqlite/interface.ts';
 
@@ -65,8 +68,8 @@ export interface WatchdogOptions {
 }
 
 /**
- * A reader process kills itself with this signal when a query needs too much. Node.js does not use it, and it leaves no core
- * file.
+ * A reader process kills itself with this signal when a query needs too much memory or temporary disk space. Node.js does not use this
+ * signal, and it leaves no core file.
  */
 export const tooLargeSignal = 'SIGUSR2';
 

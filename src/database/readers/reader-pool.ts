@@ -72,10 +72,10 @@ const maxRetries = 1;
 const maxBatchSize = 32;
 
 /** Time limit for a batch of quick queries, and the time after which a long query may be preempted, in milliseconds. */
-const stallMs = 250;
+const stallThresholdMs = 250;
 
 /** How long running queries may continue when their file must have no readers, in milliseconds. */
-const drainMs = 50;
+const drainTimeoutMs = 50;
 
 /**
  * Runs reads in child processes, shared by all databases of a node. Node.js cannot interrupt a SQLite statement, neither on this
@@ -87,24 +87,25 @@ const drainMs = 50;
  */
 export class ReaderPool implements AsyncDisposable {
   readonly #options: ReaderPoolOptions;
-  readonly #readers = new RunningReads();
-  readonly #idle: Reader[] = [];
+  readonly #readers = new ReaderSet();
+  readonly #idleReaders: Reader[] = [];
   readonly #queue: ReadQueue;
   readonly #snapshots: SnapshotReaders;
-  readonly #quick = new QuickQueries();
-  readonly #short: ShortReads;
+  readonly #quickQueries = new QuickQueries();
+  /** Answers lookups by unique key on this thread, without a process. */
+  readonly #shortReads: ShortReads;
   /** Files whose queries must wait. */
   readonly #pausedFiles = new Set<string>();
-  #balanceTimer: Timer | undefined;
+  #starvationTimer: Timer | undefined;
   /** A user occupied all processes while others waited: one extra process may run until a process has been idle for long. */
   #hasExtraProcess = false;
-  #closed = false;
+  #isClosed = false;
   readonly #counts = { answered: 0, timeouts: 0, tooLarge: 0, preemptions: 0, walResets: 0, crashes: 0 };
   readonly #timings = new Histogram(durationBounds);
 
   constructor(options: ReaderPoolOptions) {
     this.#options = options;
-    this.#short = new ShortReads(options.runtime, this.#pausedFiles);
+    this.#shortReads = new ShortReads(options.runtime, this.#pausedFiles);
     this.#snapshots = new SnapshotReaders({ ...options, onTooLarge: () => (this.#counts.tooLarge += 1) });
     this.#queue = new ReadQueue(options.queueLimit, this.#readers.load(options.maxProcesses, this.#pausedFiles));
   }
@@ -116,9 +117,9 @@ export class ReaderPool implements AsyncDisposable {
   async query(filePath: string, statements: readonly Statement[], options: ReadOptions): Promise<ReadAnswer> {
     const { clock } = this.#options.runtime;
     const sinceMs = clock.monotonicMs();
-    const short = await this.#short.answer(filePath, statements, options, sinceMs);
+    const short = await this.#shortReads.answer(filePath, statements, options, sinceMs);
     if (short !== undefined) {
-      this.#timings.observe((this.#short.answeredMs - sinceMs) / 1_000);
+      this.#timings.observe((this.#shortReads.answeredMs - sinceMs) / 1_000);
       return short;
     }
     const answer = await this.#submit(new ReadRequest(filePath, statements, options));
@@ -127,7 +128,7 @@ export class ReaderPool implements AsyncDisposable {
   }
 
   async #submit(request: ReadRequest): Promise<ReadAnswer> {
-    if (this.#closed) {
+    if (this.#isClosed) {
       throw stopping();
     }
     if (!request.isSettled) {
@@ -156,21 +157,21 @@ export class ReaderPool implements AsyncDisposable {
   /** Closes all connections to a file and fails the queries that wait for it; call this before removing the file. */
   release(filePath: string): void {
     this.#queue.fail(new QuorateError('DATABASE_UNLOADED', 'the database was closed before the query ran'), filePath);
-    this.#close(filePath);
+    this.#closeConnections(filePath);
   }
 
   /** Redirects waiting queries to the file that replaces this one, and closes all connections to the old file. */
   replace(oldPath: string, newPath: string): void {
     this.#queue.replace(oldPath, newPath);
-    this.#close(oldPath);
+    this.#closeConnections(oldPath);
   }
 
-  #close(filePath: string): void {
+  #closeConnections(filePath: string): void {
     for (const reader of this.#readers) {
       reader.process.release(filePath);
     }
     this.#snapshots.release(filePath);
-    this.#short.release(filePath);
+    this.#shortReads.release(filePath);
   }
 
   /**
@@ -181,9 +182,9 @@ export class ReaderPool implements AsyncDisposable {
     this.#counts.walResets += 1;
     this.#pausedFiles.add(filePath);
     const resume = this.#snapshots.hold(filePath);
-    const timer = this.#options.runtime.timers.after(drainMs, () => {
+    const timer = this.#options.runtime.timers.after(drainTimeoutMs, () => {
       this.#snapshots.stopQueries(filePath);
-      for (const reader of this.#readers.on(filePath)) {
+      for (const reader of this.#readers.readersOfFile(filePath)) {
         this.#preempt(reader);
       }
     });
@@ -208,16 +209,16 @@ export class ReaderPool implements AsyncDisposable {
       mostPinnedByUser: this.#snapshots.mostPinnedByUser,
       pinningProcesses: this.#snapshots.processes,
       ...this.#counts,
-      short: this.#short.status,
+      short: this.#shortReads.status,
       timings: this.#timings.read(),
     };
   }
 
   /** Kills all processes and fails all queries with CANCELLED; resolves when the processes are gone. */
   async [Symbol.asyncDispose](): Promise<void> {
-    this.#closed = true;
-    this.#short[Symbol.dispose]();
-    this.#balanceTimer?.cancel();
+    this.#isClosed = true;
+    this.#shortReads[Symbol.dispose]();
+    this.#starvationTimer?.cancel();
     this.#queue.fail(stopping());
     const readers = [...this.#readers];
     for (const reader of readers) {
@@ -228,28 +229,28 @@ export class ReaderPool implements AsyncDisposable {
   }
 
   #dispatch(): void {
-    while (this.#idle.length > 0) {
+    while (this.#idleReaders.length > 0) {
       const requests = this.#nextBatch();
       if (requests.length === 0) {
         break;
       }
-      this.#run(this.#idle.pop() as Reader, requests);
+      this.#run(this.#idleReaders.pop() as Reader, requests);
     }
     if (this.#queue.size === 0) {
       return;
     }
     const starting = [...this.#readers].filter((reader) => reader.state === 'starting').length;
     const maxProcesses = this.#options.maxProcesses + Number(this.#hasExtraProcess);
-    if (this.#idle.length === 0 && this.#queue.size > starting && this.#readers.size < maxProcesses) {
-      this.#start();
+    if (this.#idleReaders.length === 0 && this.#queue.size > starting && this.#readers.size < maxProcesses) {
+      this.#startReader();
     }
-    this.#balanceTimer ??= this.#options.runtime.timers.after(stallMs, () => this.#balance());
+    this.#starvationTimer ??= this.#options.runtime.timers.after(stallThresholdMs, () => this.#preemptIfStarved());
   }
 
   /** Makes room for waiting users when another user has occupied several processes for a while. */
-  #balance(): void {
-    this.#balanceTimer = undefined;
-    const latestMs = this.#options.runtime.clock.monotonicMs() - stallMs;
+  #preemptIfStarved(): void {
+    this.#starvationTimer = undefined;
+    const latestMs = this.#options.runtime.clock.monotonicMs() - stallThresholdMs;
     const isStuck = ({ state, sinceMs }: Reader) => state === 'idle' || (state === 'running' && sinceMs <= latestMs);
     if ([...this.#readers].every(isStuck)) {
       this.#preemptOne();
@@ -263,15 +264,15 @@ export class ReaderPool implements AsyncDisposable {
         this.#hasExtraProcess = true;
         return;
       }
-      const hog = this.#readers.readerToPreempt(request);
-      if (hog !== undefined) {
-        this.#preempt(hog);
+      const victim = this.#readers.readerToPreempt(request);
+      if (victim !== undefined) {
+        this.#preempt(victim);
         return;
       }
     }
   }
 
-  #start(): void {
+  #startReader(): void {
     const { runtime, maxProcessBytes } = this.#options;
     const reader: Reader = {
       process: ReaderProcess.start({
@@ -290,10 +291,10 @@ export class ReaderPool implements AsyncDisposable {
 
   /** The next work for one reader: one query, or a fair share of the waiting quick queries of one user. */
   #nextBatch(): ReadRequest[] {
-    const share = Math.min(maxBatchSize, Math.ceil(this.#queue.size / this.#idle.length));
+    const share = Math.min(maxBatchSize, Math.ceil(this.#queue.size / this.#idleReaders.length));
     const requests: ReadRequest[] = [];
     for (let next = this.#queue.next(); next !== undefined; next = this.#queue.next(requests[0]?.user)) {
-      const isQuick = this.#quick.has(next);
+      const isQuick = this.#quickQueries.has(next);
       if (requests.length > 0 && !isQuick) {
         break;
       }
@@ -310,22 +311,22 @@ export class ReaderPool implements AsyncDisposable {
 
   #run(reader: Reader, requests: readonly ReadRequest[]): void {
     const [first, second] = requests;
-    const alone = second === undefined ? first : undefined;
+    const onlyRequest = second === undefined ? first : undefined;
     const { timers, clock } = this.#options.runtime;
     reader.state = 'running';
     reader.requests = requests;
     reader.sinceMs = clock.monotonicMs();
     reader.timer?.cancel();
     reader.timer =
-      alone === undefined
-        ? timers.after(stallMs, () => this.#onStall(reader))
-        : timers.after(alone.options.timeoutMs - alone.spentMs, () => this.#onTimeout(reader, alone));
-    if (alone !== undefined) {
-      alone.onCancel = () => this.#onCancel(reader);
+      onlyRequest === undefined
+        ? timers.after(stallThresholdMs, () => this.#onStall(reader))
+        : timers.after(onlyRequest.options.timeoutMs - onlyRequest.spentMs, () => this.#onTimeout(reader, onlyRequest));
+    if (onlyRequest !== undefined) {
+      onlyRequest.onCancel = () => this.#onCancel(reader);
     }
     reader.process.run({ kind: 'queries', queries: requests.map(({ query }) => query) }, (outcome) => {
-      if (alone !== undefined) {
-        alone.onCancel = undefined;
+      if (onlyRequest !== undefined) {
+        onlyRequest.onCancel = undefined;
       }
       this.#settle(reader, outcome);
     });
@@ -334,18 +335,18 @@ export class ReaderPool implements AsyncDisposable {
   #settle(reader: Reader, outcome: Outcome): void {
     const { requests, isPreempted } = reader;
     const { outcomes, wasQuick } = outcome.kind === 'done' ? outcome : { outcomes: [], wasQuick: false };
-    this.#quick.record(requests, wasQuick);
-    this.#short.record(wasQuick ? requests : [], outcomes);
+    this.#quickQueries.record(requests, wasQuick);
+    this.#shortReads.record(wasQuick ? requests : [], outcomes);
     // In a batch it is unknown which query caused the end, and some may not have run.
     const cause = outcome.kind === 'ended' && requests.length === 1 && !isPreempted ? outcome : undefined;
     if (outcome.kind === 'ended' && outcome.tooLarge !== undefined) {
       reader.state = 'killed';
     }
     for (const [index, request] of requests.entries()) {
-      const own = outcomes[index];
-      if (own !== undefined) {
+      const queryOutcome = outcomes[index];
+      if (queryOutcome !== undefined) {
         this.#counts.answered += request.isSettled ? 0 : 1;
-        request.settle(own);
+        request.settle(queryOutcome);
       } else if (!request.isSettled) {
         this.#retry(request, cause);
         request.mustRunAlone ||= outcome.kind === 'ended';
@@ -361,8 +362,8 @@ export class ReaderPool implements AsyncDisposable {
       request.fail(cause.tooLarge);
       return;
     }
-    if (request.crashes > maxRetries || this.#closed) {
-      request.fail(this.#closed ? stopping() : readerEnded(cause?.reason ?? ''));
+    if (request.crashes > maxRetries || this.#isClosed) {
+      request.fail(this.#isClosed ? stopping() : readerEnded(cause?.reason ?? ''));
       return;
     }
     try {
@@ -402,7 +403,7 @@ export class ReaderPool implements AsyncDisposable {
       this.#hasExtraProcess = false;
       this.#kill(reader);
     });
-    this.#idle.push(reader);
+    this.#idleReaders.push(reader);
     this.#dispatch();
   }
 
@@ -418,7 +419,7 @@ export class ReaderPool implements AsyncDisposable {
   #kill(reader: Reader): void {
     reader.state = 'killed';
     reader.timer?.cancel();
-    this.#forgetIdle(reader);
+    this.#removeFromIdle(reader);
     reader.process.kill();
   }
 
@@ -426,7 +427,7 @@ export class ReaderPool implements AsyncDisposable {
     const { state } = reader;
     reader.timer?.cancel();
     this.#readers.delete(reader);
-    this.#forgetIdle(reader);
+    this.#removeFromIdle(reader);
     if (state !== 'killed') {
       this.#counts.crashes += 1;
       this.#options.runtime.logger.error({ reason, state }, 'a reader process has crashed');
@@ -435,31 +436,29 @@ export class ReaderPool implements AsyncDisposable {
       // Otherwise a machine that cannot start processes would retry forever.
       this.#queue.fail(new QuorateError('UNAVAILABLE', `cannot start a reader process: ${reason}`));
     }
-    if (!this.#closed) {
+    if (!this.#isClosed) {
       this.#dispatch();
     }
   }
 
-  #forgetIdle(reader: Reader): void {
-    const index = this.#idle.indexOf(reader);
+  #removeFromIdle(reader: Reader): void {
+    const index = this.#idleReaders.indexOf(reader);
     if (index >= 0) {
-      this.#idle.splice(index, 1);
+      this.#idleReaders.splice(index, 1);
     }
   }
 }
 
 /** Maximum number of stored queries; the oldest is dropped first. */
-const maxTexts = 1_000;
+const maxQuickQueryTexts = 1_000;
 
-/**
- * Remembers which queries are very quick. Sent in a batch they cost a fraction of single requests, and none delays the others.
- */
+/** Remembers which SQL texts have run very quickly. Sent in a batch they cost a fraction of single requests, and none delays the others. */
 class QuickQueries {
-  readonly #texts = new BoundedCache<string, true>(maxTexts);
+  readonly #sqlTexts = new BoundedCache<string, true>(maxQuickQueryTexts);
 
   has({ statements, mustRunAlone }: ReadRequest): boolean {
     const [first] = statements;
-    return !mustRunAlone && statements.length === 1 && first !== undefined && this.#texts.has(first.sql);
+    return !mustRunAlone && statements.length === 1 && first !== undefined && this.#sqlTexts.has(first.sql);
   }
 
   /** Records whether a batch was quick. If not, its queries run alone again. */
@@ -470,9 +469,9 @@ class QuickQueries {
         continue;
       }
       if (!wasQuick) {
-        this.#texts.delete(first.sql);
-      } else if (!this.#texts.has(first.sql)) {
-        this.#texts.set(first.sql, true);
+        this.#sqlTexts.delete(first.sql);
+      } else if (!this.#sqlTexts.has(first.sql)) {
+        this.#sqlTexts.set(first.sql, true);
       }
     }
   }
@@ -495,14 +494,14 @@ interface Reader {
 type QueryOwner = Pick<ReadRequest, 'user' | 'filePath'>;
 
 /** The processes of a pool, searchable by their running queries. */
-class RunningReads extends Set<Reader> {
+class ReaderSet extends Set<Reader> {
   /** Number of processes that run queries of a user, optionally only those on one file. */
   count(user: string, filePath?: string): number {
     let count = 0;
     for (const { state, requests } of this) {
       const [first] = requests;
-      const isOne = state === 'running' && first?.user === user && (filePath ?? first.filePath) === first.filePath;
-      count += isOne ? 1 : 0;
+      const isMatch = state === 'running' && first?.user === user && (filePath ?? first.filePath) === first.filePath;
+      count += isMatch ? 1 : 0;
     }
     return count;
   }
@@ -523,7 +522,7 @@ class RunningReads extends Set<Reader> {
   }
 
   /** Processes that read a file. */
-  on(filePath: string): Reader[] {
+  readersOfFile(filePath: string): Reader[] {
     return [...this].filter(
       ({ state, requests }) => state === 'running' && requests.some((request) => request.filePath === filePath),
     );
@@ -535,19 +534,20 @@ class RunningReads extends Set<Reader> {
    */
   readerToPreempt({ user, filePath }: QueryOwner): Reader | undefined {
     if (this.count(user) === 0) {
-      return this.#newestOfMost((running) => running.user);
+      return this.#newestOfLargestShare((running) => running.user);
     }
     return this.count(user, filePath) === 0
-      ? this.#newestOfMost((running) => (running.user === user ? running.filePath : undefined))
+      ? this.#newestOfLargestShare((running) => (running.user === user ? running.filePath : undefined))
       : undefined;
   }
 
-  #newestOfMost(groupOf: (running: QueryOwner) => string | undefined): Reader | undefined {
-    const groups = Map.groupBy(this, ({ state, requests: [first] }) =>
-      state === 'running' && first !== undefined ? groupOf(first) : undefined,
+  /** Partitions the running readers by a key, and returns the newest of the largest partition, unless that has only one. */
+  #newestOfLargestShare(keyOf: (running: QueryOwner) => string | undefined): Reader | undefined {
+    const partitions = Map.groupBy(this, ({ state, requests: [first] }) =>
+      state === 'running' && first !== undefined ? keyOf(first) : undefined,
     );
-    groups.delete(undefined);
-    const [most = []] = [...groups.values()].sort((one, other) => other.length - one.length);
-    return most.length > 1 ? most.reduce((one, other) => (other.sinceMs > one.sinceMs ? other : one)) : undefined;
+    partitions.delete(undefined);
+    const [largest = []] = [...partitions.values()].sort((one, other) => other.length - one.length);
+    return largest.length > 1 ? largest.reduce((one, other) => (other.sinceMs > one.sinceMs ? other : one)) : undefined;
   }
 }

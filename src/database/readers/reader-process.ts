@@ -32,16 +32,19 @@ export interface ReaderProcessOptions {
   onExit(reason: string): void;
 }
 
-const entry = fileURLToPath(siblingModule('reader-main', import.meta.url));
+const entryPath = fileURLToPath(siblingModule('reader-main', import.meta.url));
 
-/** A child process that runs one read at a time and can be killed meanwhile. */
+/**
+ * The node's handle of a child process that runs one read at a time. Node.js cannot interrupt a SQLite statement, so a query is stopped by
+ * killing its process.
+ */
 export class ReaderProcess {
   readonly #child: ChildProcess;
   readonly #exited: Promise<void>;
   readonly #options: ReaderProcessOptions;
   readonly #maxBytes: number;
-  #settle: ((outcome: Outcome) => void) | undefined;
-  #ended = false;
+  #onOutcome: ((outcome: Outcome) => void) | undefined;
+  #hasExited = false;
 
   private constructor(child: ChildProcess, options: ReaderProcessOptions, maxBytes: number) {
     this.#child = child;
@@ -50,7 +53,7 @@ export class ReaderProcess {
     child.on('message', (message) => this.#receive(message as ReaderReply));
     this.#exited = new Promise((resolve) => {
       const end = (reason: string) => {
-        if (!this.#ended) {
+        if (!this.#hasExited) {
           this.#end(reason);
           resolve();
         }
@@ -70,7 +73,7 @@ export class ReaderProcess {
     const { maxBytes = defaultMaxBytes } = options;
     // Garbage counts as memory, so the heap limit must be well below the process limit.
     const maxHeapMebibytes = Math.ceil(maxBytes / mebibyte / 2);
-    const child = fork(entry, [`${maxBytes}`, `${process.pid}`], {
+    const child = fork(entryPath, [`${maxBytes}`, `${process.pid}`], {
       serialization: 'advanced',
       execArgv: [`--max-old-space-size=${maxHeapMebibytes}`],
       stdio: ['ignore', 'ignore', 'inherit', 'ipc'],
@@ -84,7 +87,7 @@ export class ReaderProcess {
 
   /** Runs a request; the process must be idle. */
   run(task: ReaderTask, settle: (outcome: Outcome) => void): void {
-    this.#settle = settle;
+    this.#onOutcome = settle;
     this.#send(task);
   }
 
@@ -123,13 +126,13 @@ export class ReaderProcess {
   }
 
   #finish(outcome: Outcome): void {
-    const settle = this.#settle;
-    this.#settle = undefined;
+    const settle = this.#onOutcome;
+    this.#onOutcome = undefined;
     settle?.(outcome);
   }
 
   #end(reason: string): void {
-    this.#ended = true;
+    this.#hasExited = true;
     const tooLarge = tooLargeSignals.has(reason) ? queryTooLarge(this.#maxBytes) : undefined;
     this.#finish({ kind: 'ended', reason, tooLarge });
     this.#options.onExit(reason);

@@ -14,25 +14,25 @@ const maxStatements = 10;
 const maxTickMs = 5;
 
 /**
- * Runs short reads on the node's thread, which costs a fraction of a message to a reader process. Nothing can interrupt a statement
- * here, so it must look up rows by unique keys only, and a reader process has run it before. Such a read can still be slow, on a slow
- * disk or if it skips a large value in the row; the average time for each file is therefore limited.
+ * Runs short reads on the node's thread, which costs a fraction of sending them to a reader process (a child process that runs queries).
+ * Nothing can interrupt a statement here, so it must look up rows by unique keys only, and must have run quickly in a reader process. Such
+ * a read can still be slow, on a slow disk or if it skips a large value in the row; the average time for each file is therefore limited.
  */
 export class ShortReads implements Disposable {
   readonly #runtime: Pick<Runtime, 'clock' | 'timers'>;
   /** An LRU cache of the open files, by path. */
   readonly #files = new BoundedCache<string, ShortReadFile>(maxFiles, (file) => file.close());
-  #last: ShortReadFile | undefined;
+  #lastUsedFile: ShortReadFile | undefined;
   readonly #pausedFiles: ReadonlySet<string>;
   /** Resolves when the event loop has continued. */
   #nextTick: Promise<void> | undefined;
   /** Time that reads have taken in this tick, in milliseconds. */
   #tickMs = 0;
-  #answered = 0;
+  #answeredCount = 0;
   /** When the last short read ended, by the monotonic clock in milliseconds. */
   answeredMs = 0;
   readonly #isEnabled = isFastPathOn('node-lookups');
-  #closed = false;
+  #isClosed = false;
 
   /** @param pausedFiles files that must not be read now */
   constructor(runtime: Pick<Runtime, 'clock' | 'timers'>, pausedFiles: ReadonlySet<string>) {
@@ -41,7 +41,7 @@ export class ShortReads implements Disposable {
   }
 
   get status(): { readonly answered: number; readonly files: number; readonly maxFiles: number } {
-    return { answered: this.#answered, files: this.#files.size, maxFiles };
+    return { answered: this.#answeredCount, files: this.#files.size, maxFiles };
   }
 
   /** Records that a reader process has run these requests quickly, which makes their statements candidates for short reads. */
@@ -52,13 +52,13 @@ export class ShortReads implements Disposable {
       if (
         first !== undefined &&
         this.#isEnabled &&
-        !this.#closed &&
+        !this.#isClosed &&
         statements.length === 1 &&
         !options.describe &&
         outcome?.kind === 'answer'
       ) {
         const file = this.#files.get(filePath) ?? new ShortReadFile(filePath, this.#runtime.timers);
-        this.#touch(filePath, file);
+        this.#markRecentlyUsed(filePath, file);
         file.record(first.sql, outcome.answer);
       }
     }
@@ -81,18 +81,18 @@ export class ShortReads implements Disposable {
       startMs = clock.monotonicMs();
     }
     const file = this.#pausedFiles.has(filePath) ? undefined : this.#files.get(filePath);
-    const isPlain = !options.describe && !options.signal?.aborted && statements.length <= maxStatements;
-    if (!isPlain || !file?.mayAnswer(statements, startMs)) {
+    const isEligible = !options.describe && !options.signal?.aborted && statements.length <= maxStatements;
+    if (!isEligible || !file?.mayAnswer(statements, startMs)) {
       return undefined;
     }
-    this.#touch(filePath, file);
+    this.#markRecentlyUsed(filePath, file);
     const answer = file.answer(statements, options, startMs);
     const endMs = clock.monotonicMs();
     this.answeredMs = endMs;
-    file.count(endMs - startMs, endMs);
-    this.#count(endMs - startMs);
+    file.chargeTime(endMs - startMs, endMs);
+    this.#chargeTickTime(endMs - startMs);
     if (answer !== undefined) {
-      this.#answered += 1;
+      this.#answeredCount += 1;
       for (const result of answer.results) {
         result.elapsedMs = (endMs - startMs) / answer.results.length;
       }
@@ -100,7 +100,7 @@ export class ShortReads implements Disposable {
     return answer;
   }
 
-  #count(elapsedMs: number): void {
+  #chargeTickTime(elapsedMs: number): void {
     this.#tickMs += elapsedMs;
     if (this.#tickMs > maxTickMs / 2) {
       this.#nextTick ??= this.#runtime.timers.sleep(0).then(() => {
@@ -110,11 +110,11 @@ export class ShortReads implements Disposable {
     }
   }
 
-  #touch(filePath: string, file: ShortReadFile): void {
-    if (file === this.#last) {
+  #markRecentlyUsed(filePath: string, file: ShortReadFile): void {
+    if (file === this.#lastUsedFile) {
       return;
     }
-    this.#last = file;
+    this.#lastUsedFile = file;
     this.#files.setNewest(filePath, file);
   }
 
@@ -122,18 +122,18 @@ export class ShortReads implements Disposable {
   release(filePath: string): void {
     this.#files.get(filePath)?.close();
     this.#files.delete(filePath);
-    this.#last = undefined;
+    this.#lastUsedFile = undefined;
   }
 
   [Symbol.dispose](): void {
-    this.#closed = true;
+    this.#isClosed = true;
     for (const filePath of this.#files.keys()) {
       this.release(filePath);
     }
   }
 }
 
-/** Maximum number of known statements, and of prepared ones. */
+/** Maximum number of statements for which a verdict is kept, and of prepared ones. */
 const maxVerdicts = 100;
 
 /** Maximum size of one value. When a statement finds a larger one, a reader process runs it again. */
@@ -171,7 +171,7 @@ interface CachedPosition {
   readonly position: Position;
 }
 
-/** Undefined if the results are too large. Each has at most one row. */
+/** The answer for results of at most one row each; undefined if they are too large. */
 function answerOf(
   results: readonly StatementResult[],
   { txId, term }: Position,
@@ -189,13 +189,13 @@ class ShortReadFile {
   /** The first position at which this connection saw the current schema. */
   #schemaSince: Position | undefined;
   #schemaVersion: number | undefined;
-  #known: CachedPosition | undefined;
-  /** Number of reads that have seen this content. */
-  #knownReads = 0;
+  #cachedPosition: CachedPosition | undefined;
+  /** Number of reads that have used the cached position. */
+  #readsAtCachedPosition = 0;
   readonly #timers: Timers;
-  readonly #mayShare = isFastPathOn('shared-snapshots');
-  /** Ends the snapshot that reads share. */
-  #sharing: Timer | undefined;
+  readonly #mayShareSnapshot = isFastPathOn('shared-snapshots');
+  /** Set while reads share a snapshot; it ends that snapshot. */
+  #sharedSnapshotTimer: Timer | undefined;
   #excessMs = 0;
   #pausedUntilMs = 0;
 
@@ -235,7 +235,7 @@ class ShortReadFile {
   }
 
   /** Pauses the short reads of this file if they take too long on average, for example because its disk is slow. */
-  count(elapsedMs: number, nowMs: number): void {
+  chargeTime(elapsedMs: number, nowMs: number): void {
     this.#excessMs = Math.max(0, this.#excessMs + elapsedMs - budgetPerReadMs);
     if (this.#excessMs > maxExcessMs) {
       this.#pausedUntilMs = nowMs + this.#excessMs * pauseFactor;
@@ -244,7 +244,7 @@ class ShortReadFile {
   }
 
   close(): void {
-    this.#endSharing();
+    this.#endSharedSnapshot();
     this.#connection?.close();
     this.#connection = undefined;
   }
@@ -275,31 +275,35 @@ class ShortReadFile {
     { bigint, maxBytes, writer }: ReadOptions,
   ): ReadAnswer | undefined {
     const [statement] = statements;
-    const known = this.#known;
-    if (known === undefined || known.writer !== writer || known.version !== writer.seqlockVersion) {
+    const cached = this.#cachedPosition;
+    if (cached === undefined || cached.writer !== writer || cached.version !== writer.seqlockVersion) {
       return undefined;
     }
     if (statement === undefined || statements.length > 1 || this.#verdicts.get(statement.sql) !== true) {
       return undefined;
     }
-    this.#share(connection);
+    this.#shareSnapshotIfQuiet(connection);
     const results = [connection.query(statement, { bigint })];
-    return known.version === writer.seqlockVersion ? answerOf(results, known.position, maxBytes) : undefined;
+    return cached.version === writer.seqlockVersion ? answerOf(results, cached.position, maxBytes) : undefined;
   }
 
   /** While the writer does nothing, reads share a snapshot: SQLite then needs no locks, which take half of the time of a lookup. */
-  #share(connection: ReadConnection): void {
-    this.#knownReads += 1;
-    if (this.#mayShare && this.#knownReads > readsBeforeSharing && this.#sharing === undefined) {
+  #shareSnapshotIfQuiet(connection: ReadConnection): void {
+    this.#readsAtCachedPosition += 1;
+    if (
+      this.#mayShareSnapshot &&
+      this.#readsAtCachedPosition > readsBeforeSharing &&
+      this.#sharedSnapshotTimer === undefined
+    ) {
       connection.pin();
-      this.#sharing = this.#timers.after(maxSharedMs, () => this.#endSharing());
+      this.#sharedSnapshotTimer = this.#timers.after(maxSharedMs, () => this.#endSharedSnapshot());
     }
   }
 
-  #endSharing(): void {
-    if (this.#sharing !== undefined) {
-      this.#sharing.cancel();
-      this.#sharing = undefined;
+  #endSharedSnapshot(): void {
+    if (this.#sharedSnapshotTimer !== undefined) {
+      this.#sharedSnapshotTimer.cancel();
+      this.#sharedSnapshotTimer = undefined;
       this.#connection?.unpin();
     }
   }
@@ -310,15 +314,15 @@ class ShortReadFile {
     statements: readonly Statement[],
     { bigint, maxBytes, writer }: ReadOptions,
   ): ReadAnswer | undefined {
-    this.#endSharing();
-    this.#knownReads = 0;
+    this.#endSharedSnapshot();
+    this.#readsAtCachedPosition = 0;
     const version = writer?.seqlockVersion ?? 1;
     return connection.snapshot(() => {
       const position = connection.visiblePosition();
       this.#checkSchema(connection, position);
       const isUnchanged = writer !== undefined && version % 2 === 0 && writer.seqlockVersion === version;
-      this.#known = isUnchanged ? { writer, version, position } : undefined;
-      if (!statements.every(({ sql }) => this.#isShort(connection, sql))) {
+      this.#cachedPosition = isUnchanged ? { writer, version, position } : undefined;
+      if (!statements.every(({ sql }) => this.#isKeyLookup(connection, sql))) {
         return undefined;
       }
       const results = statements.map((statement) => connection.query(statement, { bigint }));
@@ -336,14 +340,14 @@ class ShortReadFile {
     }
   }
 
-  #isShort(connection: ReadConnection, sql: string): boolean {
-    const known = this.#verdicts.get(sql);
-    if (typeof known !== 'object') {
-      return known === true;
+  #isKeyLookup(connection: ReadConnection, sql: string): boolean {
+    const verdict = this.#verdicts.get(sql);
+    if (typeof verdict !== 'object') {
+      return verdict === true;
     }
-    const { txId, term } = this.#schemaSince ?? known;
-    const isCurrent = known.term === term && known.txId >= txId;
-    if (isCurrent) {
+    const { txId, term } = this.#schemaSince ?? verdict;
+    const ranUnderCurrentSchema = verdict.term === term && verdict.txId >= txId;
+    if (ranUnderCurrentSchema) {
       this.#verdicts.set(sql, connection.isKeyLookup(sql));
     } else {
       this.#verdicts.delete(sql);

@@ -38,24 +38,27 @@ export interface SnapshotLimits {
   readonly user?: string | undefined;
 }
 
-/** Snapshots that stay pinned over several requests. They have separate processes, so other reads never wait for them. */
+/**
+ * Serves read-only transactions that span several requests. Each has a *pinned* snapshot: an open SQLite read transaction in a child
+ * process. These processes are separate from those of other reads, which therefore never wait for them.
+ */
 export class SnapshotReaders implements AsyncDisposable {
   readonly #options: SnapshotReadersOptions;
-  /** Killed readers stay in the map until their process has exited. */
+  /** Each reader with its idle timer. Killed readers stay in the map until their process has exited. */
   readonly #readers = new Map<SnapshotReader, Timer | undefined>();
-  readonly #byUser = new Map<string, number>();
+  readonly #pinnedByUser = new Map<string, number>();
   /** Files that cannot be pinned now, and when that ends. */
   readonly #pausedFiles = new Map<string, Promise<void>>();
-  #lastId = 0;
-  #pinned = 0;
-  #closed = false;
+  #lastSnapshotId = 0;
+  #pinnedCount = 0;
+  #isClosed = false;
 
   constructor(options: SnapshotReadersOptions) {
     this.#options = options;
   }
 
   get pinned(): number {
-    return this.#pinned;
+    return this.#pinnedCount;
   }
 
   /** Processes that have snapshots, or had some recently. */
@@ -65,14 +68,14 @@ export class SnapshotReaders implements AsyncDisposable {
 
   /** Number of snapshots of the user with the most. */
   get mostPinnedByUser(): number {
-    return Math.max(0, ...this.#byUser.values());
+    return Math.max(0, ...this.#pinnedByUser.values());
   }
 
   /** @throws QuorateError OVERLOADED, IO_ERROR, CANCELLED */
   async pin(filePath: string, limits: SnapshotLimits): Promise<ReadSnapshot> {
     const { user = '' } = limits;
-    this.#requireRoom(user);
-    this.#count(user, 1);
+    this.#requireBelowLimits(user);
+    this.#adjustPinnedCount(user, 1);
     try {
       const pinned = await this.#pin(filePath, limits);
       const { reader, snapshot, position } = pinned;
@@ -82,46 +85,50 @@ export class SnapshotReaders implements AsyncDisposable {
         describe: (sql) => readPinned(pinned, { sql }, { bigint: true, describe: true }),
         stop: (reason) => reader.stop(snapshot, reason),
         release: () => {
-          this.#count(user, -1);
+          this.#adjustPinnedCount(user, -1);
           this.#unpin(reader, snapshot, user);
         },
       };
       return new LimitedSnapshot(read, limits.idleTimeoutMs, this.#options.runtime.timers);
     } catch (error) {
-      this.#count(user, -1);
+      this.#adjustPinnedCount(user, -1);
       throw error;
     }
   }
 
-  #requireRoom(user: string): void {
+  #requireBelowLimits(user: string): void {
     const { maxPinned = defaultMaxPinned, maxPinnedByUser = maxPinned } = this.#options;
-    if (this.#pinned >= maxPinned) {
-      throw tooMany(`the limit of ${maxPinned} read transactions is reached`, 'max-read-transactions', maxPinned);
+    if (this.#pinnedCount >= maxPinned) {
+      throw limitReachedError(
+        `the limit of ${maxPinned} read transactions is reached`,
+        'max-read-transactions',
+        maxPinned,
+      );
     }
-    if ((this.#byUser.get(user) ?? 0) >= maxPinnedByUser) {
-      const what = `the limit of ${maxPinnedByUser} read transactions per user is reached`;
-      throw tooMany(what, 'max-user-read-transactions', maxPinnedByUser);
+    if ((this.#pinnedByUser.get(user) ?? 0) >= maxPinnedByUser) {
+      const message = `the limit of ${maxPinnedByUser} read transactions per user is reached`;
+      throw limitReachedError(message, 'max-user-read-transactions', maxPinnedByUser);
     }
   }
 
-  #count(user: string, change: number): void {
-    this.#pinned += change;
-    const ofUser = (this.#byUser.get(user) ?? 0) + change;
-    if (ofUser === 0) {
-      this.#byUser.delete(user);
+  #adjustPinnedCount(user: string, change: number): void {
+    this.#pinnedCount += change;
+    const userCount = (this.#pinnedByUser.get(user) ?? 0) + change;
+    if (userCount === 0) {
+      this.#pinnedByUser.delete(user);
     } else {
-      this.#byUser.set(user, ofUser);
+      this.#pinnedByUser.set(user, userCount);
     }
   }
 
   /** Pins a snapshot, and tries another process if the first is lost. That is safe, because nothing has been read yet. */
-  async #pin(filePath: string, limits: SnapshotLimits): Promise<Pinned> {
+  async #pin(filePath: string, limits: SnapshotLimits): Promise<PinnedSnapshot> {
     const { user = '', timeoutMs, maxValueBytes } = limits;
     for (let attempt = 1; ; attempt += 1) {
       await this.#pausedFiles.get(filePath);
-      const reader = this.#reader(user);
-      this.#lastId += 1;
-      const snapshot = this.#lastId;
+      const reader = this.#chooseReader(user);
+      this.#lastSnapshotId += 1;
+      const snapshot = this.#lastSnapshotId;
       reader.users.push(user);
       try {
         const request = { kind: 'pin', filePath, snapshot, maxValueBytes } as const;
@@ -141,43 +148,44 @@ export class SnapshotReaders implements AsyncDisposable {
   }
 
   /** The processes where a user may have snapshots; one is always reserved for other users. */
-  #choicesOf(user: string): { readonly readers: SnapshotReader[]; readonly mayStart: boolean } {
-    const living = this.#liveReaders;
-    const own = living.filter(({ users }) => users.includes(user));
+  #eligibleReaders(user: string): { readonly readers: SnapshotReader[]; readonly mayStart: boolean } {
+    const liveReaders = this.#liveReaders;
+    const readersOfUser = liveReaders.filter(({ users }) => users.includes(user));
     const { maxProcesses } = this.#options;
-    return own.length < maxProcesses
-      ? { readers: living, mayStart: living.length <= maxProcesses }
-      : { readers: own, mayStart: false };
+    return readersOfUser.length < maxProcesses
+      ? { readers: liveReaders, mayStart: liveReaders.length <= maxProcesses }
+      : { readers: readersOfUser, mayStart: false };
   }
 
   /**
    * Picks a process, preferably an idle one without snapshots of other users and with few snapshots; starts another one if
    * allowed.
    */
-  #reader(user: string): SnapshotReader {
-    if (this.#closed) {
+  #chooseReader(user: string): SnapshotReader {
+    if (this.#isClosed) {
       throw new QuorateError('CANCELLED', 'the node is stopping');
     }
-    const { readers, mayStart } = this.#choicesOf(user);
-    const ofOthers = ({ users }: SnapshotReader) => Number(users.some((other) => other !== user));
+    const { readers, mayStart } = this.#eligibleReaders(user);
+    const hasOtherUsers = ({ users }: SnapshotReader) => Number(users.some((other) => other !== user));
     const [best] = readers.sort(
-      (a, b) => Number(a.isBusy) - Number(b.isBusy) || ofOthers(a) - ofOthers(b) || a.users.length - b.users.length,
+      (a, b) =>
+        Number(a.isBusy) - Number(b.isBusy) || hasOtherUsers(a) - hasOtherUsers(b) || a.users.length - b.users.length,
     );
     const isFree = best?.users.length === 0 && !best.isBusy;
     if (best !== undefined && (isFree || !mayStart)) {
       this.#readers.get(best)?.cancel();
       return best;
     }
-    return this.#start();
+    return this.#startReader();
   }
 
-  #start(): SnapshotReader {
+  #startReader(): SnapshotReader {
     const { runtime, maxProcessBytes, onTooLarge = () => {} } = this.#options;
     const reader: SnapshotReader = new SnapshotReader({
       timers: runtime.timers,
       maxProcessBytes,
       hasAlternative: (user) => {
-        const { readers, mayStart } = this.#choicesOf(user);
+        const { readers, mayStart } = this.#eligibleReaders(user);
         return mayStart || readers.some(({ isBusy }) => !isBusy);
       },
       onTooLarge,
@@ -212,7 +220,7 @@ export class SnapshotReaders implements AsyncDisposable {
   /** Kills the processes that run a query on a file. */
   stopQueries(filePath: string): void {
     for (const reader of this.#readers.keys()) {
-      if (reader.reads(filePath)) {
+      if (reader.isReading(filePath)) {
         reader.kill('a query prevented the WAL from being reset');
       }
     }
@@ -226,7 +234,7 @@ export class SnapshotReaders implements AsyncDisposable {
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    this.#closed = true;
+    this.#isClosed = true;
     const readers = [...this.#readers];
     for (const [reader, timer] of readers) {
       timer?.cancel();
@@ -236,7 +244,7 @@ export class SnapshotReaders implements AsyncDisposable {
   }
 }
 
-interface Pinned {
+interface PinnedSnapshot {
   readonly reader: SnapshotReader;
   readonly filePath: string;
   readonly snapshot: number;
@@ -245,7 +253,7 @@ interface Pinned {
 }
 
 async function readPinned(
-  { reader, limits, filePath, snapshot }: Pinned,
+  { reader, limits, filePath, snapshot }: PinnedSnapshot,
   statement: Statement,
   kind: Pick<ReaderQuery, 'bigint' | 'describe'>,
 ): Promise<StatementResult> {
@@ -256,8 +264,8 @@ async function readPinned(
   return results[0];
 }
 
-function tooMany(what: string, option: string, limit: number): QuorateError {
-  return new QuorateError('OVERLOADED', what, {
+function limitReachedError(message: string, option: string, limit: number): QuorateError {
+  return new QuorateError('OVERLOADED', message, {
     hint: `End unneeded transactions, or raise ${option}.`,
     details: { limit },
   });
@@ -267,7 +275,7 @@ function tooMany(what: string, option: string, limit: number): QuorateError {
 const queueLimit = 10_000;
 
 /** Running time of a request after which waiting ones move to another process, if there is one, in milliseconds. */
-const stallMs = 500;
+const stallThresholdMs = 500;
 
 interface Job {
   readonly task: ReaderTask;
@@ -294,8 +302,8 @@ class SnapshotReader {
   readonly #options: SnapshotReaderOptions;
   readonly #jobs = new BoundedQueue<Job>('the queue of a process with snapshots', queueLimit);
   #running: Job | undefined;
-  #idle = false;
-  #stalled = false;
+  #isIdle = false;
+  #isStalled = false;
   #timers: readonly Timer[] = [];
   #endReason: QuorateError | undefined;
   /** Users of its present and expected snapshots, one entry for each snapshot. */
@@ -306,8 +314,8 @@ class SnapshotReader {
     this.process = ReaderProcess.start({
       maxBytes: options.maxProcessBytes,
       onIdle: () => {
-        this.#idle = true;
-        this.#next();
+        this.#isIdle = true;
+        this.#runNextJob();
       },
       onExit: (reason) => {
         this.#end(reason);
@@ -334,29 +342,29 @@ class SnapshotReader {
     }
     return new Promise((resolve, reject) => {
       this.#jobs.push({ task, user, timeoutMs, resolve, reject });
-      this.#next();
+      this.#runNextJob();
       this.#shedWaiting();
     });
   }
 
   /** Whether it runs a query on a file. */
-  reads(filePath: string): boolean {
+  isReading(filePath: string): boolean {
     const task = this.#running?.task;
     return (task?.kind === 'pin' ? [task] : (task?.queries ?? [])).some((query) => query.filePath === filePath);
   }
 
   /** Stops the query of a snapshot that waits or runs. A running one ends with its process, like at its time limit. */
   stop(snapshot: number, reason: QuorateError): void {
-    const isOf = ({ task }: Job) =>
+    const readsSnapshot = ({ task }: Job) =>
       task.kind === 'queries' && task.queries.some((query) => query.snapshot === snapshot);
     for (const job of this.#jobs.drain()) {
-      if (isOf(job)) {
+      if (readsSnapshot(job)) {
         job.reject(reason);
       } else {
         this.#jobs.push(job);
       }
     }
-    if (this.#running !== undefined && isOf(this.#running)) {
+    if (this.#running !== undefined && readsSnapshot(this.#running)) {
       this.#running.reject(reason);
       this.kill('a query in the same process was stopped');
     }
@@ -368,18 +376,18 @@ class SnapshotReader {
     this.process.kill();
   }
 
-  #next(): void {
-    const job = this.#idle ? this.#jobs.shift() : undefined;
+  #runNextJob(): void {
+    const job = this.#isIdle ? this.#jobs.shift() : undefined;
     if (job === undefined) {
       return;
     }
     const { timers } = this.#options;
-    this.#idle = false;
+    this.#isIdle = false;
     this.#running = job;
     this.#timers = [
       timers.after(job.timeoutMs, () => this.#onTimeout(job)),
-      timers.after(stallMs, () => {
-        this.#stalled = true;
+      timers.after(stallThresholdMs, () => {
+        this.#isStalled = true;
         this.#shedWaiting();
       }),
     ];
@@ -388,7 +396,7 @@ class SnapshotReader {
 
   #settle(job: Job, outcome: Outcome): void {
     this.#running = undefined;
-    this.#stalled = false;
+    this.#isStalled = false;
     this.#cancelTimers();
     if (outcome.kind === 'ended') {
       job.reject(outcome.tooLarge ?? this.#endReason ?? snapshotLost(outcome.reason));
@@ -407,7 +415,7 @@ class SnapshotReader {
 
   /** Rejects requests that wait behind a long query, so that their transactions pin another snapshot. */
   #shedWaiting(): void {
-    for (const job of this.#stalled ? this.#jobs.drain() : []) {
+    for (const job of this.#isStalled ? this.#jobs.drain() : []) {
       if (this.#options.hasAlternative(job.user)) {
         job.reject(snapshotLost('its process was busy with a long query'));
       } else {
@@ -459,14 +467,14 @@ export class LimitedSnapshot implements ReadSnapshot {
   readonly #snapshot: ReadSnapshot;
   readonly #idleTimeoutMs: number;
   readonly #schedule: Schedule;
-  #ended: QuorateError | undefined;
+  #endReason: QuorateError | undefined;
 
   constructor(snapshot: ReadSnapshot, idleTimeoutMs: number, timers: Timers) {
     this.position = snapshot.position;
     this.#snapshot = snapshot;
     this.#idleTimeoutMs = idleTimeoutMs;
     this.#schedule = new Schedule(timers);
-    this.#endWhenIdle();
+    this.#restartIdleTimer();
   }
 
   query(statement: Statement, options: { readonly bigint: boolean }): Promise<StatementResult> {
@@ -486,24 +494,24 @@ export class LimitedSnapshot implements ReadSnapshot {
   }
 
   async #use<Result>(action: () => Promise<Result>): Promise<Result> {
-    if (this.#ended !== undefined) {
-      throw this.#ended;
+    if (this.#endReason !== undefined) {
+      throw this.#endReason;
     }
     this.#schedule.cancel();
     try {
       return await action();
     } finally {
-      this.#endWhenIdle();
+      this.#restartIdleTimer();
     }
   }
 
-  #endWhenIdle(): void {
+  #restartIdleTimer(): void {
     this.#schedule.after(this.#idleTimeoutMs, () => this.#end(transactionTimeout('idle', this.#idleTimeoutMs)));
   }
 
   #end(reason: QuorateError): void {
-    if (this.#ended === undefined) {
-      this.#ended = reason;
+    if (this.#endReason === undefined) {
+      this.#endReason = reason;
       this.#schedule[Symbol.dispose]();
       this.#snapshot.release();
     }

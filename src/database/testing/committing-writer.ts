@@ -1,20 +1,24 @@
+/**
+ * A worker thread for tests of concurrent reads. It commits to a SQLite file without end, under the writer lock, and sometimes changes the
+ * schema.
+ */
 import { workerData } from 'node:worker_threads';
 import { PrimaryConnection } from '../../sqlite/interface.ts';
 import { SharedPositions } from '../writer/shared-positions.ts';
 import { WriterLock } from '../writer/writer-pulse.ts';
 
-/** Data of a thread that commits all the time, with short pauses. */
+/** The `workerData` of this thread. */
 export interface CommittingWriter {
   /** Has a table `latest` with the columns `id`, `tx` and `since_0`. */
   readonly file: string;
   readonly positions: SharedArrayBuffer;
-  /** Of the transaction that is already in the file. */
+  /** Id of the last transaction that is already in the file. */
   readonly txId: number;
-  /** So many transactions have one that gives the last column the number of the transaction. */
+  /** Every so many transactions, one renames the last column to `since_` followed by its own id. */
   readonly schemaInterval: number;
 }
 
-const { file, positions, txId: first, schemaInterval } = workerData as CommittingWriter;
+const { file, positions, txId: initialTxId, schemaInterval } = workerData as CommittingWriter;
 const primary = PrimaryConnection.open(file);
 const lock = new WriterLock(new SharedPositions(positions));
 
@@ -30,8 +34,8 @@ function commit(txId: number): void {
   primary.commit();
 }
 
-const pause = new Int32Array(new SharedArrayBuffer(4));
-for (let txId = first + 1; ; txId += 1) {
+const sleepCell = new Int32Array(new SharedArrayBuffer(4));
+for (let txId = initialTxId + 1; ; txId += 1) {
   lock.run(() => commit(txId));
-  Atomics.wait(pause, 0, 0, txId % 3);
+  Atomics.wait(sleepCell, 0, 0, txId % 3);
 }

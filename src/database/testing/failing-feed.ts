@@ -1,4 +1,7 @@
-/** Feeds that fail, as none should. */
+/**
+ * A faulty implementation of feeds, the inbound replication streams on a writer's thread, for tests of crash handling. A feed either ends
+ * its whole thread or throws an uncaught error.
+ */
 import process from 'node:process';
 import type { FeedRunner } from '../replica/feed.ts';
 

@@ -1,7 +1,7 @@
 /**
- * A process with a primary whose lease ends so many milliseconds after it began: writes without end, and prints the outcome
- * of each write as a line of JSON, with whether the lease had ended when it was sent. What was answered just before the process
- * was stopped may be looked at only afterwards, so that the moment of the answer says nothing.
+ * A child process for lease tests, with a primary whose lease ends after the milliseconds in its second argument. It writes without end,
+ * and prints the outcome of each write as a line of JSON. `isLate` says whether the lease had ended when the write was sent; the time of
+ * the answer would prove nothing, because the test may suspend the process just before it reads one.
  */
 
 import { defaultDatabaseLimits } from '../../config/interface.ts';
@@ -20,7 +20,7 @@ await database.writer.transact([{ sql: 'CREATE TABLE t (id INTEGER PRIMARY KEY, 
 const untilMs = clock.monotonicMs() + Number(leaseMs);
 await database.leadership.lead({ term: 2, candidate: 'a', leaseUntilMs: untilMs });
 
-async function writeOn(): Promise<void> {
+async function writeForever(): Promise<void> {
   for (;;) {
     const isLate = clock.monotonicMs() >= untilMs;
     const answer = await database.writer.transact([{ sql: "INSERT INTO t (v) VALUES ('a')" }]).then(
@@ -31,4 +31,4 @@ async function writeOn(): Promise<void> {
   }
 }
 
-await Promise.all(Array.from({ length: 8 }, writeOn));
+await Promise.all(Array.from({ length: 8 }, writeForever));

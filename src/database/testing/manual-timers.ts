@@ -1,6 +1,6 @@
 import type { Timer, Timers } from '../../runtime/interface.ts';
 
-/** Timers that a test runs out by hand, by the time that they were set to. */
+/** Timers that never fire by themselves. A test fires them, and selects them by their delay. */
 export class ManualTimers implements Timers {
   readonly #pending = new Map<Timer, { readonly delayMs: number; readonly action: () => void }>();
 
@@ -14,9 +14,9 @@ export class ManualTimers implements Timers {
     return Promise.reject(new Error('not used here'));
   }
 
-  /** @returns how many there were */
-  fire(wantedMs: number): number {
-    const due = [...this.#pending].filter(([, { delayMs }]) => delayMs === wantedMs);
+  /** Fires all pending timers that were set to exactly this delay, and returns their number. */
+  fire(selectedDelayMs: number): number {
+    const due = [...this.#pending].filter(([, { delayMs }]) => delayMs === selectedDelayMs);
     for (const [timer, { action }] of due) {
       timer.cancel();
       action();

@@ -1,4 +1,4 @@
-/** Databases whose writers have no threads of their own, for tests that decide about time and files. */
+/** Runs the writer and the file work of a database on the calling thread, for tests that control the clock and the file system. */
 import { createHash } from 'node:crypto';
 import { assertInvariant } from '../../errors/interface.ts';
 import type { Runtime } from '../../runtime/interface.ts';
@@ -17,11 +17,13 @@ export async function openOnThisThread(
   settings: DatabaseSettings,
   feeds?: FeedRunner,
 ): Promise<Database> {
-  const own = { ...context, startWriter: writerOnThisThread(context.runtime, feeds) };
-  return Database.exists(own) ? Database.open(own) : Database.create(own, settings);
+  const contextWithWriter = { ...context, startWriter: writerOnThisThread(context.runtime, feeds) };
+  return Database.exists(contextWithWriter)
+    ? Database.open(contextWithWriter)
+    : Database.create(contextWithWriter, settings);
 }
 
-/** For the context of a database that receives snapshots. */
+/** A `FileWork` without threads, which supports only the tasks that receiving and restoring a snapshot need. */
 export const fileWorkOnThisThread: FileWork = {
   async run<T>(task: MaintenanceTask) {
     if (task.task === 'replay') {
@@ -42,13 +44,13 @@ export const fileWorkOnThisThread: FileWork = {
   }),
 };
 
-/** For contexts of databases. */
+/** A `WriterStarter` whose writer runs on this thread, and gets its messages through microtasks. */
 export function writerOnThisThread(runtime: Runtime, feeds?: FeedRunner): WriterStarter {
   return async (start, _logger, onEvent) => {
     let deliver: (message: unknown) => void = () => {};
-    const unused = { onMessage: () => {}, onClose: () => {}, close: () => {} };
+    const noListeners = { onMessage: () => {}, onClose: () => {}, close: () => {} };
     const client = new WriterClient(
-      { ...unused, post: (message) => queueMicrotask(() => deliver(message)) },
+      { ...noListeners, post: (message) => queueMicrotask(() => deliver(message)) },
       start.limits,
       start.name,
     );
@@ -62,7 +64,7 @@ export function writerOnThisThread(runtime: Runtime, feeds?: FeedRunner): Writer
       deliver = listener;
     };
     const host = {
-      ...unused,
+      ...noListeners,
       onMessage,
       post: (message: unknown) => queueMicrotask(() => receive(message as WriterToHost)),
     };

@@ -1,3 +1,7 @@
+/**
+ * Channels for the synchronous API, whose callers cannot return to the event loop while they wait for the writer of a database. They block
+ * on shared memory instead, and then take the message from the port.
+ */
 import { type MessagePort, receiveMessageOnPort, type Transferable } from 'node:worker_threads';
 import type { SerializedError } from '../../errors/interface.ts';
 import type { Statement, StatementResult } from '../../sqlite/interface.ts';
@@ -31,13 +35,13 @@ export class BlockingPort implements BlockingChannel {
   }
 
   receive(limitMs: number): unknown {
-    const seen = this.#signals.posted;
+    const postCount = this.#signals.posted;
     this.#onWait();
-    const waiting = receiveMessageOnPort(this.#port);
-    if (waiting !== undefined) {
-      return waiting.message;
+    const queued = receiveMessageOnPort(this.#port);
+    if (queued !== undefined) {
+      return queued.message;
     }
-    this.#signals.waitForPost(seen, limitMs);
+    this.#signals.waitForPost(postCount, limitMs);
     return receiveMessageOnPort(this.#port)?.message;
   }
 

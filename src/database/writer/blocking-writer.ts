@@ -13,14 +13,17 @@ import {
   type WriterRequest,
 } from './writer-messages.ts';
 
-/** How often it is checked whether the writer is at work, in milliseconds. */
-const checkMs = 50;
+/** How often a waiting client checks whether the writer is busy, in milliseconds. */
+const busyCheckIntervalMs = 50;
 
 /** Minimum time to wait for a reply, in milliseconds, even if the lock timeout is shorter. */
 const minTimeoutMs = 5_000;
 
 /** How long the answer of a writer that has withdrawn a request may take to arrive, in milliseconds. */
 const replyGraceMs = 1_000;
+
+/** The field `bigint` of a request: results have their integers as `bigint`. */
+const integersAsBigint = true;
 
 export interface BlockingWriterOptions {
   readonly port: BlockingChannel;
@@ -31,16 +34,17 @@ export interface BlockingWriterOptions {
 }
 
 /**
- * Client of a writer whose methods block this thread until the writer has answered. Integers of results are `bigint`.
+ * The synchronous client of a database's writer, the component that runs all its writes. Each method blocks this thread until the writer
+ * has answered. Integers of results are `bigint`.
  *
  * Only the writer knows whether a request has begun, so it is the writer that enforces `lockTimeoutMs`. This client gives up later, when
  * even that answer is missing, and then cannot tell whether a write will commit.
  */
 export class BlockingWriter {
   readonly #options: BlockingWriterOptions;
-  #lastId = 0;
-  /** Requests for a transaction that were given up. Whatever they begin is rolled back. */
-  readonly #abandoned = new Set<number>();
+  #lastRequestId = 0;
+  /** Ids of `begin` requests that have timed out. A transaction that one of them still begins is rolled back. */
+  readonly #abandonedBeginIds = new Set<number>();
 
   constructor(options: BlockingWriterOptions) {
     this.#options = options;
@@ -48,13 +52,16 @@ export class BlockingWriter {
 
   /** Runs a statement in its own transaction. @throws QuorateError DATABASE_LOCKED; COMMIT_IN_DOUBT without an answer */
   transact(statement: Statement, extras: Pick<TransactOptions, 'pragmas' | 'lockTimeoutMs'>): StatementResult {
-    const [, , results] = this.#request<TransactValue>((id) => ['transact', id, [statement], true, extras], inDoubt);
+    const [, , results] = this.#request<TransactValue>(
+      (id) => ['transact', id, [statement], integersAsBigint, extras],
+      inDoubtError,
+    );
     return expandResult(results[0] as CompactResult);
   }
 
   /** Begins a transaction, which has the writer to itself. @throws QuorateError DATABASE_LOCKED if others keep it for too long */
   begin(options: Omit<BeginOptions, 'user'>): { readonly transaction: number; readonly position: Position } {
-    const [transaction, position] = this.#request<BegunValue>((id) => ['begin', id, options], locked);
+    const [transaction, position] = this.#request<BegunValue>((id) => ['begin', id, options], lockedError);
     return { transaction, position };
   }
 
@@ -67,20 +74,22 @@ export class BlockingWriter {
   }
 
   #runByMessage(transaction: number, statement: Statement): StatementResult {
-    return expandResult(this.#request<CompactResult>((id) => ['run', id, transaction, statement, true], rolledBack));
+    return expandResult(
+      this.#request<CompactResult>((id) => ['run', id, transaction, statement, integersAsBigint], rolledBackError),
+    );
   }
 
   describe(transaction: number, sql: string): StatementDescription {
-    return this.#request((id) => ['describe', id, transaction, sql], rolledBack);
+    return this.#request((id) => ['describe', id, transaction, sql], rolledBackError);
   }
 
   /** Returns when the transaction is durable. @throws QuorateError COMMIT_IN_DOUBT without an answer */
   commit(transaction: number): void {
-    this.#request((id) => ['commit', id, transaction], inDoubt);
+    this.#request((id) => ['commit', id, transaction], inDoubtError);
   }
 
   rollback(transaction: number): void {
-    this.#request((id) => ['rollback', id, transaction], rolledBack);
+    this.#request((id) => ['rollback', id, transaction], rolledBackError);
   }
 
   close(): void {
@@ -91,15 +100,15 @@ export class BlockingWriter {
     return Math.max(this.#options.timeoutMs(), minTimeoutMs) + replyGraceMs;
   }
 
-  #request<T>(make: (id: number) => WriterRequest, expired: (timeoutMs: number) => QuorateError): T {
-    this.#lastId += 1;
-    const id = this.#lastId;
-    const request = make(id);
+  #request<T>(buildRequest: (id: number) => WriterRequest, timeoutError: (timeoutMs: number) => QuorateError): T {
+    this.#lastRequestId += 1;
+    const id = this.#lastRequestId;
+    const request = buildRequest(id);
     this.#options.port.post([request]);
-    const reply = this.#await(id);
+    const reply = this.#waitForReply(id);
     if (reply === undefined) {
       this.#abandon(request);
-      throw expired(this.#replyTimeoutMs);
+      throw timeoutError(this.#replyTimeoutMs);
     }
     const [, error, value] = reply;
     if (error !== null) {
@@ -111,27 +120,27 @@ export class BlockingWriter {
   /** A statement that was reported as failed may still run, so its transaction must not commit. */
   #abandon(request: WriterRequest): void {
     if (request[0] === 'begin') {
-      this.#abandoned.add(request[1]);
+      this.#abandonedBeginIds.add(request[1]);
     } else if (request[0] === 'run' || request[0] === 'describe') {
       this.#rollBackWithoutAnswer(request[2]);
     }
   }
 
   #rollBackWithoutAnswer(transaction: number): void {
-    this.#lastId += 1;
-    this.#options.port.post([['rollback', this.#lastId, transaction]]);
+    this.#lastRequestId += 1;
+    this.#options.port.post([['rollback', this.#lastRequestId, transaction]]);
   }
 
   /**
    * Blocks until the reply arrives. A statement may take any time, so only the time in which the writer is idle counts toward the limit:
    * then another client has a transaction open, replicas are missing, or the writer has ended.
    */
-  #await(id: number): WriterReply | undefined {
+  #waitForReply(id: number): WriterReply | undefined {
     const { port, positions, clock } = this.#options;
     let idleMs = 0;
     let sinceMs = clock.monotonicMs();
     while (idleMs <= this.#replyTimeoutMs) {
-      const replies = port.receive(checkMs) as readonly WriterReply[] | undefined;
+      const replies = port.receive(busyCheckIntervalMs) as readonly WriterReply[] | undefined;
       const reply = replies && this.#findReply(id, replies);
       if (reply !== undefined) {
         return reply;
@@ -145,7 +154,7 @@ export class BlockingWriter {
 
   #findReply(id: number, replies: readonly WriterReply[]): WriterReply | undefined {
     for (const [repliedId, error, value] of replies) {
-      if (this.#abandoned.delete(repliedId) && error === null) {
+      if (this.#abandonedBeginIds.delete(repliedId) && error === null) {
         const [transaction] = value as BegunValue;
         this.#rollBackWithoutAnswer(transaction);
       }
@@ -154,14 +163,14 @@ export class BlockingWriter {
   }
 }
 
-function locked(timeoutMs: number): QuorateError {
+function lockedError(timeoutMs: number): QuorateError {
   return new QuorateError('DATABASE_LOCKED', `database is locked: its writer was not free within ${timeoutMs} ms`, {
     hint: 'Another client has an open transaction, or replicas are missing. Retry, or raise the option timeout.',
     details: { sqliteErrorNumber: 5, timeoutMs },
   });
 }
 
-function rolledBack(timeoutMs: number): QuorateError {
+function rolledBackError(timeoutMs: number): QuorateError {
   const message = `database is locked: its writer has not answered within ${timeoutMs} ms, so the transaction is rolled back`;
   return new QuorateError('DATABASE_LOCKED', message, {
     hint: 'Run the transaction again. If one of its statements takes this long on the primary, raise the option timeout.',
@@ -169,7 +178,7 @@ function rolledBack(timeoutMs: number): QuorateError {
   });
 }
 
-function inDoubt(timeoutMs: number): QuorateError {
+function inDoubtError(timeoutMs: number): QuorateError {
   const message = `the writer has not answered within ${timeoutMs} ms; the write may still be committed`;
   return new QuorateError('COMMIT_IN_DOUBT', message, { hint: 'Check the data before you repeat the write.' });
 }

@@ -1,10 +1,13 @@
-/** The messages between the node's thread and a data thread. Each names one of the thread's writers by its number. */
+/**
+ * The messages between the node's main thread and a data thread, a worker thread that runs the writers of several databases. Each message
+ * names one of these writers by its number.
+ */
 import type { MessagePort } from 'node:worker_threads';
 import type { SerializedError } from '../../errors/interface.ts';
 import type { LogEntry } from '../forwarding-logger.ts';
 import type { LatestStart, WriterRequest, WriterStart, WriterToHost } from './writer-messages.ts';
 
-/** Start parameters of a data thread. */
+/** Start parameters of a data thread: its port to the node, and the memory of its `ThreadSignals`. */
 export interface DataThreadStart {
   readonly port: MessagePort;
   readonly signals: SharedArrayBuffer;

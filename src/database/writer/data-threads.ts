@@ -2,14 +2,14 @@
  * The pool of threads that run writers, and the migration of a writer from one thread to another.
  *
  * A thread for each database would be simplest, but a node can have thousands of databases, so they share a few threads. Nothing can
- * interrupt a SQLite statement, so one long statement would then stall every database of its thread (I11). Asking that thread to hand them
- * over does not work either, because it reads no messages until the statement has ended.
+ * interrupt a SQLite statement, so one long statement would then stall every database of its thread, although no client may starve others
+ * (I11). Asking that thread to hand them over does not work either, because it reads no messages until the statement has ended.
  *
  * Instead, the node's thread moves the other writers away without their cooperation (`PlacedWriter.move`):
- * 1. A writer works only while it holds its lock, a counter in shared memory (writer-pulse.ts). Before it releases the lock, it publishes
+ * 1. A writer works only while it holds its lock, a counter in shared memory (writer-lock.ts). Before it releases the lock, it publishes
  *    whether anything is unfinished, such as an open transaction, and where its log ends (`Handover`).
  * 2. The node fences an idle writer by advancing that counter with compare-and-swap. The old writer can never acquire the lock again, so
- *    two threads never write to one log and SQLite file (I4).
+ *    two threads never write to one log and SQLite file, whose content must always match (I4).
  * 3. The node drains the messages of the old thread. A request that has no answer then was never begun, so it can be sent again without
  *    running twice.
  * 4. A new writer on another thread continues at the published end of the log, without recovery, and gets those requests. The old one only
@@ -40,7 +40,7 @@ import type { WriterEvent, WriterRequest, WriterStart } from './writer-messages.
 import { fenceWriter, WriterWatchdog } from './writer-pulse.ts';
 
 /** How often busy threads are checked, in milliseconds. */
-const checkMs = 25;
+const watchdogIntervalMs = 25;
 
 /** How often the node polls for the commits of a program, in milliseconds. Passing them on to replicas slows the program down. */
 const programPollMs = 50;
@@ -54,7 +54,7 @@ const diskStallThresholdMs = 1_000;
 const cooldownMs = 60_000;
 
 /** Maximum number of threads that start before there are databases for them. */
-const maxPrepared = 4;
+const maxPrestartedThreads = 4;
 
 /** A new thread is started only when the existing ones have this many databases. */
 const databasesBeforeNewThread = 2;
@@ -63,8 +63,8 @@ const databasesBeforeNewThread = 2;
 const maxSpareThreads = 16;
 
 /** Time limit and retry interval for moving a writer that is in use, in milliseconds. */
-const separationMs = 500;
-const retryMs = 5;
+const separationTimeoutMs = 500;
+const moveRetryMs = 5;
 
 /** Places the writers of all databases of a node on threads, and moves them away from a thread that stalls. */
 export class DataThreads implements AsyncDisposable {
@@ -75,14 +75,15 @@ export class DataThreads implements AsyncDisposable {
   readonly #schedule: Schedule;
   readonly #threads = new Set<DataThread>();
   /** Threads of programs, by their ports. */
-  readonly #programs = new Map<MessagePort, DataThread>();
+  readonly #programThreads = new Map<MessagePort, DataThread>();
   /** Names of the databases that were busy when their thread died. They may have caused that, so each gets a thread of its own. */
-  readonly #quarantined = new Set<string>();
+  readonly #quarantinedDatabases = new Set<string>();
   /** Number of threads that are kept even when they have no databases. */
-  #prepared = 0;
-  #started = 0;
-  #messages = 0;
-  #seenMessages = 0;
+  #minThreadCount = 0;
+  #startedThreadCount = 0;
+  /** Messages to and from writers. The watchdog runs only while this grows or a writer is busy. */
+  #messageCount = 0;
+  #messageCountAtLastCheck = 0;
 
   /**
    * @param count number of threads; 0 for one per processor core, at least 2
@@ -101,27 +102,27 @@ export class DataThreads implements AsyncDisposable {
 
   /** Whether any writer holds its lock. If none does, none is stalled, and the caller need not check each database. */
   get hasBusyWriter(): boolean {
-    return [...this.#threads, ...this.#programs.values()].some(({ busy }) => busy !== undefined);
+    return [...this.#threads, ...this.#programThreads.values()].some(({ busyWriter }) => busyWriter !== undefined);
   }
 
   readonly start: WriterStarter = async (start, logger, onEvent, signal) => {
     const { clock } = this.#runtime;
     const writer = new PlacedWriter({ start, clock, logger, onEvent, onMessage: () => this.#countMessage() });
-    const mustBeAlone = this.#quarantined.has(start.name) && this.size < this.count + maxSpareThreads;
+    const mustBeAlone = this.#quarantinedDatabases.has(start.name) && this.size < this.count + maxSpareThreads;
     try {
       await writer.open(mustBeAlone ? this.#startThread() : this.#chooseThread(), signal);
     } catch (error) {
-      await Promise.all([writer.cancel(), this.#endUnused()]);
+      await Promise.all([writer.cancel(), this.#endUnusedThreads()]);
       throw error;
     }
     return {
       client: writer.client,
       blockedMs: () => writer.blockedMs,
-      prepareClients: () => this.#separate(writer),
+      prepareClients: () => this.#pinToThread(writer),
       lend: (program, limitMs) => this.#lend(writer, program, limitMs),
       stop: async () => {
         await writer.close();
-        await this.#endUnused();
+        await this.#endUnusedThreads();
       },
     };
   };
@@ -131,35 +132,35 @@ export class DataThreads implements AsyncDisposable {
    * when it does not answer other clients. Returns false if the writer is not free within `limitMs`.
    */
   async #lend(writer: PlacedWriter, program: DataThreadStart, limitMs: number): Promise<boolean> {
-    const thread = this.#programThread(program);
-    const isThere = () => writer.isOn(thread) || writer.move(() => thread);
-    return !writer.hasDirectClients && (await holdsInTime(this.#runtime, { limitMs, tickMs: retryMs }, isThere));
+    const thread = this.#threadOfProgram(program);
+    const tryMove = () => writer.isOnThread(thread) || writer.move(() => thread);
+    return !writer.hasDirectClients && (await holdsInTime(this.#runtime, { limitMs, tickMs: moveRetryMs }, tryMove));
   }
 
-  #programThread(program: DataThreadStart): DataThread {
-    const known = this.#programs.get(program.port);
-    if (known !== undefined) {
-      return known;
+  #threadOfProgram(program: DataThreadStart): DataThread {
+    const existing = this.#programThreads.get(program.port);
+    if (existing !== undefined) {
+      return existing;
     }
-    const thread = DataThread.ofProgram(program, (ended) => {
-      this.#programs.delete(program.port);
+    const thread = DataThread.forProgram(program, (ended) => {
+      this.#programThreads.delete(program.port);
       this.#onThreadExit(ended);
     });
-    this.#programs.set(program.port, thread);
+    this.#programThreads.set(program.port, thread);
     return thread;
   }
 
   /**
-   * Pins a writer to its thread before it gets direct clients. It first tries to move away from other pinned writers, because neither could
-   * escape a long statement of the other.
+   * Pins a writer to its thread before it gets direct clients, which are threads with a port of their own to it. It first tries to move
+   * away from other pinned writers, because neither could escape a long statement of the other.
    */
-  async #separate(writer: PlacedWriter): Promise<void> {
+  async #pinToThread(writer: PlacedWriter): Promise<void> {
     const { clock, timers } = this.#runtime;
-    const untilMs = clock.monotonicMs() + separationMs;
+    const untilMs = clock.monotonicMs() + separationTimeoutMs;
     const mustMove = () =>
-      !writer.hasDirectClients && writer.neighbours.some(({ hasDirectClients }) => hasDirectClients);
+      !writer.hasDirectClients && writer.otherWritersOfThread.some(({ hasDirectClients }) => hasDirectClients);
     while (mustMove() && clock.monotonicMs() < untilMs && !writer.move(() => this.#chooseThread())) {
-      await timers.sleep(retryMs);
+      await timers.sleep(moveRetryMs);
     }
     writer.hasDirectClients = true;
   }
@@ -171,28 +172,30 @@ export class DataThreads implements AsyncDisposable {
   #chooseThread(): DataThread {
     const sinceMs = this.#runtime.clock.monotonicMs() - cooldownMs;
     const isReserved = ({ writers }: DataThread) =>
-      [...writers].some(({ hasDirectClients, start }) => hasDirectClients || this.#quarantined.has(start.name));
+      [...writers].some(
+        ({ hasDirectClients, start }) => hasDirectClients || this.#quarantinedDatabases.has(start.name),
+      );
     // A stalled thread is no candidate, because its other writers are being moved away.
-    const isFree = (thread: DataThread) => thread.busyMs < this.#stallThresholdMs || thread.busy === undefined;
+    const isFree = (thread: DataThread) => thread.busyMs < this.#stallThresholdMs || thread.busyWriter === undefined;
     const free = [...this.#threads]
       .filter((thread) => isFree(thread) && !isReserved(thread))
       .sort((one, other) => one.size - other.size);
-    const cooledDown = free.find(({ slowAtMs }) => slowAtMs < sinceMs);
+    const cooledDown = free.find(({ lastStallAtMs }) => lastStallAtMs < sinceMs);
     if (cooledDown !== undefined && (cooledDown.size < databasesBeforeNewThread || this.size >= this.count)) {
       return cooledDown;
     }
     const isFull = this.size >= this.count + (free.length === 0 ? maxSpareThreads : 0);
-    return isFull ? (free[0] ?? this.#leastLoaded()) : this.#startThread();
+    return isFull ? (free[0] ?? this.#leastLoadedThread()) : this.#startThread();
   }
 
-  #leastLoaded(): DataThread {
+  #leastLoadedThread(): DataThread {
     return [...this.#threads].reduce((one, other) => (other.size < one.size ? other : one));
   }
 
   #startThread(): DataThread {
-    this.#started += 1;
+    this.#startedThreadCount += 1;
     try {
-      const thread = DataThread.start(`quorate data ${this.#started}`, (ended) => this.#onThreadExit(ended));
+      const thread = DataThread.start(`quorate data ${this.#startedThreadCount}`, (ended) => this.#onThreadExit(ended));
       this.#threads.add(thread);
       return thread;
     } catch (error) {
@@ -200,14 +203,14 @@ export class DataThreads implements AsyncDisposable {
         throw error;
       }
       // The system allows no more threads.
-      return this.#leastLoaded();
+      return this.#leastLoadedThread();
     }
   }
 
   #onThreadExit(thread: DataThread): void {
     this.#threads.delete(thread);
-    if (thread.busy !== undefined) {
-      this.#quarantined.add(thread.busy.start.name);
+    if (thread.busyWriter !== undefined) {
+      this.#quarantinedDatabases.add(thread.busyWriter.start.name);
     }
     // The other writers have not caused the end of the thread, so they continue elsewhere if they can.
     for (const writer of [...thread.writers]) {
@@ -217,21 +220,21 @@ export class DataThreads implements AsyncDisposable {
 
   /** Starts threads now, and keeps them: databases that are opened for a request should not wait for one. */
   prepare(): void {
-    this.#prepared = Math.min(this.count, maxPrepared);
-    for (let missing = this.#prepared - this.size; missing > 0; missing -= 1) {
+    this.#minThreadCount = Math.min(this.count, maxPrestartedThreads);
+    for (let missing = this.#minThreadCount - this.size; missing > 0; missing -= 1) {
       this.#startThread();
     }
   }
 
   /** Ends all threads without databases. */
   async [Symbol.asyncDispose](): Promise<void> {
-    this.#prepared = 0;
-    await this.#endUnused();
+    this.#minThreadCount = 0;
+    await this.#endUnusedThreads();
   }
 
-  async #endUnused(): Promise<void> {
-    const mayEnd = Math.max(0, this.size - this.#prepared);
-    const unused = [...this.#threads].filter(({ size }) => size === 0).slice(0, mayEnd);
+  async #endUnusedThreads(): Promise<void> {
+    const surplusCount = Math.max(0, this.size - this.#minThreadCount);
+    const unused = [...this.#threads].filter(({ size }) => size === 0).slice(0, surplusCount);
     for (const thread of unused) {
       this.#threads.delete(thread);
     }
@@ -239,25 +242,28 @@ export class DataThreads implements AsyncDisposable {
   }
 
   #countMessage(): void {
-    this.#messages += 1;
-    this.#schedule.every(checkMs, () => this.#check());
+    this.#messageCount += 1;
+    this.#schedule.every(watchdogIntervalMs, () => this.#checkForStalls());
   }
 
   /** The watchdog: measures how long each thread has been busy, and evacuates stalled ones. Returns whether to check again. */
-  #check(): boolean {
-    const hasChanged = this.#messages !== this.#seenMessages;
-    this.#seenMessages = this.#messages;
-    let isBusy = this.#checkPrograms();
+  #checkForStalls(): boolean {
+    const hasChanged = this.#messageCount !== this.#messageCountAtLastCheck;
+    this.#messageCountAtLastCheck = this.#messageCount;
+    let isBusy = this.#reclaimFromPrograms();
     for (const thread of this.#threads) {
-      const { busy } = thread;
-      isBusy ||= busy !== undefined;
-      thread.busyMs = busy?.watchdog.stalledMs({ countsLongWork: true }) ?? 0;
+      const { busyWriter } = thread;
+      isBusy ||= busyWriter !== undefined;
+      thread.busyMs = busyWriter?.watchdog.stalledMs({ countsLongWork: true }) ?? 0;
       if (thread.busyMs > 0) {
         for (const writer of thread.writers) {
           writer.reportCommitted();
         }
       }
-      if (busy !== undefined && thread.busyMs >= (busy.isOnDisk ? diskStallThresholdMs : this.#stallThresholdMs)) {
+      if (
+        busyWriter !== undefined &&
+        thread.busyMs >= (busyWriter.isDoingDiskIo ? diskStallThresholdMs : this.#stallThresholdMs)
+      ) {
         this.#evacuate(thread);
       }
     }
@@ -265,12 +271,12 @@ export class DataThreads implements AsyncDisposable {
   }
 
   /** Takes a writer back from the thread of a program when other clients have waited too long for it. Returns whether to check again. */
-  #checkPrograms(): boolean {
-    const writers = [...this.#programs.values()].flatMap((thread) => [...thread.writers]);
+  #reclaimFromPrograms(): boolean {
+    const writers = [...this.#programThreads.values()].flatMap((thread) => [...thread.writers]);
     let isBusy = false;
     for (const writer of writers) {
-      const isWatched = writer.pollProgram();
-      isBusy ||= isWatched || writer.client.isWaiting;
+      const isPolling = writer.pollProgram();
+      isBusy ||= isPolling || writer.client.isWaiting;
       if (writer.unansweredMs > this.#stallThresholdMs) {
         writer.move(() => this.#chooseThread());
       }
@@ -280,9 +286,9 @@ export class DataThreads implements AsyncDisposable {
 
   /** Moves the writers that have work away from a stalled thread. */
   #evacuate(thread: DataThread): void {
-    thread.slowAtMs = this.#runtime.clock.monotonicMs();
+    thread.lastStallAtMs = this.#runtime.clock.monotonicMs();
     const isFull = this.size >= this.count + maxSpareThreads;
-    if (thread.size === 1 || (isFull && [...this.#threads].every(({ busy }) => busy !== undefined))) {
+    if (thread.size === 1 || (isFull && [...this.#threads].every(({ busyWriter }) => busyWriter !== undefined))) {
       return;
     }
     for (const writer of [...thread.writers]) {
@@ -294,10 +300,10 @@ export class DataThreads implements AsyncDisposable {
 }
 
 /**
- * The node cannot see records that wait in a stalled thread. It assumes that a replica has some if its positions last advanced less than
- * this many times the length of the stall ago.
+ * The node cannot see replicated records that wait in a stalled thread. It assumes that a replica has some if its positions have advanced
+ * recently: within this many times the length of the stall.
  */
-const silenceFactor = 64;
+const recentActivityFactor = 64;
 
 interface PlacedWriterOptions {
   readonly start: WriterStart;
@@ -322,11 +328,11 @@ class PlacedWriter {
   readonly #options: PlacedWriterOptions;
   readonly #positions: SharedPositions;
   readonly watchdog: WriterWatchdog;
-  readonly #opened = Promise.withResolvers<void>();
+  readonly #opening = Promise.withResolvers<void>();
   /** True from the opening until `close`. Only in that time is the end of the writer reported as a crash. */
   #isOpen = false;
   #start: WriterStart;
-  /** When its positions last moved, by the monotonic clock. */
+  /** When the log positions of this writer last advanced, by the monotonic clock. */
   #advancedAtMs: number;
   /** The last committed transaction that the node knows of. */
   #reportedTxId = 0;
@@ -335,7 +341,7 @@ class PlacedWriter {
   /** When the first request was sent after the last message from the writer, by the monotonic clock. */
   #firstRequestAtMs: number | undefined;
   #thread: DataThread | undefined;
-  #id = 0;
+  #writerId = 0;
 
   constructor(options: PlacedWriterOptions) {
     const { start, clock } = options;
@@ -344,27 +350,27 @@ class PlacedWriter {
     this.#start = { ...start, logTail: new SharedLogTail().buffer };
     this.#positions = new SharedPositions(start.positions);
     this.watchdog = new WriterWatchdog(this.#positions, clock);
-    const unused = { onMessage: () => {}, onClose: () => {}, close: () => {} };
+    const noListeners = { onMessage: () => {}, onClose: () => {}, close: () => {} };
     const post = (requests: unknown, transfer: Parameters<DataThread['post']>[1]) => {
       this.#firstRequestAtMs ??= clock.monotonicMs();
-      this.#thread?.post([this.#id, 'requests', requests as readonly WriterRequest[]], transfer);
+      this.#thread?.post([this.#writerId, 'requests', requests as readonly WriterRequest[]], transfer);
       options.onMessage();
     };
-    this.client = new WriterClient({ ...unused, post }, start.limits, start.name);
+    this.client = new WriterClient({ ...noListeners, post }, start.limits, start.name);
   }
 
   get start(): WriterStart {
     return this.#start;
   }
 
-  /** Whether it probably has work, after another database has kept it from that for `blockedMs`. */
+  /** Whether this writer probably has work that waits, after another database has blocked its thread for `blockedMs`. */
   hasWork(blockedMs: number): boolean {
     const { client } = this;
     const silentMs = this.#options.clock.monotonicMs() - this.#advancedAtMs;
-    return !this.#isOpen || client.isWaiting || (client.hasFeed && silentMs < silenceFactor * blockedMs);
+    return !this.#isOpen || client.isWaiting || (client.hasFeed && silentMs < recentActivityFactor * blockedMs);
   }
 
-  /** How long another database has kept it from answering, in milliseconds. */
+  /** How long another database of the same thread has kept this writer from answering, in milliseconds. */
   get blockedMs(): number {
     const busyMs = this.#thread?.busyMs ?? 0;
     return busyMs > 0 && !this.isBusy && this.client.isWaiting ? busyMs : 0;
@@ -374,15 +380,15 @@ class PlacedWriter {
     return this.#positions.isWriterBusy;
   }
 
-  /** Whether it opens the database or commits; otherwise it runs a statement. */
-  get isOnDisk(): boolean {
+  /** Whether a busy writer is opening the database or committing, as opposed to running a statement. */
+  get isDoingDiskIo(): boolean {
     return !this.#isOpen || this.#positions.get('tip') !== this.#positions.get('commit');
   }
 
   /** Opens the database on its first thread. Resolves when it is open. @throws QuorateError why it cannot be opened */
   async open(thread: DataThread, signal: AbortSignal | undefined): Promise<void> {
     const { name } = this.#start;
-    const giveUp = () => this.#opened.reject(new QuorateError('CANCELLED', `opening ${name} was cancelled`));
+    const giveUp = () => this.#opening.reject(new QuorateError('CANCELLED', `opening ${name} was cancelled`));
     signal?.addEventListener('abort', giveUp, { once: true });
     if (signal?.aborted) {
       giveUp();
@@ -391,7 +397,7 @@ class PlacedWriter {
     this.#positions.set('mayMove', 1);
     this.#assignTo(thread);
     try {
-      await this.#opened.promise;
+      await this.#opening.promise;
       this.#isOpen = true;
     } finally {
       signal?.removeEventListener('abort', giveUp);
@@ -400,11 +406,11 @@ class PlacedWriter {
 
   #assignTo(thread: DataThread, requests: readonly WriterRequest[] = []): void {
     this.#thread = thread;
-    this.#id = thread.open(this, requests);
+    this.#writerId = thread.open(this, requests);
     this.#options.onMessage();
   }
 
-  isOn(thread: DataThread): boolean {
+  isOnThread(thread: DataThread): boolean {
     return this.#thread === thread;
   }
 
@@ -417,14 +423,14 @@ class PlacedWriter {
   }
 
   /** The other writers of its thread. */
-  get neighbours(): readonly PlacedWriter[] {
+  get otherWritersOfThread(): readonly PlacedWriter[] {
     return [...(this.#thread?.writers ?? [])].filter((writer) => writer !== this);
   }
 
   /**
    * Fences the writer and starts a new one on another thread. Returns false if it is busy, has unfinished work, is pinned or has crashed.
    */
-  move(choose: () => DataThread): boolean {
+  move(chooseThread: () => DataThread): boolean {
     const from = this.#thread;
     const lockSequence = this.hasDirectClients || !this.client.canResend ? undefined : fenceWriter(this.#positions);
     if (from === undefined || lockSequence === undefined) {
@@ -432,13 +438,13 @@ class PlacedWriter {
     }
     // Receive all replies of the fenced writer first. Requests without a reply were never begun, so resending them repeats nothing.
     from.drainMessages();
-    if (!from.has(this.#id)) {
+    if (!from.has(this.#writerId)) {
       // The writer has crashed, so the node opens the database again.
       return false;
     }
-    void from.discard(this.#id);
+    void from.discard(this.#writerId);
     this.#start = { ...this.#start, lockSequence };
-    this.#assignTo(choose(), this.client.unfinished);
+    this.#assignTo(chooseThread(), this.client.unfinished);
     return true;
   }
 
@@ -461,10 +467,10 @@ class PlacedWriter {
       writeLogEntry(logger, message.log);
     }
     if (message.opened) {
-      this.#opened.resolve();
+      this.#opening.resolve();
     }
     if (message.crashed !== undefined) {
-      this.ended(QuorateError.deserialize(message.crashed));
+      this.handleCrash(QuorateError.deserialize(message.crashed));
     }
   }
 
@@ -491,6 +497,7 @@ class PlacedWriter {
     if (nowMs - this.#advancedAtMs < programPollMs) {
       return true;
     }
+    // The flag `watched` tells the writer whether the node is polling.
     this.#positions.set('watched', 0);
     const hasChanged = this.reportCommitted({ byProgram: true });
     if (hasChanged) {
@@ -501,11 +508,11 @@ class PlacedWriter {
   }
 
   /** Handles the unexpected end of the writer, whose files are already closed. If it was still opening, `open` fails with this cause. */
-  ended(cause: unknown): void {
+  handleCrash(cause: unknown): void {
     const { logger, onEvent } = this.#options;
     const { name } = this.#start;
     const failure = writerCrashed(name, cause);
-    this.#opened.reject(cause === undefined ? failure : asQuorateError(cause));
+    this.#opening.reject(cause === undefined ? failure : asQuorateError(cause));
     this.client.fail(failure);
     if (this.#isOpen) {
       this.#isOpen = false;
@@ -519,12 +526,12 @@ class PlacedWriter {
     this.#isOpen = false;
     try {
       await this.client.call('close');
-      void this.#thread?.discard(this.#id);
+      void this.#thread?.discard(this.#writerId);
     } catch (error) {
       if (!this.client.hasFailed) {
         throw error;
       }
-      if (this.#thread?.has(this.#id)) {
+      if (this.#thread?.has(this.#writerId)) {
         this.#thread.unref();
       }
     }
@@ -532,15 +539,15 @@ class PlacedWriter {
 
   /** Ends an opening that was cancelled. Waits for its thread only while that opens this database, not while it is busy with another. */
   async cancel(): Promise<void> {
-    if (this.#thread?.has(this.#id)) {
+    if (this.#thread?.has(this.#writerId)) {
       const isFenced = fenceWriter(this.#positions) !== undefined;
-      const discarded = this.#thread.discard(this.#id);
+      const discarded = this.#thread.discard(this.#writerId);
       await (isFenced ? undefined : discarded);
     }
   }
 }
 
-const entry = siblingModule('data-thread', import.meta.url);
+const threadEntryUrl = siblingModule('data-thread', import.meta.url);
 
 /** A data thread or that of a program, seen from the node's thread. */
 class DataThread {
@@ -551,10 +558,10 @@ class DataThread {
   readonly #exited = Promise.withResolvers<void>();
   readonly #writers = new Map<number, PlacedWriter>();
   /** Callers that wait until a writer was discarded. */
-  readonly #discards = new Map<number, () => void>();
-  #lastId = 0;
+  readonly #discardWaiters = new Map<number, () => void>();
+  #lastWriterId = 0;
   /** When one of its writers was last busy for long, by the monotonic clock. */
-  slowAtMs = Number.NEGATIVE_INFINITY;
+  lastStallAtMs = Number.NEGATIVE_INFINITY;
   /** How long the present critical section had lasted when this was last checked, in milliseconds. */
   busyMs = 0;
 
@@ -566,7 +573,7 @@ class DataThread {
   }
 
   /** A program whose thread runs a `WriterHost` at the other end of this port. */
-  static ofProgram({ port, signals }: DataThreadStart, onExit: (thread: DataThread) => void): DataThread {
+  static forProgram({ port, signals }: DataThreadStart, onExit: (thread: DataThread) => void): DataThread {
     const thread = new DataThread(port, new ThreadSignals(signals));
     port.on('close', () => {
       onExit(thread);
@@ -580,7 +587,7 @@ class DataThread {
     const { port1, port2 } = new MessageChannel();
     const signals = new ThreadSignals();
     const workerData: DataThreadStart = { port: port2, signals: signals.buffer };
-    const worker = new Worker(entry, { workerData, transferList: [port2], name });
+    const worker = new Worker(threadEntryUrl, { workerData, transferList: [port2], name });
     const thread = new DataThread(port1, signals, worker);
     let cause: unknown;
     worker.on('error', (error) => {
@@ -602,15 +609,15 @@ class DataThread {
   }
 
   /** The writer of this thread that holds its lock, if any. */
-  get busy(): PlacedWriter | undefined {
+  get busyWriter(): PlacedWriter | undefined {
     const writer = this.#writers.get(this.#signals.working);
     return writer?.isBusy ? writer : undefined;
   }
 
   /** Opens a database and returns the number of its writer here. `requests`: those that its previous thread had not begun. */
   open(writer: PlacedWriter, requests: readonly WriterRequest[]): number {
-    this.#lastId += 1;
-    const id = this.#lastId;
+    this.#lastWriterId += 1;
+    const id = this.#lastWriterId;
     this.#writers.set(id, writer);
     this.post([id, 'open', { start: writer.start, requests }]);
     return id;
@@ -630,7 +637,7 @@ class DataThread {
     this.#writers.delete(id);
     this.post([id, 'discard']);
     await new Promise<void>((resolve) => {
-      this.#discards.set(id, resolve);
+      this.#discardWaiters.set(id, resolve);
     });
   }
 
@@ -643,8 +650,8 @@ class DataThread {
 
   #receive([id, message]: FromDataThread): void {
     if (message.discarded) {
-      this.#discards.get(id)?.();
-      this.#discards.delete(id);
+      this.#discardWaiters.get(id)?.();
+      this.#discardWaiters.delete(id);
     }
     this.#writers.get(id)?.receive(message);
     if (message.crashed !== undefined) {
@@ -656,10 +663,10 @@ class DataThread {
     this.drainMessages();
     this.#port.close();
     for (const writer of this.#writers.values()) {
-      writer.ended(cause);
+      writer.handleCrash(cause);
     }
     this.#writers.clear();
-    for (const resolve of this.#discards.values()) {
+    for (const resolve of this.#discardWaiters.values()) {
       resolve();
     }
     this.#exited.resolve();

@@ -16,8 +16,9 @@ export const maxCounter = 0xffff;
 const maxAheadMs = 60_000;
 
 /**
- * A hybrid logical clock: follows the wall clock, but does not go back when that is set back a little, and never returns the same time twice.
- * While the wall clock is not set, times continue from the last one and are marked as undated.
+ * The hybrid logical clock that timestamps the records of the transaction log. It follows the wall clock, but does not go back when that is
+ * set back a little, and never returns the same time twice.
+ * While the wall clock is not set, times continue from the last one and are marked as undated, by a high `timeCounter`.
  * Source: Kulkarni et al., "Logical Physical Clocks", OPODIS 2014.
  */
 export class HybridClock {
@@ -37,7 +38,7 @@ export class HybridClock {
     }
   }
 
-  /** Makes new records later than those in the log, even if the wall clock was set back. */
+  /** Makes new records later than the last one in the log (its tip), even if the wall clock was set back. */
   observeTip(log: TransactionLog): void {
     if (log.tip.txId >= log.firstTxId) {
       for (const record of log.records(log.tip.txId)) {
@@ -62,7 +63,7 @@ export class HybridClock {
     return { timeMs: this.#timeMs, timeCounter: this.#timeCounter };
   }
 
-  /** Undated records begin a new millisecond, so that the time of the last dated one still names a state. */
+  /** Undated records begin a new millisecond, so that the time of the last dated record still identifies one state of the database. */
   #advanceUndated(): void {
     if (this.#timeCounter >= firstUndatedCounter && this.#timeCounter < maxCounter) {
       this.#timeCounter += 1;

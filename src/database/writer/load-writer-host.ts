@@ -3,7 +3,10 @@ import { fileURLToPath } from 'node:url';
 import { siblingModule } from '../../runtime/interface.ts';
 import type { WriterHost } from './writer-host.ts';
 
-/** Starts a `WriterHost` on this thread. Its code is only loaded then, because a program that reads does not need it. */
+/**
+ * Starts a `WriterHost`, which runs the writers of databases on this thread. Its module is loaded only now, so that an application that
+ * only reads does not load the write path.
+ */
 export function loadWriterHost(...parameters: ConstructorParameters<typeof WriterHost>): WriterHost {
   const load = createRequire(import.meta.url);
   const loaded = load(

@@ -1,6 +1,6 @@
 /**
- * Keeps the SQLite file consistent with the log (I4): checks its position, replays missing records, and syncs it before the log drops
- * records. Repair and compaction of the file are here, too.
+ * Keeps the SQLite file exactly the result of the transaction log up to the position that the file stores (I4): checks that position,
+ * replays missing records, and syncs the file before the log drops records. Repair and compaction of the file are here, too.
  */
 import path from 'node:path';
 import type { DatabaseLimits } from '../../config/interface.ts';
@@ -22,10 +22,7 @@ import type { WriterServices } from './writer-role.ts';
 
 type ApplyLimits = Pick<DatabaseLimits, 'maxApplyRecords' | 'maxApplyBytes'>;
 
-/**
- * Refuses a SQLite file that does not match its log: it may be behind the log, but never ahead or on another history (invariant
- * I4).
- */
+/** Refuses a SQLite file that does not match its log: it may be behind the log, but never ahead or on another history (I4). */
 export function checkAgainstLog(applied: AppliedPosition, log: TransactionLog): void {
   if (applied.txId === 0) {
     return;
@@ -81,7 +78,11 @@ export function applyRecords(
 }
 
 /** Splits records into slices that each fit one SQLite transaction. */
-function* slices(records: Iterable<LogRecord>, throughTxId: number, limits: ApplyLimits): Generator<LogRecord[]> {
+function* splitIntoSlices(
+  records: Iterable<LogRecord>,
+  throughTxId: number,
+  limits: ApplyLimits,
+): Generator<LogRecord[]> {
   let slice: LogRecord[] = [];
   let bytes = 0;
   for (const record of records) {
@@ -102,14 +103,15 @@ function* slices(records: Iterable<LogRecord>, throughTxId: number, limits: Appl
 }
 
 /**
- * Applies the rest of the log to the SQLite file of a primary. Every record in it must be committed. Triggers are suspended
- * meanwhile, and restored by the next `PrimaryConnection.open`; after a crash, the next start does the rest.
+ * Applies the rest of the log to the SQLite file of a primary. Every record in it must be committed. The user's triggers must not fire
+ * again, because the records include their effects: the replica connection removes them from the schema, and the next
+ * `PrimaryConnection.open` restores them. After a crash, the next start does the rest.
  */
 function replayWholeLog(file: string, log: TransactionLog, limits: ApplyLimits): void {
   const connection = ReplicaConnection.open(file);
   try {
     const applied = connection.readPosition();
-    for (const slice of slices(log.records(applied.txId + 1), log.tip.txId, limits)) {
+    for (const slice of splitIntoSlices(log.records(applied.txId + 1), log.tip.txId, limits)) {
       applyRecords(connection, slice);
     }
   } finally {
@@ -118,18 +120,18 @@ function replayWholeLog(file: string, log: TransactionLog, limits: ApplyLimits):
 }
 
 /**
- * Opens the SQLite file of a primary and replays the missing records of the log. If these may be uncommitted, the file stays
- * unchanged, and its position is returned.
+ * Opens the SQLite file of a primary and replays the records of the log that it lacks (the tail). If these may be uncommitted, the file
+ * stays unchanged, and its position is returned instead of a connection.
  */
 export function openAtLogEnd(
   file: string,
   log: TransactionLog,
   limits: DatabaseLimits & Pick<PrimaryOptions, 'onTooLarge' | 'identity'>,
-  isTailCommitted: boolean,
+  { isTailCommitted }: { readonly isTailCommitted: boolean },
 ): PrimaryConnection | ShownHistory {
   const open = () => PrimaryConnection.open(file, limits);
   const connection = open();
-  const appliedTxId = checkedPosition(connection, log);
+  const appliedTxId = verifiedAppliedTxId(connection, log);
   if (appliedTxId >= log.tip.txId) {
     return connection;
   }
@@ -142,7 +144,7 @@ export function openAtLogEnd(
   return open();
 }
 
-function checkedPosition(connection: PrimaryConnection, log: TransactionLog): number {
+function verifiedAppliedTxId(connection: PrimaryConnection, log: TransactionLog): number {
   try {
     const applied = connection.readPosition();
     checkAgainstLog(applied, log);
@@ -162,8 +164,8 @@ export function repairFile(file: string, options: Omit<RepairOptions, 'connectio
   return report;
 }
 
-/** How much is written again at once, in bytes. */
-const chunkBytes = 1024 * 1024;
+/** Size of the pieces in which `rewriteFile` works, in bytes. */
+const rewriteChunkBytes = 1024 * 1024;
 
 /**
  * Makes everything durable that SQLite has committed to a file. Call this on the writer's thread, when the log will no longer have what
@@ -190,7 +192,7 @@ export function syncContent(files: FileSystem, sqliteFile: string): void {
  * disk, and later fsyncs succeed. SQLite may have got that error and ignored it.
  */
 function rewriteFile(file: FileHandle): void {
-  const chunk = new Uint8Array(chunkBytes);
+  const chunk = new Uint8Array(rewriteChunkBytes);
   for (let position = 0, length = 0; ; position += length) {
     length = file.readSync(chunk, position);
     if (length === 0) {

@@ -12,19 +12,19 @@ import {
 } from './writer-messages.ts';
 
 /**
- * Answers clients on other threads like the writer of a database, but writes with a `Writer` of this thread, which may send the writes to
- * another node. Functions of the clients are not known there.
+ * A proxy that speaks the message protocol of a database's writer to clients on other threads. It passes their requests to a `Writer` of
+ * this thread, which may forward them to another node. SQL functions that the clients have defined are not available there.
  */
 export class ServedWriter {
-  readonly #writer: () => Writer;
+  readonly #getWriter: () => Writer;
   readonly #port: WriterPort;
   readonly #transactions = new Map<number, InteractiveTransaction>();
-  #lastTransaction = 0;
+  #lastTransactionId = 0;
   #isClosed = false;
 
   private constructor(port: WriterPort, writer: () => Writer) {
     this.#port = port;
-    this.#writer = writer;
+    this.#getWriter = writer;
     port.onMessage((message) => {
       for (const request of message as readonly WriterRequest[]) {
         void this.#answer(request);
@@ -50,49 +50,50 @@ export class ServedWriter {
     switch (request[0]) {
       case 'transact': {
         const [, , statements, bigint, { trace: _, ...extras } = {}, user] = request;
-        const { results, position, acks } = await this.#writer().transact(statements, { ...extras, bigint, user });
+        const { results, position, acks } = await this.#getWriter().transact(statements, { ...extras, bigint, user });
         return [position.term, position.txId, results.map(compactResult), acks] satisfies TransactValue;
       }
       case 'begin':
         return await this.#begin(request);
       case 'run': {
         const [, , transaction, statement, bigint] = request;
-        return compactResult(await this.#find(transaction).run(statement, { bigint }));
+        return compactResult(await this.#requireTransaction(transaction).run(statement, { bigint }));
       }
       case 'describe': {
         const [, , transaction, sql] = request;
-        return await this.#find(transaction).describe(sql);
+        return await this.#requireTransaction(transaction).describe(sql);
       }
       case 'commit': {
         const [, , transaction, extras] = request;
         const { term, txId } = await this.#commit(transaction, extras?.key);
-        return [term, txId, [], 0] satisfies TransactValue;
+        const acks = 0;
+        return [term, txId, [], acks] satisfies TransactValue;
       }
       case 'rollback':
-        return await this.#remove(request[2]).rollback();
+        return await this.#removeTransaction(request[2]).rollback();
       default:
         return undefined;
     }
   }
 
   async #begin([, , options, user]: Extract<ClientRequest, readonly ['begin', ...unknown[]]>): Promise<BegunValue> {
-    const transaction = await this.#writer().begin({ ...options, user });
+    const transaction = await this.#getWriter().begin({ ...options, user });
     if (this.#isClosed) {
       await transaction.rollback();
     }
-    this.#lastTransaction += 1;
-    this.#transactions.set(this.#lastTransaction, transaction);
-    return [this.#lastTransaction, transaction.position];
+    this.#lastTransactionId += 1;
+    this.#transactions.set(this.#lastTransactionId, transaction);
+    return [this.#lastTransactionId, transaction.position];
   }
 
-  /** A transaction that stays open is rolled back if its client has left meanwhile. */
-  async #commit(number: number, key: string | undefined): Promise<Position> {
-    const transaction = this.#remove(number);
+  /** A commit that fails on a deferred foreign key can leave the transaction open. It is then kept, unless its client has disconnected. */
+  async #commit(id: number, key: string | undefined): Promise<Position> {
+    const transaction = this.#removeTransaction(id);
     try {
       return await transaction.commit(key);
     } catch (error) {
       if (leavesTransactionOpen(error)) {
-        this.#transactions.set(number, transaction);
+        this.#transactions.set(id, transaction);
       }
       if (this.#isClosed) {
         this.#rollBackAll();
@@ -101,17 +102,17 @@ export class ServedWriter {
     }
   }
 
-  #find(number: number): InteractiveTransaction {
-    const transaction = this.#transactions.get(number);
+  #requireTransaction(id: number): InteractiveTransaction {
+    const transaction = this.#transactions.get(id);
     if (transaction === undefined) {
       throw new QuorateError('TRANSACTION_CLOSED', 'the transaction has already ended', { hint: 'Start a new one.' });
     }
     return transaction;
   }
 
-  #remove(number: number): InteractiveTransaction {
-    const transaction = this.#find(number);
-    this.#transactions.delete(number);
+  #removeTransaction(id: number): InteractiveTransaction {
+    const transaction = this.#requireTransaction(id);
+    this.#transactions.delete(id);
     return transaction;
   }
 

@@ -14,20 +14,20 @@ import { durationBounds, Histogram, type HistogramCounts } from '../../runtime/i
 import type { DatabasePositions, Position } from '../types.ts';
 
 /** Slots before the entries: a seqlock, which is odd during a write, and the number of entries. */
-const headSlots = 2;
-const entrySlots = 2;
+const headerSlots = 2;
+const slotsPerEntry = 2;
 
 /** First transactions of the terms, in shared memory of the writer's thread and others. */
 class SharedTerms {
   /** Required shared memory, in bytes. */
-  static readonly sizeBytes = BigInt64Array.BYTES_PER_ELEMENT * (headSlots + entrySlots * maxTermStarts);
+  static readonly sizeBytes = BigInt64Array.BYTES_PER_ELEMENT * (headerSlots + slotsPerEntry * maxTermStarts);
   readonly #slots: BigInt64Array;
   /** The seqlock version of the last read, and the entries that it returned. */
-  #readVersion: number | undefined;
-  #read: readonly TermStart[] = [];
+  #cachedVersion: number | undefined;
+  #cachedTermStarts: readonly TermStart[] = [];
 
   constructor(buffer: SharedArrayBuffer, offsetBytes: number) {
-    this.#slots = new BigInt64Array(buffer, offsetBytes, headSlots + entrySlots * maxTermStarts);
+    this.#slots = new BigInt64Array(buffer, offsetBytes, headerSlots + slotsPerEntry * maxTermStarts);
   }
 
   /** For the writer's thread only. */
@@ -36,8 +36,8 @@ class SharedTerms {
     Atomics.add(this.#slots, 0, 1n);
     this.#set(1, newest.length);
     for (const [i, { term, txId }] of newest.entries()) {
-      this.#set(headSlots + i * entrySlots, term);
-      this.#set(headSlots + i * entrySlots + 1, txId);
+      this.#set(headerSlots + i * slotsPerEntry, term);
+      this.#set(headerSlots + i * slotsPerEntry + 1, txId);
     }
     Atomics.add(this.#slots, 0, 1n);
   }
@@ -46,17 +46,17 @@ class SharedTerms {
   read(): readonly TermStart[] {
     for (;;) {
       const version = this.#get(0);
-      if (version === this.#readVersion) {
-        return this.#read;
+      if (version === this.#cachedVersion) {
+        return this.#cachedTermStarts;
       }
       const termStarts = Array.from({ length: this.#get(1) }, (_, i) => ({
-        term: this.#get(headSlots + i * entrySlots),
-        txId: this.#get(headSlots + i * entrySlots + 1),
+        term: this.#get(headerSlots + i * slotsPerEntry),
+        txId: this.#get(headerSlots + i * slotsPerEntry + 1),
       }));
       // Spinning is cheap here: a write takes a few microseconds, and is rare.
       if (version % 2 === 0 && this.#get(0) === version) {
-        this.#readVersion = version;
-        this.#read = termStarts;
+        this.#cachedVersion = version;
+        this.#cachedTermStarts = termStarts;
         return termStarts;
       }
     }
@@ -65,7 +65,7 @@ class SharedTerms {
   /** 0 before the first transaction. For the writer's thread only. */
   get latestTerm(): number {
     const count = this.#get(1);
-    return count === 0 ? 0 : this.#get(headSlots + (count - 1) * entrySlots);
+    return count === 0 ? 0 : this.#get(headerSlots + (count - 1) * slotsPerEntry);
   }
 
   #get(slot: number): number {
@@ -77,39 +77,40 @@ class SharedTerms {
   }
 }
 
-const sizeBounds: readonly number[] = [1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1024];
+const batchSizeBounds: readonly number[] = [1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1024];
 
 /** The measurements of a writer, with their histogram buckets. */
-const measures = {
+const measureBounds = {
   /** Time from the arrival of a client's transaction to its answer, in seconds. */
   write: durationBounds,
   /** Duration of an fsync of the log, in seconds. */
   fsync: durationBounds,
-  /** Client transactions that share one fsync. */
-  groupSize: sizeBounds,
+  /** Size of a commit batch: the client transactions that share one fsync. */
+  groupSize: batchSizeBounds,
   /** How long a batch waits for acknowledgements after its own fsync, in seconds. */
   ackWait: durationBounds,
   /** Duration of a SQLite transaction that applies records on a replica, in seconds. */
   apply: durationBounds,
 } as const;
 
-type WriterMeasure = keyof typeof measures;
+type WriterMeasure = keyof typeof measureBounds;
 
-const measureNames = Object.keys(measures) as WriterMeasure[];
+const measureNames = Object.keys(measureBounds) as WriterMeasure[];
 
 /** Histograms of one writer, in shared memory. */
 export class WriterTimings {
   /** Required shared memory, in bytes. */
   static readonly sizeBytes =
-    Float64Array.BYTES_PER_ELEMENT * measureNames.reduce((sum, name) => sum + Histogram.cellCount(measures[name]), 0);
+    Float64Array.BYTES_PER_ELEMENT *
+    measureNames.reduce((sum, name) => sum + Histogram.cellCount(measureBounds[name]), 0);
   readonly #histograms: Readonly<Record<WriterMeasure, Histogram>>;
 
   constructor(buffer: SharedArrayBuffer, offsetBytes: number) {
     let offset = offsetBytes;
     const entries = measureNames.map((name) => {
-      const cells = new Float64Array(buffer, offset, Histogram.cellCount(measures[name]));
+      const cells = new Float64Array(buffer, offset, Histogram.cellCount(measureBounds[name]));
       offset += cells.byteLength;
-      return [name, new Histogram(measures[name], cells)];
+      return [name, new Histogram(measureBounds[name], cells)];
     });
     this.#histograms = Object.fromEntries(entries) as Record<WriterMeasure, Histogram>;
   }
@@ -128,13 +129,16 @@ export class WriterTimings {
   }
 }
 
+/** The index of each 64-bit value in the shared memory. */
 const slot = {
+  /** Transaction ids: the last record that is in the log, fsynced, committed, and applied to SQLite. */
   tip: 0,
   durable: 1,
   commit: 2,
   applied: 3,
   term: 4,
   logBytes: 5,
+  /** Bytes of records in transit from the writer to the node's thread. */
   streamedBytes: 6,
   /** Oldest record in the log. */
   logFirst: 7,
@@ -148,7 +152,7 @@ const slot = {
   /** End of the primary's lease, by the monotonic clock in milliseconds; 0 for no limit. */
   leaseUntilMs: 12,
   /**
-   * Odd while the writer is in a critical section (writer-pulse.ts). This one counter is its lock, a seqlock for readers, the input of the
+   * Odd while the writer is in a critical section (writer-lock.ts). This one counter is its lock, a seqlock for readers, the input of the
    * watchdog and a logical clock for transaction ids. `SharedPositions` has separate accessors for each of these jobs.
    */
   turns: 13,
@@ -160,23 +164,23 @@ const slot = {
   /** Writes with an idempotency key since the database was opened: new ones, and repeated ones. */
   keysTaken: 17,
   keysRepeated: 18,
-  /** Traced transactions whose applying was not traced. */
+  /** Traced transactions for which this replica recorded no span when it applied them, because too many were waiting. */
   tracesNotFollowed: 19,
-  /** 1 while the writer compacts the database file. */
+  /** 1 while the writer compacts the database file, which may take minutes and is not a stall. */
   longWork: 20,
   /** Statements that failed because of the option writer-memory-bytes. */
   tooLarge: 21,
-  /** 1 for a publication and its copies; 2 for a copy that lacks rows, because the publication was still copying them. */
+  /** 1 for a publication (chosen rows and columns of another database) and its copies; 2 for a copy that still lacks some of these rows. */
   partial: 22,
-  /** 1 while this is an open primary without a part in multi-primary replication. */
+  /** 1 while this is an open, ordinary primary: not a multi-primary hub or member, a publication or a collection. */
   alone: 23,
-  /** 1 for a primary with a part of another database: a publication, or a subscriber that accepts writes. */
+  /** 1 for a primary that has only a subset of another database: a publication, or a subscriber of one that accepts writes. */
   partialPrimary: 24,
   /** 1 if a part of SQLite's WAL may be missing on disk although its next fsync succeeds. */
   walIsTorn: 25,
   /** Number of the client's request whose transaction runs now; 0 if none does. */
   request: 26,
-  /** 1 while the node polls for the commits of a program's thread, which then need not announce them. */
+  /** 1 while the node polls for the commits of a writer on the thread of an embedding application, which then need not announce them. */
   watched: 27,
   /** Size of the SQLite file with the pages in its WAL, as of a few transactions ago; 0 if it is unknown. */
   fileBytes: 28,
@@ -184,7 +188,7 @@ const slot = {
   replaced: 29,
 } as const;
 type Slot = keyof typeof slot;
-type Sum = 'streamedBytes' | 'receivedBytes' | 'keysTaken' | 'keysRepeated' | 'tracesNotFollowed' | 'tooLarge';
+type CounterSlot = 'streamedBytes' | 'receivedBytes' | 'keysTaken' | 'keysRepeated' | 'tracesNotFollowed' | 'tooLarge';
 const slotCount = Object.keys(slot).length;
 const slotBytes = slotCount * BigInt64Array.BYTES_PER_ELEMENT;
 const timingsOffset = slotBytes + SharedTerms.sizeBytes;
@@ -202,13 +206,14 @@ function halvesOf({ buffer, byteOffset, length }: BigInt64Array): Int32Array {
 /** A connection to the applied content. */
 interface VisibleContent {
   termStarts(): readonly TermStart[];
-  /** Whether it is a part of another database. Default: false. */
+  /** Whether the content is only a subset of another database. Default: false. */
   readonly isPartial?: boolean;
-  /** Whether it lacks rows of this part. Default: false. */
+  /** Whether rows of this subset are still missing. Default: false. */
   readonly isIncomplete?: boolean;
 }
 
-function partOf({ isPartial = false, isIncomplete = false }: VisibleContent): number {
+/** The value of the slot `partial`. */
+function partialSlotValue({ isPartial = false, isIncomplete = false }: VisibleContent): number {
   return isIncomplete ? 2 : Number(isPartial);
 }
 
@@ -260,7 +265,7 @@ export class SharedPositions {
     if (this.#terms.latestTerm !== term) {
       this.#terms.write(content.termStarts());
     }
-    this.set('partial', partOf(content));
+    this.set('partial', partialSlotValue(content));
     this.set('applied', txId);
   }
 
@@ -268,11 +273,11 @@ export class SharedPositions {
   publishOpened(txId: number, content: VisibleContent): void {
     this.set('fileBytes', 0);
     this.#terms.write(content.termStarts());
-    this.set('partial', partOf(content));
+    this.set('partial', partialSlotValue(content));
     this.set('applied', txId);
   }
 
-  /** Whether readers see a transaction. */
+  /** Whether readers see a transaction already, may see it later, or never will. */
   presenceOf(position: Position): Presence {
     return locate(position, this.history);
   }
@@ -337,7 +342,7 @@ export class SharedPositions {
   }
 
   /** Adds `amount` to a counter and returns the sum. */
-  add(name: Sum, amount: number): number {
+  add(name: CounterSlot, amount: number): number {
     return Number(Atomics.add(this.#slots, slot[name], BigInt(amount))) + amount;
   }
 

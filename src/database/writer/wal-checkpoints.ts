@@ -9,9 +9,9 @@ import { syncContent } from './recovery.ts';
 import type { WriterRole, WriterServices } from './writer-role.ts';
 
 /** Asking SQLite for the length of the WAL costs a tenth of a small write, so it is asked after so many transactions or bytes of records. */
-const transactionsBetweenSteps = 64;
-const bytesBetweenSteps = 64 * 1024;
-const nothingSeen = { txId: Number.NEGATIVE_INFINITY, bytes: 0 };
+const transactionsBetweenLengthChecks = 64;
+const bytesBetweenLengthChecks = 64 * 1024;
+const neverChecked = { txId: Number.NEGATIVE_INFINITY, bytes: 0 };
 
 /**
  * Moves committed pages from SQLite's WAL into the database file. SQLite's automatic checkpoints would ignore a failed fsync of the WAL.
@@ -21,8 +21,8 @@ export class WalCheckpoints {
   readonly #services: WriterServices;
   readonly #role: () => WriterRole | undefined;
   #isSuspended = false;
-  /** The end of the log when the WAL was last looked at. */
-  #seen = nothingSeen;
+  /** The end of the log when the length of the WAL was last checked. */
+  #logEndAtLastCheck = neverChecked;
   /** Whether the last attempt has failed, which is logged once. */
   #isFailing = false;
 
@@ -44,33 +44,36 @@ export class WalCheckpoints {
     this.#isSuspended = false;
   }
 
+  /** Whether an fsync of the WAL may have failed, so that pages are missing on disk although later fsyncs succeed. */
   get isWalTorn(): boolean {
     return this.#services.positions.get('walIsTorn') === 1;
   }
 
-  /** Checkpoints a long WAL. Call this between commits; clients wait meanwhile. */
+  /** Checkpoints the WAL if it is long. Call this between commits; clients wait meanwhile. */
   step(): void {
     const { positions } = this.#services;
-    const seen = { txId: positions.get('applied'), bytes: positions.get('tipBytes') };
-    const isDue = Math.abs(seen.txId - this.#seen.txId) >= transactionsBetweenSteps;
+    const logEnd = { txId: positions.get('applied'), bytes: positions.get('tipBytes') };
+    const isDue = Math.abs(logEnd.txId - this.#logEndAtLastCheck.txId) >= transactionsBetweenLengthChecks;
     const connection =
-      isDue || seen.bytes - this.#seen.bytes >= bytesBetweenSteps ? this.#role()?.idleConnection : undefined;
+      isDue || logEnd.bytes - this.#logEndAtLastCheck.bytes >= bytesBetweenLengthChecks
+        ? this.#role()?.idleConnection
+        : undefined;
     if (connection === undefined) {
       return;
     }
-    this.#seen = seen;
-    this.#runIf(() => {
+    this.#logEndAtLastCheck = logEnd;
+    this.#checkpointIf(() => {
       positions.set('fileBytes', connection.sizeBytes);
       return connection.hasLongWal;
     });
   }
 
-  /** Call this before the connection is closed: SQLite may then checkpoint by itself. */
+  /** Repairs a torn WAL. Call this before the connection is closed, because SQLite may then checkpoint by itself. */
   end(): void {
-    this.#runIf(() => this.isWalTorn);
+    this.#checkpointIf(() => this.isWalTorn);
   }
 
-  #runIf(isNeeded: () => boolean): void {
+  #checkpointIf(isNeeded: () => boolean): void {
     const { runtime, start } = this.#services;
     try {
       if (isNeeded()) {
@@ -79,7 +82,7 @@ export class WalCheckpoints {
       this.#isFailing = false;
     } catch (error) {
       // Try again after the next commit.
-      this.#seen = nothingSeen;
+      this.#logEndAtLastCheck = neverChecked;
       if (!this.#isFailing) {
         runtime.logger.error({ database: start.name, error: String(error) }, 'cannot checkpoint the WAL');
       }
@@ -116,18 +119,18 @@ export class WalCheckpoints {
  * The WAL is flushed and measured only after this many transactions or bytes of records. Flushes compete with the fsyncs of the log: ten
  * times as many would cost a single client a twelfth of its writes.
  */
-const transactionsBetweenChecks = 1000;
-const bytesBetweenChecks = 1024 * 1024;
+const transactionsBetweenFlushes = 1000;
+const bytesBetweenFlushes = 1024 * 1024;
 
 /** How often the size is checked during writes, and the pause after an attempt that did not help, in milliseconds. */
-const intervalMs = 100;
-const retryMs = 5_000;
+const sizeCheckIntervalMs = 100;
+const resetRetryMs = 5_000;
 
-/** Fraction of the limit at which reads are interrupted. */
+/** Fraction of the limit `snapshotWalBytes` at which reads are paused. */
 const limitFraction = 0.5;
 
 /** Normal size of the WAL, in bytes: the writer checkpoints it at 16 MB. */
-const usualBytes = 32 * 1024 * 1024;
+const normalWalBytes = 32 * 1024 * 1024;
 
 /**
  * Keeps SQLite's WAL short under constant reads. SQLite resets the WAL only when all of it is checkpointed and no reader uses it
@@ -136,56 +139,59 @@ const usualBytes = 32 * 1024 * 1024;
  */
 export class WalLimit {
   readonly #context: DatabaseContext;
-  readonly #parts: GaugedParts;
+  readonly #components: GaugedParts;
   readonly #flush: WalFlush;
-  #seen = { txId: 0, bytes: 0 };
-  #nextMs = 0;
-  #lastBytes = Number.POSITIVE_INFINITY;
+  #logEndAtLastCheck = { txId: 0, bytes: 0 };
+  #nextSizeCheckAtMs = 0;
+  #lastWalBytes = Number.POSITIVE_INFINITY;
 
-  constructor(context: DatabaseContext, parts: GaugedParts) {
+  constructor(context: DatabaseContext, components: GaugedParts) {
     this.#context = context;
-    this.#parts = parts;
+    this.#components = components;
     // After a crash, it is unknown whether an fsync has failed.
-    parts.positions.set('walIsTorn', Number(parts.files.walBytes() > 0));
-    this.#flush = new WalFlush(context.runtime.files, () => parts.positions.set('walIsTorn', 1));
+    components.positions.set('walIsTorn', Number(components.files.walBytes() > 0));
+    this.#flush = new WalFlush(context.runtime.files, () => components.positions.set('walIsTorn', 1));
   }
 
   /**
    * Flushes the WAL and checks its size when that is due. Call this after a commit.
-   * @param byProgram whether a program's thread has committed. It waits for each fsync of the log, so background flushes would slow it down
+   * @param options.byProgram whether the commit was made on the thread of an embedding application. That thread waits for each fsync of
+   * the log, so background flushes would slow it down
    */
-  check(byProgram = false): void {
+  check({ byProgram = false }: { readonly byProgram?: boolean | undefined } = {}): void {
     const { clock } = this.#context.runtime;
-    const { positions, files } = this.#parts;
-    const seen = { txId: positions.get('applied'), bytes: positions.get('tipBytes') };
-    const isNew = (name: keyof typeof seen, least: number) => Math.abs(seen[name] - this.#seen[name]) >= least;
-    if (!isNew('txId', transactionsBetweenChecks) && !isNew('bytes', bytesBetweenChecks)) {
+    const { positions, files } = this.#components;
+    const logEnd = { txId: positions.get('applied'), bytes: positions.get('tipBytes') };
+    const hasAdvanced = (name: keyof typeof logEnd, minDistance: number) =>
+      Math.abs(logEnd[name] - this.#logEndAtLastCheck[name]) >= minDistance;
+    if (!hasAdvanced('txId', transactionsBetweenFlushes) && !hasAdvanced('bytes', bytesBetweenFlushes)) {
       return;
     }
-    this.#seen = seen;
+    this.#logEndAtLastCheck = logEnd;
     if (!byProgram) {
       this.#flush.start(`${files.sqlitePath}-wal`);
     }
-    if (clock.monotonicMs() < this.#nextMs) {
+    if (clock.monotonicMs() < this.#nextSizeCheckAtMs) {
       return;
     }
-    this.#nextMs = clock.monotonicMs() + intervalMs;
+    this.#nextSizeCheckAtMs = clock.monotonicMs() + sizeCheckIntervalMs;
     const bytes = files.walBytes();
     // The file does not shrink when the WAL is reset, so only growth shows that the WAL fills the file.
-    const isGrowing = bytes > this.#lastBytes;
-    this.#lastBytes = bytes;
-    if (isGrowing && bytes >= Math.max(this.#context.limits.snapshotWalBytes * limitFraction, usualBytes)) {
-      this.#shorten(bytes);
+    const isGrowing = bytes > this.#lastWalBytes;
+    this.#lastWalBytes = bytes;
+    if (isGrowing && bytes >= Math.max(this.#context.limits.snapshotWalBytes * limitFraction, normalWalBytes)) {
+      this.#resetUnlessNeeded(bytes);
     }
   }
 
   /**
-   * Resets the WAL unless snapshots or verifications need it. Snapshots enforce the limit themselves; verifications are cancelled at it.
+   * Resets the WAL unless snapshots or verifications (comparisons with other nodes) need it. Snapshots enforce the limit themselves;
+   * verifications are cancelled at it.
    */
-  #shorten(walBytes: number): void {
-    const { snapshots, verifications } = this.#parts;
+  #resetUnlessNeeded(walBytes: number): void {
+    const { snapshots, verifications } = this.#components;
     if (!snapshots.isFreezing && verifications.size === 0) {
-      this.#nextMs = Number.POSITIVE_INFINITY;
+      this.#nextSizeCheckAtMs = Number.POSITIVE_INFINITY;
       void this.#resetWal(walBytes);
     } else if (walBytes >= this.#context.limits.snapshotWalBytes) {
       verifications.expireAll();
@@ -196,18 +202,18 @@ export class WalLimit {
     const { name, runtime, withoutReaders = (_file, action) => action() } = this.#context;
     const { clock, logger } = runtime;
     try {
-      const isDone = await withoutReaders(this.#parts.files.sqlitePath, () => this.#checkpoint());
-      this.#nextMs = clock.monotonicMs() + (isDone ? intervalMs : retryMs);
+      const isDone = await withoutReaders(this.#components.files.sqlitePath, () => this.#checkpoint());
+      this.#nextSizeCheckAtMs = clock.monotonicMs() + (isDone ? sizeCheckIntervalMs : resetRetryMs);
       logger.info({ database: name, walBytes, isDone }, 'paused reads to reset a long WAL');
     } catch (error) {
-      this.#nextMs = clock.monotonicMs() + retryMs;
+      this.#nextSizeCheckAtMs = clock.monotonicMs() + resetRetryMs;
       logger.warn({ database: name, walBytes, error: String(error) }, 'cannot reset a long WAL');
     }
   }
 
   /** Freezing the file starts with a complete checkpoint, after which the next commit resets the WAL. */
   async #checkpoint(): Promise<boolean> {
-    const client = this.#parts.client();
+    const client = this.#components.client();
     const position = await client.call('freeze');
     if (position !== null) {
       await client.call('thaw');
@@ -217,9 +223,9 @@ export class WalLimit {
   }
 }
 
-/** How many databases flush at the same time: few, because the threads for it also hash passwords and compress. */
-const maxFlushes = 2;
-let flushes = 0;
+/** How many databases flush at the same time: few, because Node's thread pool also hashes passwords and compresses. */
+const maxConcurrentFlushes = 2;
+let runningFlushes = 0;
 
 /**
  * Writes SQLite's WAL to disk in the background while clients write. Otherwise the next checkpoint would have to write megabytes at
@@ -238,21 +244,21 @@ export class WalFlush {
 
   /** Starts a flush, unless enough are running. */
   start(walPath: string): void {
-    if (!this.#isRunning && flushes < maxFlushes) {
+    if (!this.#isRunning && runningFlushes < maxConcurrentFlushes) {
       void this.#run(walPath);
     }
   }
 
   async #run(walPath: string): Promise<void> {
     this.#isRunning = true;
-    flushes += 1;
+    runningFlushes += 1;
     try {
       const wal = this.#files.openSync(walPath, 'readwrite');
       await wal.sync().finally(() => wal.closeSync());
     } catch {
       this.#onFailure();
     }
-    flushes -= 1;
+    runningFlushes -= 1;
     this.#isRunning = false;
   }
 }

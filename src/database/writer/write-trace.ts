@@ -1,3 +1,7 @@
+/**
+ * Distributed tracing of writes. It times the steps of a transaction in the primary's writer, keeps the trace contexts of recent records so
+ * that they can be sent to replicas, and makes spans for logging and applying there.
+ */
 import type { LogRecord, TxId } from '../../log/interface.ts';
 import { BoundedCache, type Clock } from '../../runtime/interface.ts';
 import type { MeasuredSpan, Span, SpanStart } from '../../tracing/interface.ts';
@@ -13,7 +17,7 @@ export type WriteStep =
   /** Waiting in the queue. */
   | 'queue'
   | 'execute'
-  /** Waiting until the rest of its batch has run and the batch is in the log. */
+  /** Waiting until the rest of its commit batch has run and the batch is in the log. */
   | 'group'
   | 'fsync'
   /** Waiting until enough replicas have it on disk. */
@@ -24,7 +28,7 @@ export type WriteStep =
   | 'applied';
 
 /** Maximum number of reported steps; a transaction that runs again with its batch repeats some. */
-const maxParts = 32;
+const maxSteps = 32;
 
 /** Records the steps of one traced transaction in the writer. */
 export class WriteTrace {
@@ -33,22 +37,22 @@ export class WriteTrace {
   readonly #clock: Clock;
   /** Offset from the monotonic clock to the wall clock. */
   readonly #offsetMs: number;
-  #sinceMs: number;
+  #stepStartMs: number;
 
   constructor(traceparent: string, clock: Clock) {
     this.traceparent = traceparent;
     this.#clock = clock;
-    this.#sinceMs = clock.monotonicMs();
-    this.#offsetMs = clock.nowMs() - this.#sinceMs;
+    this.#stepStartMs = clock.monotonicMs();
+    this.#offsetMs = clock.nowMs() - this.#stepStartMs;
   }
 
   /** Ends a step; it started when the previous one ended. */
   done(step: WriteStep): void {
     const nowMs = this.#clock.monotonicMs();
-    if (this.parts.length < maxParts) {
-      this.parts.push([step, this.#offsetMs + this.#sinceMs, this.#offsetMs + nowMs]);
+    if (this.parts.length < maxSteps) {
+      this.parts.push([step, this.#offsetMs + this.#stepStartMs, this.#offsetMs + nowMs]);
     }
-    this.#sinceMs = nowMs;
+    this.#stepStartMs = nowMs;
   }
 }
 
@@ -84,11 +88,11 @@ const maxTraces = 1024;
 export class RecentTraces {
   readonly #traceparents = new BoundedCache<TxId, string>(maxTraces);
   #newestTxId = 0;
-  #unreported = 0;
+  #unreportedCount = 0;
 
   /** Number of traces left out of messages that had no room for them. */
   get unreported(): number {
-    return this.#unreported;
+    return this.#unreportedCount;
   }
 
   add(traces: readonly RecordTrace[]): void {
@@ -111,7 +115,7 @@ export class RecentTraces {
       if (found.length < limit) {
         found.push([txId, traceparent]);
       } else {
-        this.#unreported += 1;
+        this.#unreportedCount += 1;
       }
     }
     return found;
@@ -124,7 +128,7 @@ export class RecentTraces {
 }
 
 /** Maximum number of traced transactions that wait to be applied; for others, only the logging is traced. */
-const maxWaiting = 1024;
+const maxAwaitingApply = 1024;
 
 /** Received records of traced transactions. */
 export interface TracedArrival {
@@ -138,18 +142,19 @@ export class ReplicaTraces {
   readonly #database: string;
   readonly #clock: Clock;
   readonly #onSpan: (span: MeasuredSpan) => void;
-  readonly #onNotFollowed: () => void;
-  readonly #waiting = new Map<TxId, string>();
+  /** Counts a transaction whose applying will not be traced. */
+  readonly #onTraceDropped: () => void;
+  readonly #awaitingApply = new Map<TxId, string>();
 
-  /** @param onNotFollowed called for each transaction beyond the limit */
-  constructor(database: string, clock: Clock, onSpan: (span: MeasuredSpan) => void, onNotFollowed: () => void) {
+  /** @param onTraceDropped called for each transaction beyond `maxAwaitingApply` */
+  constructor(database: string, clock: Clock, onSpan: (span: MeasuredSpan) => void, onTraceDropped: () => void) {
     this.#database = database;
     this.#clock = clock;
     this.#onSpan = onSpan;
-    this.#onNotFollowed = onNotFollowed;
+    this.#onTraceDropped = onTraceDropped;
   }
 
-  /** Undefined if no record is traced. */
+  /** Adds the time of arrival to the traces of received records; undefined if no record is traced. */
   arrived(traces: readonly RecordTrace[] | undefined): TracedArrival | undefined {
     return traces && { traces, atMs: this.#clock.nowMs() };
   }
@@ -157,36 +162,36 @@ export class ReplicaTraces {
   /** Call this when received records are durable. */
   logged({ traces, atMs }: TracedArrival): void {
     for (const trace of traces) {
-      this.#add('replica log', trace, atMs);
-      if (this.#waiting.size < maxWaiting) {
-        this.#waiting.set(...trace);
+      this.#emitSpan('replica log', trace, atMs);
+      if (this.#awaitingApply.size < maxAwaitingApply) {
+        this.#awaitingApply.set(...trace);
       } else {
-        this.#onNotFollowed();
+        this.#onTraceDropped();
       }
     }
   }
 
   /** Call this when records are applied; `sinceMs` is when applying started, by the monotonic clock. */
   applied(records: readonly LogRecord[], sinceMs: number): void {
-    if (this.#waiting.size === 0) {
+    if (this.#awaitingApply.size === 0) {
       return;
     }
     const startMs = this.#clock.nowMs() - (this.#clock.monotonicMs() - sinceMs);
     for (const { txId } of records) {
-      const traceparent = this.#waiting.get(txId);
+      const traceparent = this.#awaitingApply.get(txId);
       if (traceparent !== undefined) {
-        this.#waiting.delete(txId);
-        this.#add('replica apply', [txId, traceparent], startMs);
+        this.#awaitingApply.delete(txId);
+        this.#emitSpan('replica apply', [txId, traceparent], startMs);
       }
     }
   }
 
   /** Call this when the log was truncated. */
   clear(): void {
-    this.#waiting.clear();
+    this.#awaitingApply.clear();
   }
 
-  #add(name: string, [txId, traceparent]: RecordTrace, startMs: number): void {
+  #emitSpan(name: string, [txId, traceparent]: RecordTrace, startMs: number): void {
     const attributes = { 'db.system.name': 'sqlite', 'db.namespace': this.#database, 'quorate.tx_id': txId };
     this.#onSpan({ name, traceparent, startMs, endMs: this.#clock.nowMs(), attributes });
   }

@@ -30,7 +30,8 @@ import {
 } from './writer-messages.ts';
 import { UserLanes } from './writer-queue.ts';
 
-interface Waiting {
+/** A request that has no answer yet. */
+interface UnansweredRequest {
   readonly resolve: (value: never) => void;
   readonly reject: (error: QuorateError) => void;
   readonly user: string;
@@ -62,7 +63,10 @@ function statementBytes(statement: Statement): number {
   return size;
 }
 
-/** Whether a request opens an inbound stream. It stays unanswered until the stream ends, so it does not count as waiting work. */
+/**
+ * Whether a request opens a feed, the inbound replication stream of a replica. It stays unanswered until the stream ends, so it does not
+ * count as waiting work.
+ */
 function opensFeed(request: WriterRequest): boolean {
   return request[0] === 'call' && request[2] === 'openFeed';
 }
@@ -93,27 +97,28 @@ export function inDoubt(cause: QuorateError): QuorateError {
 }
 
 /**
- * Client of a writer thread. Requests made in one tick are sent in one message. Waiting requests are limited by number and by size; when
- * they reach a limit, users who have little get more than others.
+ * The asynchronous client of a database's writer, which usually runs on another thread. Requests made in one tick are sent in one message.
+ * Unanswered requests are limited by number and by size; at a limit, users with few of them are still admitted while the heaviest are
+ * refused.
  */
 export class WriterClient implements Writer {
   readonly #port: WriterPort;
   readonly #database: string;
-  readonly #waiting = new Map<number, Waiting>();
-  readonly #shares: QueueShares;
+  readonly #unanswered = new Map<number, UnansweredRequest>();
+  readonly #userShares: QueueShares;
   /** Applies backpressure to large `transact` requests. Those of an open transaction are exempt, because all others wait for its end. */
-  readonly #large = new LargeRequests();
+  readonly #largeRequests = new LargeRequests();
   #outgoing: WriterRequest[] = [];
   #nextId = 1;
   /** The latest one-way message of each kind that sets lasting state. They are sent again when the writer moves to another thread. */
   readonly #stickyRequests = new Map<string, WriterRequest>();
-  #closed: QuorateError | undefined;
+  #failure: QuorateError | undefined;
   #lease: AnswerLease | undefined;
 
   /** @param database its name, for spans */
   constructor(port: WriterPort, limits: QueueLimits, database: string) {
     this.#port = port;
-    this.#shares = new QueueShares(limits);
+    this.#userShares = new QueueShares(limits);
     this.#database = database;
     port.onClose(() => this.fail(new QuorateError('CANCELLED', 'the writer of this database has stopped')));
   }
@@ -128,38 +133,38 @@ export class WriterClient implements Writer {
 
   /** Number of requests that wait for an answer. */
   get waitingCount(): number {
-    return this.#waiting.size;
+    return this.#unanswered.size;
   }
 
   /** The statements of a request that waits for its answer, as they were given to `transact`. */
   statementsOf(id: number): readonly Statement[] | undefined {
-    const request = this.#waiting.get(id)?.request;
+    const request = this.#unanswered.get(id)?.request;
     return request?.[0] === 'transact' ? request[2] : undefined;
   }
 
-  /** Approximate memory of these requests. */
+  /** Approximate memory of the requests that wait for an answer. */
   get waitingBytes(): number {
-    return this.#shares.total.bytes;
+    return this.#userShares.total.bytes;
   }
 
   /** Whether all unanswered requests can be sent to another thread. One whose buffer or port was transferred cannot. */
   get canResend(): boolean {
-    return ![...this.#waiting.values()].some(({ request }) => transferableOf(request) !== undefined);
+    return ![...this.#unanswered.values()].some(({ request }) => transferableOf(request) !== undefined);
   }
 
-  /** Whether a request waits that can be answered soon. */
+  /** Whether any request waits for its answer, apart from those that keep a feed open. */
   get isWaiting(): boolean {
-    return [...this.#waiting.values()].some(({ request }) => !opensFeed(request));
+    return [...this.#unanswered.values()].some(({ request }) => !opensFeed(request));
   }
 
-  /** Whether an inbound stream runs on the writer's thread. */
+  /** Whether an inbound replication stream runs on the writer's thread. */
   get hasFeed(): boolean {
-    return [...this.#waiting.values()].some(({ request }) => opensFeed(request));
+    return [...this.#unanswered.values()].some(({ request }) => opensFeed(request));
   }
 
   /** Whether the writer has ended or was abandoned. */
   get hasFailed(): boolean {
-    return this.#closed !== undefined;
+    return this.#failure !== undefined;
   }
 
   transact(statements: readonly Statement[], options: TransactOptions = {}): Promise<TransactResult> {
@@ -179,8 +184,8 @@ export class WriterClient implements Writer {
       size += statementBytes(statement);
     }
     const trace = traceOf(span);
-    const isPlain = (level ?? key ?? pragmas ?? lockTimeoutMs ?? trace) === undefined;
-    const extras = isPlain ? undefined : { acks: level, key, keepsResults, pragmas, lockTimeoutMs, trace };
+    const hasNoExtras = (level ?? key ?? pragmas ?? lockTimeoutMs ?? trace) === undefined;
+    const extras = hasNoExtras ? undefined : { acks: level, key, keepsResults, pragmas, lockTimeoutMs, trace };
     const [term, txId, results, acks, parts = []] = await this.#request<TransactValue>(
       (id) =>
         extras === undefined && user === undefined
@@ -249,28 +254,32 @@ export class WriterClient implements Writer {
   }
 
   /**
-   * The requests to resend after the writer was fenced: lasting state, and all that were sent but not answered. None of those was begun.
+   * The requests to resend after the writer was fenced and has moved: the sticky ones, and all that were sent but not answered. None of
+   * those was begun.
    */
   get unfinished(): readonly WriterRequest[] {
     const outgoing = new Set(this.#outgoing);
-    const unanswered = [...this.#waiting.values()].filter(({ isSent, request }) => isSent && !outgoing.has(request));
+    const unanswered = [...this.#unanswered.values()].filter(({ isSent, request }) => isSent && !outgoing.has(request));
     return [...this.#stickyRequests.values(), ...unanswered.map(({ request }) => request)];
   }
 
-  #request<T>(make: (id: number) => WriterRequest, { sizeBytes = 0, user = '' }: RequestOptions = {}): Promise<T> {
+  #request<T>(
+    buildRequest: (id: number) => WriterRequest,
+    { sizeBytes = 0, user = '' }: RequestOptions = {},
+  ): Promise<T> {
     const id = this.#nextId;
     this.#nextId += 1;
-    const request = make(id);
+    const request = buildRequest(id);
     // A commit or rollback is never refused for overload, because the queued requests wait for it.
     const endsTransaction = request[0] === 'commit' || request[0] === 'rollback';
-    const refused = this.#closed ?? (endsTransaction ? undefined : this.#overload(user, sizeBytes));
-    if (refused !== undefined) {
-      return Promise.reject(refused);
+    const refusal = this.#failure ?? (endsTransaction ? undefined : this.#overloadError(user, sizeBytes));
+    if (refusal !== undefined) {
+      return Promise.reject(refusal);
     }
-    this.#shares.add(user, sizeBytes);
+    this.#userShares.add(user, sizeBytes);
     const isLarge = request[0] === 'transact' && sizeBytes > largeRequestBytes;
     return new Promise<T>((resolve, reject) => {
-      const waiting: Waiting = {
+      const waiting: UnansweredRequest = {
         resolve: resolve as (value: never) => void,
         reject,
         user,
@@ -279,7 +288,7 @@ export class WriterClient implements Writer {
         request,
         isSent: !isLarge,
       };
-      this.#waiting.set(id, waiting);
+      this.#unanswered.set(id, waiting);
       if (!isLarge) {
         this.#enqueue(request);
         return;
@@ -288,12 +297,12 @@ export class WriterClient implements Writer {
         waiting.isSent = true;
         this.#enqueue(request);
       };
-      this.#large.add(user, { sizeBytes, send });
+      this.#largeRequests.add(user, { sizeBytes, send });
     });
   }
 
-  #overload(user: string, sizeBytes: number): QuorateError | undefined {
-    const limit = this.#shares.exceeded(user, sizeBytes);
+  #overloadError(user: string, sizeBytes: number): QuorateError | undefined {
+    const limit = this.#userShares.exceededLimit(user, sizeBytes);
     if (limit === undefined) {
       return undefined;
     }
@@ -312,24 +321,24 @@ export class WriterClient implements Writer {
   #flush(): void {
     const requests = this.#outgoing;
     this.#outgoing = [];
-    if (this.#closed === undefined) {
-      const moved = requests.map(transferableOf).filter((part) => part !== undefined);
-      this.#port.post(requests, moved);
+    if (this.#failure === undefined) {
+      const transferables = requests.map(transferableOf).filter((part) => part !== undefined);
+      this.#port.post(requests, transferables);
     }
   }
 
   /** Call this with every reply from the port. */
   receive(replies: readonly WriterReply[]): void {
-    if (this.#closed !== undefined) {
+    if (this.#failure !== undefined) {
       return;
     }
     for (const [id, error, result] of replies) {
-      const waiting = this.#waiting.get(id);
+      const waiting = this.#unanswered.get(id);
       assertInvariant(waiting !== undefined, `the writer answered unknown request ${id}`);
-      this.#waiting.delete(id);
-      this.#shares.remove(waiting.user, waiting.sizeBytes);
+      this.#unanswered.delete(id);
+      this.#userShares.remove(waiting.user, waiting.sizeBytes);
       if (waiting.isLarge) {
-        this.#large.answered(waiting.sizeBytes);
+        this.#largeRequests.answered(waiting.sizeBytes);
       }
       if (error === null && mayCommit(waiting.request) && this.#lease?.isValid === false) {
         const value = result as TransactValue;
@@ -347,14 +356,14 @@ export class WriterClient implements Writer {
 
   /** Fails all waiting and future requests. An unanswered write is in doubt. */
   fail(error: QuorateError): void {
-    if (this.#closed !== undefined) {
+    if (this.#failure !== undefined) {
       return;
     }
-    this.#closed = error;
-    for (const waiting of this.#waiting.values()) {
+    this.#failure = error;
+    for (const waiting of this.#unanswered.values()) {
       waiting.reject(mayCommit(waiting.request) ? inDoubt(error) : error);
     }
-    this.#waiting.clear();
+    this.#unanswered.clear();
   }
 }
 
@@ -383,7 +392,7 @@ interface Share {
 /** Number and size of the requests that wait for a writer, by user. */
 class QueueShares {
   readonly #limits: QueueLimits;
-  readonly #shares = new Map<string, Share>();
+  readonly #userShares = new Map<string, Share>();
   readonly #total: Share = { requests: 0, bytes: 0 };
 
   constructor(limits: QueueLimits) {
@@ -395,31 +404,31 @@ class QueueShares {
   }
 
   add(user: string, bytes: number): void {
-    this.#count(user, 1, bytes);
+    this.#adjustShare(user, 1, bytes);
   }
 
   remove(user: string, bytes: number): void {
-    this.#count(user, -1, -bytes);
+    this.#adjustShare(user, -1, -bytes);
   }
 
-  #count(user: string, requests: number, bytes: number): void {
-    let share = this.#shares.get(user);
+  #adjustShare(user: string, requests: number, bytes: number): void {
+    let share = this.#userShares.get(user);
     if (share === undefined) {
       share = { requests: 0, bytes: 0 };
-      this.#shares.set(user, share);
+      this.#userShares.set(user, share);
     }
     share.requests += requests;
     share.bytes += bytes;
     this.#total.requests += requests;
     this.#total.bytes += bytes;
     // The only entry is kept for reuse, because most databases have a single user.
-    if (share.requests === 0 && this.#shares.size > 1) {
-      this.#shares.delete(user);
+    if (share.requests === 0 && this.#userShares.size > 1) {
+      this.#userShares.delete(user);
     }
   }
 
-  /** The limit that a further request of this user would exceed; users who have little get more than others. */
-  exceeded(user: string, bytes: number): string | undefined {
+  /** The limit that a further request of this user would exceed. A full queue still admits users who have less than their fair share. */
+  exceededLimit(user: string, bytes: number): string | undefined {
     const { requests: waiting, bytes: waitingBytes } = this.#total;
     const { writerQueueLimit, writerQueueBytes } = this.#limits;
     // An empty queue accepts a request of any size.
@@ -427,10 +436,10 @@ class QueueShares {
     if (!isFull) {
       return undefined;
     }
-    const partOf = (share: Share) => Math.max(share.requests / writerQueueLimit, share.bytes / writerQueueBytes);
-    const parts = new Map([...this.#shares].map(([name, share]) => [name, partOf(share)]));
-    const total = Math.max(1, partOf({ requests: waiting, bytes: waitingBytes + bytes }));
-    if (!exceedsShare(user, parts, total, 1)) {
+    const fractionOf = (share: Share) => Math.max(share.requests / writerQueueLimit, share.bytes / writerQueueBytes);
+    const fractions = new Map([...this.#userShares].map(([name, share]) => [name, fractionOf(share)]));
+    const total = Math.max(1, fractionOf({ requests: waiting, bytes: waitingBytes + bytes }));
+    if (!exceedsShare(user, fractions, total, 1)) {
       return undefined;
     }
     return waiting >= writerQueueLimit ? `${writerQueueLimit} requests` : `${writerQueueBytes} bytes`;

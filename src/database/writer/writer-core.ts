@@ -42,13 +42,13 @@ import { WriterLock } from './writer-pulse.ts';
 import { type Call, steppedDown, type WriterServices, wrongRole } from './writer-role.ts';
 
 /** How much of the next log segment is prepared in one round of work, in bytes: small enough not to delay a commit. */
-const preparationBytes = 1024 * 1024;
+const segmentPreallocationBytes = 1024 * 1024;
 
 /** How often the log of an idle database is checked for old segments, in milliseconds. */
-const idleRetentionMs = 60_000;
+const idleRetentionIntervalMs = 60_000;
 
 /** How long the WAL is kept after a change of the role, in milliseconds. An election changes the role several times in a row. */
-const keptWalMs = 2_000;
+const keepWalMs = 2_000;
 
 /** A handler returns the answer. If the answer comes later, it returns a function that gets the call. */
 type CallHandlers = {
@@ -59,42 +59,47 @@ type CallHandlers = {
 
 /**
  * The writer of one database, on a thread that it may share with others. It owns the log and the only writing SQLite connection, runs the
- * role of the database, and communicates with the node and with clients through ports.
+ * role of the database (primary or replica), and communicates with the node and with clients through ports.
+ *
+ * It works only under its `WriterLock`. The node can fence an idle writer and start a successor on another thread, also on that of a
+ * *program*, an application that embeds the node. A *feed* is the inbound replication stream of a replica.
  */
 export class WriterCore {
   readonly #services: WriterServices;
-  readonly #host: WriterPort;
-  readonly #schedule: (work: () => void) => void;
+  /** The port to the node's thread. */
+  readonly #nodePort: WriterPort;
+  readonly #scheduleWork: (work: () => void) => void;
   #log: TransactionLog | undefined;
   #role: PrimaryRole | ReplicaRole | undefined;
-  #scheduled = false;
+  #isWorkScheduled = false;
   /** Whether `#work` must run right after the current messages. */
   #isUrgent = false;
   /** True during `#work`, which ends with a flush, so answers made there need not schedule another round. */
-  #working = false;
+  #isWorking = false;
   readonly #outbox: WriterOutbox;
-  readonly #direct: DirectReplicas;
-  /** From the node, and from other threads that write to this database. */
+  readonly #directReplicas: DirectReplicas;
+  /** The ports on which requests arrive: from the node, and from other threads that write to this database. */
   readonly #ports = new Set<WriterPort>();
   /** Requests of the inbound streams on this thread that wait for the end of the present event. */
-  #ownRequests: (readonly [WriterRequest, Call])[] = [];
+  #feedRequests: (readonly [WriterRequest, Call])[] = [];
   readonly #feeds: WriterFeeds;
   /** The last transaction for whose acknowledgements this thread has blocked. */
-  #awaitedTxId: number | undefined;
-  #stopped = false;
+  #blockedForTxId: number | undefined;
+  #isStopped = false;
   #keptWal: Disposable | undefined;
-  readonly #idle: Schedule;
+  readonly #backgroundTimers: Schedule;
   readonly #handover: Handover;
   readonly #retention: LogRetention;
-  readonly #floor: DiskFloor;
-  readonly #freeze: FileFreeze;
+  readonly #freeSpace: DiskFloor;
+  readonly #fileFreeze: FileFreeze;
   readonly #checkpoints: WalCheckpoints;
-  readonly #storage: StorageWait;
+  readonly #storageWait: StorageWait;
   readonly #lock: WriterLock;
-  readonly #calls: CallHandlers = {
+  /** The handlers of all requests that are not part of a client transaction. `WriterCalls` describes each. */
+  readonly #callHandlers: CallHandlers = {
     attach: (port) => {
       this.listen(portChannel(port));
-      return this.#host.signals;
+      return this.#nodePort.signals;
     },
     setRole: (settings) => this.#openContent(settings),
     setContent: ({ directory, content, role }) => this.#setContent(directory, content, role),
@@ -103,12 +108,13 @@ export class WriterCore {
       this.#outbox.streaming = isOn;
     },
     bytesAt: (txId) => this.#log?.recordBytesAt(txId) ?? 0,
-    promise: (term) => this.#promise(term),
-    hold: (neededFrom, earlier) => this.#retention.hold(neededFrom, earlier),
+    promise: (term) => this.#promiseTerm(term),
+    // Keeps the log that known replicas still need.
+    hold: (neededFrom, earlierVersionReplicas) => this.#retention.hold(neededFrom, earlierVersionReplicas),
     awaitMarker: (marker) => this.#services.markers.await(marker),
     releaseMarker: (marker) => this.#services.markers.release(marker),
-    freeze: () => (call) => this.#freeze.freeze(call),
-    thaw: () => this.#freeze.thaw(),
+    freeze: () => (call) => this.#fileFreeze.freeze(call),
+    thaw: () => this.#fileFreeze.thaw(),
     checkpoint: () => this.#checkpoints.run(),
     resumeCheckpoints: () => this.#checkpoints.resume(),
     openFeed: (request) => (call) => this.#feeds.open(request, call),
@@ -117,7 +123,7 @@ export class WriterCore {
 
     setAcks: (acks) => {
       // The new settings may count other replicas, so acknowledgements on the existing direct connections must no longer count.
-      this.#direct.close();
+      this.#directReplicas.close();
       this.#requireRole(PrimaryRole).configureAcks(acks);
       this.#handover.acks = acks;
     },
@@ -126,7 +132,7 @@ export class WriterCore {
     writeMarker: (marker) => (call) => this.#requireRole(PrimaryRole).writeMarker(marker, call),
     offerDirect: (request) => (call) => {
       this.#requireRole(PrimaryRole);
-      this.#direct.offer(request).then(
+      this.#directReplicas.offer(request).then(
         (invitation) => call.succeed(invitation),
         (error: unknown) => call.fail(asQuorateError(error)),
       );
@@ -134,10 +140,12 @@ export class WriterCore {
     pauseWrites: (limits) => (call) => this.#requireRole(PrimaryRole).pauseWrites(limits, call),
     repairPrimary: (request) => this.#repairPrimary(request),
     resumeWrites: () => this.#requireRole(PrimaryRole).resumeWrites(),
+    // Multi-primary replication: a hub merges the transactions of its members, and a member applies (`take`) the hub's rows.
     merge: (request) => (call) => this.#requireRole(PrimaryRole).merging.merge(request, call),
     take: (hub) => (call) => this.#requireRole(PrimaryRole).merging.take(hub, call),
     endMerging: () => (call) => this.#requireRole(PrimaryRole).merging.end(call),
-    noteHubKey: (key, mayCommit) => (call) => this.#requireRole(PrimaryRole).merging.noteHubKey(key, mayCommit, call),
+    noteHubKey: (key, mayCommit) => (call) =>
+      this.#requireRole(PrimaryRole).merging.noteHubKey(key, { mayCommit }, call),
 
     append: (request) => (call) => this.#append(request, call),
     commitTo: (position) => this.#requireRole(ReplicaRole).commitTo(position),
@@ -147,17 +155,18 @@ export class WriterCore {
     saveRecords: ({ commonTxId }) => this.#requireRole(ReplicaRole).saveRecords(commonTxId),
     repair: (request) => this.#requireRole(ReplicaRole).repair(request),
     setRepairPhase: (phase) => this.#requireRole(ReplicaRole).setRepairPhase(phase),
+    // A replica that is refreshed on a schedule applies all committed records at once.
     showAll: () => (call) => this.#requireRole(ReplicaRole).showAll(call),
   };
 
-  /** For the inbound streams on this thread, which need no messages. */
-  readonly #ownClient: SinkClient = {
+  /** The client through which feeds on this thread call the writer, without messages. */
+  readonly #feedClient: SinkClient = {
     call: (name, ...parameters) =>
       new Promise((succeed, fail) => {
-        this.#enqueueOwnRequest(['call', noReply, name, ...parameters], { succeed: succeed as Call['succeed'], fail });
+        this.#enqueueFeedRequest(['call', noReply, name, ...parameters], { succeed: succeed as Call['succeed'], fail });
       }),
     send: (name, ...parameters) => {
-      this.#enqueueOwnRequest(['call', noReply, name, ...parameters], { succeed: () => {}, fail: () => {} });
+      this.#enqueueFeedRequest(['call', noReply, name, ...parameters], { succeed: () => {}, fail: () => {} });
     },
   };
 
@@ -169,29 +178,29 @@ export class WriterCore {
     schedule: (work: () => void) => void,
     { feedRunner }: { feedRunner?: FeedRunner | undefined } = {},
   ) {
-    this.#host = host;
-    this.#schedule = schedule;
+    this.#nodePort = host;
+    this.#scheduleWork = schedule;
     this.#handover = new Handover(start, host);
     const { clock, files, logger } = runtime;
     const { limits } = start;
     const positions = new SharedPositions(start.positions);
     this.#lock = new WriterLock(positions, start.lockSequence, () => this.#prepareHandover(), host.onLock);
     const timers = this.#lock.guardTimers(runtime.timers);
-    this.#idle = new Schedule(timers);
-    this.#direct = this.#directReplicas({ ...runtime, timers }, positions);
+    this.#backgroundTimers = new Schedule(timers);
+    this.#directReplicas = this.#createDirectReplicas({ ...runtime, timers }, positions);
     this.#outbox = new WriterOutbox({
       host,
       positions,
       timers,
       streamLimitBytes: limits.tailCacheBytes,
-      sendDirectly: (...records) => this.#direct.send(...records),
+      sendDirectly: (...records) => this.#directReplicas.send(...records),
     });
-    this.#floor = new DiskFloor({
+    this.#freeSpace = new DiskFloor({
       files,
       clock,
       directory: () => this.#handover.directory,
       minFreeBytes: limits.minFreeBytes,
-      onFull: () => this.#wake(),
+      onFull: () => this.#requestWork(),
     });
     this.#retention = new LogRetention({
       database: start.name,
@@ -199,11 +208,11 @@ export class WriterCore {
       logger,
       limits,
       neededFrom: start.neededFrom,
-      isDiskShort: () => this.#floor.isNear,
+      isDiskShort: () => this.#freeSpace.isNear,
       onConsumers: (consumers) => this.#emit(['consumers', consumers]),
     });
     const sink = new DatabaseSink({
-      client: () => this.#ownClient,
+      client: () => this.#feedClient,
       positions,
       databaseId: () => this.#log?.databaseId,
       hasMoved: () => this.#lock.hasMoved,
@@ -218,29 +227,29 @@ export class WriterCore {
       markers: new MarkerWatch({
         timers,
         onReached: (marker, txId) => this.#outbox.emit(['at-marker', { marker, txId }]),
-        onReleased: () => this.#wake(),
+        onReleased: () => this.#requestWork(),
       }),
       outbox: this.#outbox,
-      direct: this.#direct,
-      floor: this.#floor,
+      direct: this.#directReplicas,
+      floor: this.#freeSpace,
       earlierReplicas: () => this.#retention.earlierReplicas,
-      wake: () => this.#wake(),
+      wake: () => this.#requestWork(),
       beforeClose: () => this.#checkpoints.end(),
       onDurable: () => this.#flushOrDefer(),
       onFailure: (failure) => this.#reportFailure(failure),
-      onResolverFailure: (failure) => this.#emit(['resolver-failure', this.#describe(failure)]),
+      onResolverFailure: (failure) => this.#emit(['resolver-failure', this.#toFailure(failure)]),
     };
-    this.#storage = new StorageWait(this.#services);
+    this.#storageWait = new StorageWait(this.#services);
     this.#checkpoints = new WalCheckpoints(this.#services, () => this.#role);
-    this.#freeze = new FileFreeze(this.#services, this.#checkpoints);
+    this.#fileFreeze = new FileFreeze(this.#services, this.#checkpoints);
   }
 
-  #directReplicas(runtime: Runtime, positions: SharedPositions): DirectReplicas {
+  #createDirectReplicas(runtime: Runtime, positions: SharedPositions): DirectReplicas {
     return new DirectReplicas({
       runtime,
       positions,
-      openPort: this.#host.openPort,
-      onAcknowledged: () => this.#acknowledged(),
+      openPort: this.#nodePort.openPort,
+      onAcknowledged: () => this.#onDirectAck(),
       onLinkLost: () => this.#lock.run(() => this.#outbox.fallBackToNode()),
     });
   }
@@ -252,19 +261,19 @@ export class WriterCore {
       // The node needs the database id first, or no replica could follow the database.
       this.#outbox.flush();
     });
-    this.listen(this.#host);
-    this.#idle.every(idleRetentionMs, () => this.#wake());
+    this.listen(this.#nodePort);
+    this.#backgroundTimers.every(idleRetentionIntervalMs, () => this.#requestWork());
   }
 
   /** Whether this writer is neither closed nor fenced. */
   get isHere(): boolean {
-    return !this.#stopped && !this.#lock.hasMoved;
+    return !this.#isStopped && !this.#lock.hasMoved;
   }
 
-  /** Whether it is a primary that has nothing to do until a client sends something. */
+  /** Whether this is a primary that has nothing to do until a client sends something. */
   get isAwaitingRequests(): boolean {
     return (
-      !(this.#scheduled || this.#stopped) &&
+      !(this.#isWorkScheduled || this.#isStopped) &&
       this.#role instanceof PrimaryRole &&
       this.#outbox.awaitingAcksTxId === undefined
     );
@@ -272,7 +281,7 @@ export class WriterCore {
 
   /** Handles the next requests of clients on other threads without waiting. Returns whether any had arrived. */
   pollRequests(): boolean {
-    return [...this.#ports].some((port) => port !== this.#host && port.receive?.(0));
+    return [...this.#ports].some((port) => port !== this.#nodePort && port.receive?.(0));
   }
 
   /** Whether the writer holds its lock, for example while a statement calls a function of the program. */
@@ -288,21 +297,21 @@ export class WriterCore {
   ): StatementResult | undefined {
     let result: StatementResult | undefined;
     this.#lock.run(() => {
-      this.#floor.check();
-      result = this.#requireRole(PrimaryRole).run(transaction, statement, true, functions);
+      this.#freeSpace.check();
+      result = this.#requireRole(PrimaryRole).run(transaction, statement, { bigint: true, functions });
     });
     return result;
   }
 
   /** Publishes what a successor needs, before the lock is released. Returns whether the writer may move to another thread. */
   #prepareHandover(): boolean {
-    const isIdle = this.#services.markers.isIdle && this.#freeze.isIdle && this.#outbox.isEmpty;
-    return !this.#stopped && isIdle && this.#role?.mayMove === true && this.#handover.offer(this.#log);
+    const isIdle = this.#services.markers.isIdle && this.#fileFreeze.isIdle && this.#outbox.isEmpty;
+    return !this.#isStopped && isIdle && this.#role?.mayMove === true && this.#handover.offer(this.#log);
   }
 
   #openContent(role: RoleSettings): void {
     this.#handover.role = role;
-    this.#storage.open(role, () => {
+    this.#storageWait.open(role, () => {
       const log = this.#log ?? openLog(this.#services, this.#handover.directory);
       if (log !== undefined) {
         this.#useLog(log);
@@ -311,13 +320,13 @@ export class WriterCore {
     });
   }
 
-  /** Switches to the content in another folder. */
+  /** Switches to the SQLite file and log in another folder, as after a snapshot was installed. */
   #setContent(directory: string, content: number, role: RoleSettings): void {
     this.#releaseWal();
     this.#role?.close();
     this.#role = undefined;
     // After closing the role, whose connection would otherwise be the last one and write to the file.
-    this.#freeze.close();
+    this.#fileFreeze.close();
     this.#log?.close();
     this.#log = undefined;
     this.#handover.directory = directory;
@@ -333,7 +342,7 @@ export class WriterCore {
       this.#retention.step(log, role, () => this.#checkpoints.run());
       publishLogState(this.#services.positions, log);
       if (this.#retention.hasOutdatedConsumers(log)) {
-        this.#idle.within(retentionIntervalMs, () => this.#wake(), 'consumers');
+        this.#backgroundTimers.within(retentionIntervalMs, () => this.#requestWork(), 'consumers');
       }
     }
   }
@@ -350,7 +359,7 @@ export class WriterCore {
 
   #switchRole(settings: RoleSettings): void {
     this.#checkpoints.end();
-    this.#direct.close();
+    this.#directReplicas.close();
     this.#keepWal();
     this.#role?.close(steppedDown());
     this.#role = undefined;
@@ -368,9 +377,14 @@ export class WriterCore {
 
   /** Keeps SQLite's WAL across a change of the role, unless it may be torn, or the disk is nearly full and closing frees its space. */
   #keepWal(): void {
-    if (this.#role !== undefined && this.#log !== undefined && !this.#floor.isNear && !this.#checkpoints.isWalTorn) {
+    if (
+      this.#role !== undefined &&
+      this.#log !== undefined &&
+      !this.#freeSpace.isNear &&
+      !this.#checkpoints.isWalTorn
+    ) {
       this.#keptWal ??= keepWal(this.#services.file());
-      this.#idle.after(keptWalMs, () => this.#releaseWal(), 'wal');
+      this.#backgroundTimers.after(keepWalMs, () => this.#releaseWal(), 'wal');
     }
   }
 
@@ -384,7 +398,7 @@ export class WriterCore {
     const { runtime, start, file } = this.#services;
     const role = this.#requireRole(PrimaryRole);
     this.#checkpoints.end();
-    this.#direct.close();
+    this.#directReplicas.close();
     this.#releaseWal();
     role.close(steppedDown());
     this.#role = undefined;
@@ -397,7 +411,7 @@ export class WriterCore {
     this.#ports.add(port);
     port.onClose(() => this.#ports.delete(port));
     port.onMessage((message) =>
-      this.#runConfined(() => {
+      this.#runOrEndWriter(() => {
         for (const request of message as WriterRequest[]) {
           this.#receive(request, port);
         }
@@ -410,15 +424,15 @@ export class WriterCore {
    * Handles an event under the lock, and ends this writer if that throws. Ports and sockets call the writer directly, so the error would
    * otherwise be swallowed there, or end the thread with all its databases.
    */
-  #runConfined(action: () => void): void {
+  #runOrEndWriter(action: () => void): void {
     try {
       this.#lock.run(action);
     } catch (error) {
       // An enclosing critical section must release the lock before the writer ends.
-      if (this.#lock.isHeld || this.#host.endWriter === undefined) {
+      if (this.#lock.isHeld || this.#nodePort.endWriter === undefined) {
         throw error;
       }
-      this.#host.endWriter(error);
+      this.#nodePort.endWriter(error);
     }
   }
 
@@ -431,15 +445,15 @@ export class WriterCore {
   }
 
   /** Queues a request of an inbound stream on this thread. Requests from one event are handled together, like those in one message. */
-  #enqueueOwnRequest(request: WriterRequest, call: Call): void {
-    this.#ownRequests.push([request, call]);
-    if (this.#ownRequests.length === 1) {
+  #enqueueFeedRequest(request: WriterRequest, call: Call): void {
+    this.#feedRequests.push([request, call]);
+    if (this.#feedRequests.length === 1) {
       queueMicrotask(() => {
-        const requests = this.#ownRequests;
-        this.#ownRequests = [];
-        this.#runConfined(() => {
-          for (const own of requests) {
-            this.#handle(...own);
+        const requests = this.#feedRequests;
+        this.#feedRequests = [];
+        this.#runOrEndWriter(() => {
+          for (const [request, call] of requests) {
+            this.#handle(request, call);
           }
           this.#afterRequests();
         });
@@ -451,11 +465,11 @@ export class WriterCore {
   #handle(request: WriterRequest, call: Call): void {
     try {
       if (request[0] !== 'call') {
-        this.#accept(request, call);
+        this.#acceptClientRequest(request, call);
         return;
       }
       const [, , name, ...parameters] = request;
-      const handler = this.#calls[name] as (...parameters: readonly unknown[]) => unknown;
+      const handler = this.#callHandlers[name] as (...parameters: readonly unknown[]) => unknown;
       const answer = handler(...parameters);
       if (typeof answer === 'function') {
         answer(call);
@@ -472,43 +486,43 @@ export class WriterCore {
   #reply(port: WriterPort, reply: WriterReply): void {
     if (reply[0] !== noReply) {
       this.#outbox.reply(port, reply);
-      this.#wakeToFlush();
+      this.#requestFlush();
     }
   }
 
   /** Works at once, instead of in the next tick, if clients of the upstream or the program on this thread are waiting. */
   #afterRequests(): void {
-    if (this.#isUrgent || this.#host.isOfProgram === true) {
+    if (this.#isUrgent || this.#nodePort.isOfProgram === true) {
       this.#work();
     } else {
       this.#outbox.flushOrDefer();
     }
   }
 
-  #accept(request: ClientRequest, call: Call): void {
+  #acceptClientRequest(request: ClientRequest, call: Call): void {
     if (this.#role === undefined) {
-      throw this.#storage.clientRefusal();
+      throw this.#storageWait.clientRefusal();
     }
     if (startsWrite(request)) {
-      this.#floor.check();
+      this.#freeSpace.check();
     }
     this.#role.accept(request, call);
   }
 
   #append(request: AppendRequest, call: Call): void {
-    this.#floor.check();
+    this.#freeSpace.check();
     this.#requireRole(ReplicaRole).append(request, call);
     if (request.awaited?.durable) {
       this.#isUrgent = true;
     } else {
-      this.#wake();
+      this.#requestWork();
     }
   }
 
   #requireRole<T extends PrimaryRole | ReplicaRole>(kind: abstract new (...parameters: never[]) => T): T {
     const role = this.#role;
     if (!(role instanceof kind)) {
-      this.#storage.check();
+      this.#storageWait.check();
       throw wrongRole(this.#services.start.name, (kind as unknown) === PrimaryRole ? 'primary' : 'replica');
     }
     return role;
@@ -518,8 +532,8 @@ export class WriterCore {
    * Fails all pending work of a primary of a lower term on this thread: when the answer is sent, nothing of such a term is
    * acknowledged any more. @throws QuorateError STALE_TERM when the log has records of a later term
    */
-  #promise(term: number): WriterPosition {
-    this.#storage.check();
+  #promiseTerm(term: number): WriterPosition {
+    this.#storageWait.check();
     const position = promiseTerm(this.#services.positions, this.#log, term);
     if (this.#role instanceof ReplicaRole) {
       this.#role.promised();
@@ -529,7 +543,7 @@ export class WriterCore {
   }
 
   #initialize(databaseId: Uint8Array): void {
-    this.#storage.check();
+    this.#storageWait.check();
     if (this.#log === undefined) {
       this.#requireRole(ReplicaRole).useLog(this.#createLog(databaseId));
     } else {
@@ -545,16 +559,16 @@ export class WriterCore {
     this.#closePorts();
   }
 
-  /** Closes the files without an answer: another thread may write them already. */
+  /** Closes the files of a fenced or crashed writer without an answer. Another thread may already be writing them. */
   discard(): void {
-    if (!this.#stopped) {
+    if (!this.#isStopped) {
       this.#services.positions.detach();
       this.#closeFiles({ isFenced: true });
       this.#closePorts();
     }
   }
 
-  /** Clients on other threads notice the end of the writer by this. */
+  /** Closes all ports, which tells clients on other threads that the writer has ended. */
   #closePorts(): void {
     for (const port of this.#ports) {
       port.close();
@@ -562,78 +576,78 @@ export class WriterCore {
   }
 
   #closeFiles({ isFenced }: { readonly isFenced: boolean }): void {
-    this.#stopped = true;
-    this.#idle[Symbol.dispose]();
-    this.#storage.end();
+    this.#isStopped = true;
+    this.#backgroundTimers[Symbol.dispose]();
+    this.#storageWait.end();
     this.#feeds.closeAll();
-    this.#direct.close();
+    this.#directReplicas.close();
     this.#releaseWal();
-    this.#freeze.close();
+    this.#fileFreeze.close();
     this.#role?.close();
-    this.#log?.close(isFenced);
+    this.#log?.close({ isFenced });
   }
 
-  #wake(): void {
-    if (!this.#scheduled && !this.#stopped) {
-      this.#scheduled = true;
-      // It may be done earlier, with the requests of a program.
-      this.#schedule(() => this.#scheduled && this.#lock.run(() => this.#work()));
+  #requestWork(): void {
+    if (!this.#isWorkScheduled && !this.#isStopped) {
+      this.#isWorkScheduled = true;
+      // The work may have been done by then, because the requests of a program trigger it at once.
+      this.#scheduleWork(() => this.#isWorkScheduled && this.#lock.run(() => this.#work()));
     }
   }
 
   #work(): void {
-    this.#scheduled = false;
+    this.#isWorkScheduled = false;
     this.#isUrgent = false;
-    if (this.#stopped) {
+    if (this.#isStopped) {
       return;
     }
-    this.#working = true;
+    this.#isWorking = true;
     this.#checkpoints.step();
-    const more = this.#role?.work() ?? false;
+    const hasMoreWork = this.#role?.work() ?? false;
     this.#outbox.flushClientReplies();
-    this.#freeze.step();
-    this.#working = false;
+    this.#fileFreeze.step();
+    this.#isWorking = false;
     this.#enforceRetention();
     this.#flushOrDefer();
-    if (more) {
-      this.#wake();
+    if (hasMoreWork) {
+      this.#requestWork();
     }
     try {
       // Refused writes must not use up the space that is left.
-      this.#floor.isReached || this.#log?.prepareNextSegment(preparationBytes);
+      this.#freeSpace.isReached || this.#log?.prepareNextSegment(segmentPreallocationBytes);
     } catch {
       // The next write reports an error of the log; until then this thread must continue to answer.
     }
     this.#checkpoints.step();
-    this.#awaitAcknowledgements();
+    this.#blockForAcks();
   }
 
   /**
    * Blocks the thread for messages from the node while a batch waits for replicas. Nothing else can run meanwhile, and waking a blocked
    * thread is faster than waking its event loop. It blocks once per batch; slow replicas are awaited in the event loop.
    */
-  #awaitAcknowledgements(): void {
+  #blockForAcks(): void {
     const txId = this.#outbox.awaitingAcksTxId;
-    if (txId === undefined || txId === this.#awaitedTxId || this.#direct.awaits(txId)) {
+    if (txId === undefined || txId === this.#blockedForTxId || this.#directReplicas.awaits(txId)) {
       return;
     }
-    this.#awaitedTxId = txId;
+    this.#blockedForTxId = txId;
     const { clock } = this.#services.runtime;
     const endMs = clock.monotonicMs() + maxBlockedMs;
     let remainingMs = maxBlockedMs;
-    while (remainingMs > 0 && this.#outbox.awaitingAcksTxId === txId && this.#host.receive?.(remainingMs)) {
+    while (remainingMs > 0 && this.#outbox.awaitingAcksTxId === txId && this.#nodePort.receive?.(remainingMs)) {
       remainingMs = endMs - clock.monotonicMs();
     }
   }
 
   /** Continues when a replica has acknowledged records on this thread. */
-  #acknowledged(): void {
+  #onDirectAck(): void {
     const role = this.#role;
     if (role instanceof PrimaryRole && this.#outbox.awaitingAcksTxId !== undefined) {
-      this.#runConfined(() => {
-        this.#working = true;
+      this.#runOrEndWriter(() => {
+        this.#isWorking = true;
         role.acknowledged();
-        this.#working = false;
+        this.#isWorking = false;
         this.#flushOrDefer();
       });
     }
@@ -645,24 +659,24 @@ export class WriterCore {
     this.#outbox.flushOrDefer();
   }
 
-  #wakeToFlush(): void {
-    if (!this.#working) {
-      this.#wake();
+  #requestFlush(): void {
+    if (!this.#isWorking) {
+      this.#requestWork();
     }
   }
 
-  #describe(failure: QuorateError | undefined): DatabaseFailure | undefined {
+  #toFailure(failure: QuorateError | undefined): DatabaseFailure | undefined {
     return failure && failureOf(failure, this.#services.runtime.clock.nowMs());
   }
 
   #reportFailure(error: QuorateError | undefined): void {
-    const failure = this.#describe(error);
+    const failure = this.#toFailure(error);
     this.#feeds.setFailure(failure);
     this.#emit(['failure', failure]);
   }
 
   #emit(event: WriterEvent): void {
     this.#outbox.emit(event);
-    this.#wakeToFlush();
+    this.#requestFlush();
   }
 }

@@ -1,6 +1,7 @@
 /**
- * The side of a data thread, or of a program's thread, that runs writers. It routes the node's messages to them, and confines an error to
- * the writer that caused it. data-threads.ts is the node's side.
+ * Runs the writers of databases on this thread, which is a worker (data thread) or the thread of a *program*, an application that embeds
+ * the node. It routes the node's messages to them, and confines an error to the writer that caused it. data-threads.ts is the node's side,
+ * and moves writers between threads.
  */
 import { AsyncLocalStorage } from 'node:async_hooks';
 import type { MessagePort, Transferable } from 'node:worker_threads';
@@ -43,21 +44,21 @@ export class WriterHost {
   readonly #channel: BlockingPort;
   readonly #signals: ThreadSignals;
   /** Whether this is the thread of a program, which calls its writer directly. */
-  readonly #isOfProgram: boolean;
+  readonly #isProgramThread: boolean;
   readonly #writers = new Map<number, HostedWriter>();
   /** Messages that arrived while a writer waited for one of its own. */
-  readonly #postponed: ToDataThread[] = [];
+  readonly #postponedMessages: ToDataThread[] = [];
   /** The writer that worked last, and how many times in a row it has. */
-  #latest: HostedWriter | undefined;
+  #lastActiveWriter: HostedWriter | undefined;
   #consecutiveRuns = 0;
   /** Number of the writer whose sockets have caused the running callback, so that an uncaught error ends only that writer. */
-  readonly #streaming = new AsyncLocalStorage<number>();
+  readonly #socketOwner = new AsyncLocalStorage<number>();
 
   constructor({ port, signals }: DataThreadStart, { isOfProgram = false } = {}) {
     this.#port = port;
     this.#signals = new ThreadSignals(signals);
     this.#channel = new BlockingPort(port, this.#signals);
-    this.#isOfProgram = isOfProgram;
+    this.#isProgramThread = isOfProgram;
   }
 
   /** Starts to receive the node's messages through the event loop. */
@@ -68,15 +69,15 @@ export class WriterHost {
     });
   }
 
-  /** On the thread of a program: its writer, unless another thread has taken it. */
+  /** On the thread of a program: its writer, unless that has ended or moved to another thread. */
   get present(): HostedWriter | undefined {
-    const writer = this.#latest;
+    const writer = this.#lastActiveWriter;
     return writer?.isHere === true ? writer : undefined;
   }
 
   /** Connects a client on the same thread. */
   connect(client: OwnClient): BlockingChannel {
-    return new OwnChannel(this, client);
+    return new SameThreadChannel(this, client);
   }
 
   /** Handles the messages that have arrived. If there is none, blocks this thread for at most `limitMs`. */
@@ -87,24 +88,24 @@ export class WriterHost {
     }
   }
 
-  /** Ends the writer whose connection has thrown an error. Returns false if it was none of them. */
+  /** Ends the writer whose replication socket has caused an uncaught error. Returns false if the error came from elsewhere. */
   endStreaming(error: unknown): boolean {
-    const id = this.#streaming.getStore();
+    const id = this.#socketOwner.getStore();
     this.#writers.get(id ?? 0)?.end(error);
     return id !== undefined;
   }
 
   #dispatchPostponed(): void {
-    for (const message of this.#postponed.splice(0)) {
+    for (const message of this.#postponedMessages.splice(0)) {
       this.#dispatch(message);
     }
   }
 
   #dispatch([id, kind, content]: ToDataThread): void {
     if (kind === 'open') {
-      const opening = new HostedWriter(this.#contextOf(id));
-      this.#writers.set(id, opening);
-      opening.run(() => opening.open(content));
+      const created = new HostedWriter(this.#contextOf(id));
+      this.#writers.set(id, created);
+      created.run(() => created.open(content));
       return;
     }
     const writer = this.#writers.get(id);
@@ -124,26 +125,26 @@ export class WriterHost {
 
   #contextOf(id: number): WriterContext {
     return {
-      isOfProgram: this.#isOfProgram,
+      isOfProgram: this.#isProgramThread,
       post: (message, transfer) => this.#post(id, message, transfer),
       receive: (limitMs) => this.#receive(id, limitMs),
-      runStreaming: (work) => this.#streaming.run(id, work),
+      runAsSocketOwner: (work) => this.#socketOwner.run(id, work),
       onLock: () => {
         this.#signals.working = id;
       },
       signals: this.#signals.buffer,
       awaitRequests: () => this.#awaitRequests(id),
       onRun: (writer) => {
-        this.#consecutiveRuns = this.#latest === writer ? this.#consecutiveRuns + 1 : 0;
-        this.#latest = writer;
+        this.#consecutiveRuns = this.#lastActiveWriter === writer ? this.#consecutiveRuns + 1 : 0;
+        this.#lastActiveWriter = writer;
       },
       onEnd: () => this.#writers.delete(id),
     };
   }
 
   /** Whether only one writer has had work for a while, which may therefore block this thread. */
-  get #isAlone(): boolean {
-    return this.#consecutiveRuns >= runsBeforeBlocking && this.#postponed.length === 0;
+  get #hasSingleActiveWriter(): boolean {
+    return this.#consecutiveRuns >= runsBeforeBlocking && this.#postponedMessages.length === 0;
   }
 
   /**
@@ -154,11 +155,11 @@ export class WriterHost {
     const writer = this.#writers.get(id);
     const endMs = clock.monotonicMs() + maxBlockedMs;
     let remainingMs = maxBlockedMs;
-    while (this.#isAlone && writer?.core?.isAwaitingRequests === true && remainingMs > 0) {
-      const seen = this.#signals.posted;
+    while (this.#hasSingleActiveWriter && writer?.core?.isAwaitingRequests === true && remainingMs > 0) {
+      const postCount = this.#signals.posted;
       if (writer.pollRequests() || this.#receive(id, 0)) {
         writer.continue();
-      } else if (this.#isAlone && !this.#signals.waitForPost(seen, remainingMs)) {
+      } else if (this.#hasSingleActiveWriter && !this.#signals.waitForPost(postCount, remainingMs)) {
         // The clients of this writer do not send one request after another.
         this.#consecutiveRuns = 0;
       }
@@ -168,7 +169,7 @@ export class WriterHost {
 
   /** See `WriterPort.receive`. Blocks only while no other writer of this thread has work. */
   #receive(id: number, limitMs: number): boolean {
-    if (!this.#isAlone) {
+    if (!this.#hasSingleActiveWriter) {
       return false;
     }
     const message = this.#channel.receive(limitMs) as ToDataThread | undefined;
@@ -177,7 +178,7 @@ export class WriterHost {
       return true;
     }
     if (message !== undefined) {
-      this.#postponed.push(message);
+      this.#postponedMessages.push(message);
       setImmediate(() => this.#dispatchPostponed());
     }
     return false;
@@ -185,7 +186,7 @@ export class WriterHost {
 }
 
 /** The client of a writer on its own thread. The writer works while `post` and `receive` are called. */
-class OwnChannel implements BlockingChannel {
+class SameThreadChannel implements BlockingChannel {
   readonly #host: WriterHost;
   readonly #client: OwnClient;
   #writer: HostedWriter | undefined;
@@ -271,8 +272,8 @@ interface WriterContext {
   readonly isOfProgram: boolean;
   readonly post: (message: FromWriter, transfer?: Parameters<WriterPort['post']>[1]) => void;
   readonly receive: (limitMs: number) => boolean;
-  /** Runs connections of this writer, whose errors end only this one. */
-  readonly runStreaming: <Result>(work: () => Result) => Result;
+  /** Runs code that opens sockets for this writer, so that their uncaught errors end only this writer. */
+  readonly runAsSocketOwner: <Result>(work: () => Result) => Result;
   readonly onLock: () => void;
   readonly signals: SharedArrayBuffer;
   readonly awaitRequests: () => void;
@@ -285,12 +286,12 @@ export class HostedWriter {
   readonly #context: WriterContext;
   #core: WriterCore | undefined;
   #listener: (message: unknown) => void = () => {};
-  /** What the writer does next. */
-  #due: (() => void) | undefined;
+  /** The work that the writer has scheduled, if any. */
+  #scheduledWork: (() => void) | undefined;
   #immediate: NodeJS.Immediate | undefined;
   #failure: QuorateError | undefined;
   /** Pending timers of a writer on a program's thread, for `runTimers`. */
-  readonly #waiting = new Set<{ readonly atMs: number; readonly run: () => void }>();
+  readonly #pendingTimers = new Set<{ readonly atMs: number; readonly run: () => void }>();
 
   constructor(context: WriterContext) {
     this.#context = context;
@@ -298,7 +299,7 @@ export class HostedWriter {
 
   open({ start, requests }: WriterOpening): void {
     const schedule = (work: () => void) => {
-      this.#due = work;
+      this.#scheduledWork = work;
       this.#immediate ??= setImmediate(() => {
         this.#immediate = undefined;
         this.continue();
@@ -307,7 +308,9 @@ export class HostedWriter {
         }
       });
     };
-    this.#core = new WriterCore(this.#runtime(), start, this.#host(), schedule, { feedRunner: this.#feeds(start) });
+    this.#core = new WriterCore(this.#createRuntime(), start, this.#createNodePort(), schedule, {
+      feedRunner: this.#createFeedRunner(start),
+    });
     this.#core.open();
     this.#context.post({ opened: true });
     if (requests.length > 0) {
@@ -315,7 +318,7 @@ export class HostedWriter {
     }
   }
 
-  /** Whether no other thread has taken over the database. */
+  /** Whether this writer is open, and no other thread has taken over the database. */
   get isHere(): boolean {
     return this.#core?.isHere === true;
   }
@@ -329,42 +332,42 @@ export class HostedWriter {
     return this.#core;
   }
 
-  /** Does what is due now instead of in the event loop. Returns whether there was something. */
+  /** Runs the scheduled work now instead of in the event loop. Returns whether there was any. */
   continue(): boolean {
-    const due = this.#due;
-    this.#due = undefined;
-    if (due !== undefined) {
-      this.run(due);
+    const work = this.#scheduledWork;
+    this.#scheduledWork = undefined;
+    if (work !== undefined) {
+      this.run(work);
     }
-    return due !== undefined;
+    return work !== undefined;
   }
 
-  #feeds({ feedModule }: WriterStart): FeedRunner | undefined {
+  #createFeedRunner({ feedModule }: WriterStart): FeedRunner | undefined {
     const feeds = feedModule === undefined ? undefined : new LazyFeeds(feedModule);
-    return feeds && { open: (...stream) => this.#context.runStreaming(() => feeds.open(...stream)) };
+    return feeds && { open: (...stream) => this.#context.runAsSocketOwner(() => feeds.open(...stream)) };
   }
 
-  #runtime(): Runtime {
+  #createRuntime(): Runtime {
     const runtime = createNodeRuntime(forwardingLogger((log) => this.#context.post({ log })));
-    const timers = this.#context.isOfProgram ? this.#pollable(runtime) : runtime.timers;
+    const timers = this.#context.isOfProgram ? this.#pollableTimers(runtime) : runtime.timers;
     const after: Timers['after'] = (delayMs, action) => timers.after(delayMs, () => this.run(action));
     return { ...runtime, timers: { ...timers, after } };
   }
 
-  /** A program that waits for an answer runs the timers itself; see `runTimers`. */
-  #pollable({ timers }: Runtime): Timers {
+  /** Timers that `runDueTimers` can also fire, because a program that blocks for an answer does not run its event loop. */
+  #pollableTimers({ timers }: Runtime): Timers {
     const after: Timers['after'] = (delayMs, action) => {
       const cancel = () => {
-        this.#waiting.delete(waiting);
+        this.#pendingTimers.delete(pending);
         timer.cancel();
       };
       const run = () => {
         cancel();
         action();
       };
-      const waiting = { atMs: clock.monotonicMs() + delayMs, run };
+      const pending = { atMs: clock.monotonicMs() + delayMs, run };
       const timer = timers.after(delayMs, run);
-      this.#waiting.add(waiting);
+      this.#pendingTimers.add(pending);
       return { cancel };
     };
     return { ...timers, after };
@@ -373,15 +376,15 @@ export class HostedWriter {
   /** Runs the timers that are due, because the event loop cannot. */
   runTimers(): void {
     const nowMs = clock.monotonicMs();
-    for (const { atMs, run } of [...this.#waiting]) {
+    for (const { atMs, run } of [...this.#pendingTimers]) {
       if (atMs <= nowMs) {
         run();
       }
     }
   }
 
-  #host(): WriterPort {
-    const { post, receive, runStreaming, onLock, isOfProgram, signals } = this.#context;
+  #createNodePort(): WriterPort {
+    const { post, receive, runAsSocketOwner, onLock, isOfProgram, signals } = this.#context;
     const port: WriterPort = {
       post: (message, transfer) => post(message as FromWriter, transfer),
       onMessage: (listener) => {
@@ -397,7 +400,7 @@ export class HostedWriter {
     // A program may compute for long and read no socket meanwhile, so its writer offers no direct connections to replicas.
     return isOfProgram
       ? { ...port, isOfProgram }
-      : { ...port, openPort: (...wanted) => runStreaming(() => openDirectPort(...wanted)) };
+      : { ...port, openPort: (...parameters) => runAsSocketOwner(() => openDirectPort(...parameters)) };
   }
 
   deliver(requests: unknown): void {

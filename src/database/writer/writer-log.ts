@@ -1,6 +1,6 @@
 /**
- * Opens the transaction log for a writer, and hands it over when the writer moves: the successor resumes at the published end of the log
- * instead of reading and recovering it.
+ * Opens the transaction log for the writer of a database, and hands it over when the writer moves to another thread: the successor resumes
+ * at the published end of the log instead of reading and recovering it.
  */
 import { QuorateError } from '../../errors/interface.ts';
 import { type LogTail, TransactionLog } from '../../log/interface.ts';
@@ -81,27 +81,27 @@ function publishOpenedLog(services: LogServices, directory: string, log: Transac
 }
 
 const hashBytes = 32;
-const numbers = ['txId', 'term', 'offset', 'recordBytes'] as const;
-const numberBytes = numbers.length * Float64Array.BYTES_PER_ELEMENT;
+const numericFields = ['txId', 'term', 'offset', 'recordBytes'] as const;
+const numericFieldsBytes = numericFields.length * Float64Array.BYTES_PER_ELEMENT;
 
 /** The end of a log in shared memory. It needs no atomics: it is written under the writer lock, and read only after fencing. */
 export class SharedLogTail {
   readonly buffer: SharedArrayBuffer;
   readonly #numbers: Float64Array;
   readonly #hash: Uint8Array;
-  #written: LogTail | undefined;
+  #lastWritten: LogTail | undefined;
 
-  constructor(buffer = new SharedArrayBuffer(numberBytes + hashBytes)) {
+  constructor(buffer = new SharedArrayBuffer(numericFieldsBytes + hashBytes)) {
     this.buffer = buffer;
-    this.#numbers = new Float64Array(buffer, 0, numbers.length);
-    this.#hash = new Uint8Array(buffer, numberBytes, hashBytes);
+    this.#numbers = new Float64Array(buffer, 0, numericFields.length);
+    this.#hash = new Uint8Array(buffer, numericFieldsBytes, hashBytes);
   }
 
   /** Stores the end if it has changed. The offset can change without the tip, when the first write into a new segment has failed. */
   write(tail: LogTail): void {
     const { tip, offset, recordBytes } = tail;
-    if (tip !== this.#written?.tip || offset !== this.#written.offset) {
-      this.#written = tail;
+    if (tip !== this.#lastWritten?.tip || offset !== this.#lastWritten.offset) {
+      this.#lastWritten = tail;
       this.#numbers.set([tip.txId, tip.term, offset, recordBytes]);
       this.#hash.set(tip.hash);
     }
@@ -115,31 +115,31 @@ export class SharedLogTail {
 
 /** Keeps the node informed about how another thread could continue with a database, without reading its log. */
 export class Handover {
-  readonly #host: WriterPort;
+  readonly #nodePort: WriterPort;
   readonly #tail: SharedLogTail | undefined;
-  #latest: LatestStart;
-  #sent: LatestStart | undefined;
+  #latestStart: LatestStart;
+  #sentStart: LatestStart | undefined;
 
   constructor(start: WriterStart, host: WriterPort) {
-    this.#host = host;
+    this.#nodePort = host;
     this.#tail = start.logTail && new SharedLogTail(start.logTail);
-    this.#latest = { directory: start.directory, role: start.role };
+    this.#latestStart = { directory: start.directory, role: start.role };
   }
 
   get directory(): string {
-    return this.#latest.directory;
+    return this.#latestStart.directory;
   }
 
   set directory(directory: string) {
-    this.#latest = { ...this.#latest, directory };
+    this.#latestStart = { ...this.#latestStart, directory };
   }
 
   set role(role: RoleSettings) {
-    this.#latest = { ...this.#latest, role: { ...role, beginsTerm: false, hasCommittedAll: false } };
+    this.#latestStart = { ...this.#latestStart, role: { ...role, beginsTerm: false, hasCommittedAll: false } };
   }
 
   set acks(acks: AckSettings | undefined) {
-    this.#latest = { ...this.#latest, role: { ...this.#latest.role, acks } };
+    this.#latestStart = { ...this.#latestStart, role: { ...this.#latestStart.role, acks } };
   }
 
   /** Publishes the state for a successor; call this before the writer lock is released. Returns false if the log would need recovery. */
@@ -148,15 +148,15 @@ export class Handover {
       return false;
     }
     const segments = log?.segmentFiles;
-    if (segments !== this.#latest.segments) {
-      this.#latest = { ...this.#latest, segments };
+    if (segments !== this.#latestStart.segments) {
+      this.#latestStart = { ...this.#latestStart, segments };
     }
     if (log !== undefined) {
       this.#tail.write(log.tail);
     }
-    if (this.#latest !== this.#sent) {
-      this.#sent = this.#latest;
-      this.#host.post({ latestStart: this.#latest });
+    if (this.#latestStart !== this.#sentStart) {
+      this.#sentStart = this.#latestStart;
+      this.#nodePort.post({ latestStart: this.#latestStart });
     }
     return true;
   }

@@ -1,4 +1,8 @@
-/** The protocol between a writer and other threads: requests of clients, calls of the node, replies, and events. */
+/**
+ * The protocol between the writer of a database, which runs all its writes on one thread, and other threads: requests of clients, calls of
+ * the node, replies, and events. A *program* is an application that embeds the node; a *feed* is the inbound replication stream of a
+ * replica.
+ */
 import { type MessagePort, receiveMessageOnPort, type Transferable } from 'node:worker_threads';
 import type { DatabaseLimits } from '../../config/interface.ts';
 import type { QuorateError, SerializedError } from '../../errors/interface.ts';
@@ -83,59 +87,61 @@ export interface WriterCalls {
   setContent(next: { readonly directory: string; readonly content: number; readonly role: RoleSettings }): void;
   /** Creates an empty log for a replica. */
   initialize(databaseId: Uint8Array): void;
-  /** Turns events for appended records on or off. */
+  /** Turns the event `appended`, which carries new records for replicas, on or off. */
   stream(isOn: boolean): void;
-  /** Bytes of the log's records up to this one, in terms of `tipBytes`. */
+  /** Total size of all records up to this one, in bytes. Only the difference between two such values is meaningful. */
   bytesAt(txId: number): number;
   /** Promises to acknowledge nothing of a lower term; answers with the position of this database. */
   promise(term: number): WriterPosition;
-  /** The oldest record that a known replica still needs, and the replicas that run an earlier version. */
-  hold(neededFrom: number, earlier?: readonly ReplicaCapabilities[]): void;
-  /** Makes the writer stop briefly when SQLite reaches this marker (hexadecimal). */
+  /** Keeps the log from the oldest record that a known replica still needs. Also names the replicas that run an earlier version. */
+  hold(neededFrom: number, earlierVersionReplicas?: readonly ReplicaCapabilities[]): void;
+  /** Makes the writer stop briefly when SQLite reaches this marker (hexadecimal): an empty record at which copies are compared. */
   awaitMarker(marker: string): void;
   releaseMarker(marker: string): void;
-  /** Freezes SQLite's file if that is possible soon; answers with its position, or null. */
+  /** Keeps SQLite's file unchanged so that it can be copied, if that is possible soon; answers with its position, or null. */
   freeze(): Promise<AppliedPosition | null>;
-  /** Answers whether another thread may checkpoint the WAL now. */
+  /** Ends a freeze. Answers whether another thread may checkpoint the WAL now. */
   thaw(): boolean;
   /** Resumes checkpoints. Send this some time after `thaw`. */
   resumeCheckpoints(): void;
-  /** See `WalCheckpoints.run`. */
+  /** Checkpoints the WAL. Answers with the last transaction in the database file; undefined if that is impossible now. */
   checkpoint(): number | undefined;
   /** Opens an inbound stream; answered when it has ended. */
   openFeed(request: { readonly feed: number; readonly start: unknown }): Promise<void>;
   closeFeed(feed: number): void;
   close(): Promise<void>;
 
-  /** For a primary. */
+  /** This and the following calls are for a primary. Sets the acknowledgements of replicas that its writes need. */
   setAcks(settings: AckSettings | undefined): void;
-  /** Reports about the counted replicas; ignored by a replica. */
-  acksChanged(news: AckUpdate): void;
+  /** Reports on the replicas whose acknowledgements count; ignored by a replica. */
+  acksChanged(update: AckUpdate): void;
   import(spec: ImportSpec): Promise<void>;
   /** Writes a record with only this marker; answers with its txId. */
   writeMarker(marker: Uint8Array): Promise<number>;
-  /** Opens a port for a replica. */
+  /** Opens a TCP port at which a replica can connect to the writer's thread directly. */
   offerDirect(request: DirectRequest): Promise<DirectInvitation>;
   /** Pauses new writes; answers with the end of the log when all of it has reached the state `until`. */
   pauseWrites(limits: PauseLimits): Promise<LogPosition>;
   /** Closes the paused primary and overwrites rows in its file; `setRole` must follow. */
   repairPrimary(request: RepairRequest): RepairReport;
   resumeWrites(): void;
-  /** Merges transactions of a member into this hub. */
+  /** On the hub of a multi-primary database: merges the transactions of a member, a copy that accepts writes of its own. */
   merge(request: MergeRequest): Promise<MergedTransaction>;
-  /** Applies the changes of the hub to this member. */
+  /** On a multi-primary member: applies the hub's changes to this database. */
   take(hub: HubLocation): Promise<TakeReport>;
-  /** See `Merging.end`. */
+  /** Removes everything that belongs to multi-primary replication from the content. */
   endMerging(): Promise<void>;
+  /** On a multi-primary member: records whether the hub may commit a transaction with this idempotency key, or certainly has not. */
   noteHubKey(key: string, mayCommit: boolean): Promise<void>;
 
-  /** For a replica. */
+  /** This and the following calls are for a replica. Appends records from its upstream to the log. */
   append(request: AppendRequest): Promise<void>;
   commitTo(position: Position): void;
   /** Truncates uncommitted records after `txId`; `term` is that of the upstream. */
   truncate(after: { readonly txId: number; readonly term: number }): void;
+  /** The last durable and the last committed position of the log, for finding the fork point with the upstream. */
   ends(): LogEnds;
-  /** Goes back to the fork point, or reports that a snapshot is needed. */
+  /** Rolls a diverged replica back to the fork point with its upstream, or reports that a snapshot is needed. */
   rejoin(request: RejoinRequest): RejoinReport;
   /** Saves the records after the fork point, or all if that is unknown. */
   saveRecords(request: Pick<RejoinRequest, 'commonTxId'>): SavedRecords;
@@ -158,7 +164,7 @@ export interface AppendRequest {
   readonly commitTxId: number;
   /** The term of the upstream. */
   readonly term: number;
-  /** What clients there are waiting for. */
+  /** Which acknowledgements clients of the upstream are waiting for. */
   readonly awaited?: Awaited | undefined;
   /** The traced transactions among the records. */
   readonly traces?: readonly RecordTrace[] | undefined;
@@ -191,7 +197,7 @@ export interface RoleSettings {
   readonly acks?: AckSettings | undefined;
   /** Delay before a replica applies records, in milliseconds. */
   readonly delayMs?: number | undefined;
-  /** Whether a replica applies records only when told to by `showAll`. */
+  /** Whether a replica applies records only on the call `showAll`, because it is refreshed on a schedule. */
   readonly isHeld?: boolean | undefined;
   /** Whether a new primary must start its term. */
   readonly beginsTerm?: boolean | undefined;
@@ -219,19 +225,20 @@ export type WriterReply =
 /** The value of a reply to `begin`. */
 export type BegunValue = readonly [transaction: number, position: Position];
 
-/** The value of a reply to `transact`; `parts` only if it is traced. */
+/** The value of a reply to `transact`. `acks` counts the replicas that have the transaction; `steps` is present only if it is traced. */
 export type TransactValue = readonly [
   term: number,
   txId: number,
   results: readonly CompactResult[],
   acks: number,
-  parts?: readonly WritePart[],
+  steps?: readonly WritePart[],
 ];
 
 /** Events from the writer to the node: a name and one value, or several in the tuples for each write. */
 export type WriterEvent =
   /** Followed by `moved` in the same message. */
   | readonly [kind: 'appended', records: Uint8Array, lastTxId: number, traces?: readonly RecordTrace[]]
+  /** The positions have advanced. `byProgram`: the node found this by polling a writer on the thread of a program. */
   | readonly [kind: 'moved', tipTxId: number, commitTxId: number, byProgram?: boolean]
   | readonly [kind: 'ack-status', status: AckStatus]
   /** The acknowledgements that the writer waits for. */
@@ -263,9 +270,11 @@ export interface WriterStart {
   /** The content folder: `data.sqlite` and `log/`. */
   readonly directory: string;
   readonly name: string;
+  /** Id of this node, which is written into each record that it creates. */
   readonly origin: bigint;
   readonly limits: DatabaseLimits;
   readonly role: RoleSettings;
+  /** Memory of the `SharedPositions` of the database. */
   readonly positions: SharedArrayBuffer;
   /** The oldest record that a known replica still needs. */
   readonly neededFrom: number;
@@ -291,13 +300,13 @@ export interface WriterPort {
    * most `limitMs`. Absent if messages only arrive through the event loop.
    */
   receive?(limitMs: number): boolean;
-  /** Absent if replicas cannot connect to this thread. */
+  /** Opens a TCP port for a replica. Absent if replicas cannot connect to this thread. */
   readonly openPort?: OpenDirectPort;
   /** Memory of the `ThreadSignals` of the writer's thread. Absent if it never blocks while it waits for messages. */
   readonly signals?: SharedArrayBuffer | undefined;
   /** Whether the writer is on the thread of a program. */
   readonly isOfProgram?: boolean;
-  /** The present functions of a client on the writer's thread. */
+  /** The SQL functions that a client on the writer's thread has defined. */
   functions?(): readonly ProgramFunction[];
   /** Called when the writer acquires its lock. Absent if nothing else runs on its thread. */
   onLock?(): void;

@@ -13,15 +13,15 @@ const batchingWindowMs = 1;
 const idleBatchingWindowMs = 20;
 
 /**
- * A primary coalesces records and commit positions that no client waits for. It sends them when nothing has followed for `pauseMs`
- * milliseconds, and at the latest after `maxPauses` such intervals. The first ones after an idle time are sent at once.
+ * A primary coalesces records and commit positions that no client waits for. It sends them when nothing has followed for `quietIntervalMs`
+ * milliseconds, and at the latest after `maxQuietIntervals` such intervals. The first ones after an idle time are sent at once.
  */
-const pauseMs = 2;
-const maxPauses = 5;
+const quietIntervalMs = 2;
+const maxQuietIntervals = 5;
 
 /** Coalesced records are sent early when they reach this number of transactions, or this size in bytes. */
 export const coalescedTransactions = 16;
-const coalescedBytes = 64 * 1024;
+const maxCoalescedBytes = 64 * 1024;
 
 export interface WriterOutboxOptions {
   /** The node's port, which also receives the events. */
@@ -35,8 +35,8 @@ export interface WriterOutboxOptions {
 }
 
 /**
- * Messages from a writer: answers to its clients, and events for the node. Waking another thread costs more than a message, so each round
- * of work sends one message, and updates that no client waits for are sent with other messages.
+ * Messages from the writer of a database: answers to its clients, and events for the node. Waking another thread costs more than a message,
+ * so each round of work sends one message, and updates that no client waits for are sent with other messages.
  */
 export class WriterOutbox {
   readonly #options: WriterOutboxOptions;
@@ -46,9 +46,9 @@ export class WriterOutbox {
   #sentPositions: readonly number[] = [];
   #batchingTimer: Timer | undefined;
   /** Appended records that are not among the events yet, and the last transaction in them. */
-  #records: Uint8Array[] = [];
-  #recordsBytes = 0;
-  #recordsTxId = 0;
+  #bufferedRecords: Uint8Array[] = [];
+  #bufferedBytes = 0;
+  #lastBufferedTxId = 0;
   #traces: RecordTrace[] = [];
   #ackTarget: AckTarget | undefined;
   /** Whether the node wants appended records. */
@@ -86,18 +86,18 @@ export class WriterOutbox {
     if (!this.streaming || (this.#isPolledByNode && ackTarget === undefined && traces.length === 0)) {
       return;
     }
-    const isSent = ackTarget !== undefined && sendDirectly?.(records, ackTarget, traces) === true;
-    if (positions.get('streamedBytes') + this.#recordsBytes + records.length <= streamLimitBytes) {
+    const isSentDirectly = ackTarget !== undefined && sendDirectly?.(records, ackTarget, traces) === true;
+    if (positions.get('streamedBytes') + this.#bufferedBytes + records.length <= streamLimitBytes) {
       // `Buffer.slice` would not copy.
-      this.#records.push(Uint8Array.prototype.slice.call(records));
-      this.#recordsBytes += records.length;
-      this.#recordsTxId = positions.get('tip');
+      this.#bufferedRecords.push(Uint8Array.prototype.slice.call(records));
+      this.#bufferedBytes += records.length;
+      this.#lastBufferedTxId = positions.get('tip');
       this.#traces.push(...traces);
     } else {
       // These records are omitted, and an event must have no gap, so the buffered ones become an event of their own.
       this.#emitRecords();
     }
-    if (isSent) {
+    if (isSentDirectly) {
       this.#ackTarget = ackTarget;
     } else if (ackTarget !== undefined) {
       this.requestAcks(ackTarget);
@@ -106,12 +106,12 @@ export class WriterOutbox {
   }
 
   #emitRecords(): void {
-    if (this.#records.length > 0) {
-      const records = joined(this.#records, this.#recordsBytes);
+    if (this.#bufferedRecords.length > 0) {
+      const records = concatRecords(this.#bufferedRecords, this.#bufferedBytes);
       this.#options.positions.add('streamedBytes', records.length);
-      this.#events.push(['appended', records, this.#recordsTxId, this.#traces]);
-      this.#records = [];
-      this.#recordsBytes = 0;
+      this.#events.push(['appended', records, this.#lastBufferedTxId, this.#traces]);
+      this.#bufferedRecords = [];
+      this.#bufferedBytes = 0;
       this.#traces = [];
     }
   }
@@ -139,7 +139,7 @@ export class WriterOutbox {
     this.flush();
   }
 
-  /** Cancels the target of an earlier role. */
+  /** Tells the node that the writer no longer waits for the acknowledgements that its previous role asked for. */
   expectNoAcks(): void {
     this.requestAcks({ durable: noGoal, applied: noGoal });
     this.emit(['ack-status', 'reached']);
@@ -153,20 +153,20 @@ export class WriterOutbox {
   /** Sends everything. */
   flush(): void {
     const { host, positions } = this.#options;
-    const toHost = this.#replies.get(host) ?? [];
+    const nodeReplies = this.#replies.get(host) ?? [];
     this.#replies.delete(host);
     this.flushClientReplies();
     this.#emitRecords();
-    const current = this.#positions();
-    if (!this.#isSent(current)) {
+    const current = this.#currentPositions();
+    if (!this.#arePositionsSent(current)) {
       this.#sentPositions = current;
       this.emit(['moved', positions.get('tip'), positions.get('commit')]);
     }
     const events = this.#events;
-    if (events.length > 0 || toHost.length > 0) {
+    if (events.length > 0 || nodeReplies.length > 0) {
       this.#events = [];
       const transfer = events.flatMap((event) => (event[0] === 'appended' ? [event[1].buffer as ArrayBuffer] : []));
-      host.post({ events, replies: toHost }, transfer);
+      host.post({ events, replies: nodeReplies }, transfer);
     }
   }
 
@@ -177,17 +177,18 @@ export class WriterOutbox {
       return;
     }
     this.flushClientReplies();
-    const isFirst = this.#records.length > 0 && this.#batchingTimer === undefined;
+    const isFirst = this.#bufferedRecords.length > 0 && this.#batchingTimer === undefined;
     if (isFirst || this.#isBufferFull || (this.#isPolledByNode && this.#options.positions.get('watched') === 0)) {
       this.#flushUpdates();
-    } else if (!this.#isSent(this.#positions())) {
+    } else if (!this.#arePositionsSent(this.#currentPositions())) {
       this.#flushAfter(this.isPrimary && !this.streaming ? idleBatchingWindowMs : batchingWindowMs);
     }
   }
 
   /**
-   * Whether this is a program's thread in a burst of writes, in which its timers may not run. Messages would slow down each write, so the
-   * node polls for commits instead and reads them from the log. See `DataThreads`.
+   * Whether the writer is on the thread of an embedding application during a burst of writes, in which its timers may not run. Messages
+   * would slow down each write, so the node polls for commits instead and reads them from the log. It sets the shared flag `watched` to 0
+   * when it stops polling.
    */
   get #isPolledByNode(): boolean {
     return this.#options.host.isOfProgram === true && this.isPrimary && this.#batchingTimer !== undefined;
@@ -196,8 +197,8 @@ export class WriterOutbox {
   /** Whether the buffered records must be sent now. A replica never buffers them, because its upstream has already coalesced them. */
   get #isBufferFull(): boolean {
     const transactions = this.#options.positions.get('tip') - (this.#sentPositions[0] ?? 0);
-    const isFull = transactions >= coalescedTransactions || this.#recordsBytes >= coalescedBytes;
-    return this.#records.length > 0 && (isFull || !this.isPrimary);
+    const isFull = transactions >= coalescedTransactions || this.#bufferedBytes >= maxCoalescedBytes;
+    return this.#bufferedRecords.length > 0 && (isFull || !this.isPrimary);
   }
 
   /** Sends everything. A primary with replicas then starts a window in which further updates are coalesced. */
@@ -205,20 +206,20 @@ export class WriterOutbox {
     this.#options.positions.set('watched', 1);
     this.flush();
     if (this.isPrimary && this.streaming) {
-      this.#flushAfter(pauseMs, maxPauses);
+      this.#flushAfter(quietIntervalMs, maxQuietIntervals);
     }
   }
 
-  /** @param pauses how often to wait again when more records have followed */
-  #flushAfter(delayMs: number, pauses = 1): void {
+  /** @param remainingIntervals how many intervals to wait at most while more records keep following */
+  #flushAfter(delayMs: number, remainingIntervals = 1): void {
     const { positions, timers } = this.#options;
     const lastTxId = positions.get('tip');
     this.#batchingTimer ??= timers.after(delayMs, () => {
       this.#batchingTimer = undefined;
       const txId = positions.get('tip');
-      if (pauses > 1 && txId !== lastTxId && txId !== this.#sentPositions[0]) {
-        this.#flushAfter(delayMs, pauses - 1);
-      } else if (this.#records.length > 0 || !this.#isSent(this.#positions())) {
+      if (remainingIntervals > 1 && txId !== lastTxId && txId !== this.#sentPositions[0]) {
+        this.#flushAfter(delayMs, remainingIntervals - 1);
+      } else if (this.#bufferedRecords.length > 0 || !this.#arePositionsSent(this.#currentPositions())) {
         this.#flushUpdates();
       }
     });
@@ -235,14 +236,14 @@ export class WriterOutbox {
   }
 
   /** The positions that trigger a message to the node when they change. */
-  #positions(): readonly number[] {
+  #currentPositions(): readonly number[] {
     const { positions } = this.#options;
     const { tip, durable, commit, applied } = positions.read();
     return [tip, durable, commit, applied, positions.get('logFirst')];
   }
 
-  #isSent(moved: readonly number[]): boolean {
-    return moved.every((position, i) => position === this.#sentPositions[i]);
+  #arePositionsSent(current: readonly number[]): boolean {
+    return current.every((position, i) => position === this.#sentPositions[i]);
   }
 
   close(): void {
@@ -253,7 +254,7 @@ export class WriterOutbox {
 }
 
 /** Concatenates records into a buffer of their own, which can be transferred to another thread. */
-function joined(parts: readonly Uint8Array[], sizeBytes: number): Uint8Array {
+function concatRecords(parts: readonly Uint8Array[], sizeBytes: number): Uint8Array {
   const [first] = parts;
   if (first !== undefined && parts.length === 1) {
     return first;

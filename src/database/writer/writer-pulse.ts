@@ -1,6 +1,7 @@
 /**
- * The writer lock, and the fencing and the watchdog that are built on it. All use one counter in `SharedPositions`, which is odd while the
- * writer is in a critical section. data-threads.ts explains how a writer moves between threads.
+ * The lock under which the writer of a database works, and the fencing and the watchdog that are built on it. All use one counter in shared
+ * memory (`SharedPositions`), which is odd while the writer is in a critical section. Fencing lets the node move an idle writer away from a
+ * thread that is stuck; see data-threads.ts.
  */
 import { assertInvariant } from '../../errors/interface.ts';
 import type { Clock, Timers } from '../../runtime/interface.ts';
@@ -9,7 +10,7 @@ import type { SharedPositions } from './shared-positions.ts';
 /**
  * The reentrant lock under which a writer does all its work. It is acquired by compare-and-swap from the sequence number that this writer
  * has left, so after `fenceWriter` it is never acquired again, and `run` skips its action. The SQLite file changes only under this lock,
- * which short reads rely on.
+ * so readers can use the counter as a seqlock.
  */
 export class WriterLock {
   readonly #positions: SharedPositions;
@@ -104,24 +105,24 @@ export function fenceWriter(positions: SharedPositions): number | undefined {
 export class WriterWatchdog {
   readonly #positions: SharedPositions;
   readonly #clock: Clock;
-  #seenCount = 0;
-  #sinceMs = 0;
+  #lastCount = 0;
+  #unchangedSinceMs = 0;
 
   constructor(positions: SharedPositions, clock: Clock) {
     this.#positions = positions;
     this.#clock = clock;
   }
 
-  /** Milliseconds since the current critical section was first observed; 0 if the writer is idle. Long work counts only on request. */
+  /** Milliseconds since the current critical section was first observed; 0 if the writer is idle. A compaction counts only on request. */
   stalledMs({ countsLongWork = false } = {}): number {
     // Read the flag before the counter. In the other order, long work that ends in between would be reported as one long stall.
     const isExempt = !countsLongWork && this.#positions.get('longWork') === 1;
     const count = this.#positions.watchdogCount;
     const nowMs = this.#clock.monotonicMs();
-    if (count !== this.#seenCount) {
-      this.#seenCount = count;
-      this.#sinceMs = nowMs;
+    if (count !== this.#lastCount) {
+      this.#lastCount = count;
+      this.#unchangedSinceMs = nowMs;
     }
-    return isExempt || count % 2 === 0 ? 0 : nowMs - this.#sinceMs;
+    return isExempt || count % 2 === 0 ? 0 : nowMs - this.#unchangedSinceMs;
   }
 }

@@ -19,15 +19,16 @@ export type Queued = {
       readonly call: Call;
       readonly options: BeginOptions | undefined;
       readonly user: string;
-      /** See `PendingTransaction`. */
+      /** If the transaction has not begun by this time of the monotonic clock, it is withdrawn. */
       readonly lockDeadlineMs: number | undefined;
     }
+  /** An empty record that marks the position at which copies are compared. */
   | { readonly kind: 'marker'; readonly call: Call; readonly marker: Uint8Array }
   | { readonly kind: 'import'; readonly call: Call; readonly spec: ImportSpec }
 );
 
-/** Lane of requests without a user. */
-const ownLane = '';
+/** The lane, or queue of one user, for requests without a user. */
+const anonymousLane = '';
 
 /**
  * The requests that wait for a primary, served round-robin by user. One that needs more replicas than are connected is parked, so that it
@@ -115,7 +116,7 @@ export class WriterQueue {
     }
   }
 
-  /** Lowers the requirements of waiting transactions to this rule. */
+  /** Lowers the number of acknowledgements that waiting transactions need to this rule. */
   relax(rule: AckRule): void {
     this.unpark();
     const relaxed = (pending: PendingTransaction) => ({ ...pending, acks: lowerOf(pending.acks, rule) });
@@ -136,7 +137,7 @@ export class WriterQueue {
     this.#failWhere((entry) => (entry.sinceMs <= sinceMs ? error : undefined));
   }
 
-  /** Withdraws the requests whose clients wait for the write lock only until this time, or an earlier one. */
+  /** Fails the requests whose lock timeout ends at `deadlineMs` or earlier. */
   withdrawUntil(deadlineMs: number, error: QuorateError): void {
     this.#failWhere((entry) => (lockDeadlineOf(entry) <= deadlineMs ? error : undefined));
   }
@@ -156,7 +157,11 @@ export class WriterQueue {
 }
 
 function userOf(entry: Queued): string {
-  return 'pending' in entry ? (entry.pending.user ?? ownLane) : entry.kind === 'begin' ? entry.user : ownLane;
+  return 'pending' in entry
+    ? (entry.pending.user ?? anonymousLane)
+    : entry.kind === 'begin'
+      ? entry.user
+      : anonymousLane;
 }
 
 function lockDeadlineOf(entry: Queued): number {
@@ -201,9 +206,9 @@ class Lane<Entry> {
     this.#entries.unshift(entry);
   }
 
-  revise(change: (entry: Entry) => Entry | undefined): void {
+  revise(update: (entry: Entry) => Entry | undefined): void {
     this.#compact();
-    this.#entries = this.#entries.map(change).filter((entry) => entry !== undefined);
+    this.#entries = this.#entries.map(update).filter((entry) => entry !== undefined);
   }
 
   #compact(): void {
@@ -217,15 +222,15 @@ export class UserLanes<Entry> {
   /** The lanes by user. A single lane is kept when it is empty, because most databases have only one user. */
   readonly #lanes = new Map<string, Lane<Entry>>();
   /** The lane that is served next. */
-  #next: Lane<Entry> | undefined;
-  #lastUser: string | undefined;
+  #nextLane: Lane<Entry> | undefined;
+  #lastServedUser: string | undefined;
 
   get isEmpty(): boolean {
-    return this.#next === undefined || this.#next.isEmpty;
+    return this.#nextLane === undefined || this.#nextLane.isEmpty;
   }
 
   get first(): Entry | undefined {
-    return this.#next?.first;
+    return this.#nextLane?.first;
   }
 
   push(user: string, entry: Entry): void {
@@ -253,21 +258,21 @@ export class UserLanes<Entry> {
   /** Moves the user who was served last to the end. */
   #rotate(): void {
     const [first] = this.#lanes.values();
-    if (first !== undefined && first.user === this.#lastUser) {
+    if (first !== undefined && first.user === this.#lastServedUser) {
       this.#lanes.delete(first.user);
       this.#lanes.set(first.user, first);
     }
-    [this.#next] = this.#lanes.values();
+    [this.#nextLane] = this.#lanes.values();
   }
 
   /** Removes the first entry, and rotates to the next user. */
   shift(): void {
-    const lane = this.#next;
+    const lane = this.#nextLane;
     if (lane === undefined || lane.isEmpty) {
       return;
     }
     lane.shift();
-    this.#lastUser = lane.user;
+    this.#lastServedUser = lane.user;
     if (this.#lanes.size > 1) {
       if (lane.isEmpty) {
         this.#lanes.delete(lane.user);
@@ -276,14 +281,14 @@ export class UserLanes<Entry> {
     }
   }
 
-  /** Replaces each entry, or removes it if `change` returns undefined. */
-  revise(change: (entry: Entry) => Entry | undefined): void {
+  /** Replaces each entry, or removes it if `update` returns undefined. */
+  revise(update: (entry: Entry) => Entry | undefined): void {
     for (const [user, lane] of this.#lanes) {
-      lane.revise(change);
+      lane.revise(update);
       if (lane.isEmpty) {
         this.#lanes.delete(user);
       }
     }
-    [this.#next] = this.#lanes.values();
+    [this.#nextLane] = this.#lanes.values();
   }
 }

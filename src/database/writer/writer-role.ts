@@ -1,3 +1,7 @@
+/**
+ * The interface between the core of a database's writer, which owns the log and the ports, and its present role as primary or replica. The
+ * role is replaced at each promotion or demotion. The errors for requests that meet the wrong role are here, too.
+ */
 import { QuorateError } from '../../errors/interface.ts';
 import type { Runtime } from '../../runtime/interface.ts';
 import type { LogNeeds, ProgramFunction, ReplicaCapabilities, WritingConnection } from '../../sqlite/interface.ts';
@@ -18,14 +22,16 @@ export interface WriterServices {
   readonly file: () => string;
   readonly positions: SharedPositions;
   readonly hybridClock: HybridClock;
+  /** Stops the writer at a marker, an empty record at which copies are compared. */
   readonly markers: MarkerWatch;
   /** The known replicas that run an earlier version. */
   readonly earlierReplicas: () => readonly ReplicaCapabilities[];
   /** Makes the core call the role's `work` soon. */
   readonly wake: () => void;
-  /** Call this before an idle connection is closed; see `WalCheckpoints.end`. */
+  /** Call this before an idle connection is closed, because SQLite may then checkpoint a WAL that must be repaired first. */
   readonly beforeClose: () => void;
   readonly outbox: WriterOutbox;
+  /** Replicas with a socket to the writer's own thread. */
   readonly direct: Pick<DirectReplicas, 'durableTxId'>;
   readonly floor: DiskFloor;
   /** Called when records are durable and a client of the upstream waits for that. */
@@ -51,7 +57,7 @@ export interface WriterRole {
   work(): boolean;
   /** The connection to the SQLite file; undefined while a transaction is open in it, and after a failure. */
   readonly idleConnection: WritingConnection | undefined;
-  /** What the content needs from the log; undefined while that is unknown. */
+  /** Which records the log must keep because the content refers to them; undefined while that is unknown. */
   logNeeds(databaseId: Uint8Array): LogNeeds | undefined;
   /** Whether everything that was begun is finished, so that another thread could continue from the files. */
   readonly mayMove: boolean;
@@ -66,8 +72,8 @@ export function steppedDown(): QuorateError {
   });
 }
 
-export function wrongRole(database: string, wanted: Role): QuorateError {
-  return new QuorateError('WRONG_ROLE', `database ${database} is not a ${wanted}`, {
+export function wrongRole(database: string, requiredRole: Role): QuorateError {
+  return new QuorateError('WRONG_ROLE', `database ${database} is not a ${requiredRole}`, {
     hint: `Its role may have changed. Check: quorate status ${database}`,
   });
 }
