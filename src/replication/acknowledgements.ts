@@ -1,9 +1,13 @@
+/**
+ * An upstream's bookkeeping of what its replicas have acknowledged, from which it learns when a write is on enough of them. A "member"
+ * here is a name or id in the database's configured list of replicas whose acknowledgements count.
+ */
 import type { ConnectedReplicas, ReplicationSource } from '../database/interface.ts';
 import { BoundedCache } from '../runtime/interface.ts';
 import type { AttachedReplica } from './types.ts';
 
 /** Maximum number of stored replicas, including disconnected ones; the one that was silent the longest is dropped first. */
-const maxRemembered = 1000;
+const maxStoredReplicas = 1000;
 
 type ReplicaProgress = Pick<AttachedReplica, 'replicaId' | 'replicaName' | 'durableTxId' | 'appliedTxId' | 'isNode'>;
 
@@ -16,29 +20,29 @@ type CountingRules = Pick<ReplicationSource, 'ackMembers' | 'countsNodesOnly'>;
 export function counts(replica: NamedReplica & Pick<ReplicaProgress, 'isNode'>, rules: CountingRules): boolean {
   const members = rules.ackMembers();
   const isTrusted = replica.isNode || !rules.countsNodesOnly();
-  return isTrusted && (members.length === 0 || members.some((member) => isNamed(member, replica)));
+  return isTrusted && (members.length === 0 || members.some((member) => matchesMember(member, replica)));
 }
 
-function isNamed(member: string, { replicaId, replicaName }: NamedReplica): boolean {
+function matchesMember(member: string, { replicaId, replicaName }: NamedReplica): boolean {
   return member === replicaId || member === replicaName;
 }
 
 /**
- * Number of counted replicas that are connected, and names of the missing ones: from `members` or, if empty, from the known
- * replicas.
+ * Number of counted replicas that are connected, and names of the missing ones: those of `members` or, if that is empty, of
+ * `knownReplicas`.
  */
 export function connectedReplicas(
   connected: readonly NamedReplica[],
   members: readonly string[],
-  known: readonly NamedReplica[],
+  knownReplicas: readonly NamedReplica[],
 ): ConnectedReplicas {
   const ids = new Set(connected.map(({ replicaId }) => replicaId));
   if (members.length === 0) {
-    const missing = known.filter(({ replicaId }) => !ids.has(replicaId));
+    const missing = knownReplicas.filter(({ replicaId }) => !ids.has(replicaId));
     return { count: ids.size, missing: missing.map(({ replicaName }) => replicaName) };
   }
-  const missing = members.filter((member) => !connected.some((replica) => isNamed(member, replica)));
-  const nameOf = (member: string) => known.find(({ replicaId }) => replicaId === member)?.replicaName ?? member;
+  const missing = members.filter((member) => !connected.some((replica) => matchesMember(member, replica)));
+  const nameOf = (member: string) => knownReplicas.find(({ replicaId }) => replicaId === member)?.replicaName ?? member;
   return { count: members.length - missing.length, missing: missing.map(nameOf) };
 }
 
@@ -47,7 +51,7 @@ export function connectedReplicas(
  * counts. A replica that returns with less, for example with a new disk, counts with its new position.
  */
 export class Acknowledgements {
-  readonly #replicas = new BoundedCache<string, ReplicaProgress>(maxRemembered);
+  readonly #replicas = new BoundedCache<string, ReplicaProgress>(maxStoredReplicas);
 
   update({ replicaId, replicaName, durableTxId, appliedTxId, isNode }: ReplicaProgress): void {
     this.#replicas.setNewest(replicaId, { replicaId, replicaName, durableTxId, appliedTxId, isNode });
@@ -56,13 +60,13 @@ export class Acknowledgements {
   /** Positions of the counted replicas, highest first. Each member counts once, even if two replicas have the same name. */
   of(rules: CountingRules): { durable: number[]; applied: number[] } {
     const members = rules.ackMembers();
-    const held = [...this.#replicas.values()].filter((replica) => counts(replica, rules));
-    const counted: ReplicaProgress[][] =
+    const countedReplicas = [...this.#replicas.values()].filter((replica) => counts(replica, rules));
+    const replicasByMember: ReplicaProgress[][] =
       members.length === 0
-        ? held.map((replica) => [replica])
-        : members.map((member) => held.filter((replica) => isNamed(member, replica)));
-    const positions = (of: (replica: ReplicaProgress) => number) =>
-      counted.map((same) => Math.max(0, ...same.map(of))).sort((a, b) => b - a);
+        ? countedReplicas.map((replica) => [replica])
+        : members.map((member) => countedReplicas.filter((replica) => matchesMember(member, replica)));
+    const positions = (positionOf: (replica: ReplicaProgress) => number) =>
+      replicasByMember.map((sameMember) => Math.max(0, ...sameMember.map(positionOf))).sort((a, b) => b - a);
     return {
       durable: positions(({ durableTxId }) => durableTxId),
       applied: positions(({ appliedTxId }) => appliedTxId),
@@ -73,7 +77,7 @@ export class Acknowledgements {
 /** How often in a row a replica must be faster than the one ranked above it to overtake it. A single time may be chance. */
 const winsToOvertake = 3;
 
-interface Acknowledging {
+interface RankedSession {
   readonly durableTxId: number;
 }
 
@@ -81,54 +85,54 @@ interface Acknowledging {
  * Ranks replicas by how fast they acknowledge. If clients wait for only some of them, records are sent to the fastest ones first.
  * A replica that becomes slow is overtaken by the next one.
  */
-export class FastestReplicas<T extends Acknowledging> {
-  readonly #order: T[] = [];
+export class FastestReplicas<T extends RankedSession> {
+  readonly #ranking: T[] = [];
   /** How often in a row each replica was faster than the one ranked above it. */
-  readonly #wins = new Map<T, number>();
+  readonly #consecutiveWins = new Map<T, number>();
 
   /** Call this when a session has acknowledged more than before. */
   acknowledged(session: T): void {
-    const place = this.#order.indexOf(session);
-    if (place < 0) {
-      this.#order.push(session);
+    const rank = this.#ranking.indexOf(session);
+    if (rank < 0) {
+      this.#ranking.push(session);
       return;
     }
-    const before = this.#order[place - 1];
-    const after = this.#order[place + 1];
-    if (before !== undefined && session.durableTxId > before.durableTxId) {
-      this.#win(session, before, place);
+    const rankedAbove = this.#ranking[rank - 1];
+    const rankedBelow = this.#ranking[rank + 1];
+    if (rankedAbove !== undefined && session.durableTxId > rankedAbove.durableTxId) {
+      this.#recordWin(session, rankedAbove, rank);
     }
-    if (after !== undefined && session.durableTxId > after.durableTxId) {
-      this.#wins.delete(after);
+    if (rankedBelow !== undefined && session.durableTxId > rankedBelow.durableTxId) {
+      this.#consecutiveWins.delete(rankedBelow);
     }
   }
 
-  #win(session: T, before: T, place: number): void {
-    const wins = (this.#wins.get(session) ?? 0) + 1;
+  #recordWin(session: T, rankedAbove: T, rank: number): void {
+    const wins = (this.#consecutiveWins.get(session) ?? 0) + 1;
     if (wins < winsToOvertake) {
-      this.#wins.set(session, wins);
+      this.#consecutiveWins.set(session, wins);
     } else {
-      this.#order.splice(place - 1, 2, session, before);
-      this.#wins.delete(session);
+      this.#ranking.splice(rank - 1, 2, session, rankedAbove);
+      this.#consecutiveWins.delete(session);
     }
   }
 
   ended(session: T): void {
-    const place = this.#order.indexOf(session);
-    if (place >= 0) {
-      this.#order.splice(place, 1);
+    const rank = this.#ranking.indexOf(session);
+    if (rank >= 0) {
+      this.#ranking.splice(rank, 1);
     }
-    this.#wins.delete(session);
+    this.#consecutiveWins.delete(session);
   }
 
   /** Forgets the ranking. Call this when the set of replicas that count may have changed. */
   clear(): void {
-    this.#order.length = 0;
-    this.#wins.clear();
+    this.#ranking.length = 0;
+    this.#consecutiveWins.clear();
   }
 
   /** Whether the session is among the fastest `count`, or there are fewer than `count`. */
   includes(session: T, count: number): boolean {
-    return this.#order.length < count || this.#order.lastIndexOf(session, count - 1) >= 0;
+    return this.#ranking.length < count || this.#ranking.lastIndexOf(session, count - 1) >= 0;
   }
 }

@@ -1,9 +1,13 @@
+/**
+ * Saves an upstream one heartbeat message per database when another node replicates many of them. A stream is "quiet" if its replica has
+ * applied everything; the heartbeats of those travel together on AwaitChanges, the one notification stream between the two nodes.
+ */
 import type { QuietStream } from '../proto/interface.ts';
 import { Schedule, type Timers } from '../runtime/interface.ts';
 
 /** An export session whose replica accepts coalesced heartbeats. */
 export interface CoalescedSession {
-  /** Chosen by the replica's node. */
+  /** Identifies the session in a coalesced heartbeat. The replica's node chooses it. */
   readonly number: number;
   /** The last transaction, if a heartbeat of the session would only repeat it; otherwise undefined. */
   quietTxId(): number | undefined;
@@ -27,7 +31,7 @@ type SendHeartbeats = (quiet: QuietStream[]) => boolean;
 export class CoalescedHeartbeats {
   readonly #schedule: Schedule;
   readonly #intervalMs: number;
-  /** By receiver. */
+  /** The sessions of each receiver, by `receiverKey`. */
   readonly #sessions = new Map<string, Set<CoalescedSession>>();
   readonly #receivers = new Map<string, SendHeartbeats>();
 
@@ -38,7 +42,7 @@ export class CoalescedHeartbeats {
 
   /** Registers the stream of a node, and returns a function that removes it. It replaces an earlier stream with the same id. */
   connect(receiver: HeartbeatReceiver, send: SendHeartbeats): () => void {
-    const key = keyOf(receiver);
+    const key = receiverKey(receiver);
     this.#receivers.set(key, send);
     return () => {
       if (this.#receivers.get(key) === send) {
@@ -49,10 +53,10 @@ export class CoalescedHeartbeats {
 
   /** Takes over the heartbeats of a session until the returned function is called. */
   add(receiver: HeartbeatReceiver, session: CoalescedSession): () => void {
-    const key = keyOf(receiver);
+    const key = receiverKey(receiver);
     const sessions = this.#sessions.get(key) ?? new Set();
     this.#sessions.set(key, sessions.add(session));
-    this.#schedule.every(this.#intervalMs, () => this.#send());
+    this.#schedule.every(this.#intervalMs, () => this.#sendHeartbeats());
     return () => {
       if (sessions.delete(session) && sessions.size === 0) {
         this.#sessions.delete(key);
@@ -61,16 +65,16 @@ export class CoalescedHeartbeats {
   }
 
   /** Returns whether there are still sessions. */
-  #send(): boolean {
+  #sendHeartbeats(): boolean {
     for (const [key, sessions] of this.#sessions) {
       const quiet = [...sessions].flatMap((session) => {
         const txId = session.quietTxId();
         return txId === undefined ? [] : [{ number: session.number, txId }];
       });
       const isSent = quiet.length > 0 && this.#receivers.get(key)?.(quiet) === true;
-      const covered = new Set(isSent ? quiet.map(({ number }) => number) : []);
+      const coalescedNumbers = new Set(isSent ? quiet.map(({ number }) => number) : []);
       for (const session of sessions) {
-        if (!covered.has(session.number)) {
+        if (!coalescedNumbers.has(session.number)) {
           session.sendHeartbeat();
         }
       }
@@ -79,6 +83,6 @@ export class CoalescedHeartbeats {
   }
 }
 
-function keyOf({ user, streamId }: HeartbeatReceiver): string {
+function receiverKey({ user, streamId }: HeartbeatReceiver): string {
   return JSON.stringify([user, streamId]);
 }

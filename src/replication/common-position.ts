@@ -1,4 +1,7 @@
-/** Compares two logs by their hash chains: where a replica can continue, and where two histories have diverged. */
+/**
+ * Compares two logs by their hash chains, to find where a replica can continue and where two histories have diverged. `source` is the log
+ * of the upstream; `ends` are the positions that a replica reports: its last durable record, its last committed one, and samples between.
+ */
 import type { LogEnds, ReplicationSource } from '../database/interface.ts';
 import { QuorateError } from '../errors/interface.ts';
 import { genesisHash, type LogPosition } from '../log/interface.ts';
@@ -17,7 +20,7 @@ export async function commonPosition(source: ReplicationSource, ends: LogEnds): 
   if (await hasPosition(source, ends.durable)) {
     return ends.durable;
   }
-  if (await mayBeBehind(source, ends.durable)) {
+  if (await maySourceBeBehind(source, ends.durable)) {
     throw new QuorateError(
       'UNAVAILABLE',
       `this upstream is itself a replica and is behind: it is at transaction ${source.exportableTxId()}, the replica at ${ends.durable.txId}`,
@@ -28,16 +31,16 @@ export async function commonPosition(source: ReplicationSource, ends: LogEnds): 
   }
   requireInLog(source, ends.committed.txId);
   if (!(await hasPosition(source, ends.committed))) {
-    throw divergence(source, ends.committed);
+    throw divergenceError(source, ends.committed);
   }
-  return newestCommon(source, [...ends.between, ends.committed]);
+  return findNewestCommonPosition(source, [...ends.between, ends.committed]);
 }
 
 /**
  * Whether a replica may be ahead of this source, which is itself a replica. Records of an older term than the source's last one
  * do not count.
  */
-async function mayBeBehind(source: ReplicationSource, durable: LogPosition): Promise<boolean> {
+async function maySourceBeBehind(source: ReplicationSource, durable: LogPosition): Promise<boolean> {
   const endTxId = source.exportableTxId();
   if (source.role === 'primary' || durable.txId <= endTxId) {
     return false;
@@ -65,7 +68,10 @@ function requireInLog(source: ReplicationSource, txId: number): void {
  * Binary search for the newest position that this source has, too. The last one in the list is known to be common, and so is everything
  * older than a common position.
  */
-async function newestCommon(source: ReplicationSource, newestFirst: readonly LogPosition[]): Promise<LogPosition> {
+async function findNewestCommonPosition(
+  source: ReplicationSource,
+  newestFirst: readonly LogPosition[],
+): Promise<LogPosition> {
   let low = 0;
   let high = newestFirst.length - 1;
   while (low < high) {
@@ -87,11 +93,11 @@ export async function hasPosition(source: ReplicationSource, position: LogPositi
   if (position.txId > source.exportableTxId()) {
     return false;
   }
-  const own = await source.positionOf(position.txId);
-  return own !== undefined && Buffer.compare(own.hash, position.hash) === 0;
+  const logged = await source.positionOf(position.txId);
+  return logged !== undefined && Buffer.compare(logged.hash, position.hash) === 0;
 }
 
-function divergence(source: ReplicationSource, committed: LogPosition): QuorateError {
+function divergenceError(source: ReplicationSource, committed: LogPosition): QuorateError {
   const { tip } = source.positions();
   const message =
     committed.txId > tip
@@ -132,27 +138,27 @@ export interface ForkPoint {
  * Finds the fork point of two histories in a few rounds. If a transaction has the same hash on both sides, everything before it
  * is the same, so a search by division works. Transactions that one side has dropped may be the same or not.
  */
-export async function findForkPoint(own: HashedHistory, other: HashedHistory): Promise<ForkPoint> {
-  const lastShared = Math.min(own.tipTxId, other.tipTxId);
+export async function findForkPoint(local: HashedHistory, remote: HashedHistory): Promise<ForkPoint> {
+  const shorterTipTxId = Math.min(local.tipTxId, remote.tipTxId);
   let low = 0;
-  let high = lastShared;
+  let high = shorterTipTxId;
   let certain = true;
   while (low < high) {
     const probes = probesBetween(low, high);
-    const [mine, theirs] = await Promise.all([own.hashes(probes), other.hashes(probes)]);
+    const [localHashes, remoteHashes] = await Promise.all([local.hashes(probes), remote.hashes(probes)]);
     for (const txId of probes) {
-      const a = mine.get(txId);
-      const b = theirs.get(txId);
-      const known = a !== undefined && b !== undefined;
-      if (known && Buffer.compare(a, b) !== 0) {
+      const a = localHashes.get(txId);
+      const b = remoteHashes.get(txId);
+      const isInBothLogs = a !== undefined && b !== undefined;
+      if (isInBothLogs && Buffer.compare(a, b) !== 0) {
         high = txId - 1;
         break;
       }
       low = txId;
-      certain = known;
+      certain = isInBothLogs;
     }
   }
-  return { commonTxId: low, certain, firstDifferentTxId: low < lastShared ? low + 1 : undefined };
+  return { commonTxId: low, certain, firstDifferentTxId: low < shorterTipTxId ? low + 1 : undefined };
 }
 
 /** Transaction numbers to compare: evenly spread above `low`, ascending, and ending with `high`. */

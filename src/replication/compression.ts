@@ -6,11 +6,11 @@ import { QuorateError } from '../errors/interface.ts';
 import { removeHashes, restoreHashes } from '../log/interface.ts';
 
 /** Higher levels take several times as long, and save little on logs and database files. */
-const options = { params: { [zlib.constants.ZSTD_c_compressionLevel]: 1 } };
+const zstdOptions = { params: { [zlib.constants.ZSTD_c_compressionLevel]: 1 } };
 
 /** Number of samples for an estimate, and the size after which no more are taken, in bytes. */
 const sampleCount = 8;
-const enoughBytes = 4 * 1024 * 1024;
+const maxSampledBytes = 4 * 1024 * 1024;
 
 /** Size of one sample, in bytes. */
 export const sampleBytes = 64 * 1024;
@@ -18,7 +18,7 @@ export const sampleBytes = 64 * 1024;
 const zstdCompress = promisify(zlib.zstdCompress);
 
 export async function compress(content: Uint8Array): Promise<Buffer> {
-  return await zstdCompress(content, options);
+  return await zstdCompress(content, zstdOptions);
 }
 
 /** @throws QuorateError PROTOCOL_ERROR, also if the content has more than `maxBytes` */
@@ -42,14 +42,14 @@ export function decompressRecords(content: Uint8Array, previousHash: Uint8Array,
 
 /**
  * Estimates the compression ratio from samples: the compressed size as a fraction of the original size.
- * @param read returns a sample from a place between 0 and 1, before and after compression
+ * @param read returns the sample at a relative offset between 0 and 1, before and after compression
  */
 export async function estimateRatio(
-  read: (place: number) => Promise<readonly [before: Uint8Array, after: Uint8Array]>,
+  read: (relativeOffset: number) => Promise<readonly [before: Uint8Array, after: Uint8Array]>,
 ): Promise<number> {
   let beforeBytes = 0;
   let afterBytes = 0;
-  for (let sample = 0; sample < sampleCount && beforeBytes < enoughBytes; sample += 1) {
+  for (let sample = 0; sample < sampleCount && beforeBytes < maxSampledBytes; sample += 1) {
     const [before, after] = await read(sample / sampleCount);
     beforeBytes += before.length;
     afterBytes += after.length;
@@ -63,8 +63,8 @@ export async function estimateLogRatio(source: ReplicationSource, afterTxId: num
   if (count <= 0) {
     return 1;
   }
-  return await estimateRatio(async (place) => {
-    const { bytes } = await source.read(afterTxId + 1 + Math.floor(place * count), sampleBytes);
+  return await estimateRatio(async (relativeOffset) => {
+    const { bytes } = await source.read(afterTxId + 1 + Math.floor(relativeOffset * count), sampleBytes);
     return [bytes, await compressRecords(bytes)];
   });
 }

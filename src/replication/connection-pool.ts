@@ -5,18 +5,18 @@ import type { Runtime, Timer } from '../runtime/interface.ts';
 export const maxConnectionCalls = 250;
 
 /** How long an unused connection stays open, in milliseconds. */
-const keepMs = 10_000;
+const idleTimeoutMs = 10_000;
 
 /**
  * For how many milliseconds new calls join a pending attempt to connect. Later ones start a new attempt, because TCP retransmits a lost
  * handshake ever more slowly.
  */
-const connectingMs = 1_000;
+const sharePendingAttemptMs = 1_000;
 
 /**
  * For how many milliseconds after its start new calls share an attempt to connect that has failed, so that they do not each make their own.
  */
-const failedMs = 20;
+const shareFailedAttemptMs = 20;
 
 /** One call's use of a connection. */
 export interface PooledConnection {
@@ -30,8 +30,8 @@ export interface PooledConnection {
 interface Connection {
   readonly channel: Channel;
   readonly createdAtMs: number;
-  calls: number;
-  closing?: Timer | undefined;
+  activeCalls: number;
+  idleTimer?: Timer | undefined;
 }
 
 /**
@@ -49,9 +49,9 @@ export class ConnectionPool {
 
   /** Returns a connection to an address for one call. @param settings returns the arguments for a new channel; its errors are passed on */
   take(address: string, settings: () => ConstructorParameters<typeof Channel>): PooledConnection {
-    const connection = this.#find(address) ?? this.#open(address, settings());
-    connection.calls += 1;
-    connection.closing?.cancel();
+    const connection = this.#findUsable(address) ?? this.#open(address, settings());
+    connection.activeCalls += 1;
+    connection.idleTimer?.cancel();
     let isReleased = false;
     return {
       channel: connection.channel,
@@ -65,11 +65,11 @@ export class ConnectionPool {
     };
   }
 
-  #find(address: string): Connection | undefined {
+  #findUsable(address: string): Connection | undefined {
     for (const connection of this.#connections.get(address) ?? []) {
       if (!this.#isUsable(connection)) {
         this.#retire(address, connection);
-      } else if (connection.calls < maxConnectionCalls) {
+      } else if (connection.activeCalls < maxConnectionCalls) {
         return connection;
       }
     }
@@ -80,26 +80,28 @@ export class ConnectionPool {
     const state = channel.getConnectivityState(false);
     const ageMs = this.#runtime.clock.monotonicMs() - createdAtMs;
     return (
-      state === connectivityState.READY || ageMs < (state === connectivityState.CONNECTING ? connectingMs : failedMs)
+      state === connectivityState.READY ||
+      ageMs < (state === connectivityState.CONNECTING ? sharePendingAttemptMs : shareFailedAttemptMs)
     );
   }
 
   #open(address: string, [target, credentials, options]: ConstructorParameters<typeof Channel>): Connection {
     // With gRPC's global pool, a new channel would inherit the socket and the backoff of a failed one.
     const channel = new Channel(target, credentials, { ...options, 'grpc.use_local_subchannel_pool': 1 });
+    // Asking for the state with `true` makes the channel start to connect.
     channel.getConnectivityState(true);
-    const connection = { channel, createdAtMs: this.#runtime.clock.monotonicMs(), calls: 0 };
+    const connection = { channel, createdAtMs: this.#runtime.clock.monotonicMs(), activeCalls: 0 };
     this.#connections.set(address, (this.#connections.get(address) ?? new Set()).add(connection));
     return connection;
   }
 
   #release(address: string, connection: Connection): void {
-    connection.calls -= 1;
-    if (connection.calls > 0) {
+    connection.activeCalls -= 1;
+    if (connection.activeCalls > 0) {
       return;
     }
     if (this.#connections.get(address)?.has(connection) && this.#isUsable(connection)) {
-      connection.closing = this.#runtime.timers.after(keepMs, () => this.#retire(address, connection));
+      connection.idleTimer = this.#runtime.timers.after(idleTimeoutMs, () => this.#retire(address, connection));
     } else {
       this.#retire(address, connection);
     }
@@ -111,8 +113,8 @@ export class ConnectionPool {
     if (connections?.delete(connection) && connections.size === 0) {
       this.#connections.delete(address);
     }
-    if (connection.calls === 0) {
-      connection.closing?.cancel();
+    if (connection.activeCalls === 0) {
+      connection.idleTimer?.cancel();
       connection.channel.close();
     }
   }

@@ -1,3 +1,8 @@
+/**
+ * Streams the log of a database to one replica over gRPC. Two variants matter here: a replica that clients wait for may also get a direct
+ * connection (a socket to the writer thread, which bypasses gRPC), and one with a refresh schedule connects only at intervals and gets
+ * its records compressed.
+ */
 import type { ReplicationLimits } from '../config/interface.ts';
 import {
   checkedIndirectReplicas,
@@ -23,7 +28,7 @@ import type {
 import { type Runtime, Schedule } from '../runtime/interface.ts';
 import { latestOperation } from '../sqlite/interface.ts';
 import { counts } from './acknowledgements.ts';
-import type { CoalescedHeartbeats } from './coalesced-heartbeats.ts';
+import type { CoalescedHeartbeats, CoalescedSession } from './coalesced-heartbeats.ts';
 import { commonPosition, genesisPosition } from './common-position.ts';
 import { compressRecords, estimateLogRatio } from './compression.ts';
 import type { DirectBudget } from './direct/direct-budget.ts';
@@ -44,22 +49,22 @@ export interface ExportSessionOptions {
   readonly address: string;
   readonly user: ReplicaUser;
   readonly onEnd: () => void;
-  /** See ExporterOptions. */
+  /** Replica ids of this database and of its upstreams, to detect loops. */
   readonly path?: (() => readonly string[]) | undefined;
-  /** See ExporterOptions. */
+  /** Software versions of this node; sent with the path. */
   readonly versions?: NodeVersions | undefined;
   readonly awaited: () => AwaitedReplica;
   /** Whether this replica counts for acknowledgements and is the fastest of those that do. */
   readonly isFirst: () => boolean;
   /** Where a replica can connect to the writer's thread; undefined if it must not. */
   readonly directAddress?: (() => DirectAddress) | undefined;
-  /** See ExporterOptions. */
+  /** Called when the replica has promised (durably voted for) a higher term than this database's. */
   readonly onHigherTerm?: ((term: number) => void) | undefined;
-  /** See ExporterOptions. */
+  /** The last repair of this database's content. Replicas without it must copy a snapshot. */
   readonly lastRepair?: (() => RepairPoint | undefined) | undefined;
-  /** See ExporterOptions. */
+  /** Sends the heartbeats of many sessions in one message. Default: this session sends its own. */
   readonly heartbeats?: CoalescedHeartbeats | undefined;
-  /** See ExporterOptions. */
+  /** Limits the direct connections of the node. Default: no limit. */
   readonly directBudget?: DirectBudget | undefined;
   /** Called when the replica has made progress; throws if its identity belongs to another user. */
   readonly onProgress: () => void;
@@ -72,31 +77,32 @@ export interface ExportSessionOptions {
  */
 export class ExportSession implements ChannelListener<ExportTxRequest> {
   readonly #options: ExportSessionOptions;
-  #start: ExportStart | undefined;
+  #startMessage: ExportStart | undefined;
   /** How often the source's log had been truncated when this session started. */
   #truncationCount = 0;
   #sentTxId = 0;
-  /** Position of this stream in terms of `source.tipBytes()`. */
+  /** Byte offset of this stream in the log, comparable with `source.tipBytes()`, the offset of the log's end. */
   #sentBytes = 0;
   /** Estimated size of the records on the network, as a fraction of their size in the log. It is 1 unless they are compressed. */
   #compressionRatio = 1;
-  #sentCommit = 0;
+  #sentCommitTxId = 0;
+  /** `counts`: whether the acknowledgements of this replica count towards those that writes need. */
   #lastHeartbeat = { term: 0, counts: false };
   /** When records were last sent, by the monotonic clock. */
   #sentAtMs = Number.NEGATIVE_INFINITY;
   /** Deadline for sending records that no client waits for, by the monotonic clock. */
-  #recordsDueMs: number | undefined;
+  #recordsDueAtMs: number | undefined;
   /** Deadline for sending a commit position that no records have carried, by the monotonic clock. */
-  #commitDueMs: number | undefined;
+  #commitDueAtMs: number | undefined;
   /** Last record that the replica has acknowledged as durable over this stream. */
   #durableTxId = 0;
   #appliedTxId = 0;
   /** Undefined if the replica cannot have a direct connection, and gets everything over this stream. */
-  #direct: DirectPath | undefined;
+  #directPath: DirectPath | undefined;
   #acknowledgedAtMs = 0;
-  #writable = true;
-  #ended = false;
-  #wake: (() => void) | undefined;
+  #isWritable = true;
+  #hasEnded = false;
+  #wakeSendLoop: (() => void) | undefined;
   readonly #schedule: Schedule;
   #unsubscribe: () => void = () => {};
   #stopCoalescing: () => void = () => {};
@@ -108,17 +114,17 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
 
   /** Last record that the replica has acknowledged as durable. */
   get durableTxId(): number {
-    return Math.max(this.#durableTxId, this.#direct?.durableTxId ?? 0);
+    return Math.max(this.#durableTxId, this.#directPath?.durableTxId ?? 0);
   }
 
-  /** Highest kind of operation that the replica can apply. */
+  /** Highest kind of log operation that the replica can apply. Later versions of Quorate add higher kinds. */
   get latestOperation(): number | undefined {
-    return this.#start && latestOperationOf(this.#start);
+    return this.#startMessage && latestOperationOf(this.#startMessage);
   }
 
-  /** The replicas of the replica that may restrict what is logged. */
+  /** The replicas that follow this replica and have another or an unknown version of SQLite, which may restrict what is logged. */
   get indirectReplicas(): readonly IndirectReplica[] | undefined {
-    return this.#start?.indirectReplicas;
+    return this.#startMessage?.indirectReplicas;
   }
 
   get isNode(): boolean {
@@ -127,27 +133,27 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
 
   /** Whether the replica is connected to the writer's thread. */
   get isDirect(): boolean {
-    return this.#direct?.isOpen === true;
+    return this.#directPath?.isOpen === true;
   }
 
   /** Whether the replica connects only at intervals: its acknowledgements never count. */
   get refreshes(): boolean {
-    return this.#start?.refreshes === true;
+    return this.#startMessage?.refreshes === true;
   }
 
   /** Whether the replica has everything, and needs no stream until there is more. */
   get mayEnd(): boolean {
     const { tip } = this.#options.source.positions();
-    return this.#start?.awaitsChanges === true && this.durableTxId === tip && this.#appliedTxId === tip;
+    return this.#startMessage?.awaitsChanges === true && this.durableTxId === tip && this.#appliedTxId === tip;
   }
 
   /** Whether the replica accepts more data. */
   get isWritable(): boolean {
-    return this.#writable;
+    return this.#isWritable;
   }
 
   status(): AttachedReplica | undefined {
-    const start = this.#start;
+    const start = this.#startMessage;
     return start === undefined
       ? undefined
       : {
@@ -165,11 +171,11 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
   }
 
   onMessage({ message }: ExportTxRequest): void {
-    if (message?.$case === 'start' && this.#start === undefined) {
-      this.#start = this.#validatedStart(message.value);
+    if (message?.$case === 'start' && this.#startMessage === undefined) {
+      this.#startMessage = this.#validatedStart(message.value);
       this.sendPath();
       this.#run(message.value).catch((error: unknown) => this.close(asQuorateError(error)));
-    } else if (message?.$case === 'acknowledgement' && this.#start !== undefined) {
+    } else if (message?.$case === 'acknowledgement' && this.#startMessage !== undefined) {
       this.#onAcknowledgement(message.value);
     } else {
       this.close(new QuorateError('PROTOCOL_ERROR', 'expected one start message on ExportTx, then acknowledgements'));
@@ -185,7 +191,7 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
 
   /** The last record that was sent over this stream or over a direct connection. */
   get #latestSentTxId(): number {
-    return Math.max(this.#sentTxId, this.#direct?.sentTxId ?? 0);
+    return Math.max(this.#sentTxId, this.#directPath?.sentTxId ?? 0);
   }
 
   /** Handles an acknowledgement. One for more than was sent is a protocol error. */
@@ -204,7 +210,7 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
       return;
     }
     this.#durableTxId = durableTxId;
-    this.#direct?.confirmed(durableTxId);
+    this.#directPath?.confirmed(durableTxId);
     this.#appliedTxId = appliedTxId;
     this.#acknowledgedAtMs = this.#options.runtime.clock.nowMs();
     try {
@@ -220,19 +226,19 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
    * session has ended, for any reason.
    */
   #endIfTruncated(): boolean {
-    if (!this.#ended && this.#options.source.truncationCount() !== this.#truncationCount) {
+    if (!this.#hasEnded && this.#options.source.truncationCount() !== this.#truncationCount) {
       this.close(
         new QuorateError('UNAVAILABLE', 'this upstream has truncated its log', {
           hint: 'The replica reconnects automatically.',
         }),
       );
     }
-    return this.#ended;
+    return this.#hasEnded;
   }
 
   onDrain(): void {
-    this.#writable = true;
-    this.#wake?.();
+    this.#isWritable = true;
+    this.#wakeSendLoop?.();
   }
 
   onEnd(): void {
@@ -242,14 +248,14 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
   /** Sends the replica the upstreams of this database, so that it detects a loop even if neither side has any records. */
   sendPath(): void {
     const path = this.#options.path?.();
-    if (this.#start !== undefined && path !== undefined) {
+    if (this.#startMessage !== undefined && path !== undefined) {
       this.#send({ $case: 'path', value: { replicaIds: [...path], versions: this.#options.versions } });
     }
   }
 
   /** Ends the stream and sends the replica the reason. */
   close(reason: QuorateError): void {
-    if (!this.#ended) {
+    if (!this.#hasEnded) {
       this.#finish();
       this.#options.peer.end(reason);
     }
@@ -257,17 +263,17 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
 
   /** Ends the direct connection. The replica gets another one if clients still wait for it first. */
   endDirect(): void {
-    this.#direct?.end();
-    this.#wake?.();
+    this.#directPath?.end();
+    this.#wakeSendLoop?.();
   }
 
   #finish(): void {
-    this.#ended = true;
-    this.#direct?.end();
+    this.#hasEnded = true;
+    this.#directPath?.end();
     this.#unsubscribe();
     this.#stopCoalescing();
     this.#schedule[Symbol.dispose]();
-    this.#wake?.();
+    this.#wakeSendLoop?.();
     this.#options.onEnd();
   }
 
@@ -276,22 +282,22 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
     const from = await this.#negotiateStart(start);
     this.#sentBytes = await this.#options.source.bytesAt(from.txId);
     this.#compressionRatio = this.refreshes ? await estimateLogRatio(this.#options.source, from.txId) : 1;
-    if (this.#ended) {
+    if (this.#hasEnded) {
       return;
     }
     const { source } = this.#options;
     this.#sentTxId = from.txId;
     this.#durableTxId = from.txId;
     this.#options.onProgress();
-    this.#direct = this.#directPath(start);
-    this.#unsubscribe = source.subscribe(() => this.#wake?.());
+    this.#directPath = this.#createDirectPath(start);
+    this.#unsubscribe = source.subscribe(() => this.#wakeSendLoop?.());
     this.#send({ $case: 'started', value: this.#startedMessage(commonVersion(start), from) });
     this.#scheduleHeartbeats(start);
-    await this.#stream();
+    await this.#runSendLoop();
   }
 
   /** Creates the direct path; undefined for replicas that do not support it, connect only at intervals, or cannot apply every operation. */
-  #directPath(start: ExportStart): DirectPath | undefined {
+  #createDirectPath(start: ExportStart): DirectPath | undefined {
     const { source, runtime, directAddress: address, directBudget: budget } = this.#options;
     const mayConnect = start.acceptsDirect === true && !this.refreshes && latestOperationOf(start) >= latestOperation;
     return address === undefined || source.offerDirect === undefined || !mayConnect
@@ -339,25 +345,25 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
   #heartbeat(): Heartbeat {
     const { source, runtime } = this.#options;
     const { tip, commit, term } = source.positions();
-    this.#commitSent(commit);
+    this.#markCommitSent(commit);
     const clockMs = Math.floor(runtime.clock.nowMs());
-    const plainBytes = this.#sentTxId >= tip ? 0 : Math.max(0, source.tipBytes() - this.#sentBytes);
-    const unsentBytes = Math.ceil(plainBytes * this.#compressionRatio);
+    const uncompressedBytes = this.#sentTxId >= tip ? 0 : Math.max(0, source.tipBytes() - this.#sentBytes);
+    const unsentBytes = Math.ceil(uncompressedBytes * this.#compressionRatio);
     const awaited = source.awaited();
-    this.#lastHeartbeat = { term, counts: this.#counts() };
+    this.#lastHeartbeat = { term, counts: this.#countsForAcks() };
     return { tipTxId: tip, commitTxId: commit, clockMs, unsentBytes, awaited, ...this.#lastHeartbeat };
   }
 
-  #counts(): boolean {
+  #countsForAcks(): boolean {
     const { source } = this.#options;
-    const start = this.#start;
+    const start = this.#startMessage;
     const mayCount = start !== undefined && !this.refreshes && source.asksForAcks();
     return mayCount && counts({ ...start, isNode: this.isNode }, source);
   }
 
-  #commitSent(commit: number): void {
-    this.#sentCommit = commit;
-    this.#commitDueMs = undefined;
+  #markCommitSent(commit: number): void {
+    this.#sentCommitTxId = commit;
+    this.#commitDueAtMs = undefined;
   }
 
   #scheduleHeartbeats({ coalescing }: ExportStart): void {
@@ -365,9 +371,9 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
     const sendHeartbeat = () => this.#sendHeartbeat();
     if (coalescing === undefined || heartbeats === undefined) {
       this.#schedule.every(limits.heartbeatIntervalMs, sendHeartbeat);
-    } else if (!this.#ended) {
+    } else if (!this.#hasEnded) {
       const { streamId, number } = coalescing;
-      const session = { number, sendHeartbeat, quietTxId: () => this.#quietTxId() };
+      const session: CoalescedSession = { number, sendHeartbeat, quietTxId: () => this.#txIdIfQuiet() };
       this.#stopCoalescing = heartbeats.add({ user: user.name, streamId }, session);
     }
   }
@@ -377,18 +383,20 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
    * primary may have committed more.
    */
   #sendHeartbeat(): void {
-    if (this.#writable && !this.#options.source.isLeaseExpired?.() && this.#needsHeartbeat()) {
+    if (this.#isWritable && !this.#options.source.isLeaseExpired?.() && this.#needsHeartbeat()) {
       this.#send({ $case: 'heartbeat', value: this.#heartbeat() });
     }
   }
 
-  /** See `CoalescedSession`. */
-  #quietTxId(): number | undefined {
+  /** The last transaction, if the replica has applied everything and a heartbeat would tell it nothing new; otherwise undefined. */
+  #txIdIfQuiet(): number | undefined {
     const { source } = this.#options;
     const { tip, commit, term } = source.positions();
-    const hasAll = this.#appliedTxId === tip && commit === tip && source.truncationCount() === this.#truncationCount;
-    const isKnown = hasAll && this.#lastHeartbeat.term === term && this.#lastHeartbeat.counts === this.#counts();
-    return isKnown && !source.isLeaseExpired?.() ? tip : undefined;
+    const hasAppliedAll =
+      this.#appliedTxId === tip && commit === tip && source.truncationCount() === this.#truncationCount;
+    const hasNothingNew =
+      hasAppliedAll && this.#lastHeartbeat.term === term && this.#lastHeartbeat.counts === this.#countsForAcks();
+    return hasNothingNew && !source.isLeaseExpired?.() ? tip : undefined;
   }
 
   /** Whether a heartbeat is needed: no records were sent for an interval, some are still unsent, or the term or `counts` has changed. */
@@ -401,19 +409,19 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
       isSilent ||
       this.#sentTxId < tip ||
       this.#lastHeartbeat.term !== term ||
-      this.#lastHeartbeat.counts !== this.#counts()
+      this.#lastHeartbeat.counts !== this.#countsForAcks()
     );
   }
 
   /** Advances this stream's cursor past what the direct connection has sent. */
   #skipDirectlySent(): void {
-    const { txId = 0, bytes = 0, commitTxId = 0 } = this.#direct?.sent ?? {};
+    const { txId = 0, bytes = 0, commitTxId = 0 } = this.#directPath?.sent ?? {};
     if (txId > this.#sentTxId) {
       this.#sentTxId = txId;
       this.#sentBytes = bytes;
     }
-    if (commitTxId > this.#sentCommit) {
-      this.#commitSent(commitTxId);
+    if (commitTxId > this.#sentCommitTxId) {
+      this.#markCommitSent(commitTxId);
     }
   }
 
@@ -421,7 +429,7 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
    * Offers a direct connection while clients wait for this replica alone, and ends it when another one is faster. When it closes with
    * unacknowledged records, the cursor goes back so that this stream resends them.
    */
-  async #manageDirect(direct: DirectPath): Promise<void> {
+  async #manageDirectConnection(direct: DirectPath): Promise<void> {
     const { source, awaited, isFirst } = this.#options;
     direct.updateTip(source.positions().tip);
     if (!isFirst()) {
@@ -437,13 +445,13 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
   }
 
   /** Sends new records, and the commit position when it moves without them. */
-  async #stream(): Promise<void> {
+  async #runSendLoop(): Promise<void> {
     const { source, limits, runtime } = this.#options;
     while (!this.#endIfTruncated()) {
-      if (this.#direct !== undefined) {
-        await this.#manageDirect(this.#direct);
+      if (this.#directPath !== undefined) {
+        await this.#manageDirectConnection(this.#directPath);
       }
-      if (!this.#writable) {
+      if (!this.#isWritable) {
         await this.#waitForChange();
       } else if (this.#sentTxId < source.exportableTxId()) {
         const delayMs = this.#sendDelayMs();
@@ -451,15 +459,15 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
           await this.#waitForChange(delayMs);
           continue;
         }
-        this.#recordsDueMs = undefined;
+        this.#recordsDueAtMs = undefined;
         this.#sentAtMs = runtime.clock.monotonicMs();
         const unsentBytes = Math.max(1, source.tipBytes() - this.#sentBytes);
         const batch = await source.read(this.#sentTxId + 1, Math.min(limits.exportBatchBytes, unsentBytes));
-        checkReadable(this.#start, batch.bytes, runtime.logger);
+        checkReadable(this.#startMessage, batch.bytes, runtime.logger);
         await this.#sendRecords(batch);
         this.#sentTxId = batch.lastTxId;
         this.#sentBytes += batch.bytes.length;
-      } else if (this.#sentCommit < Math.min(source.positions().commit, this.#sentTxId)) {
+      } else if (this.#sentCommitTxId < Math.min(source.positions().commit, this.#sentTxId)) {
         await this.#sendCommit();
       } else {
         await this.#waitForChange();
@@ -473,72 +481,72 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
    */
   #sendDelayMs(): number {
     const { source, limits, runtime, awaited } = this.#options;
-    if (this.#direct?.isAhead(this.durableTxId)) {
+    if (this.#directPath?.isAhead(this.durableTxId)) {
       return lingerMs;
     }
     const isBehind = source.tipBytes() - this.#sentBytes >= limits.exportBatchBytes;
     const awaitedReplica = awaited();
     // Between two writes of a single client, nobody waits for a moment. That must not end a delay that has begun.
-    const mayWait = awaitedReplica === 'others' || (awaitedReplica === 'none' && this.#recordsDueMs !== undefined);
+    const mayWait = awaitedReplica === 'others' || (awaitedReplica === 'none' && this.#recordsDueAtMs !== undefined);
     if (isBehind || !mayWait) {
       return 0;
     }
     const nowMs = runtime.clock.monotonicMs();
-    this.#recordsDueMs ??= nowMs + lingerMs;
-    return this.#recordsDueMs - nowMs;
+    this.#recordsDueAtMs ??= nowMs + lingerMs;
+    return this.#recordsDueAtMs - nowMs;
   }
 
   /** Sends the commit position alone if no records follow soon. */
   async #sendCommit(): Promise<void> {
     const { source, runtime } = this.#options;
     const nowMs = runtime.clock.monotonicMs();
-    this.#commitDueMs ??= nowMs + commitNoticeMs;
-    if (nowMs >= this.#commitDueMs || source.awaited()?.applied) {
+    this.#commitDueAtMs ??= nowMs + commitNoticeMs;
+    if (nowMs >= this.#commitDueAtMs || source.awaited()?.applied) {
       this.#send({ $case: 'heartbeat', value: this.#heartbeat() });
     } else {
-      await this.#waitForChange(this.#commitDueMs - nowMs);
+      await this.#waitForChange(this.#commitDueAtMs - nowMs);
     }
   }
 
-  async #sendRecords({ bytes: plain, firstTxId, lastTxId }: RecordRun): Promise<void> {
+  async #sendRecords({ bytes: uncompressed, firstTxId, lastTxId }: RecordRun): Promise<void> {
     const { source, limits } = this.#options;
     const compressed = this.refreshes;
-    const bytes = compressed ? await compressRecords(plain) : plain;
-    for (let offset = 0; offset < bytes.length && !this.#ended; offset += limits.exportMessageBytes) {
+    const bytes = compressed ? await compressRecords(uncompressed) : uncompressed;
+    for (let offset = 0; offset < bytes.length && !this.#hasEnded; offset += limits.exportMessageBytes) {
       const part = bytes.subarray(offset, offset + limits.exportMessageBytes);
       const more = offset + part.length < bytes.length;
       const { commit } = source.positions();
-      this.#commitSent(commit);
+      this.#markCommitSent(commit);
       const records = Buffer.from(part.buffer, part.byteOffset, part.length);
-      const traces = more ? [] : this.#traces(firstTxId, lastTxId);
+      const traces = more ? [] : this.#tracesBetween(firstTxId, lastTxId);
       const awaited = source.awaited();
       this.#send({ $case: 'records', value: { records, more, commitTxId: commit, awaited, traces, compressed } });
-      while (!this.#writable && more && !this.#ended) {
+      while (!this.#isWritable && more && !this.#hasEnded) {
         await this.#waitForChange();
       }
     }
   }
 
-  #traces(firstTxId: number, lastTxId: number): TransactionTrace[] {
+  #tracesBetween(firstTxId: number, lastTxId: number): TransactionTrace[] {
     const { source } = this.#options;
     return source.traces(firstTxId, lastTxId, maxMessageTraces).map(([txId, traceparent]) => ({ txId, traceparent }));
   }
 
   #send(message: NonNullable<ExportTxResponse['message']>): void {
-    if (!this.#ended) {
-      this.#writable = this.#options.peer.send({ message });
+    if (!this.#hasEnded) {
+      this.#isWritable = this.#options.peer.send({ message });
     }
   }
 
   /** Resolves when the log has moved, the peer accepts more, the session has ended, or after `limitMs`. */
   async #waitForChange(limitMs?: number): Promise<void> {
     const { promise, resolve } = Promise.withResolvers<void>();
-    this.#wake = resolve;
+    this.#wakeSendLoop = resolve;
     const timer = limitMs === undefined ? undefined : this.#options.runtime.timers.after(limitMs, resolve);
-    if (!this.#ended) {
+    if (!this.#hasEnded) {
       await promise;
     }
     timer?.cancel();
-    this.#wake = undefined;
+    this.#wakeSendLoop = undefined;
   }
 }

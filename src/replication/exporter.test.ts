@@ -6,7 +6,7 @@ import { QuorateError } from '../errors/interface.ts';
 import type { ExportTxRequest, ExportTxResponse } from '../proto/interface.ts';
 import { createNodeRuntime } from '../runtime/interface.ts';
 import { CoalescedHeartbeats } from './coalesced-heartbeats.ts';
-import { Exporter } from './exporter.ts';
+import { Exporter, type ExporterOptions } from './exporter.ts';
 import type { AttachedReplica } from './types.ts';
 
 const hash = Buffer.alloc(32);
@@ -54,8 +54,8 @@ async function exporterWithReplicas(scheduled: readonly string[] = []) {
     connected: (replicas) => connected.push(replicas),
   };
   const runtime = createNodeRuntime();
-  const asked = { path: () => state.path, waiting: () => state.waiting };
-  const exporter = new Exporter({ source, limits: defaultReplicationLimits, runtime, maxReplicas: 2, ...asked });
+  const callbacks: Partial<ExporterOptions> = { path: () => state.path, waiting: () => state.waiting };
+  const exporter = new Exporter({ source, limits: defaultReplicationLimits, runtime, maxReplicas: 2, ...callbacks });
   for (const name of ['berlin', 'paris']) {
     const peer = { send: (message: ExportTxResponse) => sent.push(message) > 0, end: () => {} };
     exporter.accept(peer, 'somewhere', userOf(name)).onMessage(startOf(name, scheduled.includes(name)));

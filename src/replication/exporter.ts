@@ -26,7 +26,7 @@ export interface ExporterOptions {
   readonly snapshots?: SnapshotSource | undefined;
   /** Replica ids of this database and of its upstreams, to detect loops. Not sent to replicas if absent. */
   readonly path?: (() => readonly string[]) | undefined;
-  /** Of this node; sent with the path. */
+  /** Software versions of this node; sent with the path. */
   readonly versions?: NodeVersions | undefined;
   /**
    * Replicas that have everything and connect as soon as they are needed. They count as connected: otherwise, a write that needs them
@@ -39,9 +39,9 @@ export interface ExporterOptions {
   readonly onHigherTerm?: ((term: number) => void) | undefined;
   /** The last repair that the content includes. Replicas without it must copy a snapshot. */
   readonly lastRepair?: (() => RepairPoint | undefined) | undefined;
-  /** Shared by the databases of a node. Default: each session sends its own heartbeats. */
+  /** Sends the heartbeats of all databases to a node in one message. Default: each session sends its own heartbeats. */
   readonly heartbeats?: CoalescedHeartbeats | undefined;
-  /** Shared by the databases of a node. Default: no limit. */
+  /** Limits the direct connections of all databases of a node. Default: no limit. */
   readonly directBudget?: DirectBudget | undefined;
   /** Called when a replica has got all of a snapshot of this database. */
   readonly onSnapshotSent?: ((replicaId: string) => void) | undefined;
@@ -49,21 +49,25 @@ export interface ExporterOptions {
 
 type SendSnapshotPart = SnapshotExportOptions['send'];
 
-/** Serves the log of one database to its replicas. Each replica has its own session, so a slow one does not delay the others. */
+/**
+ * Serves the log and snapshots of one database to its replicas, and passes their acknowledgements to the database. Each replica has its
+ * own session, so a slow one does not delay the others. A replica is "counted" if its acknowledgements count towards those that a write
+ * needs; a direct connection is a socket from a replica to the writer thread, which bypasses gRPC.
+ */
 export class Exporter {
   readonly #options: ExporterOptions;
   readonly #sessions = new Set<ExportSession>();
   /** Sessions that have agreed on a position and receive records. */
-  readonly #connected = new Set<ExportSession>();
+  readonly #connectedSessions = new Set<ExportSession>();
   /** The snapshots that are being sent, with the ids of their replicas. */
-  readonly #sending = new Map<AbortController, string>();
+  readonly #snapshotTransfers = new Map<AbortController, string>();
   #acknowledgements = new Acknowledgements();
   /** `truncationCount` of the source when `#acknowledgements` was created. */
   #truncationCount = 0;
-  readonly #fastest = new FastestReplicas<ExportSession>();
-  #snapshotBytes = 0;
+  readonly #speedRanking = new FastestReplicas<ExportSession>();
+  #sentSnapshotBytes = 0;
   /** Whether the rules for counting replicas are being changed. */
-  #isChanging = false;
+  #isCountingSuspended = false;
 
   constructor(options: ExporterOptions) {
     this.#options = options;
@@ -80,7 +84,7 @@ export class Exporter {
     directAddress?: () => DirectAddress,
   ): ChannelListener<ExportTxRequest> {
     const { maxReplicas, snapshots, ...options } = this.#options;
-    // Other replicas cannot use up the connections of group members.
+    // Cluster nodes and other users each have their own limit, so other replicas cannot lock out the members of a failover group.
     const sameKind = [...this.#sessions].filter(({ isNode }) => isNode === user.isNode);
     if (sameKind.length >= maxReplicas) {
       throw new QuorateError('OVERLOADED', `the limit of ${maxReplicas} connected replicas is reached`, {
@@ -94,33 +98,33 @@ export class Exporter {
       user,
       onEnd: () => {
         this.#sessions.delete(session);
-        this.#fastest.ended(session);
-        if (this.#connected.delete(session)) {
+        this.#speedRanking.ended(session);
+        if (this.#connectedSessions.delete(session)) {
           this.reportConnected();
         }
       },
       onProgress: () => this.#onProgress(session, user),
-      awaited: () => this.#awaited(session),
-      isFirst: () => this.#isFirst(session),
+      awaited: () => this.#whoIsAwaited(session),
+      isFirst: () => this.#isFastestCounted(session),
       directAddress,
     });
     this.#sessions.add(session);
     return session;
   }
 
-  #awaited(session: ExportSession): AwaitedReplica {
+  #whoIsAwaited(session: ExportSession): AwaitedReplica {
     const count = this.#options.source.awaitedCount();
     if (count === 0) {
       // This thread does not see clients that wait for a direct connection, so any other replica that has one counts as awaited.
-      return [...this.#connected].some((other) => other !== session && other.isDirect) ? 'others' : 'none';
+      return [...this.#connectedSessions].some((other) => other !== session && other.isDirect) ? 'others' : 'none';
     }
-    return this.#fastest.includes(session, count) ? 'this' : 'others';
+    return this.#speedRanking.includes(session, count) ? 'this' : 'others';
   }
 
-  #isFirst(session: ExportSession): boolean {
+  #isFastestCounted(session: ExportSession): boolean {
     const replica = session.status();
-    const mayCount = !this.#isChanging && replica !== undefined && counts(replica, this.#options.source);
-    return mayCount && this.#fastest.includes(session, 1);
+    const mayCount = !this.#isCountingSuspended && replica !== undefined && counts(replica, this.#options.source);
+    return mayCount && this.#speedRanking.includes(session, 1);
   }
 
   /** Sends a snapshot to a replica. @throws QuorateError as `exportSnapshot` does */
@@ -134,11 +138,11 @@ export class Exporter {
     if (snapshots === undefined) {
       throw new QuorateError('NOT_IMPLEMENTED', 'this node does not provide snapshots');
     }
-    const closing = new AbortController();
-    this.#sending.set(closing, request.replicaId);
+    const abortOnClose = new AbortController();
+    this.#snapshotTransfers.set(abortOnClose, request.replicaId);
     try {
-      const either = AbortSignal.any([signal, closing.signal]);
-      const counted = this.#meteredSend(request.replicaId, send);
+      const combinedSignal = AbortSignal.any([signal, abortOnClose.signal]);
+      const meteredSend = this.#meteredSend(request.replicaId, send);
       // Snapshots in the backup from before a repair have the wrong content.
       const repair = this.#options.lastRepair?.();
       const backups = request.backups.filter(({ txId }) => repair === undefined || txId > repair.txId);
@@ -152,12 +156,12 @@ export class Exporter {
           runtime,
           onHigherTerm,
           needsNewest: repair !== undefined && user.isNode,
-          send: counted,
-          signal: either,
+          send: meteredSend,
+          signal: combinedSignal,
         },
       );
     } finally {
-      this.#sending.delete(closing);
+      this.#snapshotTransfers.delete(abortOnClose);
     }
   }
 
@@ -167,7 +171,7 @@ export class Exporter {
         this.#options.onSnapshotSent?.(replicaId);
       }
       const isContent = part.$case === 'chunk' || part.$case === 'compressedChunk';
-      this.#snapshotBytes += isContent ? part.value.content.length : 0;
+      this.#sentSnapshotBytes += isContent ? part.value.content.length : 0;
       return send(part);
     };
   }
@@ -178,7 +182,7 @@ export class Exporter {
    */
   usage(): { readonly snapshots: number; readonly slowReplicas: number; readonly snapshotBytes: number } {
     const slowReplicas = [...this.#sessions].filter((session) => !session.isWritable).length;
-    return { snapshots: this.#sending.size, slowReplicas, snapshotBytes: this.#snapshotBytes };
+    return { snapshots: this.#snapshotTransfers.size, slowReplicas, snapshotBytes: this.#sentSnapshotBytes };
   }
 
   /** After a truncation, acknowledgements may refer to removed records, so they are reset. */
@@ -204,11 +208,11 @@ export class Exporter {
       }
       this.#currentAcknowledgements().update(replica);
       if (counts(replica, source)) {
-        this.#fastest.acknowledged(session);
+        this.#speedRanking.acknowledged(session);
       }
       this.#reportAcknowledged();
-      if (!this.#connected.has(session)) {
-        this.#connected.add(session);
+      if (!this.#connectedSessions.has(session)) {
+        this.#connectedSessions.add(session);
         this.reportConnected();
       }
     }
@@ -216,15 +220,15 @@ export class Exporter {
 
   /** Updates the positions and connections of the replicas that count under the current settings. */
   count(): void {
-    this.#isChanging = false;
+    this.#isCountingSuspended = false;
     this.#reportAcknowledged();
     this.reportConnected();
   }
 
-  /** Tells the database how many counted replicas are connected, and which are missing. Call this when `waiting` has changed. */
+  /** Tells the database how many counted replicas are connected, and which are missing. Call this when `idleReplicas` has changed. */
   reportConnected(): void {
     const { source, known = () => [], waiting = () => [] } = this.#options;
-    const replicas = [...[...this.#connected].flatMap((session) => session.status() ?? []), ...waiting()];
+    const replicas = [...[...this.#connectedSessions].flatMap((session) => session.status() ?? []), ...waiting()];
     const connected = replicas.filter((replica) => counts(replica, source));
     source.connected(connectedReplicas(connected, source.ackMembers(), known()));
   }
@@ -235,13 +239,16 @@ export class Exporter {
     source.acknowledge(durable, applied);
   }
 
-  /** Resets all acknowledgements until the next `count`: those for earlier members must not count for new ones. */
+  /**
+   * Resets all acknowledgements until `resumeCountingAcks`, while the list of counted replicas changes: those given under the old list
+   * must not count under the new one.
+   */
   uncount(): void {
-    this.#isChanging = true;
+    this.#isCountingSuspended = true;
     for (const session of this.#sessions) {
       session.endDirect();
     }
-    this.#fastest.clear();
+    this.#speedRanking.clear();
     this.#options.source.acknowledge([], []);
   }
 
@@ -254,7 +261,7 @@ export class Exporter {
 
   /** Whether no replica needs its stream before there are new transactions. */
   get mayEnd(): boolean {
-    return this.#sending.size === 0 && [...this.#sessions].every(({ mayEnd }) => mayEnd);
+    return this.#snapshotTransfers.size === 0 && [...this.#sessions].every(({ mayEnd }) => mayEnd);
   }
 
   /** The connected replicas. */
@@ -264,7 +271,7 @@ export class Exporter {
 
   /** Whether a replica is receiving a snapshot. */
   isCopying(replicaId: string): boolean {
-    return [...this.#sending.values()].includes(replicaId);
+    return [...this.#snapshotTransfers.values()].includes(replicaId);
   }
 
   /** Ends the sessions of one replica and sends it the reason. */
@@ -281,8 +288,8 @@ export class Exporter {
     for (const session of this.#sessions) {
       session.close(reason);
     }
-    for (const sending of this.#sending.keys()) {
-      sending.abort(reason);
+    for (const transfer of this.#snapshotTransfers.keys()) {
+      transfer.abort(reason);
     }
   }
 }

@@ -1,5 +1,6 @@
 /**
- * Compares two database files on different nodes by the hashes of their pieces, so that a refresh transfers only the pieces that differ.
+ * Compares two database files on different nodes by the hashes of fixed-size pieces, so that the scheduled refresh of a replica transfers
+ * only the pieces that differ.
  */
 import { hash } from 'node:crypto';
 import type { CurrentFile } from '../database/interface.ts';
@@ -18,9 +19,9 @@ const maxPieceBytes = 16 * 1024 * 1024;
 const maxPieces = 32_768;
 
 /** How much is read at once if the pieces are smaller, in bytes. */
-const blockBytes = 1024 * 1024;
+const readBlockBytes = 1024 * 1024;
 
-/** A part of a file. */
+/** A run of consecutive pieces that are all equal to those of the other file, or all different. */
 export interface FilePart {
   readonly offset: number;
   readonly sizeBytes: number;
@@ -46,11 +47,11 @@ export function checkPieceBytes(pieceBytes: number): void {
 }
 
 /** The hashes of all pieces, one block after the other. @throws QuorateError IO_ERROR */
-async function* hashesOf(file: CurrentFile, pieceBytes: number): AsyncGenerator<Buffer> {
+async function* hashPiecesByBlock(file: CurrentFile, pieceBytes: number): AsyncGenerator<Buffer> {
   const { sizeBytes } = file;
-  const memory = Buffer.allocUnsafeSlow(Math.min(Math.max(pieceBytes, blockBytes), sizeBytes));
-  for (let offset = 0; offset < sizeBytes; offset += memory.length) {
-    const block = memory.subarray(0, Math.min(memory.length, sizeBytes - offset));
+  const readBuffer = Buffer.allocUnsafeSlow(Math.min(Math.max(pieceBytes, readBlockBytes), sizeBytes));
+  for (let offset = 0; offset < sizeBytes; offset += readBuffer.length) {
+    const block = readBuffer.subarray(0, Math.min(readBuffer.length, sizeBytes - offset));
     await readWhole(file, block, offset);
     const pieces = Array.from({ length: Math.ceil(block.length / pieceBytes) }, (_, index) =>
       block.subarray(index * pieceBytes, (index + 1) * pieceBytes),
@@ -73,7 +74,7 @@ export async function readWhole(file: CurrentFile, target: Uint8Array, offset: n
 /** The hashes of all pieces of a file. @throws QuorateError IO_ERROR */
 export async function hashPieces(file: CurrentFile, pieceBytes: number): Promise<Buffer> {
   const blocks: Buffer[] = [];
-  for await (const block of hashesOf(file, pieceBytes)) {
+  for await (const block of hashPiecesByBlock(file, pieceBytes)) {
     blocks.push(block);
   }
   return Buffer.concat(blocks);
@@ -92,13 +93,13 @@ export async function comparePieces(
 ): Promise<FilePart[]> {
   const parts: FilePart[] = [];
   let index = 0;
-  for await (const block of hashesOf(file, pieceBytes)) {
+  for await (const block of hashPiecesByBlock(file, pieceBytes)) {
     for (let at = 0; at < block.length; at += hashBytes, index += 1) {
-      const other = hashes.subarray(index * hashBytes, (index + 1) * hashBytes);
+      const remoteHash = hashes.subarray(index * hashBytes, (index + 1) * hashBytes);
       const offset = Math.max(fromByte, index * pieceBytes);
       const endByte = Math.min((index + 1) * pieceBytes, file.sizeBytes);
       if (endByte > offset) {
-        const isEqual = Buffer.compare(block.subarray(at, at + hashBytes), other) === 0;
+        const isEqual = Buffer.compare(block.subarray(at, at + hashBytes), remoteHash) === 0;
         addPart(parts, { offset, sizeBytes: endByte - offset, isEqual });
       }
     }

@@ -75,7 +75,7 @@ const hintsOfStatus = new Map<number, string>([
   [status.UNIMPLEMENTED, 'The peer is not a Quorate server, or has another version.'],
 ]);
 
-function clip(text: string): string {
+function truncateText(text: string): string {
   return text.length > maxTextLength ? `${text.slice(0, maxTextLength)}…` : text;
 }
 
@@ -86,12 +86,12 @@ export function errorToGrpc(thrown: unknown): StatusObject {
   const metadata = new Metadata();
   const body: SerializedError = {
     code,
-    message: clip(message),
-    hint: hint === undefined ? undefined : clip(hint),
+    message: truncateText(message),
+    hint: hint === undefined ? undefined : truncateText(hint),
     details,
   };
   metadata.set(trailerName, Buffer.from(JSON.stringify(body)));
-  return { code: grpcStatusOf(code), details: `${code}: ${clip(message)}`, metadata };
+  return { code: grpcStatusOf(code), details: `${code}: ${truncateText(message)}`, metadata };
 }
 
 function readTrailer(error: ServiceError): SerializedError | undefined {
@@ -129,12 +129,12 @@ const tlsFailures: readonly (readonly [text: RegExp, hint: string])[] = [
 ];
 
 /** A server that requires TLS or another certificate closes the connection without an error message. */
-const closedAtOnce = /Failed to connect \(|disconnected before secure TLS connection|ECONNRESET/;
+const closedByServerPattern = /Failed to connect \(|disconnected before secure TLS connection|ECONNRESET/;
 const closedHint =
   'The server closed the connection. It may require TLS (--tls-ca, which "quorate login" remembers), or reject the client certificate (--tls-cert).';
 
 /** The peer answers, but not with HTTP/2. */
-const notGrpc = /Last error: Protocol error|alert no application protocol/;
+const notGrpcPattern = /Last error: Protocol error|alert no application protocol/;
 const notGrpcHint =
   'The server there does not speak gRPC. Use the gRPC port of the node: 3322 by default. Port 3380 is for HTTP.';
 
@@ -144,16 +144,16 @@ export function isConnected(client: Client): boolean {
 }
 
 /** The text that grpc-js adds to the system error. */
-const noConnection =
+const noConnectionPattern =
   /^No connection established\. Last error: (?:Error: )?(.*?)(?: \(\d{4}-[^)]*\))?\. Resolution note:.*$/s;
 
 /** Extracts from the details of a gRPC error why there is no connection. Other texts are returned unchanged. */
 export function connectionReason(details: string): string {
-  return details.replace(noConnection, '$1');
+  return details.replace(noConnectionPattern, '$1');
 }
 
 function messageOf({ details, message }: ServiceError): string {
-  return (details || message).replace(noConnection, 'No connection established: $1');
+  return (details || message).replace(noConnectionPattern, 'No connection established: $1');
 }
 
 function connectionError(error: ServiceError): QuorateError | undefined {
@@ -163,49 +163,53 @@ function connectionError(error: ServiceError): QuorateError | undefined {
     const reason = error.details.split('\n')[0] ?? '';
     return new QuorateError('TLS_FAILED', reason, { hint, cause: error });
   }
-  return closedAtOnce.test(error.details)
+  return closedByServerPattern.test(error.details)
     ? new QuorateError('UNAVAILABLE', messageOf(error), { hint: closedHint, cause: error })
     : undefined;
 }
 
 /** gRPC's texts for a connection that broke during a call; it has no separate status for that. */
-const brokenCall = /RST_STREAM|Call ended without gRPC status|No status information received/;
+const brokenCallPattern = /RST_STREAM|Call ended without gRPC status|No status information received/;
 
-const damaged: ReadonlySet<ErrorCode> = new Set(['DATABASE_CORRUPT', 'LOG_CORRUPT']);
+const corruptionCodes: ReadonlySet<ErrorCode> = new Set(['DATABASE_CORRUPT', 'LOG_CORRUPT']);
 
 /**
  * Like `errorFromGrpc`, for a replica. Corruption on the upstream becomes UNAVAILABLE, so that it is not mistaken for damage of the
  * replica.
  */
 export function errorFromUpstream(error: ServiceError): QuorateError {
-  const found = errorFromGrpc(error);
-  return damaged.has(found.code)
-    ? new QuorateError('UNAVAILABLE', `the copy of the upstream is damaged, this one is not: ${found.message}`, {
+  const peerError = errorFromGrpc(error);
+  return corruptionCodes.has(peerError.code)
+    ? new QuorateError('UNAVAILABLE', `the copy of the upstream is damaged, this one is not: ${peerError.message}`, {
         hint: 'Restore the upstream, or make this replica the primary: quorate database update DATABASE --role primary',
-        cause: found,
+        cause: peerError,
       })
-    : found;
+    : peerError;
 }
 
 /** The error from the peer, or one that explains why it could not be reached. The gRPC error is its cause. */
 export function errorFromGrpc(error: ServiceError): QuorateError {
-  const sent = readTrailer(error);
-  if (sent !== undefined) {
-    return new QuorateError(sent.code, sent.message, { hint: sent.hint, details: sent.details, cause: error });
+  const trailerError = readTrailer(error);
+  if (trailerError !== undefined) {
+    return new QuorateError(trailerError.code, trailerError.message, {
+      hint: trailerError.hint,
+      details: trailerError.details,
+      cause: error,
+    });
   }
-  const failed = error.code === status.UNAVAILABLE ? connectionError(error) : undefined;
-  if (failed !== undefined) {
-    return failed;
+  const connectionFailure = error.code === status.UNAVAILABLE ? connectionError(error) : undefined;
+  if (connectionFailure !== undefined) {
+    return connectionFailure;
   }
-  const isBroken = error.code === status.INTERNAL && brokenCall.test(error.details);
+  const isBroken = error.code === status.INTERNAL && brokenCallPattern.test(error.details);
   const code = isBroken ? 'UNAVAILABLE' : (codesOfStatus.get(error.code) ?? 'PROTOCOL_ERROR');
   const message = messageOf(error).replace(/^Cancelled on client$/, 'the request was cancelled before it was answered');
-  const hint = notGrpc.test(error.details) ? notGrpcHint : hintsOfStatus.get(error.code);
+  const hint = notGrpcPattern.test(error.details) ? notGrpcHint : hintsOfStatus.get(error.code);
   return new QuorateError(code, message, { hint, cause: error });
 }
 
 /** gRPC's texts for calls that never left this node, or that the peer did not read. */
-const neverStarted =
+const neverStartedPattern =
   /^(No connection established|Name resolution failed|Channel closed before call started|Stream refused by server|Attempted to send message|Request message serialization failure)/;
 
 /**
@@ -214,7 +218,8 @@ const neverStarted =
  */
 export function provesRefusal(error: ServiceError): boolean {
   // If the peer rejects a request as too large, there are headers; if this side rejects an answer, there are none.
-  const isOwnStatus = error.metadata?.get('content-type').length > 0;
-  const isUnread = isOwnStatus && (error.code === status.UNIMPLEMENTED || error.code === status.RESOURCE_EXHAUSTED);
-  return readTrailer(error) !== undefined || isUnread || neverStarted.test(error.details);
+  const isStatusFromPeer = error.metadata?.get('content-type').length > 0;
+  const isRejectedUnread =
+    isStatusFromPeer && (error.code === status.UNIMPLEMENTED || error.code === status.RESOURCE_EXHAUSTED);
+  return readTrailer(error) !== undefined || isRejectedUnread || neverStartedPattern.test(error.details);
 }

@@ -28,16 +28,16 @@ import type {
 } from './types.ts';
 
 /** Time limit for logins and other short calls, in milliseconds. */
-const shortCallMs = 10_000;
+const shortCallTimeoutMs = 10_000;
 
 /** How long an upstream has to end a stream on a shared connection before the stream is reset, in milliseconds. */
-const closingMs = 5_000;
+const gracefulCloseTimeoutMs = 5_000;
 
 interface GrpcTransportOptions {
   readonly clock: Clock;
   /** TLS settings for all connections. Without them, connections use plain text, which is only allowed on this machine. */
   readonly security?: ConnectionSecurity | undefined;
-  /** See UpstreamTokensOptions. */
+  /** Delay between a refused login and the next one with the same password, in milliseconds. */
   readonly refusedRetryMs: number;
   /** Source of tokens. Default: logins through this transport. */
   readonly tokens?: TokenSource | undefined;
@@ -45,7 +45,10 @@ interface GrpcTransportOptions {
   readonly connections?: ConnectionPool | undefined;
 }
 
-/** Replication over gRPC, authenticated as the user of each upstream. */
+/**
+ * The network side of a replica: logs in to its upstream (the database that it follows) as the configured user, and opens the gRPC
+ * streams for log records, snapshots and change notifications.
+ */
 export class GrpcReplicationTransport implements ReplicationTransport, SnapshotTransport, UpstreamDirectory {
   readonly #clock: Clock;
   readonly security: ConnectionSecurity | undefined;
@@ -64,13 +67,14 @@ export class GrpcReplicationTransport implements ReplicationTransport, SnapshotT
     return this.#open(upstream, listener, (client, metadata) => client.exportTx(metadata));
   }
 
+  /** Opens a socket to the writer thread of the upstream, which bypasses gRPC to shorten the wait for acknowledgements. */
   openDirect(
     ...[upstream, offer, listener]: Parameters<NonNullable<ReplicationTransport['openDirect']>>
   ): FrameChannel {
     return connectDirectly(upstream, offer, this.security, listener);
   }
 
-  /** Opens AwaitChanges; see `UpstreamChanges`. */
+  /** Opens AwaitChanges, the one stream on which an upstream node reports changes of its idle databases and coalesced heartbeats. */
   openChanges(
     upstream: Upstream,
     listener: ChannelListener<AwaitChangesResponse>,
@@ -104,13 +108,13 @@ export class GrpcReplicationTransport implements ReplicationTransport, SnapshotT
   }
 
   async listDatabases(
-    ...[upstream, signal, known]: Parameters<UpstreamDirectory['listDatabases']>
+    ...[upstream, signal, previousAnswer]: Parameters<UpstreamDirectory['listDatabases']>
   ): Promise<ListDatabasesResponse> {
     const token = await this.tokens.get(upstream);
     const client = new AdminClient(...upstreamChannel(upstream, this.security));
     const { promise, resolve, reject } = Promise.withResolvers<ListDatabasesResponse>();
-    const deadline = this.#clock.nowMs() + shortCallMs;
-    const knownDigest = known?.digest ?? Buffer.alloc(0);
+    const deadline = this.#clock.nowMs() + shortCallTimeoutMs;
+    const knownDigest = previousAnswer?.digest ?? Buffer.alloc(0);
     const call = client.listDatabases({ knownDigest }, bearer(token), { deadline }, (error, response) =>
       error ? reject(errorFromGrpc(error)) : resolve(response),
     );
@@ -119,8 +123,8 @@ export class GrpcReplicationTransport implements ReplicationTransport, SnapshotT
     try {
       const answer = await promise;
       // Earlier versions send no digest.
-      const isKnown = answer.digest.length > 0 && Buffer.compare(answer.digest, knownDigest) === 0;
-      return known !== undefined && isKnown ? known : answer;
+      const isUnchanged = answer.digest.length > 0 && Buffer.compare(answer.digest, knownDigest) === 0;
+      return previousAnswer !== undefined && isUnchanged ? previousAnswer : answer;
     } catch (error) {
       if (asQuorateError(error).code === 'UNAUTHENTICATED') {
         this.tokens.refused(upstream, token);
@@ -135,7 +139,7 @@ export class GrpcReplicationTransport implements ReplicationTransport, SnapshotT
   #logIn(upstream: Upstream): Promise<IssuedToken> {
     const client = new AdminClient(...upstreamChannel(upstream, this.security));
     const request = { user: upstream.username, password: upstream.password };
-    const deadline = this.#clock.nowMs() + shortCallMs;
+    const deadline = this.#clock.nowMs() + shortCallTimeoutMs;
     return new Promise((resolve, reject) => {
       client.login(request, new Metadata(), { deadline }, (error, response) => {
         client.close();
@@ -162,17 +166,17 @@ interface GrpcStreamOptions<Out, In> {
 class GrpcStream<Out, In> implements MessageChannel<Out> {
   readonly #upstream: Upstream;
   readonly #listener: ChannelListener<In>;
-  readonly #start: StreamCall<Out, In>;
+  readonly #startCall: StreamCall<Out, In>;
   readonly #transport: GrpcReplicationTransport;
-  readonly #early: Out[] = [];
+  readonly #queuedUntilOpen: Out[] = [];
   #connection: PooledConnection | undefined;
   #call: ClientDuplexStream<Out, In> | undefined;
-  #ended = false;
+  #hasEnded = false;
 
   constructor({ upstream, listener, call, transport }: GrpcStreamOptions<Out, In>) {
     this.#upstream = upstream;
     this.#listener = listener;
-    this.#start = call;
+    this.#startCall = call;
     this.#transport = transport;
   }
 
@@ -182,26 +186,26 @@ class GrpcStream<Out, In> implements MessageChannel<Out> {
 
   async #connect(): Promise<void> {
     const token = await this.#transport.tokens.get(this.#upstream);
-    if (this.#ended) {
+    if (this.#hasEnded) {
       return;
     }
-    const connection = this.#takeConnection();
+    const connection = this.#acquireConnection();
     this.#connection = connection;
     // The address and credentials given here are ignored, because the channel has its own.
     const client = new ReplicationClient('', credentials.createInsecure(), { channelOverride: connection.channel });
-    const call = this.#start(client, bearer(token));
+    const call = this.#startCall(client, bearer(token));
     this.#call = call;
     call.on('status', () => connection.release());
-    call.on('data', (message: In) => this.#ended || this.#listener.onMessage(message));
-    call.on('drain', () => this.#ended || this.#listener.onDrain());
+    call.on('data', (message: In) => this.#hasEnded || this.#listener.onMessage(message));
+    call.on('drain', () => this.#hasEnded || this.#listener.onDrain());
     call.on('error', (error) => this.#onError(errorFromUpstream(error), token));
     call.on('end', () => this.#finish(undefined));
-    for (const request of this.#early.splice(0)) {
+    for (const request of this.#queuedUntilOpen.splice(0)) {
       call.write(request);
     }
   }
 
-  #takeConnection(): PooledConnection {
+  #acquireConnection(): PooledConnection {
     const { connections, security } = this.#transport;
     const settings = () => upstreamChannel(this.#upstream, security);
     if (connections !== undefined) {
@@ -212,11 +216,11 @@ class GrpcStream<Out, In> implements MessageChannel<Out> {
   }
 
   send(request: Out): boolean {
-    if (this.#ended) {
+    if (this.#hasEnded) {
       return true;
     }
     if (this.#call === undefined) {
-      this.#early.push(request);
+      this.#queuedUntilOpen.push(request);
       return true;
     }
     return this.#call.write(request);
@@ -232,14 +236,15 @@ class GrpcStream<Out, In> implements MessageChannel<Out> {
 
   end(error?: QuorateError): void {
     const call = this.#call;
-    const isOpen = !this.#ended && call !== undefined;
-    this.#ended = true;
+    const isOpen = !this.#hasEnded && call !== undefined;
+    this.#hasEnded = true;
+    // The upstream has stopped sending heartbeats, so the connection may be dead and gets no further calls.
     if (error?.details?.['isSilent'] === true) {
       this.#connection?.retire();
     } else if (isOpen && this.#transport.connections !== undefined) {
       // The stream is ended gracefully, not cancelled: an HTTP/2 server closes a connection on which more than 33 streams a second are
       // reset, and with it all other streams.
-      const timer = createNodeRuntime().timers.after(closingMs, () => call.cancel());
+      const timer = createNodeRuntime().timers.after(gracefulCloseTimeoutMs, () => call.cancel());
       call.once('status', () => timer.cancel());
       call.resume().end();
       return;
@@ -264,10 +269,10 @@ class GrpcStream<Out, In> implements MessageChannel<Out> {
   }
 
   #finish(error: QuorateError | undefined): void {
-    if (this.#ended) {
+    if (this.#hasEnded) {
       return;
     }
-    this.#ended = true;
+    this.#hasEnded = true;
     this.#connection?.release();
     this.#listener.onEnd(error);
   }
@@ -299,14 +304,14 @@ class UpstreamTokens implements TokenSource {
   }
 
   get(upstream: Upstream): Promise<string> {
-    return this.#tokens.get(identityOf(upstream), () => this.#logIn(upstream));
+    return this.#tokens.get(tokenCacheKey(upstream), () => this.#logIn(upstream));
   }
 
   refused(upstream: Upstream, token: string): void {
-    this.#tokens.refused(identityOf(upstream), token);
+    this.#tokens.refused(tokenCacheKey(upstream), token);
   }
 }
 
-function identityOf({ host, port, username, password }: Upstream): string {
+function tokenCacheKey({ host, port, username, password }: Upstream): string {
   return JSON.stringify([host, port, username, password]);
 }

@@ -1,4 +1,8 @@
-/** The checks that a replica and its upstream make on each other: protocol version, kinds of operations, terms, repairs and loops. */
+/**
+ * The checks that a replica and its upstream make on each other: protocol version, kinds of log operations, terms, repairs and loops. A
+ * replica "promises" a term by a durable vote, and then refuses lower ones. A "path" is the list of replica ids from a database through
+ * its upstreams.
+ */
 import type { RepairPoint, ReplicationSink, ReplicationSource } from '../database/interface.ts';
 import { QuorateError } from '../errors/interface.ts';
 import { decodeRecords, type Term } from '../log/interface.ts';
@@ -15,13 +19,15 @@ type VersionRange = Pick<ExportStart, 'protocolMin' | 'protocolMax'>;
 export const protocolVersions: VersionRange = { protocolMin: 1, protocolMax: 1 };
 
 /** The highest version that both nodes support. @throws QuorateError PROTOCOL_VERSION when there is none */
-export function commonVersion(peer: VersionRange, own = protocolVersions): number {
-  const version = Math.min(peer.protocolMax, own.protocolMax);
-  if (version < Math.max(peer.protocolMin, own.protocolMin)) {
-    const [supported, other] = [own, peer].map(({ protocolMin, protocolMax }) => `${protocolMin} to ${protocolMax}`);
+export function commonVersion(peer: VersionRange, local = protocolVersions): number {
+  const version = Math.min(peer.protocolMax, local.protocolMax);
+  if (version < Math.max(peer.protocolMin, local.protocolMin)) {
+    const [supported, peerSupported] = [local, peer].map(
+      ({ protocolMin, protocolMax }) => `${protocolMin} to ${protocolMax}`,
+    );
     throw new QuorateError(
       'PROTOCOL_VERSION',
-      `this node supports replication protocol ${supported}, the other node ${other}`,
+      `this node supports replication protocol ${supported}, the other node ${peerSupported}`,
       { hint: 'Upgrade the older of the two nodes.' },
     );
   }
@@ -29,8 +35,8 @@ export function commonVersion(peer: VersionRange, own = protocolVersions): numbe
 }
 
 /**
- * The highest kind of operation that a replica can apply. Earlier versions do not send it: 17e947ba always sends `refreshes`, db6cda1 never
- * does.
+ * The highest kind of log operation that a replica can apply; later versions add higher kinds. The two earliest builds do not send it,
+ * and are told apart by the field `refreshes`: the build that can apply `merge` always sends it, the one before never does.
  */
 export function latestOperationOf({ latestOperation: latest, refreshes }: ExportStart): number {
   return latest ?? (refreshes === undefined ? operationKinds.key : operationKinds.merge);
@@ -66,7 +72,7 @@ export function latestTermOf(
 
 interface UpstreamTerm {
   readonly source: Pick<ReplicationSource, 'positions'>;
-  /** See ExporterOptions. */
+  /** Called when a replica has promised a higher term, which means that another node is or is becoming primary. */
   readonly onHigherTerm?: ((term: number) => void) | undefined;
 }
 
@@ -124,18 +130,18 @@ export function ownPath(replicaId: string, upstreamPath: readonly string[]): rea
 
 /** @throws QuorateError REPLICATION_LOOP when the replica is in the path of its upstream, or the path has its maximum length */
 export function checkPath(replicaId: string, upstreamPath: readonly string[]): void {
-  const place = upstreamPath.indexOf(replicaId);
-  if (place === 0) {
+  const indexInPath = upstreamPath.indexOf(replicaId);
+  if (indexInPath === 0) {
     throw new QuorateError('REPLICATION_LOOP', `the upstream has the same id as this replica (${replicaId})`, {
       hint: 'The address belongs to this server, or one data folder is a copy of the other. For a copy: stop this server, delete its node.json, and restart it.',
       details: { path: upstreamPath.join(', ') },
     });
   }
-  if (place > 0) {
-    const through = upstreamPath.slice(0, place).join(', ');
+  if (indexInPath > 0) {
+    const intermediateIds = upstreamPath.slice(0, indexInPath).join(', ');
     throw new QuorateError(
       'REPLICATION_LOOP',
-      `replication loop: this replica (${replicaId}) would follow itself through ${through}`,
+      `replication loop: this replica (${replicaId}) would follow itself through ${intermediateIds}`,
       {
         hint: 'Make one database in the loop a primary, or change its upstream to a database outside the loop.',
         details: { path: upstreamPath.join(', ') },

@@ -12,7 +12,7 @@ export interface UpstreamPosition {
   readonly counts: boolean;
 }
 
-/** The positions of the replica itself. */
+/** The positions of the replica itself, as transaction numbers. */
 export interface OwnPosition {
   readonly durable: number;
   /** Last record that it knows to be committed. */
@@ -37,107 +37,114 @@ export function newLagMeter(clock: Clock, { heartbeatIntervalMs }: ReplicationLi
  */
 export class LagMeter {
   readonly #clock: Clock;
-  readonly #silenceMs: number;
-  #upstreamTip = 0;
-  #upstreamCommit = 0;
-  #own: OwnPosition = { durable: 0, commit: 0, applied: 0, unappliedBytes: 0 };
+  readonly #silenceThresholdMs: number;
+  #upstreamTipTxId = 0;
+  #upstreamCommitTxId = 0;
+  #localPositions: OwnPosition = { durable: 0, commit: 0, applied: 0, unappliedBytes: 0 };
   #unsentBytes = 0;
-  #counts = false;
+  #countsForAcks = false;
   /** Received bytes that are not yet durable. */
-  #arrivedBytes = 0;
-  #caughtUpAt: number;
-  #receivedAllAt: number;
-  #heardAt: number;
-  #hasHeard = false;
+  #unsyncedBytes = 0;
+  #caughtUpAtMs: number;
+  #receivedAllAtMs: number;
+  #lastMessageAtMs: number;
+  #hasReceivedMessage = false;
   /** When the applied content was last known to be everything that the upstream had committed. */
-  #freshAt = -Infinity;
+  #knownCurrentAtMs = -Infinity;
 
-  /** `silenceMs`: after this time without a message, the upstream may have new commits that are unknown here. */
-  constructor(clock: Clock, silenceMs: number) {
+  /** `silenceThresholdMs`: after this time without a message, the upstream may have new commits that are unknown here. */
+  constructor(clock: Clock, silenceThresholdMs: number) {
     this.#clock = clock;
-    this.#silenceMs = silenceMs;
-    this.#caughtUpAt = clock.monotonicMs();
-    this.#heardAt = this.#caughtUpAt;
-    this.#receivedAllAt = this.#caughtUpAt;
+    this.#silenceThresholdMs = silenceThresholdMs;
+    this.#caughtUpAtMs = clock.monotonicMs();
+    this.#lastMessageAtMs = this.#caughtUpAtMs;
+    this.#receivedAllAtMs = this.#caughtUpAtMs;
   }
 
   /** A stream has started: the upstream's positions now replace the earlier ones, even if they are lower. */
   started(position: UpstreamPosition): void {
-    this.#upstreamTip = 0;
-    this.#upstreamCommit = 0;
-    this.#arrivedBytes = 0;
+    this.#upstreamTipTxId = 0;
+    this.#upstreamCommitTxId = 0;
+    this.#unsyncedBytes = 0;
     this.heard(position);
   }
 
+  /** Call this for each heartbeat of the upstream. */
   heard({ tipTxId, commitTxId, unsentBytes, counts }: UpstreamPosition): void {
-    this.#counts = counts;
+    this.#countsForAcks = counts;
     this.#unsentBytes = unsentBytes;
-    this.#upstreamTip = Math.max(this.#upstreamTip, tipTxId);
-    this.#upstreamMoved(commitTxId);
+    this.#upstreamTipTxId = Math.max(this.#upstreamTipTxId, tipTxId);
+    this.#recordUpstreamMessage(commitTxId);
   }
 
   /** Call this when a coalesced heartbeat has reported that this transaction is still the upstream's last one. */
   heardQuiet(txId: number): void {
-    this.heard({ tipTxId: txId, commitTxId: txId, unsentBytes: 0, counts: this.#counts });
+    this.heard({ tipTxId: txId, commitTxId: txId, unsentBytes: 0, counts: this.#countsForAcks });
   }
 
+  /** Call this when records have been received, before they are durable. */
   arrived(sizeBytes: number, commitTxId: number): void {
     this.#unsentBytes = Math.max(0, this.#unsentBytes - sizeBytes);
-    this.#arrivedBytes += sizeBytes;
-    this.#upstreamMoved(commitTxId);
+    this.#unsyncedBytes += sizeBytes;
+    this.#recordUpstreamMessage(commitTxId);
   }
 
-  #upstreamMoved(commitTxId: number): void {
-    this.#heardAt = this.#clock.monotonicMs();
-    this.#hasHeard = true;
-    this.#upstreamCommit = Math.max(this.#upstreamCommit, commitTxId);
-    this.#check();
+  #recordUpstreamMessage(commitTxId: number): void {
+    this.#lastMessageAtMs = this.#clock.monotonicMs();
+    this.#hasReceivedMessage = true;
+    this.#upstreamCommitTxId = Math.max(this.#upstreamCommitTxId, commitTxId);
+    this.#updateCaughtUpTimes();
   }
 
   /** Call this when received records are durable. */
   stored(sizeBytes: number): void {
-    this.#arrivedBytes = Math.max(0, this.#arrivedBytes - sizeBytes);
+    this.#unsyncedBytes = Math.max(0, this.#unsyncedBytes - sizeBytes);
   }
 
   /** Updates the positions of the replica. */
-  moved(own: OwnPosition): void {
-    this.#own = own;
-    this.#upstreamCommit = Math.max(this.#upstreamCommit, own.commit);
-    this.#check();
+  moved(local: OwnPosition): void {
+    this.#localPositions = local;
+    this.#upstreamCommitTxId = Math.max(this.#upstreamCommitTxId, local.commit);
+    this.#updateCaughtUpTimes();
   }
 
-  #check(): void {
-    if (this.#own.applied >= this.#upstreamCommit) {
-      this.#caughtUpAt = this.#heardAt;
-      this.#freshAt = this.#hasHeard ? this.#heardAt : this.#freshAt;
+  #updateCaughtUpTimes(): void {
+    if (this.#localPositions.applied >= this.#upstreamCommitTxId) {
+      this.#caughtUpAtMs = this.#lastMessageAtMs;
+      this.#knownCurrentAtMs = this.#hasReceivedMessage ? this.#lastMessageAtMs : this.#knownCurrentAtMs;
     }
     if (this.receivedLagTransactions === 0) {
-      this.#receivedAllAt = this.#heardAt;
+      this.#receivedAllAtMs = this.#lastMessageAtMs;
     }
   }
 
   /** The known positions of the upstream, for another meter. Received bytes that are not yet durable count as unsent. */
   get upstream(): UpstreamPosition {
     const { upstreamTipTxId: tipTxId } = this;
-    return { tipTxId, commitTxId: this.#upstreamCommit, unsentBytes: this.#missingBytes, counts: this.#counts };
+    return {
+      tipTxId,
+      commitTxId: this.#upstreamCommitTxId,
+      unsentBytes: this.#missingBytes,
+      counts: this.#countsForAcks,
+    };
   }
 
   /** Last transaction that the upstream is known to have; 0 before its first message. */
   get upstreamTipTxId(): number {
-    return this.#hasHeard ? Math.max(this.#upstreamTip, this.#upstreamCommit) : 0;
+    return this.#hasReceivedMessage ? Math.max(this.#upstreamTipTxId, this.#upstreamCommitTxId) : 0;
   }
 
   get lagTransactions(): number {
-    return Math.max(0, this.#upstreamCommit - this.#own.applied);
+    return Math.max(0, this.#upstreamCommitTxId - this.#localPositions.applied);
   }
 
   /** Bytes of log records, including uncommitted ones if committed ones are missing, too. */
   get lagBytes(): number {
-    return this.lagTransactions === 0 ? 0 : this.receivedLagBytes + this.#own.unappliedBytes;
+    return this.lagTransactions === 0 ? 0 : this.receivedLagBytes + this.#localPositions.unappliedBytes;
   }
 
   get lagMs(): number {
-    return this.#since(this.#caughtUpAt, this.lagTransactions);
+    return this.#lagSinceMs(this.#caughtUpAtMs, this.lagTransactions);
   }
 
   /**
@@ -145,11 +152,12 @@ export class LagMeter {
    * upstream.
    */
   get staleMs(): number {
-    return this.#clock.monotonicMs() - this.#freshAt;
+    return this.#clock.monotonicMs() - this.#knownCurrentAtMs;
   }
 
+  /** Transactions of the upstream's log that are not durable here yet. The other `receivedLag` values measure the same gap. */
   get receivedLagTransactions(): number {
-    return Math.max(0, Math.max(this.#upstreamTip, this.#upstreamCommit) - this.#own.durable);
+    return Math.max(0, Math.max(this.#upstreamTipTxId, this.#upstreamCommitTxId) - this.#localPositions.durable);
   }
 
   get receivedLagBytes(): number {
@@ -157,20 +165,20 @@ export class LagMeter {
   }
 
   get receivedLagMs(): number {
-    return this.#since(this.#receivedAllAt, this.receivedLagTransactions);
+    return this.#lagSinceMs(this.#receivedAllAtMs, this.receivedLagTransactions);
   }
 
   get #missingBytes(): number {
-    return this.#unsentBytes + this.#arrivedBytes;
+    return this.#unsentBytes + this.#unsyncedBytes;
   }
 
-  #since(moment: number, missing: number): number {
-    const silent = this.silenceMs > this.#silenceMs;
-    return missing === 0 && !silent ? 0 : this.#clock.monotonicMs() - moment;
+  #lagSinceMs(caughtUpAtMs: number, missingTransactions: number): number {
+    const isUpstreamSilent = this.silenceMs > this.#silenceThresholdMs;
+    return missingTransactions === 0 && !isUpstreamSilent ? 0 : this.#clock.monotonicMs() - caughtUpAtMs;
   }
 
   report(): LagReport {
-    // These are read first, because time passes between the reads, and `lagMs` must not come out lower than `receivedLagMs`.
+    // The received lag is read first, because time passes between the reads, and `lagMs` must not come out lower than `receivedLagMs`.
     const { receivedLagTransactions, receivedLagBytes, receivedLagMs } = this;
     const { upstreamTipTxId, lagTransactions, lagBytes, lagMs, staleMs } = this;
     return {
@@ -182,13 +190,13 @@ export class LagMeter {
       receivedLagTransactions,
       receivedLagBytes,
       receivedLagMs,
-      isSync: this.#counts,
+      isSync: this.#countsForAcks,
       silenceMs: this.silenceMs,
     };
   }
 
   /** Time since the last message from the upstream, in milliseconds. */
   get silenceMs(): number {
-    return this.#clock.monotonicMs() - this.#heardAt;
+    return this.#clock.monotonicMs() - this.#lastMessageAtMs;
   }
 }

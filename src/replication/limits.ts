@@ -1,3 +1,5 @@
+/** Fixed delays and limits of the replication protocol that an upstream and its replicas both rely on. */
+
 /**
  * How long an upstream delays the commit position when no client waits for it, in milliseconds: usually it can be sent with the
  * next records.

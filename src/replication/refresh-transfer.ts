@@ -10,7 +10,7 @@ const shortLogBytes = 1024 * 1024;
  * The same limit as a fraction of the database file; the larger one applies. Comparing pages reads the whole file on both nodes, which
  * costs more than receiving a short log.
  */
-const shortLogShare = 1 / 256;
+const shortLogFraction = 1 / 256;
 
 /**
  * What a refresh has transferred, and how many bytes each way needs after compression; undefined if it was not possible or not
@@ -31,10 +31,13 @@ export interface RefreshedContent {
   currentFile(): Promise<CurrentFile | undefined>;
 }
 
-/** Finds the smallest way to refresh a replica: the log since the last refresh, the changed pages, or the whole file. */
+/**
+ * Finds the cheapest way to refresh a replica that connects only on a schedule: the log since the last refresh, the changed pages, or the
+ * whole file. The replicator reports each size to this object as it learns it.
+ */
 export class RefreshTransfer {
   readonly #content: RefreshedContent;
-  #file: CurrentFile | undefined;
+  #localFile: CurrentFile | undefined;
   #logBytes: number | undefined;
   /** Term of the upstream when it confirmed that it has the replica's log. */
   #logTerm: unknown;
@@ -42,7 +45,7 @@ export class RefreshTransfer {
   #fileBytes: number | undefined;
   /** Bytes that the snapshot needs; undefined until it is known. */
   #snapshotBytes: number | undefined;
-  #isInstalled = false;
+  #isSnapshotInstalled = false;
 
   constructor(content: RefreshedContent) {
     this.#content = content;
@@ -50,9 +53,9 @@ export class RefreshTransfer {
 
   /** Largest log that is received; for a longer one, a snapshot is examined first. */
   get maxLogBytes(): number {
-    return this.#isInstalled || this.isLogSmallest
+    return this.#isSnapshotInstalled || this.isLogSmallest
       ? Number.POSITIVE_INFINITY
-      : Math.max(shortLogBytes, this.#content.databaseBytes() * shortLogShare);
+      : Math.max(shortLogBytes, this.#content.databaseBytes() * shortLogFraction);
   }
 
   /** Whether the log was found to need no more bytes than a snapshot. */
@@ -62,7 +65,7 @@ export class RefreshTransfer {
 
   get report(): TransferReport {
     const sizes = { logBytes: this.#logBytes, pagesBytes: this.#pagesBytes, fileBytes: this.#fileBytes };
-    return { kind: this.#isInstalled ? (this.#pagesBytes === undefined ? 'file' : 'pages') : 'log', ...sizes };
+    return { kind: this.#isSnapshotInstalled ? (this.#pagesBytes === undefined ? 'file' : 'pages') : 'log', ...sizes };
   }
 
   /** Call this when the log is too long, or the upstream no longer has it. */
@@ -75,7 +78,7 @@ export class RefreshTransfer {
 
   /** Call this when the upstream begins to send a log of this many bytes. */
   logStarted(bytes: number): void {
-    if (!this.#isInstalled) {
+    if (!this.#isSnapshotInstalled) {
       this.#logBytes = bytes;
     }
   }
@@ -98,9 +101,9 @@ export class RefreshTransfer {
 
   /** Describes the replica's own file to the upstream. Reading it ends with the signal. */
   async request(committedTxId: number, signal?: AbortSignal): Promise<SnapshotRefresh> {
-    this.#file = endingWith(signal, await this.#content.currentFile());
-    const pieceBytes = this.#file === undefined ? 0 : pieceBytesOf(this.#file.sizeBytes);
-    const hashes = this.#file === undefined ? Buffer.alloc(0) : await hashPieces(this.#file, pieceBytes);
+    this.#localFile = abortableFile(signal, await this.#content.currentFile());
+    const pieceBytes = this.#localFile === undefined ? 0 : pieceBytesOf(this.#localFile.sizeBytes);
+    const hashes = this.#localFile === undefined ? Buffer.alloc(0) : await hashPieces(this.#localFile, pieceBytes);
     return { pieceBytes, hashes, logBytes: this.#logBytes ?? 0, committedTxId };
   }
 
@@ -108,7 +111,7 @@ export class RefreshTransfer {
   compared({ changedBytes, fileBytes }: SnapshotDifference): void {
     this.#snapshotBytes = changedBytes;
     this.#fileBytes = fileBytes;
-    this.#pagesBytes = this.#file !== undefined && changedBytes < fileBytes ? changedBytes : undefined;
+    this.#pagesBytes = this.#localFile !== undefined && changedBytes < fileBytes ? changedBytes : undefined;
   }
 
   /** Call this when the upstream begins to send a file. An upstream of an earlier version has not compared it before. */
@@ -122,15 +125,15 @@ export class RefreshTransfer {
 
   /** The replica's own file, whose equal parts are not sent. */
   get file(): CurrentFile | undefined {
-    return this.#file;
+    return this.#localFile;
   }
 
   installed(): void {
-    this.#isInstalled = true;
+    this.#isSnapshotInstalled = true;
   }
 }
 
-function endingWith(signal: AbortSignal | undefined, file: CurrentFile | undefined): CurrentFile | undefined {
+function abortableFile(signal: AbortSignal | undefined, file: CurrentFile | undefined): CurrentFile | undefined {
   return (
     file && {
       sizeBytes: file.sizeBytes,

@@ -1,3 +1,8 @@
+/**
+ * Receives the log of an upstream on a replica. Records arrive over gRPC and, while clients wait for this replica, also over a direct
+ * connection: a socket to the upstream's writer thread. The `sink` is the local database; it "promises" a term by a durable vote in an
+ * election.
+ */
 import type { ReplicationLimits } from '../config/interface.ts';
 import {
   type Awaited,
@@ -57,7 +62,7 @@ export interface ReplicaSessionOptions {
   readonly wantsSnapshot?: boolean | undefined;
   /** Whether the upstream may have a lower term than the log of this replica, which a snapshot will replace. */
   readonly discardsLog?: boolean | undefined;
-  /** Only for a refresh: ends with SNAPSHOT_REQUIRED if the upstream would send more bytes than this. */
+  /** Only for the refresh of a replica with a schedule: the session ends with SNAPSHOT_REQUIRED if the log to send has more bytes. */
   readonly maxLogBytes?: number | undefined;
   /** Whether this replica can wait without a stream while the upstream is idle. */
   readonly awaitsChanges?: boolean | undefined;
@@ -65,7 +70,7 @@ export interface ReplicaSessionOptions {
   readonly latestOperation?: number | undefined;
   /** The replicas of this replica that have another or an unknown version of SQLite. Default: none. */
   readonly indirectReplicas?: readonly IndirectReplica[] | undefined;
-  /** See `ExportStart`. Absent if the replica cannot take part in repairs. */
+  /** Number of the last repair of the database's content that this replica has or waits for. Absent if it cannot take part in repairs. */
   readonly repairGeneration?: number | undefined;
   /** Absent if all heartbeats must arrive on this stream. */
   readonly coalesced?: CoalescedStream | undefined;
@@ -82,7 +87,7 @@ export interface ReplicaSessionOptions {
 }
 
 /** Maximum number of messages buffered while the replica prepares its log; the channel is paused meanwhile. */
-const maxEarlyMessages = 64;
+const maxBufferedMessages = 64;
 
 /**
  * The replica's side of one stream: reports the end of its log, truncates what its upstream never committed, passes records to
@@ -91,24 +96,24 @@ const maxEarlyMessages = 64;
 export class ReplicaSession implements ChannelListener<ExportTxResponse> {
   readonly #options: ReplicaSessionOptions;
   readonly #assembler: RecordAssembler;
-  readonly #early: ExportTxResponse[] = [];
+  readonly #bufferedWhilePreparing: ExportTxResponse[] = [];
   readonly lag: LagMeter;
   #channel: ExportStream | undefined;
   /** The present direct connection, or the last one. */
-  #direct: DirectConnection | undefined;
-  #offer: DirectOffer | undefined;
+  #directConnection: DirectConnection | undefined;
+  #pendingDirectOffer: DirectOffer | undefined;
   /** Undefined before the first direct connection. */
   #deduplicator: RecordDeduplicator | undefined;
   /** Latest known term of the upstream. */
-  #term = 0;
+  #upstreamTerm = 0;
   #phase: 'starting' | 'preparing' | 'streaming' = 'starting';
-  #ended = false;
-  #waitingBytes = 0;
-  #heardAtMs: number;
-  #acknowledged = { durable: -1, applied: -1 };
+  #hasEnded = false;
+  #unsyncedBytes = 0;
+  #lastMessageAtMs: number;
+  #lastAcknowledged = { durable: -1, applied: -1 };
   /** What clients of the upstream wait for. */
-  #awaited: Awaited | undefined;
-  #writable = true;
+  #awaitedByClients: Awaited | undefined;
+  #isWritable = true;
   #unsubscribe: () => void = () => {};
   readonly #schedule: Schedule;
 
@@ -117,7 +122,7 @@ export class ReplicaSession implements ChannelListener<ExportTxResponse> {
     this.#schedule = new Schedule(options.runtime.timers);
     this.#assembler = new RecordAssembler(options.limits.maxRecordBytes);
     this.lag = options.lag ?? newLagMeter(options.runtime.clock, options.limits);
-    this.#heardAtMs = options.runtime.clock.monotonicMs();
+    this.#lastMessageAtMs = options.runtime.clock.monotonicMs();
     this.measure();
   }
 
@@ -134,7 +139,7 @@ export class ReplicaSession implements ChannelListener<ExportTxResponse> {
     this.#armWatchdog();
     try {
       // A snapshot will replace the content, so it need not match the upstream.
-      const { durable, committed, between } = wantsSnapshot ? noEnds : await sink.ends();
+      const { durable, committed, between } = wantsSnapshot ? emptyLogEnds : await sink.ends();
       const start = {
         ...protocolVersions,
         database,
@@ -163,29 +168,29 @@ export class ReplicaSession implements ChannelListener<ExportTxResponse> {
   }
 
   onMessage(response: ExportTxResponse): void {
-    if (this.#ended) {
+    if (this.#hasEnded) {
       return;
     }
     const { message } = response;
-    this.#heardAtMs = this.#options.runtime.clock.monotonicMs();
+    this.#lastMessageAtMs = this.#options.runtime.clock.monotonicMs();
     try {
       if (message?.$case === 'path') {
         this.#onPath(message.value);
       } else if (this.#phase === 'preparing') {
-        this.#bufferEarly(response);
+        this.#bufferWhilePreparing(response);
       } else if ((message?.$case === 'started') !== (this.#phase === 'starting')) {
         throw new QuorateError('PROTOCOL_ERROR', 'expected one started message from the upstream, then records');
       } else if (message?.$case === 'started') {
         this.#phase = 'preparing';
         this.#channel?.pause();
-        this.#prepare(message.value).catch((error: unknown) => this.end(asQuorateError(error)));
+        this.#prepareLog(message.value).catch((error: unknown) => this.end(asQuorateError(error)));
       } else if (message?.$case === 'records') {
         this.#receive(message.value);
       } else if (message?.$case === 'heartbeat') {
         this.#onHeartbeat(message.value);
       } else if (message?.$case === 'direct') {
-        this.#offer = message.value;
-        this.#acceptOffer();
+        this.#pendingDirectOffer = message.value;
+        this.#acceptDirectOffer();
       }
     } catch (error) {
       this.end(asQuorateError(error));
@@ -193,11 +198,11 @@ export class ReplicaSession implements ChannelListener<ExportTxResponse> {
   }
 
   /** Buffers messages that were already in transit when the channel was paused. */
-  #bufferEarly(response: ExportTxResponse): void {
-    if (this.#early.length === maxEarlyMessages) {
-      throw new QuorateError('PROTOCOL_ERROR', `the upstream sent ${maxEarlyMessages} messages to a paused replica`);
+  #bufferWhilePreparing(response: ExportTxResponse): void {
+    if (this.#bufferedWhilePreparing.length === maxBufferedMessages) {
+      throw new QuorateError('PROTOCOL_ERROR', `the upstream sent ${maxBufferedMessages} messages to a paused replica`);
     }
-    this.#early.push(response);
+    this.#bufferedWhilePreparing.push(response);
   }
 
   /**
@@ -216,7 +221,7 @@ export class ReplicaSession implements ChannelListener<ExportTxResponse> {
   }
 
   onDrain(): void {
-    this.#writable = true;
+    this.#isWritable = true;
     this.#scheduleAcknowledgement();
   }
 
@@ -226,25 +231,25 @@ export class ReplicaSession implements ChannelListener<ExportTxResponse> {
 
   /** Ends the stream from this side. */
   end(error?: QuorateError): void {
-    if (!this.#ended) {
+    if (!this.#hasEnded) {
       this.#channel?.end(error);
       this.#finish(error);
     }
   }
 
   #finish(error: QuorateError | undefined): void {
-    if (this.#ended) {
+    if (this.#hasEnded) {
       return;
     }
-    this.#ended = true;
-    this.#direct?.end();
+    this.#hasEnded = true;
+    this.#directConnection?.end();
     this.#unsubscribe();
     this.#schedule[Symbol.dispose]();
     this.#options.onEnd(error);
   }
 
   /** Truncates the log to the agreed position, then accepts records. */
-  async #prepare(started: ExportStarted): Promise<void> {
+  async #prepareLog(started: ExportStarted): Promise<void> {
     const { sink } = this.#options;
     commonVersion({ protocolMin: started.protocol, protocolMax: started.protocol });
     if (started.databaseId.length !== databaseIdBytes) {
@@ -253,7 +258,7 @@ export class ReplicaSession implements ChannelListener<ExportTxResponse> {
         `the upstream sent an invalid database id of ${started.databaseId.length} bytes`,
       );
     }
-    this.#term = started.term;
+    this.#upstreamTerm = started.term;
     this.#checkTerm(latestTermOf(sink, { discardsLog: this.#options.discardsLog }));
     if (this.#options.wantsSnapshot) {
       throw new QuorateError('SNAPSHOT_REQUIRED', 'a new copy of this database was requested');
@@ -269,10 +274,10 @@ export class ReplicaSession implements ChannelListener<ExportTxResponse> {
       );
     }
     if (from < durable.txId) {
-      await sink.truncateAfter(from, this.#term);
+      await sink.truncateAfter(from, this.#upstreamTerm);
     }
     this.#assembler.continueAfter(started.from?.hash ?? new Uint8Array());
-    this.#begin(started);
+    this.#beginStreaming(started);
   }
 
   /** @throws QuorateError SNAPSHOT_REQUIRED */
@@ -280,22 +285,22 @@ export class ReplicaSession implements ChannelListener<ExportTxResponse> {
     const { maxLogBytes = Number.POSITIVE_INFINITY } = this.#options;
     if (logBytes > maxLogBytes) {
       const message = `the log since the last refresh has ${logBytes} bytes: examining whether a snapshot needs less`;
-      throw new QuorateError('SNAPSHOT_REQUIRED', message, { details: { logBytes, term: this.#term } });
+      throw new QuorateError('SNAPSHOT_REQUIRED', message, { details: { logBytes, term: this.#upstreamTerm } });
     }
   }
 
   /** @throws QuorateError STALE_TERM for an upstream of a lower term than this replica has promised or seen */
   #checkTerm(latestTerm: number): void {
-    if (this.#term < latestTerm) {
-      const message = `the upstream is at term ${this.#term}, but this replica already follows term ${latestTerm}`;
+    if (this.#upstreamTerm < latestTerm) {
+      const message = `the upstream is at term ${this.#upstreamTerm}, but this replica already follows term ${latestTerm}`;
       throw new QuorateError('STALE_TERM', message, {
         hint: 'Change the upstream of the replica to the current primary.',
       });
     }
   }
 
-  #begin(started: ExportStarted): void {
-    if (this.#ended) {
+  #beginStreaming(started: ExportStarted): void {
+    if (this.#hasEnded) {
       return;
     }
     this.#phase = 'streaming';
@@ -303,28 +308,28 @@ export class ReplicaSession implements ChannelListener<ExportTxResponse> {
     if (started.heartbeat !== undefined) {
       this.lag.started(started.heartbeat);
       this.#options.onHeard?.(this.lag, { began: true });
-      this.#options.sink.commitTo(started.heartbeat.commitTxId, this.#term);
+      this.#options.sink.commitTo(started.heartbeat.commitTxId, this.#upstreamTerm);
     }
     this.#options.onStreaming?.();
     this.#scheduleAcknowledgement();
-    for (const response of this.#early.splice(0)) {
+    for (const response of this.#bufferedWhilePreparing.splice(0)) {
       this.onMessage(response);
     }
     this.#channel?.resume();
   }
 
   /** Connects to the writer of the upstream as soon as everything that has arrived is logged. */
-  #acceptOffer(): void {
-    const offer = this.#offer;
+  #acceptDirectOffer(): void {
+    const offer = this.#pendingDirectOffer;
     const { openDirect, sink } = this.#options;
-    if (offer === undefined || this.#waitingBytes > 0) {
+    if (offer === undefined || this.#unsyncedBytes > 0) {
       return;
     }
-    this.#offer = undefined;
-    this.#direct?.end();
+    this.#pendingDirectOffer = undefined;
+    this.#directConnection?.end();
     this.#deduplicator ??= new RecordDeduplicator(sink.positions().tip);
     try {
-      this.#direct =
+      this.#directConnection =
         openDirect &&
         new DirectConnection({
           offer,
@@ -338,24 +343,24 @@ export class ReplicaSession implements ChannelListener<ExportTxResponse> {
   }
 
   #receiveDirectly({ traces, ...message }: ReceivedDirectly, term: number): number {
-    const known = (traces as readonly RecordTrace[]).map(([txId, traceparent]) => ({ txId, traceparent }));
-    this.#onArrived({ ...message, awaited: awaitsDisk });
-    this.#append({ ...message, awaited: awaitsDisk, traces: known }, term);
+    const transactionTraces = (traces as readonly RecordTrace[]).map(([txId, traceparent]) => ({ txId, traceparent }));
+    this.#recordArrival({ ...message, awaited: awaitingDurable });
+    this.#append({ ...message, awaited: awaitingDurable, traces: transactionTraces }, term);
     return this.#deduplicator?.lastTxId ?? 0;
   }
 
   #receive(message: Records): void {
-    this.#onArrived(message);
+    this.#recordArrival(message);
     const records = this.#assembler.add(message);
     if (records !== undefined) {
-      this.#append({ ...message, records }, this.#term);
+      this.#append({ ...message, records }, this.#upstreamTerm);
     }
   }
 
-  #onArrived({ records, commitTxId, awaited }: Pick<Records, 'commitTxId' | 'awaited'> & WithRecords): void {
+  #recordArrival({ records, commitTxId, awaited }: Pick<Records, 'commitTxId' | 'awaited'> & WithRecords): void {
     this.lag.arrived(records.length, commitTxId);
     this.#options.onHeard?.(this.lag, { began: false });
-    this.#awaited = awaited;
+    this.#awaitedByClients = awaited;
   }
 
   /**
@@ -369,33 +374,33 @@ export class ReplicaSession implements ChannelListener<ExportTxResponse> {
     if (records === undefined) {
       return;
     }
-    this.#waitingBytes += sizeBytes;
-    if (this.#waitingBytes > this.#options.limits.receiveWindowBytes) {
+    this.#unsyncedBytes += sizeBytes;
+    if (this.#unsyncedBytes > this.#options.limits.receiveWindowBytes) {
       this.#channel?.pause();
     }
     this.#options.sink.append(records, message.commitTxId, term, message.awaited, tracesOf(message)).then(
-      () => this.#onStored(sizeBytes),
+      () => this.#onDurable(sizeBytes),
       (error: unknown) => this.end(asQuorateError(error)),
     );
   }
 
-  #onStored(sizeBytes: number): void {
+  #onDurable(sizeBytes: number): void {
     const { receiveWindowBytes } = this.#options.limits;
     this.lag.stored(sizeBytes);
-    const wasFull = this.#waitingBytes > receiveWindowBytes;
-    this.#waitingBytes -= sizeBytes;
-    if (wasFull && this.#waitingBytes <= receiveWindowBytes && !this.#ended) {
+    const wasFull = this.#unsyncedBytes > receiveWindowBytes;
+    this.#unsyncedBytes -= sizeBytes;
+    if (wasFull && this.#unsyncedBytes <= receiveWindowBytes && !this.#hasEnded) {
       this.#channel?.resume();
     }
-    this.#acceptOffer();
+    this.#acceptDirectOffer();
   }
 
   #onHeartbeat(heartbeat: Heartbeat): void {
     this.lag.heard(heartbeat);
     this.#options.onHeard?.(this.lag, { began: false });
-    this.#awaited = heartbeat.awaited;
-    this.#term = Math.max(this.#term, heartbeat.term);
-    this.#options.sink.commitTo(heartbeat.commitTxId, this.#term);
+    this.#awaitedByClients = heartbeat.awaited;
+    this.#upstreamTerm = Math.max(this.#upstreamTerm, heartbeat.term);
+    this.#options.sink.commitTo(heartbeat.commitTxId, this.#upstreamTerm);
   }
 
   #onSinkProgress(): void {
@@ -413,8 +418,8 @@ export class ReplicaSession implements ChannelListener<ExportTxResponse> {
   }
 
   /**
-   * Fences the upstream (I5): ends the session if this replica has promised a later term, whose candidate relies on the position reported
-   * with that promise. Returns whether the session has ended, for any reason.
+   * Fences the upstream, because a replica never follows a lower term than it has promised (invariant I5): the candidate of the later
+   * term relies on the position reported with that promise. Returns whether the session has ended, for any reason.
    */
   #endIfFenced(): boolean {
     try {
@@ -422,42 +427,42 @@ export class ReplicaSession implements ChannelListener<ExportTxResponse> {
     } catch (error) {
       this.end(asQuorateError(error));
     }
-    return this.#ended;
+    return this.#hasEnded;
   }
 
-  /** Acknowledges at once what clients of the upstream may be waiting for, and everything else after `acknowledgeMs`. */
+  /** Acknowledges at once what clients of the upstream may be waiting for, and everything else after `unawaitedAckDelayMs`. */
   #scheduleAcknowledgement(): void {
     if (this.#endIfFenced()) {
       return;
     }
     const { durable, applied } = this.#options.sink.positions();
-    const isDurable = durable !== this.#acknowledged.durable;
-    const isApplied = applied !== this.#acknowledged.applied;
-    const isKnown = this.#direct?.acknowledge(durable) === durable;
-    const isDurableAwaited = !isKnown && (this.lag.upstream.counts || this.#awaited?.durable);
-    if ((isDurable && isDurableAwaited) || (isApplied && this.#awaited?.applied)) {
+    const hasNewDurable = durable !== this.#lastAcknowledged.durable;
+    const hasNewApplied = applied !== this.#lastAcknowledged.applied;
+    const isAcknowledgedDirectly = this.#directConnection?.acknowledge(durable) === durable;
+    const isDurableAwaited = !isAcknowledgedDirectly && (this.lag.upstream.counts || this.#awaitedByClients?.durable);
+    if ((hasNewDurable && isDurableAwaited) || (hasNewApplied && this.#awaitedByClients?.applied)) {
       this.#sendAcknowledgement();
-    } else if (isDurable || isApplied) {
+    } else if (hasNewDurable || hasNewApplied) {
       this.#schedule.within(acknowledgeMs, () => this.#sendAcknowledgement(), 'acknowledge');
     }
   }
 
-  /** Reports each change once, and only what is fsynced (invariant I3). */
+  /** Acknowledges each change of the positions once. Only fsynced records may be acknowledged (invariant I3). */
   #sendAcknowledgement(): void {
     const { durable, applied } = this.#options.sink.positions();
     if (
       this.#endIfFenced() ||
-      !this.#writable ||
-      (durable === this.#acknowledged.durable && applied === this.#acknowledged.applied)
+      !this.#isWritable ||
+      (durable === this.#lastAcknowledged.durable && applied === this.#lastAcknowledged.applied)
     ) {
       return;
     }
-    this.#acknowledged = { durable, applied };
+    this.#lastAcknowledged = { durable, applied };
     this.#send({ $case: 'acknowledgement', value: { durableTxId: durable, appliedTxId: applied } });
   }
 
   #send(message: Parameters<ExportStream['send']>[0]['message']): void {
-    this.#writable = this.#channel?.send({ message }) ?? false;
+    this.#isWritable = this.#channel?.send({ message }) ?? false;
   }
 
   /**
@@ -485,7 +490,7 @@ export class ReplicaSession implements ChannelListener<ExportTxResponse> {
     const { runtime, coalesced } = this.#options;
     const coalescedAtMs =
       coalesced === undefined ? Number.NEGATIVE_INFINITY : Number(Atomics.load(coalesced.heardAtMs, 0));
-    return runtime.clock.monotonicMs() - Math.max(this.#heardAtMs, coalescedAtMs);
+    return runtime.clock.monotonicMs() - Math.max(this.#lastMessageAtMs, coalescedAtMs);
   }
 }
 
@@ -495,16 +500,16 @@ interface WithRecords {
 
 type ReceivedDirectly = ReturnType<typeof decodeDirectRecords>;
 
-/** What clients wait for if records arrive directly. */
-const awaitsDisk: Awaited = { durable: true, applied: false };
+/** Records are sent over a direct connection only when clients wait for them to be durable. */
+const awaitingDurable: Awaited = { durable: true, applied: false };
 
-const noPosition: LogPosition = { txId: 0, term: 0, hash: new Uint8Array(32) };
-const noEnds: LogEnds = { durable: noPosition, committed: noPosition, between: [] };
+const zeroPosition: LogPosition = { txId: 0, term: 0, hash: new Uint8Array(32) };
+const emptyLogEnds: LogEnds = { durable: zeroPosition, committed: zeroPosition, between: [] };
 
 /** The valid traces of a message, at most `maxMessageTraces`; undefined if there are none. */
 function tracesOf({ traces }: Pick<Records, 'traces'>): RecordTrace[] | undefined {
-  const known = traces.slice(0, maxMessageTraces).filter(({ traceparent }) => parseTraceparent(traceparent));
-  return known.length === 0 ? undefined : known.map(({ txId, traceparent }) => [txId, traceparent]);
+  const validTraces = traces.slice(0, maxMessageTraces).filter(({ traceparent }) => parseTraceparent(traceparent));
+  return validTraces.length === 0 ? undefined : validTraces.map(({ txId, traceparent }) => [txId, traceparent]);
 }
 
 function positionMessage(position: LogPosition): Position {
@@ -533,11 +538,11 @@ export class RecordAssembler {
 
   /** Returns the complete records after the last part. @throws QuorateError MESSAGE_TOO_LARGE, PROTOCOL_ERROR */
   add({ records: part, more, compressed }: Pick<Records, 'records' | 'more' | 'compressed'>): Uint8Array | undefined {
-    const whole = this.#join(part, more);
-    if (whole === undefined || compressed !== true) {
-      return whole;
+    const joined = this.#join(part, more);
+    if (joined === undefined || compressed !== true) {
+      return joined;
     }
-    const records = decompressRecords(whole, this.#hash, this.#maxRecordBytes + maxBatchBytes);
+    const records = decompressRecords(joined, this.#hash, this.#maxRecordBytes + maxBatchBytes);
     this.continueAfter(records.subarray(-hashSizeBytes));
     return records;
   }
@@ -556,14 +561,14 @@ export class RecordAssembler {
     if (more) {
       return undefined;
     }
-    const whole = Buffer.allocUnsafeSlow(this.#sizeBytes);
+    const joined = Buffer.allocUnsafeSlow(this.#sizeBytes);
     let offset = 0;
     for (const piece of this.#parts) {
-      whole.set(piece, offset);
+      joined.set(piece, offset);
       offset += piece.length;
     }
     this.#parts = [];
     this.#sizeBytes = 0;
-    return whole;
+    return joined;
   }
 }

@@ -22,6 +22,7 @@ import type {
 } from './types.ts';
 
 export interface ReplicatorOptions {
+  /** The local database, which receives the records. */
   readonly sink: ReplicationSink;
   readonly upstream: Upstream;
   readonly transport: ReplicationTransport;
@@ -44,22 +45,28 @@ export interface ReplicatorOptions {
   readonly onUpstreamPath?: ((path: readonly string[], versions?: NodeVersions) => void) | undefined;
   /** Waits for changes without a stream while the upstream has closed its idle database. */
   readonly changes?: ChangeWait | undefined;
-  /** Without it, the replica has its own connection and heartbeats. */
+  /** Shares connections and heartbeats with other replicas of the same upstream node. Without it, the replica has its own. */
   readonly sharing?: StreamSharing | undefined;
   /**
    * Whether no other replica has reported the same failure lately. All replicas of an upstream lose their connections together, and only
    * the first should log a warning. Default: always true.
    */
   readonly isNewReason?: ((reason: string) => boolean) | undefined;
-  /** Whether the replica had everything when it was closed, so that it begins with `changes`. Default: false */
+  /** Whether the replica had everything when it was closed, so that it begins by waiting for changes without a stream. Default: false */
   readonly isCurrent?: boolean | undefined;
   /** Whether the replica's acknowledgements counted when it was closed. Default: false */
   readonly wasSync?: boolean | undefined;
-  /** See ReplicaSessionOptions. */
+  /** Highest kind of log operation that this replica and its own replicas can apply. Default: that of this version. */
   readonly latestOperation?: (() => number) | undefined;
-  /** See ReplicaSessionOptions. Call `reportReplicas` when they may have changed. */
+  /**
+   * The replicas of this replica that have another or an unknown version of SQLite. Call `reportIndirectReplicas` when they may have
+   * changed.
+   */
   readonly indirectReplicas?: (() => readonly IndirectReplica[]) | undefined;
-  /** Without it, the replica is treated like one of an earlier version when its upstream was repaired. */
+  /**
+   * Takes part in repairs, in which an administrator declares the content of one copy right and the others copy it. Without this, the
+   * replica is treated like one of an earlier version when its upstream was repaired.
+   */
   readonly repairs?: RepairOptions | undefined;
   /** Only for the refresh of a replica with a schedule. */
   readonly refresh?: RefreshOptions | undefined;
@@ -92,15 +99,18 @@ interface RefreshOptions {
 /** States that need no attention, whatever their reason. */
 const expectedStates: ReadonlySet<ReplicatorState> = new Set(['stopped', 'snapshot-needed', 'copying']);
 
-/** Keeps a replica connected to its upstream, reconnecting with backoff until it is stopped. */
+/**
+ * Keeps a replica connected to its upstream (the database that it follows), reconnecting with backoff until it is stopped. It copies a
+ * snapshot when the log is not enough, and waits without a stream while the upstream has closed its idle database.
+ */
 export class Replicator implements AsyncDisposable {
   readonly #options: ReplicatorOptions;
   readonly #schedule: Schedule;
   readonly #backoff: Backoff;
   /** Delay between snapshots that were already too old when they were complete. */
   readonly #snapshotBackoff: Backoff;
-  #running: Promise<void> | undefined;
-  readonly #settled = Promise.withResolvers<void>();
+  #runLoop: Promise<void> | undefined;
+  readonly #firstAttemptSettled = Promise.withResolvers<void>();
   #session: OpenSession | undefined;
   #seeding: Seeding | undefined;
   #state: ReplicatorState = 'stopped';
@@ -111,20 +121,20 @@ export class Replicator implements AsyncDisposable {
   /** When the current session was opened, by the wall clock. */
   #openedAtMs = 0;
   /** The indirect replicas that the upstream knows from the last session. */
-  #reported: readonly IndirectReplica[];
+  #reportedIndirectReplicas: readonly IndirectReplica[];
   /** Aborted to end the current session or wait, and to connect again at once. */
   #reconnect = new AbortController();
   /** Defined while the replica shares its connection and its heartbeats with others. */
   #sharing: StreamSharing | undefined;
   /** Whether its acknowledgements counted when its last stream ended. */
-  #wasSync: boolean;
+  #didAcksCount: boolean;
   /** Releases this replica's slot for reconnecting, so that the next replica can use it. */
   #releaseReconnectSlot: () => void = () => {};
 
   constructor(options: ReplicatorOptions) {
     this.#options = options;
-    this.#wasSync = options.wasSync ?? false;
-    this.#reported = options.indirectReplicas?.() ?? [];
+    this.#didAcksCount = options.wasSync ?? false;
+    this.#reportedIndirectReplicas = options.indirectReplicas?.() ?? [];
     this.#lag = newLagMeter(options.runtime.clock, options.limits);
     const { runtime, limits } = options;
     this.#schedule = new Schedule(runtime.timers);
@@ -133,17 +143,17 @@ export class Replicator implements AsyncDisposable {
   }
 
   start(): void {
-    this.#running ??= this.#run();
+    this.#runLoop ??= this.#run();
   }
 
   /** Resolves when the replica follows its upstream for the first time, or the first attempt has failed. */
   get settled(): Promise<void> {
-    return this.#settled.promise;
+    return this.#firstAttemptSettled.promise;
   }
 
-  /** Resolves when it has stopped, by itself only after an error that an administrator must fix. */
+  /** Resolves when the replicator has stopped. It stops by itself only after an error that an administrator must fix. */
   get ended(): Promise<void> {
-    return this.#running ?? Promise.resolve();
+    return this.#runLoop ?? Promise.resolve();
   }
 
   status(): ReplicatorStatus {
@@ -159,13 +169,13 @@ export class Replicator implements AsyncDisposable {
       retries: this.#retries,
       snapshot: progress && { ...progress, source: snapshots?.transport.backup },
       lastError: this.#lastError,
-      ...(this.#state === 'idle' && { ...this.#options.changes?.status(), isSync: this.#wasSync }),
+      ...(this.#state === 'idle' && { ...this.#options.changes?.status(), isSync: this.#didAcksCount }),
     };
   }
 
   /** Connects again if the indirect replicas have changed, because only the first message of a session has them. */
   reportReplicas(): void {
-    if (!isDeepStrictEqual(this.#options.indirectReplicas?.() ?? [], this.#reported)) {
+    if (!isDeepStrictEqual(this.#options.indirectReplicas?.() ?? [], this.#reportedIndirectReplicas)) {
       this.#reconnect.abort();
       this.#session?.end();
     }
@@ -180,9 +190,9 @@ export class Replicator implements AsyncDisposable {
   async [Symbol.asyncDispose](): Promise<void> {
     this.#schedule[Symbol.dispose]();
     this.#session?.end();
-    await this.#running;
+    await this.#runLoop;
     this.#releaseReconnectSlot();
-    this.#enter('stopped', 'stopped by this node');
+    this.#setState('stopped', 'stopped by this node');
   }
 
   async #run(): Promise<void> {
@@ -201,18 +211,18 @@ export class Replicator implements AsyncDisposable {
       return false;
     }
     const { changes, sharing } = this.#options;
-    using place = sharing?.join();
-    this.#sharing = place?.isShared ? sharing : undefined;
+    using streamRegistration = sharing?.join();
+    this.#sharing = streamRegistration?.isShared ? sharing : undefined;
     while (!this.#schedule.hasEnded) {
-      const error = await this.#attempt();
+      const error = await this.#runSessionOrSeed();
       if (error.code === 'DATABASE_IDLE' && changes !== undefined) {
-        this.#wasSync = this.#lag.upstream.counts;
+        this.#didAcksCount = this.#lag.upstream.counts;
         return true;
       }
       if (error.code === 'UNAVAILABLE' && this.#reconnect.signal.aborted) {
         continue;
       }
-      if (this.#schedule.hasEnded || !(await this.#backOff(await this.#explained(error)))) {
+      if (this.#schedule.hasEnded || !(await this.#backOff(await this.#explainIfDiverged(error)))) {
         break;
       }
       this.#retries += 1;
@@ -222,7 +232,7 @@ export class Replicator implements AsyncDisposable {
 
   async #awaitChanges(changes: ChangeWait | undefined): Promise<void> {
     if (!this.#schedule.hasEnded) {
-      this.#enter('idle', '');
+      this.#setState('idle', '');
       await changes?.wait(AbortSignal.any([this.#schedule.signal, this.#reconnect.signal]));
       // As far as is known, the replica had everything until now. A new meter keeps the time without a stream from counting as lag.
       this.#lag = newLagMeter(this.#options.runtime.clock, this.#options.limits);
@@ -230,14 +240,14 @@ export class Replicator implements AsyncDisposable {
   }
 
   /** Runs one session, and copies a snapshot if that is required. */
-  async #attempt(): Promise<QuorateError> {
-    const error = await this.#follow();
+  async #runSessionOrSeed(): Promise<QuorateError> {
+    const error = await this.#runSession();
     const { snapshots, refresh, repairs } = this.#options;
     if (error.code !== 'SNAPSHOT_REQUIRED' || snapshots === undefined || this.#schedule.hasEnded) {
       return error;
     }
     if (refresh === undefined) {
-      this.#enter('snapshot-needed', error.message);
+      this.#setState('snapshot-needed', error.message);
     } else {
       refresh.transfer.logRefused(error);
     }
@@ -246,15 +256,15 @@ export class Replicator implements AsyncDisposable {
       if (typeof repairGeneration === 'number') {
         repairs?.onRequired(repairGeneration);
       }
-      await this.#seed(snapshots);
+      await this.#copySnapshot(snapshots);
       repairs?.onInstalled();
       this.#backoff.reset();
       // An installation is completed even if the replicator is stopped meanwhile.
-      return this.#schedule.hasEnded ? error : await this.#follow();
+      return this.#schedule.hasEnded ? error : await this.#runSession();
     } catch (failure) {
       const reason = asQuorateError(failure);
       const fallsBackToLog = !this.#schedule.hasEnded && refresh?.transfer.snapshotFailed(reason);
-      return fallsBackToLog ? await this.#follow() : reason;
+      return fallsBackToLog ? await this.#runSession() : reason;
     }
   }
 
@@ -267,11 +277,11 @@ export class Replicator implements AsyncDisposable {
     return this.#wantsSnapshot && this.#options.mayLowerTerm === true;
   }
 
-  async #seed({ inbox, transport, copies }: SnapshotOptions): Promise<void> {
+  async #copySnapshot({ inbox, transport, copies }: SnapshotOptions): Promise<void> {
     const { upstream, identity, runtime, sink, refresh } = this.#options;
-    this.#enter('copying', copies?.isFull ? `waits because ${copies.limit} other replicas copy a snapshot` : '');
+    this.#setState('copying', copies?.isFull ? `waits because ${copies.limit} other replicas copy a snapshot` : '');
     using _slot = await copies?.take(this.#schedule.signal);
-    this.#enter('copying', '');
+    this.#setState('copying', '');
     this.#seeding = new Seeding({
       inbox,
       database: upstream.database,
@@ -282,7 +292,7 @@ export class Replicator implements AsyncDisposable {
       sink,
       lag: this.#lag,
       discardsLog: this.#discardsLog,
-      onInstalling: () => this.#enter('installing', ''),
+      onInstalling: () => this.#setState('installing', ''),
       refresh: refresh?.transfer,
     });
     try {
@@ -293,19 +303,19 @@ export class Replicator implements AsyncDisposable {
   }
 
   /** Runs one session until it ends. */
-  async #follow(): Promise<QuorateError> {
+  async #runSession(): Promise<QuorateError> {
     const { feeds, tokens, onUpstreamPath, snapshots, refresh } = this.#options;
-    let reached = false;
+    let hasUpstreamAnswered = false;
     const ended = Promise.withResolvers<QuorateError | undefined>();
-    this.#enter('connecting', '');
+    this.#setState('connecting', '');
     this.#openedAtMs = this.#options.runtime.clock.nowMs();
-    this.#reported = this.#options.indirectReplicas?.() ?? [];
+    this.#reportedIndirectReplicas = this.#options.indirectReplicas?.() ?? [];
     this.#reconnect = new AbortController();
-    using heartbeats = this.#subscribe();
+    using heartbeats = this.#subscribeToHeartbeats();
     const options = {
       ...this.#options,
       coalesced: heartbeats?.stream,
-      indirectReplicas: this.#reported,
+      indirectReplicas: this.#reportedIndirectReplicas,
       lag: this.#lag,
       acceptsSnapshot: snapshots !== undefined,
       wantsSnapshot: this.#wantsSnapshot,
@@ -317,7 +327,7 @@ export class Replicator implements AsyncDisposable {
     };
     const listener: SessionListener = {
       onUpstreamPath: (path, versions) => {
-        reached = true;
+        hasUpstreamAnswered = true;
         onUpstreamPath?.(path, versions);
       },
       onStreaming: () => this.#onStreaming(),
@@ -328,7 +338,7 @@ export class Replicator implements AsyncDisposable {
         feeds === undefined || tokens === undefined
           ? localSession(options, listener)
           : feedSession({ ...options, feeds, tokens }, listener);
-      this.#enter('negotiating', '');
+      this.#setState('negotiating', '');
       const error = await ended.promise;
       return error ?? new QuorateError('UNAVAILABLE', 'the upstream closed the stream');
     } catch (error) {
@@ -336,14 +346,14 @@ export class Replicator implements AsyncDisposable {
     } finally {
       this.#releaseReconnectSlot();
       // The path of an upstream stays valid after a lost connection, but not if the upstream never answered.
-      if (!reached) {
+      if (!hasUpstreamAnswered) {
         onUpstreamPath?.([]);
       }
     }
   }
 
   /** Subscribes to the coalesced heartbeats of the next session; undefined if the session gets heartbeats on its own stream. */
-  #subscribe(): (Disposable & { readonly stream: CoalescedStream }) | undefined {
+  #subscribeToHeartbeats(): (Disposable & { readonly stream: CoalescedStream }) | undefined {
     if (this.#sharing === undefined) {
       return undefined;
     }
@@ -361,24 +371,24 @@ export class Replicator implements AsyncDisposable {
   #onStreaming(): void {
     this.#releaseReconnectSlot();
     this.#options.sharing?.reportStreaming();
-    this.#settled.resolve();
+    this.#firstAttemptSettled.resolve();
     this.#backoff.reset();
     this.#snapshotBackoff.reset();
-    this.#discardSnapshot().catch((error: unknown) => {
+    this.#discardPartialSnapshot().catch((error: unknown) => {
       this.#options.runtime.logger.warn({ error: String(error) }, 'cannot delete a partly received snapshot');
     });
-    this.#enter('streaming', '');
+    this.#setState('streaming', '');
     const { commitTxId, unsentBytes } = this.#lag.upstream;
     this.#options.refresh?.transfer.logStarted(unsentBytes);
     this.#options.refresh?.onStreaming(this.#openedAtMs, commitTxId);
   }
 
   /** Removes partly received snapshots, which are no longer needed. */
-  async #discardSnapshot(): Promise<void> {
+  async #discardPartialSnapshot(): Promise<void> {
     await this.#options.snapshots?.inbox.discard();
   }
 
-  async #explained(error: QuorateError): Promise<QuorateError> {
+  async #explainIfDiverged(error: QuorateError): Promise<QuorateError> {
     const { explainDivergence } = this.#options;
     const isOtherHistory = errorCodes[error.code].replica === 'diverged' || error.code === 'STALE_TERM';
     if (!isOtherHistory || explainDivergence === undefined) {
@@ -398,24 +408,24 @@ export class Replicator implements AsyncDisposable {
   /** Stores why a session ended and waits for the next attempt; false if there is none. */
   async #backOff(error: QuorateError): Promise<boolean> {
     const { runtime } = this.#options;
-    this.#settled.resolve();
+    this.#firstAttemptSettled.resolve();
     const { code, message, hint } = error;
     this.#lastError = { code, message, hint: hint ?? '', atMs: runtime.clock.nowMs() };
     this.#options.refresh?.onFailure(error);
     const state = errorCodes[code].replica ?? 'backing-off';
-    this.#enter(state, message);
+    this.#setState(state, message);
     if (state === 'diverged') {
       return false;
     }
-    const continues = await this.#schedule.pause(this.#delayMs(code));
-    if (continues && this.#sharing !== undefined) {
+    const isStillRunning = await this.#schedule.pause(this.#retryDelayMs(code));
+    if (isStillRunning && this.#sharing !== undefined) {
       this.#releaseReconnectSlot = await this.#sharing.awaitTurn(this.#schedule.signal);
     }
     return !this.#schedule.hasEnded;
   }
 
   /** A snapshot that was outdated when it arrived is replaced by a newer one, so it needs only a short delay. */
-  #delayMs(code: ErrorCode): number {
+  #retryDelayMs(code: ErrorCode): number {
     const { limits, snapshots } = this.#options;
     if (code === 'SNAPSHOT_REQUIRED' && snapshots !== undefined) {
       return this.#snapshotBackoff.nextDelayMs();
@@ -424,7 +434,7 @@ export class Replicator implements AsyncDisposable {
     return errorCodes[code].replica === undefined ? this.#backoff.nextDelayMs() : limits.refusedRetryMs;
   }
 
-  #enter(state: ReplicatorState, reason: string): void {
+  #setState(state: ReplicatorState, reason: string): void {
     if (state === this.#state && reason === this.#reason) {
       return;
     }

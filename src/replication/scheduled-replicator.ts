@@ -1,3 +1,7 @@
+/**
+ * Replication for a replica with a refresh schedule: instead of streaming, it connects at intervals, fetches what is new, and shows it to
+ * readers in one step. This file also parses the schedules.
+ */
 import { Cron } from 'croner';
 import * as v from 'valibot';
 import { parseDurationMs } from '../config/interface.ts';
@@ -13,7 +17,7 @@ const workingStates: ReadonlySet<ReplicatorState> = new Set(['connecting', 'nego
 
 interface ScheduledReplicatorOptions extends Omit<RefreshRunOptions, 'onFailure'> {
   readonly schedule: RefreshSchedule;
-  /** File with the time of the last refresh. */
+  /** Path of the file that stores the time and position of the last refresh. */
   readonly recordPath: string;
 }
 
@@ -23,14 +27,14 @@ interface ScheduledReplicatorOptions extends Omit<RefreshRunOptions, 'onFailure'
  */
 export class ScheduledReplicator implements AsyncDisposable {
   readonly #options: ScheduledReplicatorOptions;
-  readonly #schedule: Schedule;
-  /** Stores the record of the last refresh. */
-  readonly #recordFile: ReturnType<typeof refreshRecordIn>;
-  #record: RefreshRecord | undefined;
+  readonly #timers: Schedule;
+  /** Keeps the last refresh across restarts. */
+  readonly #lastRefreshFile: ReturnType<typeof lastRefreshFileAt>;
+  #lastRefresh: CompletedRefresh | undefined;
   /** Resolves when the running refresh has ended. */
-  #running: Promise<void> | undefined;
+  #runningRefresh: Promise<void> | undefined;
   /** Settled when the next attempt has ended. */
-  #attempt = newAttempt();
+  #attemptOutcome = newAttempt();
   /** The replicator of the current or the last run. */
   #replicator: Replicator;
   #lastError: ReplicatorStatus['lastError'];
@@ -39,11 +43,11 @@ export class ScheduledReplicator implements AsyncDisposable {
   constructor(options: ScheduledReplicatorOptions) {
     const { replicator, recordPath } = options;
     this.#options = options;
-    this.#schedule = new Schedule(replicator.runtime.timers);
-    this.#recordFile = refreshRecordIn(replicator.runtime, recordPath);
-    const record = this.#recordFile.read();
+    this.#timers = new Schedule(replicator.runtime.timers);
+    this.#lastRefreshFile = lastRefreshFileAt(replicator.runtime, recordPath);
+    const completed = this.#lastRefreshFile.read();
     // The replica may have changed since then, for example because it was a primary or was set up again.
-    this.#record = record?.txId === replicator.sink.positions().applied ? record : undefined;
+    this.#lastRefresh = completed?.txId === replicator.sink.positions().applied ? completed : undefined;
     this.#replicator = new Replicator(replicator);
   }
 
@@ -54,21 +58,21 @@ export class ScheduledReplicator implements AsyncDisposable {
   start(): void {
     const { schedule, replicator } = this.#options;
     const nowMs = this.#nowMs;
-    if (this.#record === undefined || replicator.snapshots?.inbox.isRequired) {
+    if (this.#lastRefresh === undefined || replicator.snapshots?.inbox.isRequired) {
       // The first refresh starts without a timer, so that the status never shows such a replica as refreshed.
-      this.#running = this.#run();
+      this.#runningRefresh = this.#run();
       return;
     }
     // If the clock was wrong, the last refresh may seem to be in the future.
-    const dueMs = this.#startAfter(Math.min(this.#record.asOfMs, nowMs));
-    this.#waitUntil(dueMs < nowMs ? schedule.makeUp(nowMs, replicator.runtime.random) : dueMs);
+    const dueMs = this.#nextStartAfter(Math.min(this.#lastRefresh.asOfMs, nowMs));
+    this.#scheduleRunAt(dueMs < nowMs ? schedule.makeUp(nowMs, replicator.runtime.random) : dueMs);
   }
 
   status(): ReplicatorStatus {
-    const { asOfMs = 0, transfer } = this.#record ?? {};
+    const { asOfMs = 0, transfer } = this.#lastRefresh ?? {};
     const status = this.#replicator.status();
     const ageMs = Math.max(0, this.#nowMs - asOfMs);
-    const isRunning = this.#running !== undefined;
+    const isRunning = this.#runningRefresh !== undefined;
     return {
       ...status,
       ...(asOfMs > 0 && { lagMs: ageMs, staleMs: ageMs }),
@@ -86,7 +90,7 @@ export class ScheduledReplicator implements AsyncDisposable {
   }
 
   #runningState(state: ReplicatorState): ReplicatorState {
-    const isWorking = this.#record !== undefined && workingStates.has(state);
+    const isWorking = this.#lastRefresh !== undefined && workingStates.has(state);
     return isWorking || state === 'streaming' || state === 'stopped' ? 'refreshing' : state;
   }
 
@@ -100,85 +104,85 @@ export class ScheduledReplicator implements AsyncDisposable {
    * @throws QuorateError why an attempt has failed
    */
   async refresh(): Promise<void> {
-    const askedAtMs = this.#nowMs;
-    await this.#nextAttempt();
+    const requestedAtMs = this.#nowMs;
+    await this.#awaitNextAttempt();
     // A run that was already receiving may lack the newest transactions.
-    if ((this.#record?.asOfMs ?? 0) < Math.floor(askedAtMs)) {
-      await this.#nextAttempt();
+    if ((this.#lastRefresh?.asOfMs ?? 0) < Math.floor(requestedAtMs)) {
+      await this.#awaitNextAttempt();
     }
   }
 
-  async #nextAttempt(): Promise<void> {
-    if (this.#schedule.hasEnded) {
+  async #awaitNextAttempt(): Promise<void> {
+    if (this.#timers.hasEnded) {
       throw new QuorateError('CANCELLED', 'the refresh was cancelled');
     }
-    const { promise } = this.#attempt;
-    this.#running ??= this.#run();
+    const { promise } = this.#attemptOutcome;
+    this.#runningRefresh ??= this.#run();
     await promise;
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    this.#schedule[Symbol.dispose]();
+    this.#timers[Symbol.dispose]();
     await this.#replicator[Symbol.asyncDispose]();
-    await this.#running;
+    await this.#runningRefresh;
   }
 
-  #startAfter(timeMs: number): number {
+  #nextStartAfter(timeMs: number): number {
     const { schedule, replicator } = this.#options;
     return schedule.next(timeMs, replicator.runtime.random);
   }
 
-  #waitUntil(atMs: number): void {
+  #scheduleRunAt(atMs: number): void {
     this.#nextAtMs = atMs;
-    this.#schedule.at(this.#options.replicator.runtime.clock, atMs, () => {
-      this.#running ??= this.#run();
+    this.#timers.at(this.#options.replicator.runtime.clock, atMs, () => {
+      this.#runningRefresh ??= this.#run();
     });
   }
 
   /** Runs one refresh, and waits for the next one. */
   async #run(): Promise<void> {
-    this.#schedule.cancel();
-    const run = new RefreshRun({ ...this.#options, onFailure: (error) => this.#failed(error) });
+    this.#timers.cancel();
+    const run = new RefreshRun({ ...this.#options, onFailure: (error) => this.#recordFailure(error) });
     this.#replicator = run.replicator;
     try {
-      this.#succeeded(await run.finish());
+      this.#recordSuccess(await run.finish());
     } catch (error) {
-      this.#ended(this.#retryAtMs(asQuorateError(error)));
-      this.#failed(asQuorateError(error));
+      this.#endRunAndScheduleNext(this.#retryAtMs(asQuorateError(error)));
+      this.#recordFailure(asQuorateError(error));
     }
   }
 
-  #succeeded(record: RefreshRecord): void {
+  #recordSuccess(completed: CompletedRefresh): void {
     const { runtime, identity } = this.#options.replicator;
-    this.#record = record;
+    this.#lastRefresh = completed;
     this.#lastError = undefined;
-    this.#recordFile.write(record);
-    runtime.logger.info({ replica: identity.replicaName, ...record }, 'refreshed the replica');
-    this.#ended(this.#startAfter(record.asOfMs));
+    this.#lastRefreshFile.write(completed);
+    runtime.logger.info({ replica: identity.replicaName, ...completed }, 'refreshed the replica');
+    this.#endRunAndScheduleNext(this.#nextStartAfter(completed.asOfMs));
     this.#detachWaiters().resolve();
   }
 
-  #ended(nextAtMs: number): void {
-    this.#running = undefined;
-    this.#waitUntil(nextAtMs);
+  #endRunAndScheduleNext(nextAtMs: number): void {
+    this.#runningRefresh = undefined;
+    this.#scheduleRunAt(nextAtMs);
   }
 
   /** When to start again after a run has ended with an error. The delay is long, because the replicator itself retries transient errors. */
   #retryAtMs({ code }: QuorateError): number {
     const nowMs = this.#nowMs;
     const needsAdministrator = errorCodes[code].replica === 'diverged';
-    return needsAdministrator ? this.#startAfter(nowMs) : nowMs + this.#options.replicator.limits.refusedRetryMs;
+    return needsAdministrator ? this.#nextStartAfter(nowMs) : nowMs + this.#options.replicator.limits.refusedRetryMs;
   }
 
-  #failed(error: QuorateError): void {
+  #recordFailure(error: QuorateError): void {
     this.#lastError = failureOf(error, this.#nowMs);
     this.#detachWaiters().reject(error);
   }
 
   /** Returns the promise of the callers that have waited until now, and replaces it, so that later callers wait for another attempt. */
   #detachWaiters(): PromiseWithResolvers<void> {
-    const waiters = this.#attempt;
-    this.#attempt = newAttempt();
+    const waiters = this.#attemptOutcome;
+    this.#attemptOutcome = newAttempt();
     return waiters;
   }
 }
@@ -205,7 +209,7 @@ class RefreshRun {
   readonly #options: RefreshRunOptions;
   readonly replicator: Replicator;
   readonly #transfer: RefreshTransfer;
-  readonly #received = Promise.withResolvers<void>();
+  readonly #allReceived = Promise.withResolvers<void>();
   #failure: QuorateError | undefined;
   #asOfMs = 0;
   /** Last transaction that must be received; unknown until the upstream has reported it. */
@@ -222,7 +226,7 @@ class RefreshRun {
         onStreaming: (sinceMs, commitTxId) => {
           this.#asOfMs = sinceMs;
           this.#throughTxId = commitTxId;
-          this.#check();
+          this.#resolveIfComplete();
         },
         onFailure: (error) => {
           this.#failure = error;
@@ -236,9 +240,9 @@ class RefreshRun {
     return this.#options.replicator.sink.positions().commit >= this.#throughTxId;
   }
 
-  #check(): void {
+  #resolveIfComplete(): void {
     if (this.#isComplete) {
-      this.#received.resolve();
+      this.#allReceived.resolve();
     }
   }
 
@@ -246,11 +250,11 @@ class RefreshRun {
    * Resolves when readers see the new state.
    * @throws QuorateError DIVERGED, SCHEMA_MISMATCH, DISK_FULL …; the last error when the replicator was stopped
    */
-  async finish(): Promise<RefreshRecord> {
+  async finish(): Promise<CompletedRefresh> {
     const { sink } = this.#options.replicator;
-    const unsubscribe = sink.subscribe(() => this.#check());
+    const unsubscribe = sink.subscribe(() => this.#resolveIfComplete());
     this.replicator.start();
-    await Promise.race([this.#received.promise, this.replicator.ended]);
+    await Promise.race([this.#allReceived.promise, this.replicator.ended]);
     unsubscribe();
     await this.replicator[Symbol.asyncDispose]();
     if (!this.#isComplete) {
@@ -262,7 +266,7 @@ class RefreshRun {
 }
 
 /** What a replica with a schedule remembers of its last refresh. */
-interface RefreshRecord {
+interface CompletedRefresh {
   /** Readers see everything that the upstream had committed then, in milliseconds since 1970. */
   readonly asOfMs: number;
   /** Last transaction that they see. */
@@ -270,7 +274,7 @@ interface RefreshRecord {
   readonly transfer: TransferReport;
 }
 
-const recordSchema = v.object({
+const completedRefreshSchema = v.object({
   asOfMs: v.number(),
   txId: v.number(),
   transfer: v.object({
@@ -282,8 +286,8 @@ const recordSchema = v.object({
 });
 
 /** What a replica remembers in this file. If it is lost, the replica is refreshed again after a restart. */
-function refreshRecordIn(runtime: Runtime, path: string): OptionalFile<RefreshRecord> {
-  const parse = (value: unknown) => v.parse(recordSchema, value);
+function lastRefreshFileAt(runtime: Runtime, path: string): OptionalFile<CompletedRefresh> {
+  const parse = (value: unknown) => v.parse(completedRefreshSchema, value);
   return new OptionalFile({ runtime, path, parse, subject: 'when this replica was refreshed' });
 }
 
@@ -294,7 +298,7 @@ const minIntervalMs = 1000;
  * Replicas that are due at the same moment start within this share of the interval, and within this time in milliseconds, so that
  * they do not all start at once.
  */
-const jitterShare = 0.1;
+const jitterFraction = 0.1;
 const maxJitterMs = 5 * 60 * 1000;
 
 /** When a replica is refreshed. Times are in milliseconds since 1970. */
@@ -315,7 +319,7 @@ export function parseSchedule(text: string): RefreshSchedule {
   const interval = /^every\s+(.+)$/i.exec(text.trim())?.[1];
   const next = interval === undefined ? cronTimes(text) : everyInterval(text, interval);
   const jitterMs = (atMs: number, random: Random) =>
-    random.next() * Math.min((next(atMs) - atMs) * jitterShare, maxJitterMs);
+    random.next() * Math.min((next(atMs) - atMs) * jitterFraction, maxJitterMs);
   return {
     text,
     next: (afterMs, random) => {

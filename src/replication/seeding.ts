@@ -24,12 +24,13 @@ import type { SnapshotProgress } from './types.ts';
 const logIntervalMs = 10_000;
 
 /** How much of the replica's own file is copied at once, in bytes. */
-const reuseBytes = 1024 * 1024;
+const localCopyChunkBytes = 1024 * 1024;
 
 /** Largest part of a file that an upstream can send compressed in one message, in bytes. */
 const maxChunkBytes = 4 * 1024 * 1024;
 
 export interface SeedingOptions {
+  /** Stores the received bytes on disk, and installs the complete snapshot. */
   readonly inbox: SnapshotInbox;
   /** Name of the database on the upstream. */
   readonly database: string;
@@ -39,7 +40,7 @@ export interface SeedingOptions {
   readonly sink: Pick<ReplicationSink, 'databaseId' | 'promisedTerm' | 'positions'>;
   readonly runtime: Runtime;
   readonly lag: LagMeter;
-  /** See ReplicaSessionOptions. */
+  /** Whether the upstream may have a lower term than the log of this replica, which the snapshot will replace. */
   readonly discardsLog?: boolean | undefined;
   /** Called when everything was received and installation starts. */
   readonly onInstalling: () => void;
@@ -49,13 +50,16 @@ export interface SeedingOptions {
   readonly signal?: AbortSignal | undefined;
 }
 
-/** Copies one snapshot from an upstream, continues an interrupted copy, and installs the snapshot. */
+/**
+ * Fills a replica from a snapshot of its upstream when the log is not enough: copies the snapshot, or continues an interrupted copy, and
+ * installs it. For the scheduled refresh of a replica, the parts that have not changed are taken from the replica's own file.
+ */
 export class Seeding {
   readonly #options: SeedingOptions;
   #meter: ProgressMeter | undefined;
-  #txId = 0;
-  #nextLogMs = 0;
-  /** The promised term that was sent to the upstream. */
+  #snapshotTxId = 0;
+  #nextProgressLogAtMs = 0;
+  /** The highest term that this replica had voted for or seen, as it was sent to the upstream. */
   #promisedTerm = 0;
 
   constructor(options: SeedingOptions) {
@@ -70,7 +74,7 @@ export class Seeding {
   async run(): Promise<void> {
     const { inbox, open, refresh } = this.#options;
     try {
-      for await (const { message } of open(await this.#request())) {
+      for await (const { message } of open(await this.#buildRequest())) {
         if (message?.$case === 'header') {
           refresh?.offered(message.value.sizeBytes, message.value.offset);
         } else if (message?.$case === 'difference') {
@@ -93,17 +97,17 @@ export class Seeding {
   async #handleMessage(message: ExportSnapshotResponse['message']): Promise<void> {
     switch (message?.$case) {
       case 'header':
-        return await this.#begin(message.value);
+        return await this.#beginCopy(message.value);
       case 'chunk':
         return await this.#receive(message.value);
       case 'compressedChunk':
         return await this.#write(message.value.offset, decompress(message.value.content, maxChunkBytes));
       case 'reuse':
-        return await this.#reuse(message.value);
+        return await this.#copyFromLocalFile(message.value);
     }
   }
 
-  async #request(): Promise<ExportSnapshotRequest> {
+  async #buildRequest(): Promise<ExportSnapshotRequest> {
     const { inbox, database, identity, sink, discardsLog, refresh, signal } = this.#options;
     const { snapshotId, bytes } = inbox.received();
     this.#promisedTerm = latestTermOf(sink, { discardsLog });
@@ -120,7 +124,7 @@ export class Seeding {
     };
   }
 
-  async #begin(message: HeaderMessage): Promise<void> {
+  async #beginCopy(message: HeaderMessage): Promise<void> {
     const { inbox, runtime, identity, refresh } = this.#options;
     if (message.format !== snapshotFormat) {
       throw new QuorateError(
@@ -135,9 +139,9 @@ export class Seeding {
     const containsLog = refresh?.containsLog(header.position.term);
     await inbox.begin({ ...header, containsLog }, message.offset, this.#promisedTerm);
     this.#meter = new ProgressMeter(runtime.clock, message.sizeBytes, message.offset);
-    this.#txId = message.position?.txId ?? 0;
-    this.#measure(message.sizeBytes - message.offset);
-    this.#nextLogMs = runtime.clock.monotonicMs() + logIntervalMs;
+    this.#snapshotTxId = message.position?.txId ?? 0;
+    this.#updateLag(message.sizeBytes - message.offset);
+    this.#nextProgressLogAtMs = runtime.clock.monotonicMs() + logIntervalMs;
     const { snapshotId, sizeBytes, offset } = message;
     runtime.logger.info({ replica: identity.replicaName, snapshotId, sizeBytes, offset }, 'copying a snapshot');
   }
@@ -149,11 +153,11 @@ export class Seeding {
 
   async #write(offset: number, content: Uint8Array): Promise<void> {
     await this.#options.inbox.write(offset, content);
-    this.#progressed(offset + content.length);
+    this.#recordProgress(offset + content.length);
   }
 
   /** Copies a part that has not changed from the replica's own file. */
-  async #reuse({ offset, sizeBytes }: SnapshotReuse): Promise<void> {
+  async #copyFromLocalFile({ offset, sizeBytes }: SnapshotReuse): Promise<void> {
     const { file } = this.#options.refresh ?? {};
     const endByte = offset + sizeBytes;
     if (file === undefined || endByte > file.sizeBytes) {
@@ -162,27 +166,32 @@ export class Seeding {
         'the upstream refers to a part of a file that this replica does not have',
       );
     }
-    const memory = Buffer.allocUnsafeSlow(Math.min(reuseBytes, sizeBytes));
-    for (let at = offset; at < endByte; at += memory.length) {
-      const part = memory.subarray(0, Math.min(memory.length, endByte - at));
+    const copyBuffer = Buffer.allocUnsafeSlow(Math.min(localCopyChunkBytes, sizeBytes));
+    for (let at = offset; at < endByte; at += copyBuffer.length) {
+      const part = copyBuffer.subarray(0, Math.min(copyBuffer.length, endByte - at));
       await readWhole(file, part, at);
       await this.#write(at, part);
     }
   }
 
-  #progressed(receivedBytes: number): void {
+  #recordProgress(receivedBytes: number): void {
     const { runtime, identity } = this.#options;
     this.#meter?.received(receivedBytes);
-    this.#measure((this.progress?.sizeBytes ?? receivedBytes) - receivedBytes);
-    if (runtime.clock.monotonicMs() >= this.#nextLogMs) {
-      this.#nextLogMs += logIntervalMs;
+    this.#updateLag((this.progress?.sizeBytes ?? receivedBytes) - receivedBytes);
+    if (runtime.clock.monotonicMs() >= this.#nextProgressLogAtMs) {
+      this.#nextProgressLogAtMs += logIntervalMs;
       runtime.logger.info({ replica: identity.replicaName, ...this.progress }, 'copying a snapshot');
     }
   }
 
   /** Until streaming resumes, the position of the snapshot is all that is known of the upstream. */
-  #measure(unsentBytes: number): void {
-    this.#options.lag.heard({ tipTxId: this.#txId, commitTxId: this.#txId, unsentBytes, counts: false });
+  #updateLag(unsentBytes: number): void {
+    this.#options.lag.heard({
+      tipTxId: this.#snapshotTxId,
+      commitTxId: this.#snapshotTxId,
+      unsentBytes,
+      counts: false,
+    });
   }
 
   async #install({ sha256 }: SnapshotEnd): Promise<void> {
@@ -193,8 +202,8 @@ export class Seeding {
 }
 
 function headerOf({ snapshotId, sizeBytes, databaseId, position }: HeaderMessage): SnapshotHeader {
-  const isIdentified = /^[0-9a-f]{16}$/.test(snapshotId) && databaseId.length === databaseIdBytes;
-  if (position === undefined || !isIdentified) {
+  const hasValidIds = /^[0-9a-f]{16}$/.test(snapshotId) && databaseId.length === databaseIdBytes;
+  if (position === undefined || !hasValidIds) {
     throw new QuorateError('PROTOCOL_ERROR', 'the snapshot header lacks a valid id, database id or position');
   }
   return { snapshotId, sizeBytes, databaseId, position };
@@ -205,7 +214,7 @@ export class ProgressMeter {
   readonly #clock: Clock;
   readonly #sizeBytes: number;
   readonly #fromBytes: number;
-  readonly #beganMs: number;
+  readonly #startedAtMs: number;
   #receivedBytes: number;
 
   constructor(clock: Clock, sizeBytes: number, fromBytes: number) {
@@ -213,7 +222,7 @@ export class ProgressMeter {
     this.#sizeBytes = sizeBytes;
     this.#fromBytes = fromBytes;
     this.#receivedBytes = fromBytes;
-    this.#beganMs = clock.monotonicMs();
+    this.#startedAtMs = clock.monotonicMs();
   }
 
   received(totalBytes: number): void {
@@ -221,7 +230,7 @@ export class ProgressMeter {
   }
 
   get progress(): SnapshotProgress {
-    const seconds = (this.#clock.monotonicMs() - this.#beganMs) / 1000;
+    const seconds = (this.#clock.monotonicMs() - this.#startedAtMs) / 1000;
     const bytesPerSecond = seconds > 0 ? (this.#receivedBytes - this.#fromBytes) / seconds : 0;
     const missingBytes = this.#sizeBytes - this.#receivedBytes;
     return {

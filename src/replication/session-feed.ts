@@ -1,6 +1,7 @@
 /**
- * Runs a replica session either on the current thread (`localSession`) or on the thread of the database's writer (`feedSession`), where
- * records reach the log without passing through the node's thread. The writer's thread loads this module and calls `createFeedRunner`.
+ * Runs a replica session (one stream of log records from an upstream) either on the current thread or as a "feed": on the thread of the
+ * database's writer, where records reach the log without passing through the node's thread. The writer's thread loads this module and
+ * calls `createFeedRunner`.
  */
 
 import type { ReplicationLimits } from '../config/interface.ts';
@@ -15,7 +16,7 @@ import type { LagMeter, UpstreamPosition } from './lag-meter.ts';
 import { type ReplicaIdentity, ReplicaSession, type ReplicaSessionOptions } from './replica-session.ts';
 import type { CoalescedStream, ReplicationTransport } from './types.ts';
 
-/** Messages from a session to the node's thread. */
+/** Messages from a session to the node's thread. `heard` carries new positions of the upstream, with `began` at the start of a stream. */
 type SessionEvent =
   | { readonly kind: 'path'; readonly replicaIds: readonly string[]; readonly versions: NodeVersions | undefined }
   | { readonly kind: 'streaming' }
@@ -31,7 +32,7 @@ interface FeedStart extends SessionSettings {
 /**
  * Minimum interval for sending the upstream's positions to the node's thread, in milliseconds; they are only displayed there.
  */
-const heardIntervalMs = 100;
+const positionReportIntervalMs = 100;
 
 /** URL of this module, for the thread of the writer. */
 export const sessionFeedModule = siblingModule('session-feed', import.meta.url).href;
@@ -57,8 +58,8 @@ export function createFeedRunner(): FeedRunner {
         tokens,
         connections: settings.coalesced && connections,
       });
-      let heardMs = -Infinity;
-      let counts = false;
+      let lastReportAtMs = -Infinity;
+      let reportedCounts = false;
       const session = localSession(
         { ...settings, sink, transport, runtime },
         {
@@ -66,10 +67,11 @@ export function createFeedRunner(): FeedRunner {
           onStreaming: () => report({ kind: 'streaming' }),
           onHeard: (lag, { began }) => {
             const nowMs = runtime.clock.monotonicMs();
-            // A change of `counts` is never throttled, because coalesced heartbeats do not repeat it.
-            if (began || nowMs - heardMs >= heardIntervalMs || lag.upstream.counts !== counts) {
-              heardMs = nowMs;
-              counts = lag.upstream.counts;
+            // `counts` says whether this replica's acknowledgements count. Its change is never throttled: coalesced heartbeats do not
+            // repeat it.
+            if (began || nowMs - lastReportAtMs >= positionReportIntervalMs || lag.upstream.counts !== reportedCounts) {
+              lastReportAtMs = nowMs;
+              reportedCounts = lag.upstream.counts;
               report({ kind: 'heard', upstream: lag.upstream, began });
             }
           },
@@ -153,7 +155,7 @@ function openFeed({ feeds, ...options }: FeedSessionOptions, token: string, owne
 
 /** Events of a session for its replicator. */
 export interface SessionListener {
-  /** See ReplicaSessionOptions. */
+  /** Called with the replica ids of the upstream and of its upstreams, and with its versions. */
   readonly onUpstreamPath: (path: readonly string[], versions?: NodeVersions) => void;
   readonly onStreaming: () => void;
   /** Called once, with the error if there was one. */
@@ -173,21 +175,21 @@ interface SessionSettings {
   readonly limits: ReplicationLimits;
   /** Whether this replica can copy a snapshot when the upstream requires it. */
   readonly acceptsSnapshot: boolean;
-  /** See ReplicaSessionOptions. */
+  /** Whether the session ends with SNAPSHOT_REQUIRED after the handshake, because the content must be replaced. */
   readonly wantsSnapshot: boolean;
-  /** See ReplicaSessionOptions. */
+  /** Whether a snapshot will replace the log, so that the upstream may have a lower term. */
   readonly discardsLog: boolean;
-  /** See ReplicaSessionOptions. */
+  /** Only for a scheduled refresh: the largest log that is received without considering a snapshot. */
   readonly maxLogBytes: number | undefined;
-  /** See ReplicaSessionOptions. */
+  /** Whether this replica can wait without a stream while the upstream is idle. */
   readonly awaitsChanges: boolean;
-  /** See ReplicaSessionOptions. */
+  /** Highest kind of log operation that this replica and its own replicas can apply. */
   readonly latestOperation: number | undefined;
-  /** See ReplicaSessionOptions. */
+  /** The replicas of this replica that have another or an unknown version of SQLite. */
   readonly indirectReplicas: readonly IndirectReplica[];
-  /** See ReplicaSessionOptions. */
+  /** Number of the last repair of the content that this replica has or waits for. */
   readonly repairGeneration?: number | undefined;
-  /** See ReplicaSessionOptions. On the writer's thread, such a session also shares its connection. */
+  /** Set if heartbeats arrive in one message for many databases. On the writer's thread, such a session also shares its connection. */
   readonly coalesced?: CoalescedStream | undefined;
   /** TLS settings for a session on another thread; a local one uses its transport. */
   readonly security?: ConnectionSecurity | undefined;
@@ -197,7 +199,7 @@ interface LocalSessionOptions extends SessionSettings {
   readonly sink: ReplicationSink;
   readonly transport: ReplicationTransport;
   readonly runtime: Runtime;
-  /** See ReplicaSessionOptions. */
+  /** A meter that outlives the session. Default: one for this session. */
   readonly lag?: LagMeter | undefined;
 }
 

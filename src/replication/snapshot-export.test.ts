@@ -23,8 +23,8 @@ async function sendFor(tolerated: number, { whileSent, whileResting }: Writers) 
         },
       },
     },
-    committed: () => state.committed,
-    tolerated,
+    committedCount: () => state.committed,
+    toleratedWriteLoss: tolerated,
     signal: new AbortController().signal,
   });
   while (state.nowMs < 60_000) {

@@ -1,4 +1,8 @@
-/** The upstream's side of a snapshot transfer: chooses what to send, and throttles the transfer so that it does not slow down writes. */
+/**
+ * The upstream's side of a snapshot transfer: chooses what to send, and throttles the transfer so that it does not slow down writes. A
+ * new replica may be referred to a snapshot in a backup instead, and one that is refreshed on a schedule gets only the parts of the file
+ * that differ.
+ */
 import type { ReplicationLimits } from '../config/interface.ts';
 import type {
   ReplicationSource,
@@ -35,7 +39,7 @@ export interface SnapshotExportOptions {
   readonly snapshots: SnapshotSource;
   readonly limits: ReplicationLimits;
   readonly runtime: Runtime;
-  /** See ExporterOptions. */
+  /** Called when the replica has promised (durably voted for) a higher term than this database's. */
   readonly onHigherTerm?: ((term: number) => void) | undefined;
   /** Whether the replica may discard transactions that it has acknowledged, so that an earlier snapshot must not be shared with it. */
   readonly needsNewest?: boolean | undefined;
@@ -47,7 +51,7 @@ export interface SnapshotExportOptions {
 
 /** Limits the speed of one transfer. */
 interface Pacing {
-  readonly pace: SnapshotPace;
+  readonly pacer: SnapshotPace;
   readonly beganMs: number;
   sentBytes: number;
 }
@@ -62,7 +66,7 @@ export async function exportSnapshot(request: ExportSnapshotRequest, options: Sn
   checkRequest(request, source);
   checkPromised(request, options);
   const { replicaId, replicaName, refresh } = request;
-  const backup = await usableBackup(request, options);
+  const backup = await findUsableBackupSnapshot(request, options);
   if (backup !== undefined) {
     source.hold({ replicaId, replicaName, durableTxId: backup.txId }, user);
     await send({ $case: 'backup', value: backup });
@@ -73,15 +77,15 @@ export async function exportSnapshot(request: ExportSnapshotRequest, options: Sn
   const { header } = lease;
   const durableTxId = header.position.txId;
   source.hold({ replicaId, replicaName, durableTxId, refreshes: refresh !== undefined }, user);
-  const continues = header.snapshotId === request.snapshotId && request.offset <= header.sizeBytes;
-  const offset = continues ? request.offset : 0;
+  const isResumed = header.snapshotId === request.snapshotId && request.offset <= header.sizeBytes;
+  const offset = isResumed ? request.offset : 0;
   const pacing = newPacing(options);
   const parts = await partsToSend(lease, offset, refresh, async () => {
-    requireReceiver(options.signal);
-    await pacing.pace.step();
+    throwIfCancelled(options.signal);
+    await pacing.pacer.step();
   });
   if (refresh !== undefined) {
-    const difference = await differenceOf(lease, parts);
+    const difference = await estimateDifference(lease, parts);
     await send({ $case: 'difference', value: difference });
     if (refresh.logBytes > 0 && refresh.logBytes <= difference.changedBytes) {
       // Marks the snapshot as completely read, so that it is not kept for another attempt.
@@ -99,7 +103,7 @@ export async function exportSnapshot(request: ExportSnapshotRequest, options: Sn
 }
 
 /** The newest snapshot in a backup that this log continues, without being too long. */
-async function usableBackup(
+async function findUsableBackupSnapshot(
   { backups }: ExportSnapshotRequest,
   options: SnapshotExportOptions,
 ): Promise<Position | undefined> {
@@ -108,28 +112,31 @@ async function usableBackup(
     const isCommitted = position.txId <= source.positions().commit;
     if (isCommitted && (await hasPosition(source, position))) {
       const logBytes = source.tipBytes() - (await source.bytesAt(position.txId));
-      return isLong(logBytes, options) ? undefined : position;
+      return isSlowerThanSnapshot(logBytes, options) ? undefined : position;
     }
   }
   return undefined;
 }
 
 /** @throws QuorateError CANCELLED */
-function requireReceiver(signal: AbortSignal): void {
+function throwIfCancelled(signal: AbortSignal): void {
   if (signal.aborted) {
     throw new QuorateError('CANCELLED', 'sending the snapshot was cancelled', { cause: signal.reason });
   }
 }
 
 /** Estimates the compressed sizes of the changed parts and of the whole file. */
-async function differenceOf(lease: SnapshotLease, parts: readonly FilePart[]): Promise<SnapshotDifference> {
+async function estimateDifference(lease: SnapshotLease, parts: readonly FilePart[]): Promise<SnapshotDifference> {
   const changed = parts.filter(({ isEqual }) => !isEqual);
   const changedBytes = changed.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
-  const share = await estimateRatio(async (place) => {
+  const compressionRatio = await estimateRatio(async (place) => {
     const content = await readSample(lease, changed, Math.floor(place * changedBytes));
     return [content, await compress(content)];
   });
-  return { changedBytes: Math.ceil(changedBytes * share), fileBytes: Math.ceil(lease.header.sizeBytes * share) };
+  return {
+    changedBytes: Math.ceil(changedBytes * compressionRatio),
+    fileBytes: Math.ceil(lease.header.sizeBytes * compressionRatio),
+  };
 }
 
 /** Reads a sample that starts after `skippedBytes` of the parts. */
@@ -162,23 +169,23 @@ async function partsToSend(
 }
 
 function newPacing({ source, limits, runtime, signal }: SnapshotExportOptions): Pacing {
-  const pace = new SnapshotPace({
+  const pacer = new SnapshotPace({
     runtime,
-    committed: () => source.positions().commit,
-    tolerated: limits.snapshotWriteLossPercent / 100,
+    committedCount: () => source.positions().commit,
+    toleratedWriteLoss: limits.snapshotWriteLossPercent / 100,
     signal,
   });
-  return { pace, beganMs: runtime.clock.monotonicMs(), sentBytes: 0 };
+  return { pacer, beganMs: runtime.clock.monotonicMs(), sentBytes: 0 };
 }
 
 function checkRequest(request: ExportSnapshotRequest, source: ReplicationSource): void {
   const { databaseId } = request;
   commonVersion(request);
-  const own = source.databaseId;
-  if (own === undefined) {
+  const localId = source.databaseId;
+  if (localId === undefined) {
     throw new QuorateError('UNAVAILABLE', 'this upstream is a replica that has not yet received data itself');
   }
-  if (databaseId.length > 0 && Buffer.compare(databaseId, own) !== 0) {
+  if (databaseId.length > 0 && Buffer.compare(databaseId, localId) !== 0) {
     throw new QuorateError('WRONG_DATABASE', 'the replica was copied from another database than this one', {
       hint: 'Check the upstream of the replica. To follow this one, export the data you need, then delete the replica and create it again.',
     });
@@ -209,32 +216,32 @@ async function sendPart(
 ): Promise<void> {
   const { limits, send, signal, isCompressed } = options;
   const endByte = part.offset + part.sizeBytes;
-  let free = Buffer.allocUnsafeSlow(Math.min(limits.snapshotChunkBytes, part.sizeBytes));
-  let next = readPiece(lease, part.offset, endByte, Buffer.allocUnsafeSlow(free.length));
+  let spareBuffer = Buffer.allocUnsafeSlow(Math.min(limits.snapshotChunkBytes, part.sizeBytes));
+  let nextRead = readPiece(lease, part.offset, endByte, Buffer.allocUnsafeSlow(spareBuffer.length));
   for (let { offset } = part; offset < endByte; ) {
-    const content = await next;
-    requireReceiver(signal);
-    next = readPiece(lease, offset + content.length, endByte, free);
+    const content = await nextRead;
+    throwIfCancelled(signal);
+    nextRead = readPiece(lease, offset + content.length, endByte, spareBuffer);
     const sent = isCompressed ? await compress(content) : content;
     await send({ $case: isCompressed ? 'compressedChunk' : 'chunk', value: { offset, content: sent } });
-    free = Buffer.from(content.buffer);
+    spareBuffer = Buffer.from(content.buffer);
     offset += content.length;
     pacing.sentBytes += sent.length;
     await throttle(pacing, options);
-    await pacing.pace.step();
+    await pacing.pacer.step();
   }
 }
 
-/** Fills `memory` from `offset`; returns the bytes read, none at `endByte`. @throws QuorateError IO_ERROR */
+/** Fills `readBuffer` from `offset`; returns the bytes read, none at `endByte`. @throws QuorateError IO_ERROR */
 function readPiece(
   lease: SnapshotLease,
   offset: number,
   endByte: number,
-  memory: Buffer<ArrayBuffer>,
+  readBuffer: Buffer<ArrayBuffer>,
 ): Promise<Buffer<ArrayBuffer>> {
-  const sizeBytes = Math.min(memory.length, endByte - offset);
+  const sizeBytes = Math.min(readBuffer.length, endByte - offset);
   const read = async () => {
-    const content = memory.subarray(0, sizeBytes);
+    const content = readBuffer.subarray(0, sizeBytes);
     const count = sizeBytes === 0 ? 0 : await lease.read(content, offset);
     if (count === 0 && sizeBytes > 0) {
       throw new QuorateError('IO_ERROR', 'the snapshot file has become shorter');
@@ -259,17 +266,17 @@ async function throttle({ sentBytes, beganMs }: Pacing, options: SnapshotExportO
   }
 }
 
-type LongLogs = Pick<SnapshotExportOptions, 'source' | 'limits'>;
+type LogSizeContext = Pick<SnapshotExportOptions, 'source' | 'limits'>;
 
 /**
- * Refuses to replay the log from its start if copying the database is faster. The log of a publication has rows and columns that are no
- * longer published.
+ * Refuses to replay the log from its start if copying the database is faster, or if the database is partial (a publication: selected rows
+ * and columns of another one), whose log has data that is no longer published.
  * @throws QuorateError SNAPSHOT_REQUIRED
  */
-export function preferSnapshot(acceptsSnapshot: boolean, options: LongLogs): void {
+export function preferSnapshot(acceptsSnapshot: boolean, options: LogSizeContext): void {
   const { source } = options;
   const logBytes = source.logBytes();
-  const isLongLog = acceptsSnapshot && isLong(logBytes, options);
+  const isLongLog = acceptsSnapshot && isSlowerThanSnapshot(logBytes, options);
   if (source.positions().applied > 0 && (isLongLog || source.isPartial())) {
     const reason = isLongLog ? `is long (${logBytes} bytes)` : 'has data that is no longer published';
     throw new QuorateError('SNAPSHOT_REQUIRED', `a new replica starts with a snapshot, because the log ${reason}`, {
@@ -279,7 +286,7 @@ export function preferSnapshot(acceptsSnapshot: boolean, options: LongLogs): voi
 }
 
 /** Whether receiving this much log takes longer than copying the database. */
-function isLong(logBytes: number, { source, limits }: LongLogs): boolean {
+function isSlowerThanSnapshot(logBytes: number, { source, limits }: LogSizeContext): boolean {
   return logBytes >= limits.snapshotSeedBytes && logBytes > source.databaseBytes();
 }
 
@@ -287,7 +294,7 @@ function isLong(logBytes: number, { source, limits }: LongLogs): boolean {
 const minSendMs = 100;
 
 /** Time without commits after which there are considered to be no writers, in milliseconds. */
-const quietMs = 1000;
+const noWritersAfterMs = 1000;
 
 /** Maximum pause, in milliseconds. */
 const maxPauseMs = 2000;
@@ -302,9 +309,9 @@ const newestWeight = 0.2;
 interface SnapshotPaceOptions {
   readonly runtime: Pick<Runtime, 'clock' | 'timers'>;
   /** Returns the number of committed transactions. */
-  readonly committed: () => number;
+  readonly committedCount: () => number;
   /** Fraction by which a snapshot may slow down writes; 1 for no limit. */
-  readonly tolerated: number;
+  readonly toleratedWriteLoss: number;
   readonly signal: AbortSignal;
 }
 
@@ -318,27 +325,27 @@ interface SnapshotPaceOptions {
  */
 export class SnapshotPace {
   readonly #options: SnapshotPaceOptions;
-  #beganMs: number;
-  #commitsAtStart: number;
-  #lastCommitMs = Number.NEGATIVE_INFINITY;
+  #phaseStartedAtMs: number;
+  #commitsAtPhaseStart: number;
+  #lastCommitAtMs = Number.NEGATIVE_INFINITY;
   #rateWhileSending: number | undefined;
   #rateWhilePaused: number | undefined;
 
   constructor(options: SnapshotPaceOptions) {
     this.#options = options;
-    this.#beganMs = options.runtime.clock.monotonicMs();
-    this.#commitsAtStart = options.committed();
+    this.#phaseStartedAtMs = options.runtime.clock.monotonicMs();
+    this.#commitsAtPhaseStart = options.committedCount();
   }
 
   /** Call this after each piece; pauses if necessary. @throws QuorateError CANCELLED when the signal aborts */
   async step(): Promise<void> {
-    const { runtime, tolerated, signal } = this.#options;
-    const elapsedMs = runtime.clock.monotonicMs() - this.#beganMs;
-    if (tolerated >= 1 || elapsedMs < minSendMs) {
+    const { runtime, toleratedWriteLoss, signal } = this.#options;
+    const elapsedMs = runtime.clock.monotonicMs() - this.#phaseStartedAtMs;
+    if (toleratedWriteLoss >= 1 || elapsedMs < minSendMs) {
       return;
     }
     this.#rateWhileSending = movingAverage(this.#rateWhileSending, this.#endPhase());
-    if (runtime.clock.monotonicMs() - this.#lastCommitMs > quietMs) {
+    if (runtime.clock.monotonicMs() - this.#lastCommitAtMs > noWritersAfterMs) {
       this.#rateWhileSending = undefined;
       this.#rateWhilePaused = undefined;
       return;
@@ -350,13 +357,13 @@ export class SnapshotPace {
   /** Starts a new phase; returns the commits per millisecond of the previous one. */
   #endPhase(): number {
     const nowMs = this.#options.runtime.clock.monotonicMs();
-    const committed = this.#options.committed();
-    const rate = (committed - this.#commitsAtStart) / (nowMs - this.#beganMs);
-    if (committed !== this.#commitsAtStart) {
-      this.#lastCommitMs = nowMs;
+    const committed = this.#options.committedCount();
+    const rate = (committed - this.#commitsAtPhaseStart) / (nowMs - this.#phaseStartedAtMs);
+    if (committed !== this.#commitsAtPhaseStart) {
+      this.#lastCommitAtMs = nowMs;
     }
-    this.#beganMs = nowMs;
-    this.#commitsAtStart = committed;
+    this.#phaseStartedAtMs = nowMs;
+    this.#commitsAtPhaseStart = committed;
     return rate;
   }
 
@@ -365,7 +372,9 @@ export class SnapshotPace {
       return minDutyCycle;
     }
     const loss = 1 - this.#rateWhileSending / this.#rateWhilePaused;
-    return loss > 0 ? Math.min(Math.max(this.#options.tolerated / loss, minDutyCycle), maxDutyCycle) : maxDutyCycle;
+    return loss > 0
+      ? Math.min(Math.max(this.#options.toleratedWriteLoss / loss, minDutyCycle), maxDutyCycle)
+      : maxDutyCycle;
   }
 }
 

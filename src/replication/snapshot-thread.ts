@@ -1,4 +1,7 @@
-/** Entry point of the worker thread that downloads snapshots, one at a time; see `receiveSnapshot`. */
+/**
+ * Entry point of the worker thread that downloads snapshots over gRPC, one at a time, to keep that work off the node's network thread. It
+ * posts each message to its parent, which answers `taken` when it has processed one; this gives backpressure.
+ */
 
 import { parentPort } from 'node:worker_threads';
 import { Client, type ServiceError } from '@grpc/grpc-js';
@@ -7,21 +10,21 @@ import { bearer, errorFromUpstream, upstreamChannel } from './grpc-connection.ts
 import type { SnapshotDownload, SnapshotEvent } from './threaded-snapshot.ts';
 
 /** Maximum number of unprocessed messages; beyond it, the upstream waits. */
-const maxWaitingMessages = 8;
+const maxUnprocessedMessages = 8;
 
 /** Bytes before a message in the buffer that gRPC allocates for it. */
-const frameHeadBytes = 5;
+const grpcFrameHeaderBytes = 5;
 
 assertInvariant(parentPort !== null, 'this file runs in a worker thread');
 const port = parentPort;
-let waiting = 0;
+let unprocessedMessages = 0;
 let resume = () => {};
 port.on('message', (message: SnapshotDownload | 'taken') => {
   if (message === 'taken') {
-    waiting -= 1;
+    unprocessedMessages -= 1;
     resume();
   } else {
-    waiting = 0;
+    unprocessedMessages = 0;
     void download(message);
   }
 });
@@ -29,21 +32,21 @@ port.on('message', (message: SnapshotDownload | 'taken') => {
 /**
  * A large message has its own buffer, which is transferred to the other thread; small messages share a buffer and are copied.
  */
-function post(message: Buffer): void {
-  const isAlone = message.buffer.byteLength === message.length + frameHeadBytes;
-  const bytes = isAlone ? message : Uint8Array.from(message);
+function postToParent(message: Buffer): void {
+  const hasOwnBuffer = message.buffer.byteLength === message.length + grpcFrameHeaderBytes;
+  const bytes = hasOwnBuffer ? message : Uint8Array.from(message);
   port.postMessage({ bytes } satisfies SnapshotEvent, [bytes.buffer as ArrayBuffer]);
 }
 
 async function receive({ host, port: serverPort, security, path, request, token }: SnapshotDownload): Promise<void> {
-  const same = (bytes: Buffer) => bytes;
+  const passThrough = (bytes: Buffer) => bytes;
   const client = new Client(...upstreamChannel({ host, port: serverPort }, security));
   try {
-    const call = client.makeServerStreamRequest(path, same, same, Buffer.from(request), bearer(token));
+    const call = client.makeServerStreamRequest(path, passThrough, passThrough, Buffer.from(request), bearer(token));
     for await (const message of call as AsyncIterable<Buffer>) {
-      post(message);
-      waiting += 1;
-      if (waiting >= maxWaitingMessages) {
+      postToParent(message);
+      unprocessedMessages += 1;
+      if (unprocessedMessages >= maxUnprocessedMessages) {
         await new Promise<void>((resolve) => {
           resume = resolve;
         });

@@ -1,3 +1,6 @@
+/**
+ * Downloads a snapshot from an upstream on a worker thread, and hands its messages to the caller. Threads are reused for later downloads.
+ */
 import { on } from 'node:events';
 import { Worker } from 'node:worker_threads';
 import { QuorateError, type SerializedError } from '../errors/interface.ts';
@@ -17,26 +20,29 @@ export interface SnapshotDownload {
   readonly request: Uint8Array;
 }
 
-/** Events of the thread: a message of the stream, or its end. Each message must be confirmed after it was processed. */
+/** Events of the thread: a message of the stream, or its end. Each processed message is confirmed with `taken`. */
 export type SnapshotEvent =
   | { readonly bytes: Uint8Array }
   | { readonly end: true }
   | { readonly error: SerializedError };
 
-const entry = siblingModule('snapshot-thread', import.meta.url);
+const workerModuleUrl = siblingModule('snapshot-thread', import.meta.url);
 
 /** How long a thread waits for the next snapshot, in milliseconds: starting one takes longer than copying a small database. */
-const idleMs = 5_000;
+const spareThreadTimeoutMs = 5_000;
 
-const threads = new SpareThreads(() => new Worker(entry, { name: 'quorate snapshot' }), idleMs);
+const spareThreads = new SpareThreads(
+  () => new Worker(workerModuleUrl, { name: 'quorate snapshot' }),
+  spareThreadTimeoutMs,
+);
 
-/** Keeps a thread for the next snapshot. @param ended resolves when its stream is closed */
-async function keepThread(worker: Worker, ended: Promise<void>): Promise<void> {
+/** Keeps a thread for the next snapshot. @param streamClosed resolves when its stream is closed */
+async function keepThreadForReuse(worker: Worker, streamClosed: Promise<void>): Promise<void> {
   worker.unref();
-  const timer = createNodeRuntime().timers.after(idleMs, () => void worker.terminate());
-  await ended;
+  const timer = createNodeRuntime().timers.after(spareThreadTimeoutMs, () => void worker.terminate());
+  await streamClosed;
   timer.cancel();
-  threads.keep(worker);
+  spareThreads.keep(worker);
 }
 
 /**
@@ -49,10 +55,10 @@ export async function* receiveSnapshot(
   call: SnapshotDownload,
   signal: AbortSignal,
 ): AsyncGenerator<ExportSnapshotResponse> {
-  const worker = threads.take();
-  const ended = Promise.withResolvers<void>();
-  const listen = (event: SnapshotEvent) => ('bytes' in event ? undefined : ended.resolve());
-  worker.on('message', listen);
+  const worker = spareThreads.take();
+  const streamClosed = Promise.withResolvers<void>();
+  const watchForStreamEnd = (event: SnapshotEvent) => ('bytes' in event ? undefined : streamClosed.resolve());
+  worker.on('message', watchForStreamEnd);
   let isComplete = false;
   try {
     worker.postMessage(call);
@@ -82,9 +88,9 @@ export async function* receiveSnapshot(
     // close.
     if (isComplete) {
       worker.postMessage('taken');
-      void keepThread(
+      void keepThreadForReuse(
         worker,
-        ended.promise.then(() => void worker.off('message', listen)),
+        streamClosed.promise.then(() => void worker.off('message', watchForStreamEnd)),
       );
     } else {
       await worker.terminate();

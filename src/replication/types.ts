@@ -1,3 +1,7 @@
+/**
+ * Types of the replication layer: its streams and transports, and the status of a replica. ExportTx is the gRPC stream on which an
+ * upstream sends its log; a coalesced heartbeat is one message that stands for the heartbeats of many databases.
+ */
 import type { DatabaseFailure, FrameChannel, FrameListener, Upstream } from '../database/interface.ts';
 import type { QuorateError } from '../errors/interface.ts';
 import type {
@@ -53,7 +57,7 @@ export interface CoalescedStream extends Coalescing {
 
 /** Lets many replicas of one upstream node share connections, heartbeats and attempts to reconnect. */
 export interface StreamSharing {
-  /** Counts a replica that needs a stream, until the result is disposed of. The first few share nothing. */
+  /** Registers a replica that needs a stream, until the result is disposed of. The first few get their own connection and heartbeats. */
   join(): Disposable & { readonly isShared: boolean };
   /** @param onHeartbeat gets the last transaction of the upstream, which is committed */
   subscribe(onHeartbeat: (txId: number) => void): HeartbeatSubscription;
@@ -67,7 +71,9 @@ export interface StreamSharing {
 export interface ReplicationTransport {
   /** Opens ExportTx on the upstream, with its credentials; errors arrive through `listener.onEnd`. */
   openExport(upstream: Upstream, listener: ChannelListener<ExportTxResponse>): ExportStream;
-  /** Connects to the writer of the upstream; see `DirectConnection`. Absent if that is impossible. @throws if it is not allowed */
+  /**
+   * Opens a socket to the writer thread of the upstream, which bypasses gRPC. Absent if that is impossible. @throws if it is not allowed
+   */
   openDirect?(upstream: Upstream, offer: DirectOffer, listener: FrameListener): FrameChannel;
 }
 
@@ -97,13 +103,13 @@ export interface SnapshotProgress {
 /** Lists the databases of another node. */
 export interface UpstreamDirectory {
   /**
-   * @param known an earlier answer, which is returned again if nothing has changed
+   * @param previousAnswer an earlier answer, which is returned again if nothing has changed
    * @throws QuorateError UNAVAILABLE, UNAUTHENTICATED, PERMISSION_DENIED, NOT_IMPLEMENTED, CANCELLED
    */
   listDatabases(
     upstream: Upstream,
     signal: AbortSignal,
-    known: ListDatabasesResponse | undefined,
+    previousAnswer: ListDatabasesResponse | undefined,
   ): Promise<ListDatabasesResponse>;
 }
 
@@ -182,6 +188,7 @@ export interface ReplicatorStatus extends LagReport {
   readonly lastError?: DatabaseFailure | undefined;
 }
 
+/** A connected replica, as its upstream sees it. */
 export interface AttachedReplica {
   readonly replicaId: string;
   readonly replicaName: string;

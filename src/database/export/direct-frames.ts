@@ -1,13 +1,13 @@
+/**
+ * The wire format of a direct connection: a socket between the writer thread of a primary and a replica, which bypasses gRPC so that
+ * writes are acknowledged sooner (docs/replication-protocol.md). Each frame has its length in four bytes, then its content. All numbers
+ * are little endian.
+ */
 import type { Socket } from 'node:net';
 import { QuorateError } from '../../errors/interface.ts';
 import type { RecordTrace } from '../writer/write-trace.ts';
 
-/**
- * Frames of the direct connection between the writer of a primary and a replica (docs/replication-protocol.md). Each has its length in
- * four bytes, and its content. All numbers are little endian.
- */
-
-/** Size of each half of an offer's secret, in bytes. The first frame in each direction is one half. */
+/** Size of each half of the secret that the primary sends over gRPC, in bytes. Each side authenticates with one half in its first frame. */
 export const proofBytes = 16;
 
 /** Maximum size of the records in a frame, in bytes; larger ones are sent over gRPC. */
@@ -43,7 +43,7 @@ export class SocketFrames implements FrameChannel {
   readonly #socket: Socket;
   readonly #maxBytes: number;
   readonly #listener: FrameListener;
-  #unread: Buffer = Buffer.alloc(0);
+  #partialFrame: Buffer = Buffer.alloc(0);
 
   /** @param maxBytes maximum size of the content of a received frame */
   constructor(socket: Socket, maxBytes: number, listener: (channel: FrameChannel) => FrameListener) {
@@ -51,13 +51,13 @@ export class SocketFrames implements FrameChannel {
     this.#maxBytes = maxBytes;
     this.#listener = listener(this);
     socket.on('data', (chunk: Buffer) => this.#read(chunk));
-    // `close` follows.
+    // Errors need no handling, because the `close` event follows each.
     socket.on('error', () => {});
     socket.on('close', () => this.#listener.onEnd());
   }
 
   #read(chunk: Buffer): void {
-    let bytes = this.#unread.length === 0 ? chunk : Buffer.concat([this.#unread, chunk]);
+    let bytes = this.#partialFrame.length === 0 ? chunk : Buffer.concat([this.#partialFrame, chunk]);
     try {
       while (bytes.length >= lengthBytes && !this.#socket.destroyed) {
         const end = lengthBytes + this.#lengthOf(bytes);
@@ -67,9 +67,9 @@ export class SocketFrames implements FrameChannel {
         this.#listener.onFrame(Uint8Array.prototype.slice.call(bytes, lengthBytes, end));
         bytes = bytes.subarray(end);
       }
-      this.#unread = bytes;
+      this.#partialFrame = bytes;
     } catch {
-      // gRPC delivers what was lost.
+      // The connection is given up after any error. gRPC then resends the records that were not acknowledged.
       this.end();
     }
   }
@@ -107,29 +107,29 @@ export interface DirectRecords {
 }
 
 export function encodeDirectRecords({ commitTxId, traces, records }: DirectRecords): Uint8Array {
-  const traced = Buffer.from(traces.length === 0 ? '' : JSON.stringify(traces));
-  const start = txIdBytes + lengthBytes + traced.length;
+  const tracesJson = Buffer.from(traces.length === 0 ? '' : JSON.stringify(traces));
+  const start = txIdBytes + lengthBytes + tracesJson.length;
   const content = Buffer.allocUnsafe(start + records.length);
   content.writeUIntLE(commitTxId, 0, txIdBytes);
-  content.writeUInt32LE(traced.length, txIdBytes);
-  content.set(traced, txIdBytes + lengthBytes);
+  content.writeUInt32LE(tracesJson.length, txIdBytes);
+  content.set(tracesJson, txIdBytes + lengthBytes);
   content.set(records, start);
   return content;
 }
 
-/** `traces` is what the other side has sent. @throws RangeError, SyntaxError when the content is malformed */
+/** Decodes a frame with records, without validating `traces`. @throws RangeError, SyntaxError when the content is malformed */
 export function decodeDirectRecords(content: Uint8Array): Omit<DirectRecords, 'traces'> & { readonly traces: unknown } {
   const bytes = Buffer.from(content.buffer, content.byteOffset, content.length);
   const start = txIdBytes + lengthBytes + bytes.readUInt32LE(txIdBytes);
-  const traced = bytes.toString('utf8', txIdBytes + lengthBytes, start);
+  const tracesJson = bytes.toString('utf8', txIdBytes + lengthBytes, start);
   return {
     commitTxId: bytes.readUIntLE(0, txIdBytes),
-    traces: traced === '' ? [] : JSON.parse(traced),
+    traces: tracesJson === '' ? [] : JSON.parse(tracesJson),
     records: content.subarray(start),
   };
 }
 
-/** The last record that the replica has fsynced. */
+/** Encodes an acknowledgement: the number of the last record that the replica has fsynced. */
 export function encodeDirectAck(durableTxId: number): Uint8Array {
   const content = Buffer.allocUnsafe(txIdBytes);
   content.writeUIntLE(durableTxId, 0, txIdBytes);
@@ -141,10 +141,11 @@ export function decodeDirectAck(content: Uint8Array): number {
   return Buffer.from(content.buffer, content.byteOffset, content.length).readUIntLE(0, txIdBytes);
 }
 
-const slots = {
+/** Indexes of the numbers in the shared memory of `DirectPositions`. */
+const slotIndexes = {
   /** 0 before the replica has connected, 1 while it is connected, 2 afterwards, or when it must not be used any more. */
   state: 0,
-  /** The last record that was sent, and bytes of all records up to it in terms of `ReplicationSource.tipBytes`. */
+  /** The last record that was sent, and the byte offset of its end in the log. */
   sent: 1,
   sentBytes: 2,
   /** The last commit position that was sent. */
@@ -163,17 +164,17 @@ export class DirectPositions {
   readonly buffer: SharedArrayBuffer;
   readonly #slots: BigInt64Array;
 
-  constructor(buffer = new SharedArrayBuffer(BigInt64Array.BYTES_PER_ELEMENT * Object.keys(slots).length)) {
+  constructor(buffer = new SharedArrayBuffer(BigInt64Array.BYTES_PER_ELEMENT * Object.keys(slotIndexes).length)) {
     this.buffer = buffer;
     this.#slots = new BigInt64Array(buffer);
   }
 
-  get(name: keyof typeof slots): number {
-    return Number(Atomics.load(this.#slots, slots[name]));
+  get(name: keyof typeof slotIndexes): number {
+    return Number(Atomics.load(this.#slots, slotIndexes[name]));
   }
 
-  set(name: Exclude<keyof typeof slots, 'state'>, value: number): void {
-    Atomics.store(this.#slots, slots[name], BigInt(value));
+  set(name: Exclude<keyof typeof slotIndexes, 'state'>, value: number): void {
+    Atomics.store(this.#slots, slotIndexes[name], BigInt(value));
   }
 
   get isOpen(): boolean {
@@ -184,14 +185,14 @@ export class DirectPositions {
     return this.get('state') === 2;
   }
 
-  /** Begins to count. Returns false if it has ended meanwhile. */
+  /** Marks the replica as connected, so that its acknowledgements count. Returns false if the connection has ended meanwhile. */
   open(): boolean {
-    return Atomics.compareExchange(this.#slots, slots.state, 0n, 1n) === 0n;
+    return Atomics.compareExchange(this.#slots, slotIndexes.state, 0n, 1n) === 0n;
   }
 
   /** From now on, nothing is sent, and no acknowledgement counts. */
   end(): void {
-    Atomics.store(this.#slots, slots.state, 2n);
+    Atomics.store(this.#slots, slotIndexes.state, 2n);
   }
 }
 

@@ -1,3 +1,7 @@
+/**
+ * Decides which old segments (files) of a database's log are deleted. The log is kept for replicas that are behind and for named
+ * consumers of change streams, within the configured size and age.
+ */
 import { isDeepStrictEqual } from 'node:util';
 import type { DatabaseLimits } from '../../config/interface.ts';
 import type { SegmentInfo, TransactionLog, TxId } from '../../log/interface.ts';
@@ -14,8 +18,8 @@ import type { WriterRole } from '../writer/writer-role.ts';
 /** How often old segments are looked for, in milliseconds. */
 export const retentionIntervalMs = 1000;
 
-/** Size of the log after the position of a consumer up to which it is searched for changes, in bytes. */
-const searchedBytes = 16 * 1024;
+/** If at most this many bytes of log follow the position of a consumer, they are scanned for changes that it has yet to receive. */
+const maxScannedBytes = 16 * 1024;
 
 export type RetentionLimits = Pick<
   DatabaseLimits,
@@ -42,12 +46,12 @@ export interface RetentionState {
  * minimum is kept: writes are more important, and a replica can copy a snapshot.
  */
 export function dropTarget({ segments, neededFrom, isDiskShort, nowMs, beganAtMs, ...state }: RetentionState): TxId {
-  const limits = isDiskShort ? minimal(state.limits) : state.limits;
-  let remaining = segments.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
-  let target = segments[0]?.firstTxId ?? 0;
-  const isAged = (next: SegmentInfo, sizeBytes: number) =>
+  const limits = isDiskShort ? minimumRetention(state.limits) : state.limits;
+  let remainingBytes = segments.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
+  let keepFromTxId = segments[0]?.firstTxId ?? 0;
+  const isExpired = (next: SegmentInfo, sizeBytes: number) =>
     limits.logRetentionAgeMs > 0 &&
-    remaining - sizeBytes >= limits.logRetentionMinBytes &&
+    remainingBytes - sizeBytes >= limits.logRetentionMinBytes &&
     (beganAtMs(next) ?? nowMs) < nowMs - limits.logRetentionAgeMs;
   for (const [index, { sizeBytes }] of segments.entries()) {
     const next = segments[index + 1];
@@ -55,17 +59,17 @@ export function dropTarget({ segments, neededFrom, isDiskShort, nowMs, beganAtMs
       break;
     }
     const isNeeded = next.firstTxId > neededFrom;
-    const isOver = remaining > limits.logRetentionBytes;
-    if (isNeeded ? remaining <= limits.logRetentionMaxBytes : !isOver && !isAged(next, sizeBytes)) {
+    const isOverSize = remainingBytes > limits.logRetentionBytes;
+    if (isNeeded ? remainingBytes <= limits.logRetentionMaxBytes : !isOverSize && !isExpired(next, sizeBytes)) {
       break;
     }
-    target = next.firstTxId;
-    remaining -= sizeBytes;
+    keepFromTxId = next.firstTxId;
+    remainingBytes -= sizeBytes;
   }
-  return target;
+  return keepFromTxId;
 }
 
-function minimal({ logRetentionMinBytes, ...limits }: RetentionLimits): RetentionLimits {
+function minimumRetention({ logRetentionMinBytes, ...limits }: RetentionLimits): RetentionLimits {
   const logRetentionBytes = logRetentionMinBytes;
   const logRetentionMaxBytes = logRetentionMinBytes;
   return { ...limits, logRetentionMinBytes, logRetentionBytes, logRetentionMaxBytes };
@@ -77,7 +81,7 @@ export interface LogRetentionOptions {
   readonly logger: Logger;
   readonly limits: RetentionLimits;
   readonly neededFrom: TxId;
-  /** See `RetentionState`. */
+  /** Whether writes will soon be refused for lack of disk space. */
   readonly isDiskShort: () => boolean;
   /** Called when a named consumer of change streams has moved. */
   readonly onConsumers: (consumers: readonly ConsumerHold[]) => void;
@@ -86,86 +90,87 @@ export interface LogRetentionOptions {
 /** Drops old segments of the log, on the writer thread and between commits. */
 export class LogRetention {
   readonly #options: LogRetentionOptions;
-  #neededFrom: TxId;
+  #neededFromTxId: TxId;
   /** Replicas that run an earlier version. The log must contain nothing that they cannot apply. */
   earlierReplicas: readonly ReplicaCapabilities[] = [];
   #consumers: readonly ConsumerRow[] = [];
-  #nextMs = 0;
-  /** The end of the log at the last step. */
-  #seenTxId = 0;
+  #nextRunAtMs = 0;
+  /** The end of the log when old segments were last looked for. */
+  #lastCheckedTipTxId = 0;
 
   constructor(options: LogRetentionOptions) {
     this.#options = options;
-    this.#neededFrom = options.neededFrom;
+    this.#neededFromTxId = options.neededFrom;
   }
 
   /** Sets the oldest record that a known replica has not acknowledged, and the replicas that run an earlier version. */
-  hold(neededFrom: TxId, earlier: readonly ReplicaCapabilities[] = []): void {
-    this.#neededFrom = neededFrom;
-    this.earlierReplicas = earlier;
+  hold(neededFrom: TxId, earlierVersionReplicas: readonly ReplicaCapabilities[] = []): void {
+    this.#neededFromTxId = neededFrom;
+    this.earlierReplicas = earlierVersionReplicas;
   }
 
   /**
    * Periodically drops old records. A record is dropped only after SQLite has fsynced its changes: a power loss may take the
    * newest commits of SQLite, and the log restores them. Errors must not hold up writes.
-   * @param checkpoint see `WalCheckpoints.run`
+   * @param checkpoint checkpoints SQLite's WAL; returns the last transaction that is then fsynced, or undefined if that is not possible now
    */
   step(log: TransactionLog, role: Pick<WriterRole, 'logNeeds'>, checkpoint: () => number | undefined): void {
     const { clock, logger, database } = this.#options;
-    if (clock.monotonicMs() < this.#nextMs) {
+    if (clock.monotonicMs() < this.#nextRunAtMs) {
       return;
     }
-    this.#nextMs = clock.monotonicMs() + retentionIntervalMs;
-    this.#seenTxId = log.tip.txId;
+    this.#nextRunAtMs = clock.monotonicMs() + retentionIntervalMs;
+    this.#lastCheckedTipTxId = log.tip.txId;
     try {
       const needs = role.logNeeds(log.databaseId);
       if (needs !== undefined) {
         this.#updateConsumers(log, needs.consumers);
-        this.#dropOld(log, needs, checkpoint);
+        this.#dropOldSegments(log, needs, checkpoint);
       }
     } catch (error) {
       logger.warn({ database, error: String(error) }, 'cannot delete old log segments');
     }
   }
 
-  /** Whether consumers may have changed since the last step. Status must show that soon, also if nothing else is written. */
+  /** Whether consumers may have changed since they were last read. Status must show that soon, also if nothing else is written. */
   hasOutdatedConsumers(log: TransactionLog): boolean {
-    return this.#consumers.length > 0 && this.#seenTxId !== log.tip.txId;
+    return this.#consumers.length > 0 && this.#lastCheckedTipTxId !== log.tip.txId;
   }
 
   #updateConsumers(log: TransactionLog, consumers: readonly ConsumerRow[]): void {
     if (!isDeepStrictEqual(consumers, this.#consumers)) {
       this.#consumers = consumers;
-      this.#options.onConsumers(consumers.map((row) => holdOf(log, row)));
+      this.#options.onConsumers(consumers.map((row) => consumerHoldOf(log, row)));
     }
   }
 
-  #dropOld(log: TransactionLog, needs: LogNeeds, checkpoint: () => number | undefined): void {
+  #dropOldSegments(log: TransactionLog, needs: LogNeeds, checkpoint: () => number | undefined): void {
     const segments = log.segmentFiles;
     if (segments.length < 2) {
       return;
     }
-    const target = this.#target(log, segments);
-    if (target > log.firstTxId) {
-      this.#drop(log, Math.min(target, needs.merging, (checkpoint() ?? 0) + 1));
+    const keepFromTxId = this.#firstTxIdToKeep(log, segments);
+    if (keepFromTxId > log.firstTxId) {
+      // On a member of a multi-primary database, the records that its hub (which merges all changes) may lack are never dropped.
+      this.#dropSegmentsBefore(log, Math.min(keepFromTxId, needs.merging, (checkpoint() ?? 0) + 1));
     }
   }
 
-  #target(log: TransactionLog, segments: readonly SegmentInfo[]): TxId {
+  #firstTxIdToKeep(log: TransactionLog, segments: readonly SegmentInfo[]): TxId {
     const { clock, limits, isDiskShort } = this.#options;
-    const beganAtMs = ({ firstTxId }: SegmentInfo) => timeOf(log, firstTxId);
+    const beganAtMs = ({ firstTxId }: SegmentInfo) => recordTimeMs(log, firstTxId);
     // A consumer whose next record is already deleted retains nothing.
     const next = this.#consumers.map(({ txId }) => txId + 1).filter((txId) => txId >= log.firstTxId);
-    const neededFrom = Math.min(this.#neededFrom, ...next);
+    const neededFrom = Math.min(this.#neededFromTxId, ...next);
     const state = { segments, neededFrom, limits, isDiskShort: isDiskShort() };
     return dropTarget({ ...state, nowMs: clock.nowMs(), beganAtMs });
   }
 
-  #drop(log: TransactionLog, target: TxId): void {
+  #dropSegmentsBefore(log: TransactionLog, keepFromTxId: TxId): void {
     const { logger, database } = this.#options;
-    const before = log.sizeBytes;
-    if (log.dropBefore(target)) {
-      const fields = { database, firstTxId: log.firstTxId, droppedBytes: before - log.sizeBytes };
+    const sizeBeforeBytes = log.sizeBytes;
+    if (log.dropBefore(keepFromTxId)) {
+      const fields = { database, firstTxId: log.firstTxId, droppedBytes: sizeBeforeBytes - log.sizeBytes };
       logger.info(fields, 'deleted old log segments');
     }
   }
@@ -175,10 +180,10 @@ export class LogRetention {
  * How much of the log a consumer needs. Storing its position is a transaction, too: if only such ones follow, the consumer is up to
  * date.
  */
-function holdOf(log: TransactionLog, row: ConsumerRow): ConsumerHold {
+function consumerHoldOf(log: TransactionLog, row: ConsumerRow): ConsumerHold {
   const bytesBefore = log.recordBytesAt(row.txId);
-  const isNear = row.txId + 1 >= log.firstTxId && log.recordBytes - bytesBefore <= searchedBytes;
-  if (row.txId >= log.tip.txId || !isNear) {
+  const isNearTip = row.txId + 1 >= log.firstTxId && log.recordBytes - bytesBefore <= maxScannedBytes;
+  if (row.txId >= log.tip.txId || !isNearTip) {
     return { ...row, bytesBefore };
   }
   for (const { operations } of log.records(row.txId + 1)) {
@@ -189,7 +194,7 @@ function holdOf(log: TransactionLog, row: ConsumerRow): ConsumerHold {
   return { ...row, txId: log.tip.txId, bytesBefore: log.recordBytes };
 }
 
-function timeOf(log: TransactionLog, txId: TxId): number | undefined {
+function recordTimeMs(log: TransactionLog, txId: TxId): number | undefined {
   if (txId <= log.tip.txId) {
     for (const { timeMs } of log.records(txId)) {
       return timeMs;

@@ -12,7 +12,7 @@ import { restrictingReaders, versionsSchema } from './replica-versions.ts';
 const fileName = 'replicas.json';
 
 /** How often the writer is told which records replicas still need, in milliseconds. */
-const intervalMs = 5000;
+const publishIntervalMs = 5000;
 
 /**
  * How often it is saved that replicas have advanced while the log is short, in milliseconds: with thousands of databases, saving each
@@ -21,9 +21,9 @@ const intervalMs = 5000;
 const saveIntervalMs = 60_000;
 
 /** The last-seen time of a replica whose position does not change is saved this many times per retention period. */
-const savesUntilForgotten = 100;
+const savesPerRetentionPeriod = 100;
 
-/** Maximum number of known replicas. Beyond it, the user with the most loses the one that was silent the longest. */
+/** Maximum number of known replicas. Beyond it, the user with the most replicas loses the one that was silent the longest. */
 const maxReplicas = 1000;
 
 const fileSchema = v.array(
@@ -63,31 +63,33 @@ export interface ReplicaHoldsOptions {
   /** Whether to keep everything until a reader has said what it needs. */
   readonly awaitsReader?: boolean | undefined;
   /** Called with the oldest record that a known replica still needs, and with the replicas that may restrict what is logged. */
-  readonly onNeeded: (neededFrom: TxId, earlier: readonly ReplicaCapabilities[]) => void;
+  readonly onNeeded: (neededFrom: TxId, restrictingReplicas: readonly ReplicaCapabilities[]) => void;
 }
 
 /**
- * Remembers the positions of replicas while they are disconnected and across restarts, so that the log keeps the records they
- * lack. A replica whose next record was deleted no longer keeps log: it needs a snapshot first.
+ * Remembers the positions of replicas while they are disconnected and across restarts, so that the log keeps the records they lack; such
+ * a claim on the log is a "hold". A replica whose next record was deleted no longer holds log: it needs a snapshot first. Other readers,
+ * such as a backup, can hold log too.
  */
 export class ReplicaHolds {
   readonly #options: ReplicaHoldsOptions;
-  /** If it is lost, a disconnected replica may need a snapshot. */
+  /** Stores the known replicas. If the file is lost, a disconnected replica may need a snapshot. */
   readonly #file: OptionalFile<v.InferOutput<typeof fileSchema>>;
   readonly #replicas = new Map<string, StoredReplica>();
   /**
    * The saved position of each replica. No later records are deleted: after a crash, the replica would seem to need those before, and
    * the log would keep none for it.
    */
-  #saved: ReadonlyMap<string, TxId> = new Map();
-  readonly #lost = new Set<string>();
+  #savedTxIds: ReadonlyMap<string, TxId> = new Map();
+  /** Ids of the replicas whose next record was deleted, so that each is warned about once. */
+  readonly #idsNeedingSnapshot = new Set<string>();
   /** The next record of each reader that is no replica. */
-  readonly #readers = new Map<string, TxId>();
+  readonly #nextTxIdByReader = new Map<string, TxId>();
   #awaitsReader: boolean;
   #timer: Timer | undefined;
   /** Runs instead of `#timer` while nothing changes, so that an unused database seldom wakes its writer. */
   #slowTimer: Timer | undefined;
-  #changed = false;
+  #hasUnsavedChanges = false;
   #savedAtMs = 0;
   #onChange: (() => void) | undefined;
 
@@ -113,21 +115,21 @@ export class ReplicaHolds {
     if (this.#awaitsReader) {
       return 0;
     }
-    const first = this.#options.source.firstTxId();
-    let needed = Number.MAX_SAFE_INTEGER;
-    for (const next of this.#nextRecords()) {
-      if (next >= first) {
-        needed = Math.min(needed, next);
+    const firstLoggedTxId = this.#options.source.firstTxId();
+    let neededTxId = Number.MAX_SAFE_INTEGER;
+    for (const next of this.#nextNeededTxIds()) {
+      if (next >= firstLoggedTxId) {
+        neededTxId = Math.min(neededTxId, next);
       }
     }
-    return needed;
+    return neededTxId;
   }
 
-  *#nextRecords(): Generator<TxId, void, undefined> {
+  *#nextNeededTxIds(): Generator<TxId, void, undefined> {
     for (const { replicaId, durableTxId } of this.#replicas.values()) {
-      yield Math.min(durableTxId, this.#saved.get(replicaId) ?? durableTxId) + 1;
+      yield Math.min(durableTxId, this.#savedTxIds.get(replicaId) ?? durableTxId) + 1;
     }
-    yield* this.#readers.values();
+    yield* this.#nextTxIdByReader.values();
   }
 
   /**
@@ -137,17 +139,17 @@ export class ReplicaHolds {
    */
   update(replica: KnownReplica, user: ReplicaUser): void {
     const { replicaId, replicaName, durableTxId, refreshes = false } = replica;
-    const known = this.#replicas.get(replicaId);
+    const stored = this.#replicas.get(replicaId);
     // A request for a snapshot does not say what the replica runs.
     const { latestOperation, versions, indirectReplicas } =
-      replica.latestOperation === undefined ? (known ?? replica) : replica;
-    const isSame = known?.user === user.name && known.replicaName === replicaName;
-    if (!isSame) {
-      this.#checkUser({ replicaId, replicaName }, user);
+      replica.latestOperation === undefined ? (stored ?? replica) : replica;
+    const isSameUserAndName = stored?.user === user.name && stored.replicaName === replicaName;
+    if (!isSameUserAndName) {
+      this.#checkOwnership({ replicaId, replicaName }, user);
     }
     if (refreshes) {
-      if (known !== undefined) {
-        this.#drop(replicaId);
+      if (stored !== undefined) {
+        this.#removeReplica(replicaId);
         this.#publish();
       }
       return;
@@ -164,25 +166,25 @@ export class ReplicaHolds {
       versions,
       indirectReplicas,
     });
-    const isDue = seenAtMs - this.#savedAtMs >= this.#options.retentionAgeMs / savesUntilForgotten;
-    const isUpgraded =
-      known?.latestOperation !== latestOperation ||
-      !isEqual(known?.versions, versions) ||
-      !isEqual(known?.indirectReplicas, indirectReplicas);
-    this.#changed ||= !isSame || isUpgraded || durableTxId < known.durableTxId || isDue;
-    if (known === undefined || isUpgraded || durableTxId < known.durableTxId || known.user !== user.name) {
+    const isDue = seenAtMs - this.#savedAtMs >= this.#options.retentionAgeMs / savesPerRetentionPeriod;
+    const hasOtherVersions =
+      stored?.latestOperation !== latestOperation ||
+      !isEqual(stored?.versions, versions) ||
+      !isEqual(stored?.indirectReplicas, indirectReplicas);
+    this.#hasUnsavedChanges ||= !isSameUserAndName || hasOtherVersions || durableTxId < stored.durableTxId || isDue;
+    if (stored === undefined || hasOtherVersions || durableTxId < stored.durableTxId || stored.user !== user.name) {
       this.#publish();
     } else {
-      this.#schedule();
+      this.#schedulePublish();
     }
   }
 
   /** Updates the versions of a known replica that waits for changes without a stream. It may have been upgraded since its last one. */
   updateVersions(replicaId: string, versions: NodeVersions | undefined): void {
-    const known = this.#replicas.get(replicaId);
-    if (known !== undefined && !isEqual(known.versions, versions)) {
-      this.#replicas.set(replicaId, { ...known, versions });
-      this.#changed = true;
+    const stored = this.#replicas.get(replicaId);
+    if (stored !== undefined && !isEqual(stored.versions, versions)) {
+      this.#replicas.set(replicaId, { ...stored, versions });
+      this.#hasUnsavedChanges = true;
       this.#publish();
     }
   }
@@ -192,19 +194,19 @@ export class ReplicaHolds {
     this.#onChange = onChange;
   }
 
-  /** See `ReplicationSource.keep`. */
+  /** Keeps the log from a record on for a reader that is no replica, until this is called with undefined or the database is closed. */
   keep(reader: string, fromTxId: TxId | undefined): void {
     this.#awaitsReader = false;
-    const before = this.#readers.get(reader) ?? Number.POSITIVE_INFINITY;
+    const previousTxId = this.#nextTxIdByReader.get(reader) ?? Number.POSITIVE_INFINITY;
     if (fromTxId === undefined) {
-      this.#readers.delete(reader);
+      this.#nextTxIdByReader.delete(reader);
     } else {
-      this.#readers.set(reader, fromTxId);
+      this.#nextTxIdByReader.set(reader, fromTxId);
     }
-    if (fromTxId !== undefined && fromTxId < before) {
+    if (fromTxId !== undefined && fromTxId < previousTxId) {
       this.#publish();
     } else {
-      this.#schedule();
+      this.#schedulePublish();
     }
   }
 
@@ -212,32 +214,35 @@ export class ReplicaHolds {
    * Acknowledgements are counted by replica id and name, so both belong to the first user who followed with them, until that user
    * may no longer follow.
    */
-  #checkUser({ replicaId, replicaName }: Pick<KnownReplica, 'replicaId' | 'replicaName'>, user: ReplicaUser): void {
+  #checkOwnership(
+    { replicaId, replicaName }: Pick<KnownReplica, 'replicaId' | 'replicaName'>,
+    user: ReplicaUser,
+  ): void {
     const { database, source } = this.#options;
     const names = source.countsNodesOnly() ? [] : [replicaName];
-    const owned = [...this.#replicas.values()].find(
+    const ownedByOtherUser = [...this.#replicas.values()].find(
       ({ user: owner = user.name, ...replica }) =>
         (replica.replicaId === replicaId || names.includes(replica.replicaName)) &&
         owner !== user.name &&
         !user.mayReplace(owner),
     );
-    if (owned !== undefined) {
-      const what = owned.replicaId === replicaId ? `id ${replicaId}` : `name ${replicaName}`;
-      throw new QuorateError('PERMISSION_DENIED', `the replica ${what} belongs to another user`, {
-        hint: `If that replica is gone for good, or has a new user: quorate database forget-replica ${database} ${owned.replicaId}`,
+    if (ownedByOtherUser !== undefined) {
+      const identifier = ownedByOtherUser.replicaId === replicaId ? `id ${replicaId}` : `name ${replicaName}`;
+      throw new QuorateError('PERMISSION_DENIED', `the replica ${identifier} belongs to another user`, {
+        hint: `If that replica is gone for good, or has a new user: quorate database forget-replica ${database} ${ownedByOtherUser.replicaId}`,
       });
     }
   }
 
   /** Lets another user continue as a replica; false if `user` has no replica with this id, and may not replace it. */
   handOver(replicaId: string, { name, mayReplace }: ReplicaUser, successor: string): boolean {
-    const known = this.#replicas.get(replicaId);
-    const owner = known?.user ?? name;
-    if (known === undefined || (owner !== name && !mayReplace(owner))) {
+    const stored = this.#replicas.get(replicaId);
+    const owner = stored?.user ?? name;
+    if (stored === undefined || (owner !== name && !mayReplace(owner))) {
       return false;
     }
-    this.#replicas.set(replicaId, { ...known, user: successor });
-    this.#changed = true;
+    this.#replicas.set(replicaId, { ...stored, user: successor });
+    this.#hasUnsavedChanges = true;
     this.#publish();
     return true;
   }
@@ -251,16 +256,16 @@ export class ReplicaHolds {
 
   /** Forgets a replica that is gone for good; false if it is unknown. `name` is its id or its name. */
   forget(name: string): boolean {
-    const ids = [...this.#replicas.values()].filter((r) => r.replicaId === name || r.replicaName === name);
-    for (const { replicaId } of ids) {
+    const matching = [...this.#replicas.values()].filter((r) => r.replicaId === name || r.replicaName === name);
+    for (const { replicaId } of matching) {
       this.#replicas.delete(replicaId);
-      this.#lost.delete(replicaId);
+      this.#idsNeedingSnapshot.delete(replicaId);
     }
-    if (ids.length > 0) {
-      this.#changed = true;
+    if (matching.length > 0) {
+      this.#hasUnsavedChanges = true;
       this.#publish();
     }
-    return ids.length > 0;
+    return matching.length > 0;
   }
 
   /** Call this after the end of the log was truncated: what replicas have after it is not in this history. */
@@ -268,102 +273,108 @@ export class ReplicaHolds {
     for (const [id, replica] of this.#replicas) {
       if (replica.durableTxId > tipTxId) {
         this.#replicas.set(id, { ...replica, durableTxId: tipTxId });
-        this.#changed = true;
+        this.#hasUnsavedChanges = true;
       }
     }
-    if (this.#changed) {
+    if (this.#hasUnsavedChanges) {
       this.#publish();
     }
   }
 
   /** Call this after records were dropped from the log: warns about replicas that now need a snapshot. */
   logMoved(): void {
-    const first = this.#options.source.firstTxId();
+    const firstLoggedTxId = this.#options.source.firstTxId();
     for (const { replicaId, replicaName, durableTxId } of this.#replicas.values()) {
-      if (durableTxId + 1 >= first) {
-        this.#lost.delete(replicaId);
-      } else if (!this.#lost.has(replicaId)) {
-        this.#lost.add(replicaId);
-        this.#schedule();
-        const fields = { database: this.#options.database, replica: replicaName, durableTxId, firstTxId: first };
+      if (durableTxId + 1 >= firstLoggedTxId) {
+        this.#idsNeedingSnapshot.delete(replicaId);
+      } else if (!this.#idsNeedingSnapshot.has(replicaId)) {
+        this.#idsNeedingSnapshot.add(replicaId);
+        this.#schedulePublish();
+        const fields = {
+          database: this.#options.database,
+          replica: replicaName,
+          durableTxId,
+          firstTxId: firstLoggedTxId,
+        };
         this.#options.runtime.logger.warn(fields, 'log that a replica needs was deleted; it will copy a snapshot');
       }
     }
   }
 
   list(): ReplicaHold[] {
-    const first = this.#options.source.firstTxId();
+    const firstLoggedTxId = this.#options.source.firstTxId();
     return [...this.#replicas.values()].map(({ user, ...replica }) => {
-      return { ...replica, lost: replica.durableTxId + 1 < first };
+      return { ...replica, lost: replica.durableTxId + 1 < firstLoggedTxId };
     });
   }
 
   close(): void {
     this.#timer?.cancel();
     this.#slowTimer?.cancel();
-    if (this.#changed || this.#hasAdvanced()) {
-      this.#write();
+    if (this.#hasUnsavedChanges || this.#hasAdvanced()) {
+      this.#save();
     }
   }
 
-  #schedule(): void {
-    this.#timer ??= this.#options.runtime.timers.after(intervalMs, () => this.#publish());
+  #schedulePublish(): void {
+    this.#timer ??= this.#options.runtime.timers.after(publishIntervalMs, () => this.#publish());
   }
 
+  /** Forgets expired replicas, saves the positions if that is due, and tells the writer which records are still needed. */
   #publish(): void {
     this.#timer?.cancel();
     this.#timer = undefined;
     this.#slowTimer?.cancel();
-    this.#expire();
+    this.#forgetExpired();
     const { runtime, source, longLogBytes } = this.#options;
     const isDue = source.logBytes() > longLogBytes || runtime.clock.nowMs() - this.#savedAtMs >= saveIntervalMs;
-    const hasChanged = this.#changed;
+    const hasChanged = this.#hasUnsavedChanges;
     if (hasChanged || (isDue && this.#hasAdvanced())) {
-      this.#write();
+      this.#save();
     }
     this.#options.onNeeded(this.neededFrom, restrictingReaders([...this.#replicas.values()]));
     if (hasChanged) {
       this.#onChange?.();
     }
     if (this.#replicas.size > 0 && hasChanged) {
-      this.#schedule();
+      this.#schedulePublish();
     } else if (this.#replicas.size > 0) {
-      this.#slowTimer = runtime.timers.after(this.#untilDueMs(), () => this.#publish());
+      this.#slowTimer = runtime.timers.after(this.#msUntilDue(), () => this.#publish());
     }
   }
 
   /** Milliseconds until positions must be saved or a replica is forgotten, if no replica reports anything. */
-  #untilDueMs(): number {
+  #msUntilDue(): number {
     const { runtime, retentionAgeMs } = this.#options;
     const expiries = [...this.#replicas.values()].map(({ seenAtMs }) => seenAtMs + retentionAgeMs);
     const saveAtMs = this.#hasAdvanced() ? this.#savedAtMs + saveIntervalMs : Number.POSITIVE_INFINITY;
     const dueMs = Math.min(saveAtMs, ...expiries) - runtime.clock.nowMs();
-    return Math.max(intervalMs, Math.min(dueMs, saveIntervalMs));
+    return Math.max(publishIntervalMs, Math.min(dueMs, saveIntervalMs));
   }
 
-  #expire(): void {
+  #forgetExpired(): void {
     const { runtime, retentionAgeMs } = this.#options;
     const earliestMs = runtime.clock.nowMs() - retentionAgeMs;
     for (const [id, { seenAtMs }] of this.#replicas) {
       if (seenAtMs < earliestMs) {
-        this.#drop(id);
+        this.#removeReplica(id);
       }
     }
     while (this.#replicas.size > maxReplicas) {
       const byUser = [...Map.groupBy(this.#replicas.values(), ({ user }) => user).values()];
-      const most = byUser.reduce((one, other) => (other.length > one.length ? other : one));
-      this.#drop((most[0] as StoredReplica).replicaId);
+      const largestUserReplicas = byUser.reduce((one, other) => (other.length > one.length ? other : one));
+      this.#removeReplica((largestUserReplicas[0] as StoredReplica).replicaId);
     }
   }
 
-  #drop(id: string): void {
+  #removeReplica(id: string): void {
     this.#replicas.delete(id);
-    this.#lost.delete(id);
-    this.#changed = true;
+    this.#idsNeedingSnapshot.delete(id);
+    this.#hasUnsavedChanges = true;
   }
 
-  #write(): void {
-    this.#changed = !this.#file.write([...this.#replicas.values()]);
+  #save(): void {
+    this.#hasUnsavedChanges = !this.#file.write([...this.#replicas.values()]);
     this.#savedAtMs = this.#options.runtime.clock.nowMs();
     // Positions count as saved even if the write has failed, so that the log can still be shortened on a full disk.
     this.#markSaved();
@@ -372,12 +383,14 @@ export class ReplicaHolds {
   /** Whether a replica has more than was saved. While only that has changed, saving it can wait. */
   #hasAdvanced(): boolean {
     return [...this.#replicas.values()].some(
-      ({ replicaId, durableTxId }) => durableTxId !== this.#saved.get(replicaId),
+      ({ replicaId, durableTxId }) => durableTxId !== this.#savedTxIds.get(replicaId),
     );
   }
 
   #markSaved(): void {
-    this.#saved = new Map([...this.#replicas.values()].map(({ replicaId, durableTxId }) => [replicaId, durableTxId]));
+    this.#savedTxIds = new Map(
+      [...this.#replicas.values()].map(({ replicaId, durableTxId }) => [replicaId, durableTxId]),
+    );
   }
 }
 

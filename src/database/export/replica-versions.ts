@@ -1,4 +1,7 @@
-/** Tracks which versions direct and indirect replicas run, so that a primary logs nothing that one of them cannot apply. */
+/**
+ * Tracks which versions the replicas of a database run, and their replicas in turn ("indirect" ones), so that a primary logs nothing that
+ * one of them cannot apply. `latestOperation` is the highest kind of log operation that a version understands.
+ */
 import * as v from 'valibot';
 import type { IndirectReplica, NodeVersions } from '../../proto/interface.ts';
 import { latestOperation, type ReplicaCapabilities, sqliteVersion } from '../../sqlite/interface.ts';
@@ -29,41 +32,41 @@ export function checkedIndirectReplicas(replicas: readonly IndirectReplica[]): I
 }
 
 /** The replicas, direct or not, that may restrict what this database logs. */
-export function restrictingReaders(known: readonly KnownReplica[]): ReplicaCapabilities[] {
-  const direct = known.map(({ replicaName, latestOperation, versions }) => ({
+export function restrictingReaders(knownReplicas: readonly KnownReplica[]): ReplicaCapabilities[] {
+  const direct = knownReplicas.map(({ replicaName, latestOperation, versions }) => ({
     replicaName,
     latestOperation,
     versions,
   }));
-  const indirect = indirectReplicas(known).map(({ replicaName, upstreamName, versions }) => ({
+  const indirect = indirectReplicas(knownReplicas).map(({ replicaName, upstreamName, versions }) => ({
     replicaName: `${replicaName} (a replica of ${upstreamName})`,
     versions,
   }));
   const readers: ReplicaCapabilities[] = [...direct, ...indirect];
   return readers.filter(
-    (reader) => hasOtherSqlite(reader) || (reader.latestOperation ?? latestOperation) < latestOperation,
+    (reader) => hasOtherSqliteVersion(reader) || (reader.latestOperation ?? latestOperation) < latestOperation,
   );
 }
 
 /** What a replica reports to its upstream about its own replicas. Its own version stands for those with the same SQLite. */
-export function reportedReplicas(known: readonly KnownReplica[]): IndirectReplica[] {
+export function reportedReplicas(knownReplicas: readonly KnownReplica[]): IndirectReplica[] {
   // A replica that is still copying its first snapshot has not sent its versions yet.
-  const started = known.filter((replica) => replica.latestOperation !== undefined);
-  return [...started, ...indirectReplicas(known)]
-    .filter(hasOtherSqlite)
+  const withReportedVersions = knownReplicas.filter((replica) => replica.latestOperation !== undefined);
+  return [...withReportedVersions, ...indirectReplicas(knownReplicas)]
+    .filter(hasOtherSqliteVersion)
     .map(({ replicaId, replicaName, versions }) => ({ replicaId, replicaName, versions }))
     .sort((a, b) => (a.replicaId < b.replicaId ? -1 : 1))
     .slice(0, maxIndirectReplicas);
 }
 
-function hasOtherSqlite({ versions }: Pick<ReplicaCapabilities, 'versions'>): boolean {
+function hasOtherSqliteVersion({ versions }: Pick<ReplicaCapabilities, 'versions'>): boolean {
   return versions?.sqlite !== sqliteVersion;
 }
 
 /** A former primary reports replicas that now follow this database directly. Its information about them is outdated. */
-function indirectReplicas(known: readonly KnownReplica[]) {
-  const direct = new Set(known.map(({ replicaId }) => replicaId));
-  return known.flatMap(({ replicaName: upstreamName, indirectReplicas: replicas = [] }) =>
+function indirectReplicas(knownReplicas: readonly KnownReplica[]) {
+  const direct = new Set(knownReplicas.map(({ replicaId }) => replicaId));
+  return knownReplicas.flatMap(({ replicaName: upstreamName, indirectReplicas: replicas = [] }) =>
     replicas.filter(({ replicaId }) => !direct.has(replicaId)).map((replica) => ({ ...replica, upstreamName })),
   );
 }

@@ -64,9 +64,12 @@ test('records that did not come as news are read from the files', async () => {
 test('records are kept in memory only for subscribers that read them at once', () => {
   const { source } = newSource();
   let calls = 0;
-  const end = source.subscribe(() => {
-    calls += 1;
-  }, false);
+  const end = source.subscribe(
+    () => {
+      calls += 1;
+    },
+    { readsAtOnce: false },
+  );
   source.moved({ tip: 3, commit: 3 });
   assert.deepEqual([calls, demands], [1, []]);
   const endReading = source.subscribe(() => {});

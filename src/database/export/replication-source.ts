@@ -1,3 +1,8 @@
+/**
+ * Gives the replication layer on the node's thread access to a database's log and positions, and relays acknowledgements to the writer
+ * thread. A "member" is a copy in a failover group; in an election it "promises" a term by a durable vote, and the candidate may then
+ * fetch its records.
+ */
 import { decodeRecord, type LogPosition, LogReader, type TxId } from '../../log/interface.ts';
 import type { FileSystem } from '../../runtime/interface.ts';
 import { Listeners } from '../listeners.ts';
@@ -40,49 +45,57 @@ type LogEnd = Pick<DatabasePositions, 'tip' | 'commit'>;
 export class DatabaseSource implements ReplicationSource {
   readonly #options: DatabaseSourceOptions;
   readonly #listeners = new Listeners();
-  #readingListeners = 0;
-  readonly #tail: TailCache;
+  #eagerSubscriberCount = 0;
+  readonly #tailCache: TailCache;
   readonly #traces = new RecentTraces();
   #reader: LogReader | undefined;
   /**
    * The positions in the last message from the writer. The shared positions are ahead of the messages with the records, and
    * reading records from the files before they arrive would be far more expensive.
    */
-  #reported: LogEnd | undefined;
+  #reportedByWriter: LogEnd | undefined;
   databaseId: Uint8Array | undefined;
   #truncationCount = 0;
 
   constructor(options: DatabaseSourceOptions) {
     this.#options = options;
-    this.#tail = new TailCache(options.tailCacheBytes);
+    this.#tailCache = new TailCache(options.tailCacheBytes);
   }
 
   get tailBytes(): number {
-    return this.#tail.sizeBytes;
+    return this.#tailCache.sizeBytes;
   }
 
   get role(): Role {
     return this.#options.settings().role;
   }
 
-  /** Includes a promised term, because the member then serves no replica of a lower one. */
+  /**
+   * The positions of the database. The term is the promised one if that is higher, because the member then serves no replica of a lower
+   * term.
+   */
   positions(): DatabasePositions {
     const positions = this.#options.positions.read();
-    return this.#isPromised ? { ...positions, term: this.#options.positions.get('promised') } : positions;
+    return this.#hasPendingPromise ? { ...positions, term: this.#options.positions.get('promised') } : positions;
   }
 
   exportableTxId(): number {
-    const own = this.#ownExportable(this.#options.positions.read());
-    return this.#reported === undefined ? own : Math.min(own, this.#ownExportable(this.#reported));
+    const sharedTxId = this.#exportableOf(this.#options.positions.read());
+    return this.#reportedByWriter === undefined
+      ? sharedTxId
+      : Math.min(sharedTxId, this.#exportableOf(this.#reportedByWriter));
   }
 
-  /** All records of a member may count in the promised term, so its candidate gets all of them. */
-  #ownExportable({ tip, commit }: LogEnd): number {
-    return this.role === 'primary' || this.#isPromised ? tip : commit;
+  /**
+   * The last record that may be sent. A replica sends only committed ones, except to the candidate of a term that it has promised: all
+   * its records may count in that term.
+   */
+  #exportableOf({ tip, commit }: LogEnd): number {
+    return this.role === 'primary' || this.#hasPendingPromise ? tip : commit;
   }
 
   /** Whether a term was promised of which no record has arrived yet. */
-  get #isPromised(): boolean {
+  get #hasPendingPromise(): boolean {
     const { positions } = this.#options;
     return this.role === 'replica' && positions.get('promised') > positions.get('term');
   }
@@ -92,8 +105,11 @@ export class DatabaseSource implements ReplicationSource {
   }
 
   async read(fromTxId: number, maxBytes: number): Promise<RecordRun> {
-    const through = this.exportableTxId();
-    return this.#tail.read(fromTxId, through, maxBytes) ?? (await this.#openReader().read(fromTxId, through, maxBytes));
+    const throughTxId = this.exportableTxId();
+    return (
+      this.#tailCache.read(fromTxId, throughTxId, maxBytes) ??
+      (await this.#openReader().read(fromTxId, throughTxId, maxBytes))
+    );
   }
 
   traces(fromTxId: number, throughTxId: number, limit: number): readonly RecordTrace[] {
@@ -105,33 +121,34 @@ export class DatabaseSource implements ReplicationSource {
     return this.#traces.unreported;
   }
 
-  subscribe(listener: () => void, readsAtOnce = true): () => void {
+  subscribe(listener: () => void, { readsAtOnce = true } = {}): () => void {
     const unsubscribe = this.#listeners.subscribe(listener);
     if (!readsAtOnce) {
       return unsubscribe;
     }
-    this.#readingListeners += 1;
-    if (this.#readingListeners === 1) {
+    this.#eagerSubscriberCount += 1;
+    if (this.#eagerSubscriberCount === 1) {
       this.#options.onDemand(true);
     }
     return () => {
       unsubscribe();
-      this.#readingListeners -= 1;
-      if (this.#readingListeners === 0) {
+      this.#eagerSubscriberCount -= 1;
+      if (this.#eagerSubscriberCount === 0) {
         this.#options.onDemand(false);
-        this.#tail.clear();
+        this.#tailCache.clear();
       }
     };
   }
 
+  /** Caches records that the writer has just appended to the log. */
   appended(bytes: Uint8Array, lastTxId: number, traces: readonly RecordTrace[] = []): void {
-    this.#tail.add({ bytes, firstTxId: decodeRecord(bytes).txId, lastTxId });
+    this.#tailCache.add({ bytes, firstTxId: decodeRecord(bytes).txId, lastTxId });
     this.#traces.add(traces);
   }
 
-  /** `reported`: the positions when the message was sent; if absent, the shared ones are used. */
+  /** Wakes the subscribers after the log has moved. @param reported the positions in the writer's message; default: the shared ones */
   moved(reported?: LogEnd): void {
-    this.#reported = reported;
+    this.#reportedByWriter = reported;
     this.#listeners.notify();
   }
 
@@ -147,6 +164,7 @@ export class DatabaseSource implements ReplicationSource {
     return this.#options.positions.get('tipBytes');
   }
 
+  /** Byte offset of the end of a record in the log, comparable with `tipBytes`, the offset of the log's end. */
   bytesAt(txId: number): Promise<number> {
     return this.#options.bytesAt(txId);
   }
@@ -155,15 +173,18 @@ export class DatabaseSource implements ReplicationSource {
     return this.#options.databaseBytes();
   }
 
+  /** Whether the database has only selected rows and columns of another one. */
   isPartial(): boolean {
     const { positions } = this.#options;
     return positions.get('partial') > 0 || positions.get('partialPrimary') === 1;
   }
 
+  /** Keeps the log after a replica's durable position for it. */
   hold(replica: KnownReplica, user: ReplicaUser): void {
     this.#options.holds().update(replica, user);
   }
 
+  /** Keeps the log from a record on for a reader that is no replica; undefined releases it. */
   keep(reader: string, fromTxId: number | undefined): void {
     this.#options.holds().keep(reader, fromTxId);
   }
@@ -176,6 +197,7 @@ export class DatabaseSource implements ReplicationSource {
     this.#options.acks.connected(replicas);
   }
 
+  /** What clients wait for: that replicas have the newest records on disk, or have applied them. */
   awaited(): Awaited | undefined {
     return this.#options.acks.awaited;
   }
@@ -200,6 +222,7 @@ export class DatabaseSource implements ReplicationSource {
     return this.#options.isLeaseExpired();
   }
 
+  /** Opens a port at which a replica can connect to the writer thread, bypassing gRPC. */
   offerDirect(request: DirectRequest): Promise<DirectInvitation> {
     return this.#options.offerDirect(request);
   }
@@ -216,8 +239,8 @@ export class DatabaseSource implements ReplicationSource {
   /** Clears all caches after the end of the log was truncated. */
   forget(): void {
     this.#truncationCount += 1;
-    this.#reported = undefined;
-    this.#tail.clear();
+    this.#reportedByWriter = undefined;
+    this.#tailCache.clear();
     this.#traces.clear();
     this.#reader?.forget();
   }
@@ -225,7 +248,7 @@ export class DatabaseSource implements ReplicationSource {
   /** Switches to the log in another folder. */
   reopen(): void {
     this.#truncationCount += 1;
-    this.#tail.clear();
+    this.#tailCache.clear();
     this.close();
   }
 
@@ -318,19 +341,19 @@ export class TailCache {
    */
   read(fromTxId: TxId, throughTxId: TxId, maxBytes: number): RecordRun | undefined {
     const chunk = this.#chunks.findLast(({ firstTxIds }) => (firstTxIds[0] ?? 0) <= fromTxId);
-    const start = chunk === undefined ? -1 : indexOf(chunk.firstTxIds, fromTxId);
+    const start = chunk === undefined ? -1 : binarySearch(chunk.firstTxIds, fromTxId);
     if (chunk === undefined || start < 0) {
       return undefined;
     }
     const from = chunk.offsets[start] ?? 0;
     let end = start;
-    while (lastTxIdOf(chunk, end) <= throughTxId && (end === start || endOf(chunk, end) - from <= maxBytes)) {
+    while (lastTxIdOf(chunk, end) <= throughTxId && (end === start || endOffsetOf(chunk, end) - from <= maxBytes)) {
       end += 1;
     }
     return end === start
       ? undefined
       : {
-          bytes: chunk.buffer.subarray(from, endOf(chunk, end - 1)),
+          bytes: chunk.buffer.subarray(from, endOffsetOf(chunk, end - 1)),
           firstTxId: fromTxId,
           lastTxId: lastTxIdOf(chunk, end - 1),
         };
@@ -346,12 +369,12 @@ function lastTxIdOf(chunk: Chunk, index: number): number {
 }
 
 /** End offset of a batch in its chunk. */
-function endOf(chunk: Chunk, index: number): number {
+function endOffsetOf(chunk: Chunk, index: number): number {
   return chunk.offsets[index + 1] ?? chunk.sizeBytes;
 }
 
 /** Binary search in ascending numbers; -1 if not found. */
-function indexOf(numbers: readonly number[], wanted: number): number {
+function binarySearch(numbers: readonly number[], wanted: number): number {
   let low = 0;
   let high = numbers.length - 1;
   while (low <= high) {

@@ -6,16 +6,19 @@ import { positionReplaced, positionTimeout } from '../primary/write-errors.ts';
 import type { Position, ReplicationSource } from '../types.ts';
 import type { SharedPositions } from '../writer/shared-positions.ts';
 
-/** Requests that wait until reads on this node include a transaction. */
+/**
+ * Requests that wait until reads on this node include a transaction, so that a client can read its own writes on a replica. The
+ * `Presence` of a position is `shown` (visible to reads), `ahead` (not applied here yet) or `replaced` (lost in a failover).
+ */
 export class AppliedWaiters {
-  readonly #name: string;
+  readonly #databaseName: string;
   readonly #timers: Timers;
   readonly #positions: SharedPositions;
   /** One callback for each waiting request, which checks the applied position again. */
   readonly #waiters = new Set<() => void>();
 
   constructor({ name, runtime }: Pick<DatabaseContext, 'name' | 'runtime'>, positions: SharedPositions) {
-    this.#name = name;
+    this.#databaseName = name;
     this.#timers = runtime.timers;
     this.#positions = positions;
   }
@@ -24,9 +27,9 @@ export class AppliedWaiters {
    * Resolves when reads on this node include the transaction. A plain number matches the transaction of any term.
    * @throws QuorateError DIVERGED when a failover lost it; WAIT_TIMEOUT, CANCELLED
    */
-  async wait(awaited: Position | number, timeoutMs: number, signal: AbortSignal | undefined): Promise<void> {
-    const position = typeof awaited === 'number' ? { txId: awaited, term: 0 } : awaited;
-    const name = this.#name;
+  async wait(wanted: Position | number, timeoutMs: number, signal: AbortSignal | undefined): Promise<void> {
+    const position = typeof wanted === 'number' ? { txId: wanted, term: 0 } : wanted;
+    const name = this.#databaseName;
     const positions = this.#positions;
     if (positions.presenceOf(position) === 'shown') {
       return;

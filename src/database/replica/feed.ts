@@ -21,6 +21,7 @@ export interface FeedRunner {
   open(start: unknown, sink: ReplicationSink, owner: FeedOwner): RunningFeed;
 }
 
+/** Receives the events of a feed, and its end. */
 export interface FeedOwner {
   report(event: unknown): void;
   /** Called once, with the error if there was one. */
@@ -39,8 +40,8 @@ interface FeedModule {
 /** Opens inbound streams from the node's thread. */
 export class Feeds {
   readonly #client: () => WriterClient;
-  readonly #owners = new Map<number, (event: unknown) => void>();
-  #lastFeed = 0;
+  readonly #eventHandlersByFeed = new Map<number, (event: unknown) => void>();
+  #lastFeedId = 0;
 
   constructor(client: () => WriterClient) {
     this.#client = client;
@@ -49,13 +50,13 @@ export class Feeds {
   /** Calls `owner.ended` when the stream ends by itself or the writer stops, but not after `close`. */
   open(start: unknown, owner: FeedOwner): RunningFeed {
     const client = this.#client();
-    this.#lastFeed += 1;
-    const feed = this.#lastFeed;
-    let open = true;
+    this.#lastFeedId += 1;
+    const feed = this.#lastFeedId;
+    let isOpen = true;
     const end = (error: QuorateError | undefined) => {
-      this.#owners.delete(feed);
-      if (open) {
-        open = false;
+      this.#eventHandlersByFeed.delete(feed);
+      if (isOpen) {
+        isOpen = false;
         owner.ended(error);
       }
     };
@@ -63,17 +64,18 @@ export class Feeds {
       () => end(undefined),
       (error: unknown) => end(asQuorateError(error)),
     );
-    this.#owners.set(feed, (event) => owner.report(event));
+    this.#eventHandlersByFeed.set(feed, (event) => owner.report(event));
     return {
       close: () => {
-        open = false;
+        isOpen = false;
         client.call('closeFeed', feed).catch(() => {});
       },
     };
   }
 
+  /** Passes an event from the writer's thread to the owner of its feed. */
   reported({ feed, event }: { readonly feed: number; readonly event: unknown }): void {
-    this.#owners.get(feed)?.(event);
+    this.#eventHandlersByFeed.get(feed)?.(event);
   }
 }
 
@@ -82,7 +84,7 @@ export class WriterFeeds {
   readonly #sink: DatabaseSink;
   readonly #runner: FeedRunner | undefined;
   readonly #onEvent: (feed: number, event: unknown) => void;
-  readonly #open = new Map<number, RunningFeed>();
+  readonly #runningFeeds = new Map<number, RunningFeed>();
 
   constructor(sink: DatabaseSink, runner: FeedRunner | undefined, onEvent: (feed: number, event: unknown) => void) {
     this.#sink = sink;
@@ -98,7 +100,7 @@ export class WriterFeeds {
     const running = this.#runner.open(start, this.#sink, {
       report: (event) => this.#onEvent(feed, event),
       ended: (error) => {
-        this.#open.delete(feed);
+        this.#runningFeeds.delete(feed);
         if (error === undefined) {
           call.succeed(undefined);
         } else {
@@ -106,23 +108,23 @@ export class WriterFeeds {
         }
       },
     });
-    this.#open.set(feed, running);
+    this.#runningFeeds.set(feed, running);
   }
 
   close(feed: number): void {
-    this.#open.get(feed)?.close();
-    this.#open.delete(feed);
+    this.#runningFeeds.get(feed)?.close();
+    this.#runningFeeds.delete(feed);
   }
 
   closeAll(): void {
-    for (const feed of this.#open.keys()) {
+    for (const feed of this.#runningFeeds.keys()) {
       this.close(feed);
     }
   }
 
   /** Notifies the streams that positions moved or the database failed. */
   moved(): void {
-    if (this.#open.size > 0) {
+    if (this.#runningFeeds.size > 0) {
       this.#sink.moved();
     }
   }
@@ -145,17 +147,17 @@ export class LazyFeeds implements FeedRunner {
   open(start: unknown, sink: ReplicationSink, owner: FeedOwner): RunningFeed {
     this.#runner ??= this.#load();
     let feed: RunningFeed | undefined;
-    let closed = false;
+    let isClosed = false;
     this.#runner
       .then((runner) => {
-        if (!closed) {
+        if (!isClosed) {
           feed = runner.open(start, sink, owner);
         }
       })
       .catch((error: unknown) => owner.ended(asQuorateError(error)));
     return {
       close: () => {
-        closed = true;
+        isClosed = true;
         if (feed === undefined) {
           owner.ended(undefined);
         } else {
@@ -205,6 +207,7 @@ export class DatabaseSink implements ReplicationSink {
     return Math.max(0, positions.get('tipBytes') - positions.get('appliedBytes'));
   }
 
+  /** The positions that the replica reports to its upstream: its last durable record, its last committed one, and samples between. */
   ends(): Promise<LogEnds> {
     return this.#options.client().call('ends');
   }
@@ -213,6 +216,7 @@ export class DatabaseSink implements ReplicationSink {
     return this.#options.client().call('initialize', databaseId);
   }
 
+  /** The highest term that this replica has voted for. A fenced writer reports the maximum, so that its stream refuses every upstream. */
   promisedTerm(): Term {
     const { positions, hasMoved } = this.#options;
     return hasMoved?.() ? Number.MAX_SAFE_INTEGER : positions.get('promised');
@@ -230,10 +234,11 @@ export class DatabaseSink implements ReplicationSink {
     awaited?: Awaited,
     traces?: readonly RecordTrace[],
   ): Promise<void> {
-    // `Buffer.slice` would not copy.
-    const owned = records.byteLength === records.buffer.byteLength ? records : Uint8Array.prototype.slice.call(records);
-    assertInvariant(owned.buffer instanceof ArrayBuffer, 'records are not in shared memory');
-    const request = { records: owned, commitTxId, term, awaited, traces };
+    // A view of a larger buffer is copied before the transfer, with the `slice` of Uint8Array: that of Buffer would not copy.
+    const transferable =
+      records.byteLength === records.buffer.byteLength ? records : Uint8Array.prototype.slice.call(records);
+    assertInvariant(transferable.buffer instanceof ArrayBuffer, 'records are not in shared memory');
+    const request = { records: transferable, commitTxId, term, awaited, traces };
     return this.#options.client().call('append', request);
   }
 
@@ -244,6 +249,7 @@ export class DatabaseSink implements ReplicationSink {
     }
   }
 
+  /** Applies all committed records in one SQLite transaction; for a replica that is refreshed on a schedule. */
   showAll(): Promise<void> {
     return this.#options.client().call('showAll');
   }

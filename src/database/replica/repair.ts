@@ -1,6 +1,6 @@
 /**
  * Brings a diverged replica back in line with its upstream: by overwriting rows (`repair`), or by undoing records back to the fork point
- * (`rejoin`). Whatever is overwritten or dropped is first saved to a readable file (I6).
+ * (`rejoin`). Nothing may be dropped silently (invariant I6), so whatever is overwritten or undone is first saved to a readable file.
  */
 import path from 'node:path';
 import { type ErrorCode, errorCodes, isQuorateError, QuorateError } from '../../errors/interface.ts';
@@ -12,7 +12,7 @@ import {
   type ReplicaConnection,
   type ToleratedRow,
 } from '../../sqlite/interface.ts';
-import type { LogEnds, RejoinReport, RejoinRequest, RepairReport, RepairRequest } from '../types.ts';
+import type { LogEnds, RejoinReport, RejoinRequest, RepairPhase, RepairReport, RepairRequest } from '../types.ts';
 
 export interface RepairOptions {
   readonly connection: ReplicaConnection;
@@ -34,7 +34,7 @@ export interface RepairOptions {
 export function repair({ connection, files, clock, directory, request }: RepairOptions): RepairReport {
   const { txId, table, rows } = request;
   const time = isoTime(clock.nowMs());
-  using lines = SavedLines.open(files, directory, `repaired-${txId}.jsonl`);
+  using lines = JsonLinesFile.open(files, directory, `repaired-${txId}.jsonl`);
   connection.begin();
   try {
     const { repaired, skipped } = connection.repair(table, rows);
@@ -80,33 +80,33 @@ const undoChunkRecords = 256;
  * @throws QuorateError DISK_FULL, IO_ERROR …: nothing has changed
  */
 export function rejoin(
-  saving: RecordSaving,
+  context: RecordSaving,
   { commonTxId, mayGoBack }: RejoinRequest,
   makeDurable: () => void,
 ): RejoinReport {
-  const { connection, log } = saving;
-  const common = commonTxId === undefined ? undefined : log.positionOf(commonTxId);
-  const saved = saveRecords(saving, common);
-  const isRewound = mayGoBack && common !== undefined && undoRecords(connection, log, common);
+  const { connection, log } = context;
+  const forkPoint = commonTxId === undefined ? undefined : log.positionOf(commonTxId);
+  const saved = saveRecords(context, forkPoint);
+  const isRewound = mayGoBack && forkPoint !== undefined && undoRecords(connection, log, forkPoint);
   if (isRewound) {
     makeDurable();
-    log.truncateAfter(common.txId);
+    log.truncateAfter(forkPoint.txId);
   }
-  return { commonTxId: common?.txId ?? 0, ...saved, snapshot: !isRewound };
+  return { commonTxId: forkPoint?.txId ?? 0, ...saved, snapshot: !isRewound };
 }
 
 /** Undoes the records in one SQLite transaction, newest first. False when the log lacks the information for it. */
-function undoRecords(connection: ReplicaConnection, log: TransactionLog, common: LogPosition): boolean {
+function undoRecords(connection: ReplicaConnection, log: TransactionLog, forkPoint: LogPosition): boolean {
   const applied = connection.readPosition().txId;
-  if (applied <= common.txId) {
+  if (applied <= forkPoint.txId) {
     return true;
   }
   connection.begin();
   try {
-    for (const { operations } of recordsBackwards(log, common.txId + 1, applied)) {
+    for (const { operations } of recordsBackwards(log, forkPoint.txId + 1, applied)) {
       connection.undo(operations);
     }
-    connection.writePosition(common);
+    connection.writePosition(forkPoint);
     connection.commit();
     return true;
   } catch (error) {
@@ -133,7 +133,10 @@ function* recordsBackwards(log: TransactionLog, firstTxId: number, lastTxId: num
 }
 
 /** How long a repair may be silent before it counts as aborted, in milliseconds. */
-const leaseMs = 60_000;
+const repairTimeoutMs = 60_000;
+
+/** How a repair has ended: with a comparison that found no difference, or aborted. */
+export type RepairOutcome = Exclude<RepairPhase, 'goes-on'>;
 
 interface ToleranceOptions {
   readonly files: FileSystem;
@@ -149,52 +152,53 @@ interface ToleranceOptions {
  */
 export class Tolerance {
   readonly #options: ToleranceOptions;
-  #untilMs: number | undefined;
-  #lines: SavedLines | undefined;
+  #expiresAtMs: number | undefined;
+  #toleratedRowsFile: JsonLinesFile | undefined;
 
   constructor(options: ToleranceOptions) {
     this.#options = options;
   }
 
   get isOn(): boolean {
-    return this.#untilMs !== undefined;
+    return this.#expiresAtMs !== undefined;
   }
 
   /** Starts or renews the tolerance. Returns how long it lasts without another call, in milliseconds. */
   renew(): number {
-    this.#untilMs = this.#options.clock.monotonicMs() + leaseMs;
-    return leaseMs;
+    this.#expiresAtMs = this.#options.clock.monotonicMs() + repairTimeoutMs;
+    return repairTimeoutMs;
   }
 
   /** @throws QuorateError DIVERGED when the repair has stopped reporting: tolerated rows may still be wrong */
   check(): void {
-    if (this.#untilMs !== undefined && this.#options.clock.monotonicMs() >= this.#untilMs) {
-      this.end(false);
+    if (this.#expiresAtMs !== undefined && this.#options.clock.monotonicMs() >= this.#expiresAtMs) {
+      this.end('given-up');
     }
   }
 
   /** Records a row; `sync` makes the entry durable. */
   record(txId: number, { table, key, before, after }: ToleratedRow): void {
     const { files, directory, clock } = this.#options;
-    this.#lines ??= SavedLines.open(files, directory, `repaired-${txId}.jsonl`);
-    this.#lines.add({ time: isoTime(clock.nowMs()), txId, table, key, before, after });
+    this.#toleratedRowsFile ??= JsonLinesFile.open(files, directory, `repaired-${txId}.jsonl`);
+    this.#toleratedRowsFile.add({ time: isoTime(clock.nowMs()), txId, table, key, before, after });
   }
 
   /** @throws QuorateError DISK_FULL, IO_ERROR */
   sync(): void {
-    this.#lines?.sync();
+    this.#toleratedRowsFile?.sync();
   }
 
   /**
-   * @param isEqual whether a comparison has found no difference
-   * @throws QuorateError DIVERGED when it is false and rows were tolerated
+   * Ends the tolerance.
+   * @param outcome `equal` if a comparison has found no difference
+   * @throws QuorateError DIVERGED when the repair was given up and rows were tolerated
    */
-  end(isEqual: boolean): void {
-    const lines = this.#lines;
-    this.#lines = undefined;
-    this.#untilMs = undefined;
+  end(outcome: RepairOutcome): void {
+    const lines = this.#toleratedRowsFile;
+    this.#toleratedRowsFile = undefined;
+    this.#expiresAtMs = undefined;
     lines?.[Symbol.dispose]();
-    if (!isEqual && lines !== undefined) {
+    if (outcome !== 'equal' && lines !== undefined) {
       throw new QuorateError('DIVERGED', 'a repair was aborted: some rows may still differ from the upstream', {
         hint: 'Repair it again: quorate verify DATABASE --with UPSTREAM --repair. Or copy it again: quorate database rejoin DATABASE',
         details: { file: lines.path },
@@ -203,6 +207,7 @@ export class Tolerance {
   }
 }
 
+/** What is needed to save the records of a replica's log to a readable file. */
 export interface RecordSaving {
   readonly connection: ReplicaConnection;
   readonly log: TransactionLog;
@@ -223,24 +228,25 @@ export interface SavedRecords {
  * describes the file.
  * @throws QuorateError DISK_FULL, IO_ERROR
  */
-export function saveRecords(saving: RecordSaving, common: LogPosition | undefined): SavedRecords {
-  const { connection, log, files, clock, name, directory } = saving;
-  const first = common === undefined ? log.firstTxId : common.txId + 1;
+export function saveRecords(context: RecordSaving, forkPoint: LogPosition | undefined): SavedRecords {
+  const { connection, log, files, clock, name, directory } = context;
+  const first = forkPoint === undefined ? log.firstTxId : forkPoint.txId + 1;
   const last = log.tip.txId;
   if (first > last) {
     return { transactions: 0, file: '' };
   }
   const savedAtMs = Math.floor(clock.nowMs());
-  using lines = SavedLines.open(files, directory, `diverged-${first}-${last}-${savedAtMs}.jsonl`);
+  using lines = JsonLinesFile.open(files, directory, `diverged-${first}-${last}-${savedAtMs}.jsonl`);
   lines.add({
     database: name,
     databaseId: hex(log.databaseId),
     savedAt: isoTime(savedAtMs),
-    lastCommon: common === undefined ? null : { txId: common.txId, term: common.term, hash: hex(common.hash) },
+    lastCommon:
+      forkPoint === undefined ? null : { txId: forkPoint.txId, term: forkPoint.term, hash: hex(forkPoint.hash) },
     applied: connection.readPosition().txId,
   });
-  const [before] = first > log.firstTxId ? log.records(first - 1) : [];
-  using describer = connection.describer(before?.schemaHash);
+  const [previousRecord] = first > log.firstTxId ? log.records(first - 1) : [];
+  using describer = connection.describer(previousRecord?.schemaHash);
   for (const record of log.records(first)) {
     saveRecord(lines, describer, record);
   }
@@ -249,16 +255,16 @@ export function saveRecords(saving: RecordSaving, common: LogPosition | undefine
 }
 
 /** Writes one line for each change, so that a large transaction needs no more memory than a small one. */
-function saveRecord(lines: SavedLines, describer: RecordDescriber, record: LogRecord): void {
+function saveRecord(lines: JsonLinesFile, describer: RecordDescriber, record: LogRecord): void {
   const { txId, term, timeMs, origin } = record;
-  const head = { txId, term, time: isoTime(timeMs), origin: origin.toString(16).padStart(16, '0') };
+  const recordFields = { txId, term, time: isoTime(timeMs), origin: origin.toString(16).padStart(16, '0') };
   let count = 0;
   for (const change of describer.describe(record)) {
-    lines.add({ ...head, ...change });
+    lines.add({ ...recordFields, ...change });
     count += 1;
   }
   if (count === 0) {
-    lines.add({ ...head, kind: 'nothing' });
+    lines.add({ ...recordFields, kind: 'nothing' });
   }
 }
 
@@ -280,50 +286,50 @@ export function savedFolder(files: FileSystem, databaseDirectory: string): strin
 }
 
 /** A readable file of JSON lines next to a database, with undone transactions or repaired rows. Durable after `sync`. */
-class SavedLines implements Disposable {
+class JsonLinesFile implements Disposable {
   readonly path: string;
   readonly #files: FileSystem;
   readonly #file: FileHandle;
-  #position: number;
-  #waiting: string[] = [];
-  #waitingLength = 0;
+  #writeOffset: number;
+  #bufferedLines: string[] = [];
+  #bufferedLength = 0;
 
   private constructor(files: FileSystem, filePath: string, file: FileHandle) {
     this.path = filePath;
     this.#files = files;
     this.#file = file;
-    this.#position = file.sizeSync();
+    this.#writeOffset = file.sizeSync();
   }
 
   /** Opens `saved/NAME` in the folder of a database, at its end if it exists. @throws QuorateError IO_ERROR, DISK_FULL */
-  static open(files: FileSystem, databaseDirectory: string, name: string): SavedLines {
+  static open(files: FileSystem, databaseDirectory: string, name: string): JsonLinesFile {
     const filePath = path.join(savedFolder(files, databaseDirectory), name);
     const mode = files.existsSync(filePath) ? 'readwrite' : 'create';
-    return new SavedLines(files, filePath, files.openSync(filePath, mode));
+    return new JsonLinesFile(files, filePath, files.openSync(filePath, mode));
   }
 
   add(line: unknown): void {
     const text = `${JSON.stringify(line)}\n`;
-    this.#waiting.push(text);
-    this.#waitingLength += text.length;
-    if (this.#waitingLength >= bufferBytes) {
-      this.#write();
+    this.#bufferedLines.push(text);
+    this.#bufferedLength += text.length;
+    if (this.#bufferedLength >= bufferBytes) {
+      this.#flush();
     }
   }
 
   /** Fsyncs all lines. @throws QuorateError IO_ERROR, DISK_FULL */
   sync(): void {
-    this.#write();
+    this.#flush();
     this.#file.syncSync();
     this.#files.syncDirectorySync(path.dirname(this.path));
   }
 
-  #write(): void {
-    const bytes = Buffer.from(this.#waiting.join(''));
-    this.#waiting = [];
-    this.#waitingLength = 0;
-    this.#file.writeSync(bytes, this.#position);
-    this.#position += bytes.length;
+  #flush(): void {
+    const bytes = Buffer.from(this.#bufferedLines.join(''));
+    this.#bufferedLines = [];
+    this.#bufferedLength = 0;
+    this.#file.writeSync(bytes, this.#writeOffset);
+    this.#writeOffset += bytes.length;
   }
 
   [Symbol.dispose](): void {
@@ -332,7 +338,7 @@ class SavedLines implements Disposable {
 }
 
 /** Number of the newest records that are reported one by one: as many as a primary may write, and lose, at once. */
-const denseRecords = 512;
+const individuallyReportedRecords = 512;
 
 /**
  * What a replica reports about its log when it connects.
@@ -358,14 +364,14 @@ function genesisOf(log: TransactionLog): LogPosition {
 
 function positionsBetween(log: TransactionLog, commitTxId: number): LogPosition[] {
   const end = log.durable.txId;
-  const firstSingle = Math.max(commitTxId + 1, end - denseRecords, log.firstTxId);
+  const firstIndividualTxId = Math.max(commitTxId + 1, end - individuallyReportedRecords, log.firstTxId);
   const positions: LogPosition[] = [];
-  for (const { txId, term, hash } of firstSingle < end ? log.records(firstSingle) : []) {
+  for (const { txId, term, hash } of firstIndividualTxId < end ? log.records(firstIndividualTxId) : []) {
     if (txId < end) {
       positions.unshift({ txId, term, hash });
     }
   }
-  for (let distance = denseRecords * 2; end - distance > commitTxId; distance *= 2) {
+  for (let distance = individuallyReportedRecords * 2; end - distance > commitTxId; distance *= 2) {
     positions.push(...[log.positionOf(end - distance)].filter((position) => position !== undefined));
   }
   return positions;

@@ -12,22 +12,23 @@ import type { Awaited } from '../types.ts';
 import { applyRecords } from '../writer/recovery.ts';
 import type { ReplicaTraces, TracedArrival } from '../writer/write-trace.ts';
 import type { WriterServices } from '../writer/writer-role.ts';
-import type { Tolerance } from './repair.ts';
+import type { RepairOutcome, Tolerance } from './repair.ts';
 
 interface ReplicaPipelineOptions extends WriterServices {
   readonly connection: ReplicaConnection;
   readonly log: TransactionLog;
-  /** Active during a repair of this replica. */
+  /** Active during a repair of this replica: rows that differ from the primary's are then recorded instead of stopping it. */
   readonly tolerance: Tolerance;
   /** Minimum age of a record before it is applied, in milliseconds, by its own time and this clock. */
   readonly delayMs: number;
-  /** Whether records are applied only by `showAll`. */
+  /** Whether records are applied only by `applyAllCommitted`, because the replica is refreshed on a schedule. */
   readonly isHeld: boolean;
   readonly traces: ReplicaTraces;
   /** Called after the primary was compacted. */
   readonly onCompacted: () => void;
 }
 
+/** Records that were received from the upstream and are not logged yet. */
 interface Arrival {
   readonly records: Uint8Array;
   /** What clients of the upstream are waiting for. */
@@ -50,6 +51,8 @@ const temporaryErrors: ReadonlySet<ErrorCode> = new Set(['DISK_FULL', 'DATABASE_
  *
  * A record is acknowledged when it is durable, and applied when the upstream reports it as committed; with a delay these may be
  * hours apart. Records waiting to be applied stay in memory up to a limit; beyond it they are read from the log again.
+ *
+ * A marker is a log record at which applying pauses briefly, so that a verification can compare two copies at the same transaction.
  */
 export class ReplicaPipeline {
   readonly #options: ReplicaPipelineOptions;
@@ -65,10 +68,10 @@ export class ReplicaPipeline {
 
   constructor(options: ReplicaPipelineOptions) {
     this.#options = options;
-    this.#unapplied = this.#unappliedRecords();
+    this.#unapplied = this.#newUnappliedRecords();
   }
 
-  #unappliedRecords(): UnappliedRecords {
+  #newUnappliedRecords(): UnappliedRecords {
     const { log, positions, start } = this.#options;
     return new UnappliedRecords(log, positions.get('applied'), start.limits.maxUnappliedBytes);
   }
@@ -83,7 +86,7 @@ export class ReplicaPipeline {
     return this.#arrivals.length > 0;
   }
 
-  /** Whether `step` has something to do. */
+  /** Whether `logAndApply` has something to do. */
   get hasWork(): boolean {
     return this.#arrivals.length > 0 || (this.#failure === undefined && this.#mayApply());
   }
@@ -149,9 +152,9 @@ export class ReplicaPipeline {
     const isAckAwaited = this.#logArrivals();
     this.#advanceCommit();
     if (this.#failure === undefined) {
-      this.#recordingFailure(() => this.#options.tolerance.check());
+      this.#runAndRecordFailure(() => this.#options.tolerance.check());
       if (!isAckAwaited && this.#mayApply()) {
-        this.#applySlice();
+        this.#applyNextBatch();
       }
     }
     this.#options.positions.set('unappliedBytes', this.#unapplied.sizeBytes);
@@ -170,24 +173,24 @@ export class ReplicaPipeline {
     if (this.#failure !== undefined) {
       throw this.#failure;
     }
-    const end: { marker?: string | undefined } = {};
-    this.#recordingFailure(() => {
+    const stop: { marker?: string | undefined } = {};
+    this.#runAndRecordFailure(() => {
       try {
-        const last = applyRecords(connection, this.#committed(end), tolerance.isOn ? tolerance : undefined);
+        const last = applyRecords(connection, this.#committedUpToMarker(stop), tolerance.isOn ? tolerance : undefined);
         if (last !== undefined) {
           positions.publishApplied(last, connection);
           positions.set('appliedBytes', log.recordBytesAt(last.txId));
         }
       } finally {
-        this.#unapplied = this.#unappliedRecords();
+        this.#unapplied = this.#newUnappliedRecords();
         traces.clear();
       }
     });
     if (connection.consumeCompactionRequest()) {
       onCompacted();
     }
-    if (end.marker !== undefined) {
-      markers.reached(end.marker, positions.get('applied'));
+    if (stop.marker !== undefined) {
+      markers.reached(stop.marker, positions.get('applied'));
     }
     return !this.#hasUnapplied;
   }
@@ -196,24 +199,24 @@ export class ReplicaPipeline {
    * The records that are committed and not yet applied, up to the first marker that a verification waits for. At most a part of
    * them is in memory.
    */
-  *#committed(end: { marker?: string | undefined }): Generator<LogRecord> {
+  *#committedUpToMarker(stop: { marker?: string | undefined }): Generator<LogRecord> {
     const { positions, start } = this.#options;
     const commit = positions.get('commit');
-    while (end.marker === undefined) {
-      const { slice, marker } = this.#upToMarker(this.#unapplied.peek(commit, start.limits));
+    while (stop.marker === undefined) {
+      const { slice, marker } = this.#cutAtMarker(this.#unapplied.peek(commit, start.limits));
       if (slice.length === 0) {
         return;
       }
       this.#assertApplicable(slice);
       yield* slice;
       this.#unapplied.remove(slice);
-      end.marker = marker;
+      stop.marker = marker;
     }
   }
 
   /** Ends the repair of this replica. @throws QuorateError DIVERGED when wrong rows may remain; applying stops then */
-  endRepair(isEqual: boolean): void {
-    this.#recordingFailure(() => this.#options.tolerance.end(isEqual));
+  endRepair(outcome: RepairOutcome): void {
+    this.#runAndRecordFailure(() => this.#options.tolerance.end(outcome));
   }
 
   /** Resumes applying after a failure; the same error may stop it again. */
@@ -222,7 +225,7 @@ export class ReplicaPipeline {
   }
 
   /** Runs an action and rethrows its error. An error that is not temporary is also stored, which stops applying. */
-  #recordingFailure(action: () => void): void {
+  #runAndRecordFailure(action: () => void): void {
     try {
       action();
     } catch (error) {
@@ -245,7 +248,7 @@ export class ReplicaPipeline {
       if (this.#failure !== undefined) {
         throw this.#failure;
       }
-      this.#appendFrame(arrivals, first);
+      this.#appendAndSync(arrivals, first);
     } catch (error) {
       rethrowIfFatal(error);
       for (const arrival of arrivals) {
@@ -278,7 +281,7 @@ export class ReplicaPipeline {
     return arrivals;
   }
 
-  #appendFrame(arrivals: readonly Arrival[], first: Arrival): void {
+  #appendAndSync(arrivals: readonly Arrival[], first: Arrival): void {
     const { log, positions, outbox, runtime, traces } = this.#options;
     const records = arrivals.length === 1 ? first.records : Buffer.concat(arrivals.map((arrival) => arrival.records));
     const batch = verifyBatch(records, log.tip);
@@ -303,13 +306,13 @@ export class ReplicaPipeline {
     );
   }
 
-  #applySlice(): void {
+  #applyNextBatch(): void {
     const { connection, positions, start, markers, tolerance, runtime, traces } = this.#options;
     const { clock } = runtime;
     const commit = positions.get('commit');
     this.#deferredUntilMs = undefined;
-    this.#recordingFailure(() => {
-      const { slice, marker } = this.#upToMarker(this.#due(this.#unapplied.peek(commit, start.limits)));
+    this.#runAndRecordFailure(() => {
+      const { slice, marker } = this.#cutAtMarker(this.#recordsPastDelay(this.#unapplied.peek(commit, start.limits)));
       this.#assertApplicable(slice);
       const sinceMs = clock.monotonicMs();
       const last = applyRecords(connection, slice, tolerance.isOn ? tolerance : undefined);
@@ -346,7 +349,7 @@ export class ReplicaPipeline {
   }
 
   /** The records up to the first marker that a verification waits for. */
-  #upToMarker(records: readonly LogRecord[]): { slice: readonly LogRecord[]; marker?: string } {
+  #cutAtMarker(records: readonly LogRecord[]): { slice: readonly LogRecord[]; marker?: string } {
     for (const [i, { operations }] of records.entries()) {
       const marker = this.#options.markers.awaitedIn(operations);
       if (marker !== undefined) {
@@ -357,14 +360,14 @@ export class ReplicaPipeline {
   }
 
   /** The records whose delay is over; stores when the next one is due. */
-  #due(records: readonly LogRecord[]): readonly LogRecord[] {
+  #recordsPastDelay(records: readonly LogRecord[]): readonly LogRecord[] {
     const { runtime, delayMs } = this.#options;
     this.#nextDueAtMs = undefined;
     if (delayMs === 0) {
       return records;
     }
-    const newestMs = runtime.clock.nowMs() - delayMs;
-    const firstNotDue = records.findIndex(({ timeMs }) => timeMs > newestMs);
+    const dueCutoffMs = runtime.clock.nowMs() - delayMs;
+    const firstNotDue = records.findIndex(({ timeMs }) => timeMs > dueCutoffMs);
     if (firstNotDue < 0) {
       return records;
     }
@@ -372,10 +375,10 @@ export class ReplicaPipeline {
     return records.slice(0, firstNotDue);
   }
 
-  /** Fails received records that are not yet logged, if `refusal` returns an error for the term of their upstream. */
-  failArrivals(refusal: (term: number) => QuorateError | undefined): void {
+  /** Fails received records that are not yet logged, if `errorForTerm` returns an error for the term of their upstream. */
+  failArrivals(errorForTerm: (term: number) => QuorateError | undefined): void {
     for (const arrival of this.#drainArrivals()) {
-      const error = refusal(arrival.term);
+      const error = errorForTerm(arrival.term);
       if (error === undefined) {
         this.#enqueue(arrival);
       } else {
@@ -387,14 +390,14 @@ export class ReplicaPipeline {
   /** @throws QuorateError DIVERGED when a committed record would be lost */
   checkTruncation(txId: number): void {
     const { positions } = this.#options;
-    const kept = Math.max(positions.get('commit'), positions.get('applied'));
-    if (txId < kept) {
+    const committedOrAppliedTxId = Math.max(positions.get('commit'), positions.get('applied'));
+    if (txId < committedOrAppliedTxId) {
       throw new QuorateError(
         'DIVERGED',
-        `the upstream's history differs after transaction ${txId}, but this replica has committed up to ${kept}`,
+        `the upstream's history differs after transaction ${txId}, but this replica has committed up to ${committedOrAppliedTxId}`,
         {
           hint: 'Two nodes were primary at the same time, or one side was restored. To adopt the history of the upstream: quorate database rejoin DATABASE',
-          details: { partsAfterTxId: txId, committedTxId: kept },
+          details: { partsAfterTxId: txId, committedTxId: committedOrAppliedTxId },
         },
       );
     }
@@ -407,16 +410,16 @@ export class ReplicaPipeline {
     assertInvariant(log.tip.txId >= positions.get('commit'), 'I1: a truncation keeps all committed records');
     positions.set('tip', log.tip.txId);
     positions.set('durable', log.tip.txId);
-    this.#unapplied = this.#unappliedRecords();
+    this.#unapplied = this.#newUnappliedRecords();
     this.#options.traces.clear();
     this.#nextDueAtMs = undefined;
   }
 }
 
 /** Fraction of the limit to refill from the log at once, because each read must first scan to its start. */
-const refillShare = 0.5;
+const refillFraction = 0.5;
 
-interface SliceLimits {
+interface ApplyBatchLimits {
   readonly maxApplyRecords: number;
   readonly maxApplyBytes: number;
 }
@@ -426,28 +429,28 @@ interface SliceLimits {
  * the others are read from the log in batches when they are due.
  */
 export class UnappliedRecords {
-  readonly #logArrivals: TransactionLog;
+  readonly #log: TransactionLog;
   readonly #limitBytes: number;
   #records: LogRecord[] = [];
-  #head = 0;
-  #bytes = 0;
+  #headIndex = 0;
+  #sizeBytes = 0;
   /** The record after the last one in memory. */
   #nextTxId: number;
 
   constructor(log: TransactionLog, appliedTxId: number, limitBytes: number) {
-    this.#logArrivals = log;
+    this.#log = log;
     this.#limitBytes = limitBytes;
     this.#nextTxId = appliedTxId + 1;
   }
 
   /** Bytes of the records in memory. */
   get sizeBytes(): number {
-    return this.#bytes;
+    return this.#sizeBytes;
   }
 
   /** Adds records that were appended to the log, if they continue those in memory and there is room. */
   add(bytes: Uint8Array, firstTxId: number): void {
-    const fits = this.#bytes === 0 || this.#bytes + bytes.length <= this.#limitBytes;
+    const fits = this.#sizeBytes === 0 || this.#sizeBytes + bytes.length <= this.#limitBytes;
     if (firstTxId !== this.#nextTxId || !fits) {
       return;
     }
@@ -460,13 +463,13 @@ export class UnappliedRecords {
    * Returns the oldest records up to `throughTxId`, at least one and as many as fit one SQLite transaction, without removing
    * them.
    */
-  peek(throughTxId: number, limits: SliceLimits): readonly LogRecord[] {
-    if (this.#head === this.#records.length) {
+  peek(throughTxId: number, limits: ApplyBatchLimits): readonly LogRecord[] {
+    if (this.#headIndex === this.#records.length) {
       this.#refill();
     }
-    let end = this.#head;
+    let end = this.#headIndex;
     let bytes = 0;
-    while (end - this.#head < limits.maxApplyRecords && bytes < limits.maxApplyBytes) {
+    while (end - this.#headIndex < limits.maxApplyRecords && bytes < limits.maxApplyBytes) {
       const record = this.#records[end];
       if (record === undefined || record.txId > throughTxId) {
         break;
@@ -474,34 +477,34 @@ export class UnappliedRecords {
       bytes += record.sizeBytes;
       end += 1;
     }
-    return this.#records.slice(this.#head, end);
+    return this.#records.slice(this.#headIndex, end);
   }
 
   /** Removes the oldest records after they were applied. */
   remove(applied: readonly LogRecord[]): void {
-    this.#head += applied.length;
+    this.#headIndex += applied.length;
     for (const record of applied) {
-      this.#bytes -= record.sizeBytes;
+      this.#sizeBytes -= record.sizeBytes;
     }
-    if (this.#head === this.#records.length || this.#head > this.#records.length / 2) {
-      this.#records = this.#records.slice(this.#head);
-      this.#head = 0;
+    if (this.#headIndex === this.#records.length || this.#headIndex > this.#records.length / 2) {
+      this.#records = this.#records.slice(this.#headIndex);
+      this.#headIndex = 0;
     }
   }
 
   #push(record: LogRecord): void {
     this.#records.push(record);
-    this.#bytes += record.sizeBytes;
+    this.#sizeBytes += record.sizeBytes;
     this.#nextTxId = record.txId + 1;
   }
 
   #refill(): void {
-    if (this.#nextTxId > this.#logArrivals.tip.txId) {
+    if (this.#nextTxId > this.#log.tip.txId) {
       return;
     }
-    for (const record of this.#logArrivals.records(this.#nextTxId)) {
+    for (const record of this.#log.records(this.#nextTxId)) {
       this.#push(record);
-      if (this.#bytes >= this.#limitBytes * refillShare) {
+      if (this.#sizeBytes >= this.#limitBytes * refillFraction) {
         return;
       }
     }

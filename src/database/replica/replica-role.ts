@@ -31,20 +31,24 @@ import { ReplicaPipeline } from './replica-pipeline.ts';
 const applyRetryMs = 1000;
 
 /** Maximum sleep of a delayed replica, in milliseconds: the wall clock may be changed meanwhile. */
-const longestDelayMs = 60_000;
+const maxDelaySleepMs = 60_000;
 
-/** The replica role: refuses clients' writes, logs and applies the records of its upstream. */
+/**
+ * What the writer thread of a database does while it is a replica: refuses clients' writes, and logs and applies the records of its
+ * upstream, at once, after a configured delay, or at each scheduled refresh. A term is "promised" by a durable vote in an election;
+ * records from primaries of lower terms are refused from then on.
+ */
 export class ReplicaRole implements WriterRole {
   readonly #services: WriterServices;
-  readonly #primary: string;
+  readonly #primaryAddress: string;
   readonly #connection: ReplicaConnection;
   #log: TransactionLog | undefined;
   #pipeline: ReplicaPipeline | undefined;
   readonly #delayMs: number;
-  readonly #isHeld: boolean;
-  readonly #mark: CommitMark;
+  readonly #appliesOnlyOnRefresh: boolean;
+  readonly #commitPositionFile: CommitPositionFile;
   readonly #schedule: Schedule;
-  #failing = false;
+  #isFailing = false;
   readonly #tolerance: Tolerance;
   readonly #traces: ReplicaTraces;
   /** The call of a scheduled refresh (`showAll`) that has not finished. */
@@ -53,10 +57,14 @@ export class ReplicaRole implements WriterRole {
   constructor(services: WriterServices, log: TransactionLog | undefined, settings: RoleSettings) {
     this.#services = services;
     this.#schedule = new Schedule(services.runtime.timers);
-    this.#primary = settings.primary;
+    this.#primaryAddress = settings.primary;
     this.#delayMs = settings.delayMs ?? 0;
-    this.#isHeld = settings.isHeld === true;
-    this.#mark = new CommitMark(services.runtime.files, services.runtime.clock, path.dirname(services.file()));
+    this.#appliesOnlyOnRefresh = settings.isHeld === true;
+    this.#commitPositionFile = new CommitPositionFile(
+      services.runtime.files,
+      services.runtime.clock,
+      path.dirname(services.file()),
+    );
     const { files, clock } = services.runtime;
     this.#tolerance = new Tolerance({ files, clock, directory: this.#databaseDirectory });
     this.#traces = new ReplicaTraces(
@@ -87,20 +95,20 @@ export class ReplicaRole implements WriterRole {
     positions.publishOpened(applied.txId, this.#connection);
     positions.set('appliedBytes', log.recordBytesAt(applied.txId));
     // What was known to be committed stays committed under any upstream.
-    const known = isCommitted ? log.tip.txId : Math.min(positions.get('commit'), log.tip.txId);
-    positions.set('commit', Math.max(applied.txId, known, this.#mark.read(log)));
+    const knownCommitTxId = isCommitted ? log.tip.txId : Math.min(positions.get('commit'), log.tip.txId);
+    positions.set('commit', Math.max(applied.txId, knownCommitTxId, this.#commitPositionFile.read(log)));
     assertInvariant(positions.get('commit') <= log.tip.txId, 'I2: the commit position of a replica is in its log');
     if (isCommitted) {
       // Persist this, so that after a restart these records are not taken for uncommitted ones, which are truncated without being
       // saved.
-      this.#mark.write(log, known);
+      this.#commitPositionFile.write(log, knownCommitTxId);
     }
     this.#pipeline = new ReplicaPipeline({
       ...this.#services,
       connection: this.#connection,
       log,
       delayMs: this.#delayMs,
-      isHeld: this.#isHeld,
+      isHeld: this.#appliesOnlyOnRefresh,
       tolerance: this.#tolerance,
       traces: this.#traces,
       onCompacted: () => this.#compact(),
@@ -128,12 +136,12 @@ export class ReplicaRole implements WriterRole {
 
   accept([kind]: ClientRequest, call: Call): void {
     // Any other request belongs to a transaction that began while this database was primary.
-    const isNew = kind === 'transact' || kind === 'begin';
-    call.fail(isNew ? readOnlyReplica(this.#services.start.name, this.#primary) : steppedDown());
+    const startsTransaction = kind === 'transact' || kind === 'begin';
+    call.fail(startsTransaction ? readOnlyReplica(this.#services.start.name, this.#primaryAddress) : steppedDown());
   }
 
   append({ records, commitTxId, term, awaited, traces }: AppendRequest, call: Call): void {
-    this.#requireTerm(term);
+    this.#refuseStaleTerm(term);
     const traced = this.#traces.arrived(traces);
     this.#requirePipeline().append(
       { records, awaited, term, traced, done: () => call.succeed(undefined), fail: (error) => call.fail(error) },
@@ -148,7 +156,7 @@ export class ReplicaRole implements WriterRole {
   }
 
   /** @throws QuorateError STALE_TERM for a primary of a lower term than promised */
-  #requireTerm(term: number): void {
+  #refuseStaleTerm(term: number): void {
     const promisedTerm = this.#services.positions.get('promised');
     if (term < promisedTerm) {
       throw staleTerm(term, promisedTerm);
@@ -156,7 +164,7 @@ export class ReplicaRole implements WriterRole {
   }
 
   commitTo(position: Position): void {
-    this.#requireTerm(position.term);
+    this.#refuseStaleTerm(position.term);
     this.#pipeline?.commitTo(position);
     this.#services.wake();
   }
@@ -166,12 +174,12 @@ export class ReplicaRole implements WriterRole {
    * made this replica forget that they were.
    */
   truncate(txId: number, term: number): void {
-    this.#requireTerm(term);
+    this.#refuseStaleTerm(term);
     this.#syncContent();
     const pipeline = this.#requirePipeline();
     pipeline.checkTruncation(txId);
-    const saving = this.#saving();
-    const saved = saveRecords(saving, saving.log.positionOf(txId));
+    const saveContext = this.#recordSaveContext();
+    const saved = saveRecords(saveContext, saveContext.log.positionOf(txId));
     pipeline.truncateAfter(txId);
     const { runtime, start, outbox, positions } = this.#services;
     runtime.logger.warn(
@@ -183,8 +191,8 @@ export class ReplicaRole implements WriterRole {
 
   /** Saves the records after the fork point, or the whole log if that is unknown, as before a snapshot replaces it. */
   saveRecords(commonTxId: number | undefined): SavedRecords {
-    const saving = this.#saving();
-    return saveRecords(saving, commonTxId === undefined ? undefined : saving.log.positionOf(commonTxId));
+    const saveContext = this.#recordSaveContext();
+    return saveRecords(saveContext, commonTxId === undefined ? undefined : saveContext.log.positionOf(commonTxId));
   }
 
   /** Refreshes a replica with a schedule: applies all records that were committed since its last refresh. */
@@ -219,15 +227,15 @@ export class ReplicaRole implements WriterRole {
   /** Goes back to the fork point, or reports that a snapshot is needed. */
   rejoin(request: RejoinRequest): RejoinReport {
     const { positions, onFailure } = this.#services;
-    const saving = this.#saving();
-    const { log } = saving;
-    const report = rejoin(saving, request, () => this.#syncContent());
+    const saveContext = this.#recordSaveContext();
+    const { log } = saveContext;
+    const report = rejoin(saveContext, request, () => this.#syncContent());
     if (!report.snapshot) {
       positions.set('tip', log.tip.txId);
       positions.set('durable', log.tip.txId);
       positions.set('term', log.tip.term);
       this.useLog(log);
-      this.#failing = false;
+      this.#isFailing = false;
       onFailure(undefined);
     }
     return report;
@@ -238,7 +246,7 @@ export class ReplicaRole implements WriterRole {
     syncContent(runtime.files, file());
   }
 
-  #saving(): RecordSaving {
+  #recordSaveContext(): RecordSaving {
     const { runtime, start } = this.#services;
     const { files, clock } = runtime;
     if (this.#log === undefined) {
@@ -259,11 +267,11 @@ export class ReplicaRole implements WriterRole {
       // Also wakes the role when the repair stops reporting and nobody writes.
       this.#schedule.after(this.#tolerance.renew(), wake, 'repair');
       pipeline.clearFailure();
-      this.#failing = false;
+      this.#isFailing = false;
       onFailure(undefined);
     } else {
       try {
-        pipeline.endRepair(phase === 'equal');
+        pipeline.endRepair(phase);
       } catch (error) {
         this.#reportError(asQuorateError(error), pipeline);
       }
@@ -285,12 +293,13 @@ export class ReplicaRole implements WriterRole {
   /** The log positions that are sent to the upstream on connecting. */
   ends(): LogEnds {
     if (this.#log === undefined) {
-      const nothing = { txId: 0, term: 0, hash: new Uint8Array(32) };
-      return { durable: nothing, committed: nothing, between: [] };
+      const zeroPosition = { txId: 0, term: 0, hash: new Uint8Array(32) };
+      return { durable: zeroPosition, committed: zeroPosition, between: [] };
     }
     return logEnds(this.#log, this.#services.positions.get('commit'));
   }
 
+  /** Does a limited part of the waiting work; returns whether there is more. */
   work(): boolean {
     const pipeline = this.#pipeline;
     if (pipeline === undefined) {
@@ -299,9 +308,9 @@ export class ReplicaRole implements WriterRole {
     this.#continueRefresh(pipeline);
     try {
       pipeline.step();
-      this.#markCommit();
+      this.#saveCommitThrottled();
       if (pipeline.failure === undefined) {
-        this.#recovered();
+        this.#clearReportedFailure();
       }
     } catch (error) {
       rethrowIfFatal(error);
@@ -312,17 +321,17 @@ export class ReplicaRole implements WriterRole {
     return pipeline.hasWork;
   }
 
-  #markCommit(): void {
+  #saveCommitThrottled(): void {
     if (this.#delayMs > 0 && this.#log !== undefined) {
-      this.#mark.writeThrottled(this.#log, this.#services.positions.get('commit'));
+      this.#commitPositionFile.writeThrottled(this.#log, this.#services.positions.get('commit'));
     }
   }
 
-  #saveMark(): void {
+  #saveCommitOnClose(): void {
     const { positions, runtime, start } = this.#services;
     try {
       if (this.#delayMs > 0 && this.#log !== undefined) {
-        this.#mark.write(this.#log, positions.get('commit'));
+        this.#commitPositionFile.write(this.#log, positions.get('commit'));
       }
     } catch (error) {
       // Harmless: the upstream will report the commit position again.
@@ -337,16 +346,16 @@ export class ReplicaRole implements WriterRole {
     this.#schedule.cancel('due');
     if (nextDueAtMs !== undefined) {
       const waitMs = Math.ceil(nextDueAtMs - runtime.clock.nowMs());
-      this.#schedule.after(Math.min(Math.max(waitMs, 1), longestDelayMs), wake, 'due');
+      this.#schedule.after(Math.min(Math.max(waitMs, 1), maxDelaySleepMs), wake, 'due');
     }
     if (deferralMs > 0) {
       this.#schedule.within(Math.ceil(deferralMs), wake, 'rest');
     }
   }
 
-  #recovered(): void {
-    if (this.#failing) {
-      this.#failing = false;
+  #clearReportedFailure(): void {
+    if (this.#isFailing) {
+      this.#isFailing = false;
       this.#services.onFailure(undefined);
     }
   }
@@ -355,32 +364,35 @@ export class ReplicaRole implements WriterRole {
   #reportError(error: QuorateError, pipeline: ReplicaPipeline): void {
     const { runtime, onFailure, wake, start } = this.#services;
     // While the disk is full, new records bring the same error many times a second.
-    if (!this.#failing || pipeline.failure !== undefined) {
+    if (!this.#isFailing || pipeline.failure !== undefined) {
       runtime.logger.error({ database: start.name, code: error.code, error: error.message }, 'cannot apply records');
     }
-    this.#failing = true;
+    this.#isFailing = true;
     onFailure(error);
     if (pipeline.failure === undefined) {
       this.#schedule.after(applyRetryMs, wake, 'retry');
     }
   }
 
+  /** Whether everything that was begun is finished, so that another thread could continue as the writer from the files. */
   get mayMove(): boolean {
-    const isPlain = this.#delayMs === 0 && !this.#isHeld && !this.#tolerance.isOn && !this.#failing;
-    return isPlain && this.#refreshCall === undefined && this.#pipeline?.hasArrivals !== true;
+    const isStreamingNormally =
+      this.#delayMs === 0 && !this.#appliesOnlyOnRefresh && !this.#tolerance.isOn && !this.#isFailing;
+    return isStreamingNormally && this.#refreshCall === undefined && this.#pipeline?.hasArrivals !== true;
   }
 
   get idleConnection(): ReplicaConnection {
     return this.#connection;
   }
 
+  /** Which old records of the log the content still needs, for example for consumers of change streams. */
   logNeeds(databaseId: Uint8Array): LogNeeds {
     return this.#connection.logNeeds(databaseId);
   }
 
   close(reason = new QuorateError('CANCELLED', 'the database is closing')): void {
     this.#schedule[Symbol.dispose]();
-    this.#saveMark();
+    this.#saveCommitOnClose();
     this.#pipeline?.failArrivals(() => reason);
     this.#refreshCall?.fail(reason);
     this.#services.positions.set('unappliedBytes', 0);
@@ -388,7 +400,7 @@ export class ReplicaRole implements WriterRole {
   }
 }
 
-/** Minimum interval between two writes of the mark, in milliseconds: each costs two fsyncs. */
+/** Minimum interval between two writes of the commit position, in milliseconds: each costs two fsyncs. */
 const writeIntervalMs = 5_000;
 
 /**
@@ -398,11 +410,11 @@ const writeIntervalMs = 5_000;
  * would lose it at each restart. Then it could not apply anything while its upstream is down, and an upstream restored to an
  * earlier state could make it drop the very records that it was keeping.
  */
-class CommitMark {
+class CommitPositionFile {
   readonly #files: FileSystem;
   readonly #clock: Clock;
   readonly #path: string;
-  #written = 0;
+  #writtenTxId = 0;
   #writtenAtMs = -Infinity;
 
   constructor(files: FileSystem, clock: Clock, directory: string) {
@@ -433,11 +445,11 @@ class CommitMark {
 
   /** Writes the position if it has moved. @throws QuorateError DISK_FULL, IO_ERROR */
   write(log: TransactionLog, commitTxId: number): void {
-    const position = commitTxId > this.#written ? log.positionOf(commitTxId) : undefined;
+    const position = commitTxId > this.#writtenTxId ? log.positionOf(commitTxId) : undefined;
     if (position !== undefined) {
       const text = `${commitTxId} ${Buffer.from(position.hash).toString('hex')}\n`;
       this.#files.writeFileAtomicSync(this.#path, Buffer.from(text));
-      this.#written = commitTxId;
+      this.#writtenTxId = commitTxId;
     }
   }
 }

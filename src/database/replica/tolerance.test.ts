@@ -41,7 +41,7 @@ test('a repair ends well when a comparison has found nothing, or when it has tol
   using folder = new TestFolder();
   const first = begin(folder.path).tolerance;
   first.record(7, row);
-  first.end(true);
+  first.end('equal');
   const { tolerance, leaseMs, at } = begin(folder.path);
   at(leaseMs);
   tolerance.check();

@@ -4,25 +4,26 @@ import type { WalCheckpoints } from '../writer/wal-checkpoints.ts';
 import type { Call, WriterServices } from '../writer/writer-role.ts';
 
 /** How long to try to freeze the file, and how often, in milliseconds. */
-const timeoutMs = 1000;
-const retryMs = 10;
+const freezeTimeoutMs = 1000;
+const retryDelayMs = 10;
 
 interface FreezeRequest {
   readonly call: Call;
-  readonly untilMs: number;
+  readonly deadlineMs: number;
   /** Set between two attempts: each may cost a useless checkpoint. */
   isBackingOff: boolean;
 }
 
 /**
- * Freezes the SQLite file of a database while a snapshot is read from it. It starts between two commits with a checkpoint; later
- * commits stay in the WAL until the end. A reader of an old state can prevent it.
+ * Keeps the SQLite file of a database unchanged ("frozen") while it is sent as a snapshot, which saves making a copy. The freeze starts
+ * between two commits with a checkpoint; later commits stay in the WAL until the end. A reader of an old state can prevent that
+ * checkpoint.
  */
 export class FileFreeze {
   readonly #services: Pick<WriterServices, 'runtime' | 'file' | 'wake'>;
   readonly #checkpoints: WalCheckpoints;
-  #frozen: FrozenFile | undefined;
-  #request: FreezeRequest | undefined;
+  #frozenFile: FrozenFile | undefined;
+  #pendingRequest: FreezeRequest | undefined;
 
   constructor(services: Pick<WriterServices, 'runtime' | 'file' | 'wake'>, checkpoints: WalCheckpoints) {
     this.#services = services;
@@ -31,44 +32,44 @@ export class FileFreeze {
 
   /** Whether the file is not frozen, no freeze is requested, and checkpoints are not suspended. */
   get isIdle(): boolean {
-    return this.#frozen === undefined && this.#request === undefined && !this.#checkpoints.isSuspended;
+    return this.#frozenFile === undefined && this.#pendingRequest === undefined && !this.#checkpoints.isSuspended;
   }
 
   /** Answers with the position of the file when it is frozen, or with null if that takes too long. */
   freeze(call: Call): void {
-    if (this.#frozen !== undefined || this.#request !== undefined) {
+    if (this.#frozenFile !== undefined || this.#pendingRequest !== undefined) {
       throw new QuorateError('OVERLOADED', 'the file of this database is already frozen');
     }
     const nowMs = this.#services.runtime.clock.monotonicMs();
-    this.#request = { call, untilMs: nowMs + timeoutMs, isBackingOff: false };
+    this.#pendingRequest = { call, deadlineMs: nowMs + freezeTimeoutMs, isBackingOff: false };
     this.#services.wake();
   }
 
-  /** Call this between commits. */
+  /** Tries to freeze the file if that was requested. Call this between commits. */
   step(): void {
-    const request = this.#request;
+    const request = this.#pendingRequest;
     if (request === undefined || request.isBackingOff) {
       return;
     }
     try {
       if (this.#tryFreeze()) {
-        this.#request = undefined;
-        request.call.succeed(this.#frozen?.position);
-      } else if (this.#services.runtime.clock.monotonicMs() >= request.untilMs) {
-        this.#request = undefined;
+        this.#pendingRequest = undefined;
+        request.call.succeed(this.#frozenFile?.position);
+      } else if (this.#services.runtime.clock.monotonicMs() >= request.deadlineMs) {
+        this.#pendingRequest = undefined;
         request.call.succeed(null);
       } else {
         this.#retryLater(request);
       }
     } catch (error) {
-      this.#request = undefined;
+      this.#pendingRequest = undefined;
       request.call.fail(asQuorateError(error));
     }
   }
 
   #retryLater(request: FreezeRequest): void {
     request.isBackingOff = true;
-    this.#services.runtime.timers.after(retryMs, () => {
+    this.#services.runtime.timers.after(retryDelayMs, () => {
       request.isBackingOff = false;
       this.#services.wake();
     });
@@ -78,21 +79,24 @@ export class FileFreeze {
     if (this.#checkpoints.run() === undefined) {
       return false;
     }
-    this.#frozen = FrozenFile.open(this.#services.file());
+    this.#frozenFile = FrozenFile.open(this.#services.file());
     this.#checkpoints.suspend();
     return true;
   }
 
-  /** Returns whether another thread may checkpoint the WAL now. */
+  /**
+   * Ends the freeze. Returns whether another thread may checkpoint the WAL now. It may not if the WAL is "torn": pages may be missing on
+   * disk after a failed fsync.
+   */
   thaw(): boolean {
-    this.#frozen?.[Symbol.dispose]();
-    this.#frozen = undefined;
+    this.#frozenFile?.[Symbol.dispose]();
+    this.#frozenFile = undefined;
     return !this.#checkpoints.isWalTorn;
   }
 
   close(): void {
-    this.#request?.call.fail(new QuorateError('CANCELLED', 'the database is closing'));
-    this.#request = undefined;
+    this.#pendingRequest?.call.fail(new QuorateError('CANCELLED', 'the database is closing'));
+    this.#pendingRequest = undefined;
     this.thaw();
     this.#checkpoints.resume();
   }

@@ -1,3 +1,7 @@
+/**
+ * Receives a snapshot to disk, resumably, and replaces the content of a database (its SQLite file and log) with it. A term is "promised"
+ * by a durable vote in an election.
+ */
 import path from 'node:path';
 import * as v from 'valibot';
 import { asQuorateError, QuorateError } from '../../errors/interface.ts';
@@ -23,11 +27,11 @@ interface SnapshotTarget {
   check(header: SnapshotHeader): Promise<void>;
   /** Checks the content of the complete file. @throws QuorateError DATABASE_CORRUPT */
   verify(filePath: string, header: SnapshotHeader): Promise<void>;
-  /** Installs the complete file, which is durable and verified; `mayInstall` throws if it must not be installed after all. */
-  install(filePath: string, header: SnapshotHeader, mayInstall: () => void): Promise<void>;
+  /** Installs the complete file, which is durable and verified; `checkStillAllowed` throws if it must not be installed after all. */
+  install(filePath: string, header: SnapshotHeader, checkStillAllowed: () => void): Promise<void>;
 }
 
-const hexadecimal = v.pipe(
+const hexBytesSchema = v.pipe(
   v.string(),
   v.transform((text) => Uint8Array.from(Buffer.from(text, 'hex'))),
 );
@@ -35,8 +39,8 @@ const hexadecimal = v.pipe(
 const stateSchema = v.object({
   snapshotId: v.string(),
   sizeBytes: v.number(),
-  databaseId: hexadecimal,
-  position: v.object({ txId: v.number(), term: v.number(), hash: hexadecimal }),
+  databaseId: hexBytesSchema,
+  position: v.object({ txId: v.number(), term: v.number(), hash: hexBytesSchema }),
 });
 
 /**
@@ -54,7 +58,7 @@ export class FileInbox implements SnapshotInbox {
   #file: ReceivedFile | undefined;
   #sizeBytes = 0;
   /** The promised term that was reported to the sender. */
-  #promisedTerm = 0;
+  #termReportedToSender = 0;
 
   /** A copy that was interrupted by a restart continues. */
   constructor(
@@ -87,18 +91,18 @@ export class FileInbox implements SnapshotInbox {
   }
 
   async begin(header: SnapshotHeader, offset: number, promisedTerm: Term): Promise<void> {
-    this.#promisedTerm = promisedTerm;
+    this.#termReportedToSender = promisedTerm;
     this.#checkTerm();
     await this.#target.check(header);
     await this.pause();
-    const continues = this.#header?.snapshotId === header.snapshotId && offset > 0;
-    if (continues ? offset !== this.#sizeBytes : offset !== 0) {
+    const isResumed = this.#header?.snapshotId === header.snapshotId && offset > 0;
+    if (isResumed ? offset !== this.#sizeBytes : offset !== 0) {
       throw new QuorateError(
         'PROTOCOL_ERROR',
         `the snapshot starts at byte ${offset}, but ${this.#sizeBytes} bytes were received`,
       );
     }
-    if (!continues) {
+    if (!isResumed) {
       await this.discard();
       this.#files.makeDirectorySync(this.#directory);
       requireFreeBytes(this.#files, this.#directory, header.sizeBytes, this.#minFreeBytes);
@@ -109,11 +113,14 @@ export class FileInbox implements SnapshotInbox {
     this.#file = new ReceivedFile(this.#files, this.#filePath, this.#sizeBytes, this.#fileWork);
   }
 
-  /** Refuses the snapshot if a later term was promised meanwhile, because its sender may no longer be primary (I5). */
+  /**
+   * Refuses the snapshot if a later term was promised meanwhile: its sender may no longer be primary, and a replica never follows a lower
+   * term than it has promised (invariant I5).
+   */
   #checkTerm(): void {
     const latest = this.#target.promisedTerm;
-    if (latest > this.#promisedTerm) {
-      throw staleTerm(this.#promisedTerm, latest);
+    if (latest > this.#termReportedToSender) {
+      throw staleTerm(this.#termReportedToSender, latest);
     }
   }
 
@@ -143,14 +150,14 @@ export class FileInbox implements SnapshotInbox {
       await this.#target.check(header);
       await this.#target.install(this.#filePath, header, () => this.#checkTerm());
     } catch (error) {
-      await this.#keepIfUsable(asQuorateError(error));
+      await this.#discardIfDamaged(asQuorateError(error));
       throw error;
     }
     await this.discard();
   }
 
   /** After a temporary error, such as a full disk, the next attempt continues with this file. */
-  async #keepIfUsable(reason: QuorateError): Promise<void> {
+  async #discardIfDamaged(reason: QuorateError): Promise<void> {
     await this.pause();
     const isDamaged = reason.code === 'DATABASE_CORRUPT' || reason.code === 'PROTOCOL_ERROR';
     if (isDamaged || !this.#files.existsSync(this.#filePath)) {
@@ -198,7 +205,7 @@ export class FileInbox implements SnapshotInbox {
  * Amount of received data after which the file is fsynced while more arrives, in bytes: little is left to do at the end, and
  * other users of the disk never wait for a whole snapshot.
  */
-const syncBytes = 256 * 1024 * 1024;
+const syncEveryBytes = 256 * 1024 * 1024;
 
 /** A file that is received, written to disk and hashed at the same time. */
 class ReceivedFile {
@@ -208,7 +215,7 @@ class ReceivedFile {
   #syncedBytes: number;
   #isSyncing = false;
   /** Unfinished reads and writes; the file is closed after them. */
-  #running: Promise<unknown> = Promise.resolve();
+  #pendingIo: Promise<unknown> = Promise.resolve();
   /** Why data may be missing on disk. */
   #syncError: unknown;
 
@@ -235,12 +242,12 @@ class ReceivedFile {
     await this.#track(this.#handle.write(content, this.#sizeBytes));
     this.#sizeBytes += content.length;
     this.#hasher.advance(this.#sizeBytes);
-    this.#syncEarly();
+    this.#syncInBackground();
   }
 
   /** After an error here, `complete` fails. */
-  #syncEarly(): void {
-    if (!this.#isSyncing && this.#sizeBytes - this.#syncedBytes >= syncBytes) {
+  #syncInBackground(): void {
+    if (!this.#isSyncing && this.#sizeBytes - this.#syncedBytes >= syncEveryBytes) {
       this.#isSyncing = true;
       this.#syncedBytes = this.#sizeBytes;
       const end = () => {
@@ -265,8 +272,8 @@ class ReceivedFile {
    */
   async complete(sha256: Uint8Array, check: () => Promise<void>): Promise<void> {
     const synced = this.#sync();
-    const found = await this.#hasher.digest(this.#sizeBytes);
-    if (Buffer.compare(found, sha256) !== 0) {
+    const actual = await this.#hasher.digest(this.#sizeBytes);
+    if (Buffer.compare(actual, sha256) !== 0) {
       throw new QuorateError('PROTOCOL_ERROR', 'the received snapshot does not match its checksum', {
         hint: 'It will be copied again. If this happens repeatedly, check the disk and the memory of both machines.',
       });
@@ -278,12 +285,12 @@ class ReceivedFile {
   }
 
   #track<T>(operation: Promise<T>): Promise<T> {
-    this.#running = Promise.allSettled([this.#running, operation]);
+    this.#pendingIo = Promise.allSettled([this.#pendingIo, operation]);
     return operation;
   }
 
   async close(): Promise<void> {
-    await this.#running;
+    await this.#pendingIo;
     await this.#hasher[Symbol.asyncDispose]();
     this.#handle.closeSync();
   }
@@ -295,7 +302,7 @@ interface SnapshotInstallerOptions {
   readonly sink: ReplicationSink;
   /** Saves all records of the log in a readable form. */
   readonly saveRecords: () => Promise<SavedRecords>;
-  /** Switches to a complete new content with one atomic write. */
+  /** Switches to a complete new content with one atomic write. `content` is its number; each replacement takes the next one. */
   readonly changeContent: (content: number, txId: number) => Promise<void>;
 }
 
@@ -328,20 +335,21 @@ export class SnapshotInstaller implements SnapshotTarget {
       });
     }
     const { committed, durable } = await sink.ends();
+    // `replaceThrough` is set while the replica accepts only a snapshot, which may lack the transactions up to that one.
     const { replaceThrough } = this.#options.files;
-    const isOlder = committed.txId < position.txId;
-    const isSame = committed.txId === position.txId && Buffer.compare(committed.hash, position.hash) === 0;
+    const isReplicaOlder = committed.txId < position.txId;
+    const isSamePosition = committed.txId === position.txId && Buffer.compare(committed.hash, position.hash) === 0;
     const mayDiscard = replaceThrough !== undefined && durable.txId <= replaceThrough;
-    if (committed.txId > 0 && !isOlder && !isSame && !mayDiscard) {
-      throw diverged(position.txId, committed.txId, this.#options.context.name);
+    if (committed.txId > 0 && !isReplicaOlder && !isSamePosition && !mayDiscard) {
+      throw divergedError(position.txId, committed.txId, this.#options.context.name);
     }
   }
 
   /** @throws QuorateError DATABASE_CORRUPT when the file is damaged or at another position than its header says; IO_ERROR */
   async verify(filePath: string, { position, sizeBytes }: SnapshotHeader): Promise<void> {
     const { fileWork = threadedFileWork } = this.#options.context;
-    const found = await fileWork.run<AppliedPosition>({ task: 'check', file: filePath, sizeBytes });
-    if (found.txId !== position.txId || Buffer.compare(found.hash, position.hash) !== 0) {
+    const actual = await fileWork.run<AppliedPosition>({ task: 'check', file: filePath, sizeBytes });
+    if (actual.txId !== position.txId || Buffer.compare(actual.hash, position.hash) !== 0) {
       throw new QuorateError('DATABASE_CORRUPT', 'the snapshot is not at the position in its header', {
         hint: 'It will be copied again. If this happens repeatedly, check the upstream.',
       });
@@ -351,22 +359,22 @@ export class SnapshotInstaller implements SnapshotTarget {
   /**
    * Replaces the content: everything is prepared and durable before one atomic write switches to it.
    * @param mayInstall called at the last moment; throws to cancel
-   * @throws QuorateError DISK_FULL, IO_ERROR, and the errors of `mayInstall`
+   * @throws QuorateError DISK_FULL, IO_ERROR, and the errors of `checkStillAllowed`
    */
-  async install(filePath: string, header: SnapshotHeader, mayInstall: () => void): Promise<void> {
-    await this.#saveUncertain(header);
+  async install(filePath: string, header: SnapshotHeader, checkStillAllowed: () => void): Promise<void> {
+    await this.#saveRecordsSnapshotMayLack(header);
     const content = this.#options.files.content + 1;
     buildContent(this.#options.context, content, { ...header, filePath });
-    mayInstall();
+    checkStillAllowed();
     await this.#options.changeContent(content, header.position.txId);
   }
 
   /**
    * Saves log records that the snapshot may lack. Each term has only one history, so records of the snapshot's own term are in
-   * it, except if this replica wrote them: without a group, two nodes can be promoted to the same term. Records of another term
+   * it, except if this replica wrote them: without failover, two nodes can be promoted to the same term. Records of another term
    * may have been committed only by a former primary. Usually, the upstream no longer has the log to compare them with.
    */
-  async #saveUncertain({ position, containsLog }: SnapshotHeader): Promise<void> {
+  async #saveRecordsSnapshotMayLack({ position, containsLog }: SnapshotHeader): Promise<void> {
     const { context, files, sink, saveRecords } = this.#options;
     const { durable } = await sink.ends();
     const { group, term } = files.settings;
@@ -385,7 +393,7 @@ export class SnapshotInstaller implements SnapshotTarget {
   }
 }
 
-function diverged(snapshotTxId: number, committedTxId: number, name: string): QuorateError {
+function divergedError(snapshotTxId: number, committedTxId: number, name: string): QuorateError {
   return new QuorateError(
     'DIVERGED',
     `the snapshot at transaction ${snapshotTxId} lacks transaction ${committedTxId}, which is committed here`,

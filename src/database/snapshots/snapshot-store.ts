@@ -33,33 +33,34 @@ export interface CurrentFile {
 }
 
 /** A snapshot that exists or is being made. */
-interface Entry {
+interface SnapshotEntry {
   readonly snapshotId: string;
   readonly ready: Promise<SnapshotContent>;
   content: SnapshotContent | undefined;
   /** Whether the snapshot belongs to a history that this database has left. */
   isOutdated: boolean;
-  leases: number;
-  expiry: Timer | undefined;
+  leaseCount: number;
+  expiryTimer: Timer | undefined;
 }
 
 /**
- * Snapshots of a database for its replicas. One is made when a replica asks and no usable one exists; other replicas share it. It
- * stays for a while after an interrupted copy, so that the copy can continue.
+ * Snapshots of a database for its replicas. One is made when a replica asks and no usable one exists; other replicas share it. It stays
+ * for a while after an interrupted copy, so that the copy can continue. A small database is copied; the file of a large one is "frozen"
+ * instead: checkpoints pause, so that new commits stay in the WAL. A lease is one replica's use of a snapshot.
  */
 export class SnapshotStore implements SnapshotSource {
   readonly #options: SnapshotStoreOptions;
   readonly #fileWork: FileWork;
   /** Oldest first. */
-  readonly #entries = new Map<string, Entry>();
+  readonly #entries = new Map<string, SnapshotEntry>();
   /**
    * Open handles of database files, by path. Closing one would release the locks that SQLite holds on the same file anywhere in
    * this process (https://www.sqlite.org/howtocorrupt.html, 2.2), so they stay open until SQLite has closed the file.
    */
   readonly #databaseFiles = new Map<string, FileHandle>();
   /** Snapshots that are being removed. */
-  #removals: Promise<unknown> = Promise.resolve();
-  #closed = false;
+  #pendingRemovals: Promise<unknown> = Promise.resolve();
+  #isClosed = false;
 
   constructor(options: SnapshotStoreOptions) {
     this.#options = options;
@@ -76,21 +77,21 @@ export class SnapshotStore implements SnapshotSource {
     return [...this.#entries.values()].some(({ content }) => content === undefined || content.isFrozen);
   }
 
-  /** Whether one is being read, or an interrupted copy of a large file may continue. Others are only kept to save work. */
+  /** Whether a snapshot is being read, or an interrupted copy of a large file may continue. Others are only kept to save work. */
   get isNeeded(): boolean {
-    return this.isFreezing || [...this.#entries.values()].some(({ leases }) => leases > 0);
+    return this.isFreezing || [...this.#entries.values()].some(({ leaseCount }) => leaseCount > 0);
   }
 
   async acquire(snapshotId: string, fromTxId = 0): Promise<SnapshotLease> {
     const usable = [...this.#entries.values()].filter((entry) => this.#isUsable(entry, fromTxId));
-    const begun = usable.find((candidate) => candidate.snapshotId === snapshotId);
-    const entry = begun ?? usable.findLast((candidate) => this.#isCurrent(candidate)) ?? this.#make();
-    entry.leases += 1;
-    entry.expiry?.cancel();
+    const resumed = usable.find((candidate) => candidate.snapshotId === snapshotId);
+    const entry = resumed ?? usable.findLast((candidate) => this.#suitsNewReplica(candidate)) ?? this.#createSnapshot();
+    entry.leaseCount += 1;
+    entry.expiryTimer?.cancel();
     try {
-      return this.#lease(entry, await entry.ready);
+      return this.#newLease(entry, await entry.ready);
     } catch (error) {
-      this.#release(entry, { complete: false });
+      this.#release(entry, { wasFullyRead: false });
       throw error;
     }
   }
@@ -108,11 +109,11 @@ export class SnapshotStore implements SnapshotSource {
 
   /** Removes all snapshots; resolves when no replica reads them any more. Call this while the writer still runs. */
   async end(): Promise<void> {
-    this.#closed = true;
+    this.#isClosed = true;
     for (const entry of this.#entries.values()) {
       this.#remove(entry);
     }
-    await this.#removals;
+    await this.#pendingRemovals;
     this.#options.runtime.files.removeSync(this.#options.directory);
   }
 
@@ -130,7 +131,7 @@ export class SnapshotStore implements SnapshotSource {
    * Closes the handles of replaced files, which would otherwise occupy disk space. Nothing writes to them, so their locks do not matter.
    */
   async #closeReplaced(): Promise<void> {
-    await this.#removals;
+    await this.#pendingRemovals;
     for (const [filePath, handle] of this.#databaseFiles) {
       if (filePath !== this.#options.filePath() && !this.isFreezing) {
         this.#databaseFiles.delete(filePath);
@@ -148,30 +149,33 @@ export class SnapshotStore implements SnapshotSource {
   }
 
   /** A snapshot is useless if the log no longer has the record after it. */
-  #isUsable({ content, isOutdated }: Entry, fromTxId: number): boolean {
+  #isUsable({ content, isOutdated }: SnapshotEntry, fromTxId: number): boolean {
     const neededTxId = Math.max(fromTxId, this.#options.source.firstTxId() - 1);
     return !isOutdated && (content === undefined || content.position.txId >= neededTxId);
   }
 
-  /** Whether a new replica may get the log after this snapshot: that of a publication can have data that is no longer published. */
-  #isCurrent({ content }: Entry): boolean {
+  /**
+   * Whether a new replica may get this snapshot and the log after it. A partial database (selected rows and columns of another one)
+   * allows only its newest state, because earlier ones can have data that is no longer published.
+   */
+  #suitsNewReplica({ content }: SnapshotEntry): boolean {
     const { source } = this.#options;
     return !source.isPartial() || content?.position.txId === source.positions().applied;
   }
 
-  #make(): Entry {
-    if (this.#closed) {
+  #createSnapshot(): SnapshotEntry {
+    if (this.#isClosed) {
       throw new QuorateError('CANCELLED', 'the database is closing');
     }
-    this.#makeRoom();
+    this.#evictIfFull();
     const snapshotId = Buffer.from(this.#options.runtime.random.bytes(8)).toString('hex');
-    const entry: Entry = {
+    const entry: SnapshotEntry = {
       snapshotId,
       ready: this.#makeContent(snapshotId),
       content: undefined,
       isOutdated: false,
-      leases: 0,
-      expiry: undefined,
+      leaseCount: 0,
+      expiryTimer: undefined,
     };
     this.#entries.set(snapshotId, entry);
     entry.ready.then(
@@ -209,7 +213,7 @@ export class SnapshotStore implements SnapshotSource {
 
   async #freeze(snapshotId: string, copyPath: string): Promise<SnapshotContent | undefined> {
     // A snapshot that was just released may still hold the file.
-    await this.#removals;
+    await this.#pendingRemovals;
     const { runtime, limits, client, filePath } = this.#options;
     const databasePath = filePath();
     return await FrozenContent.make({
@@ -235,10 +239,10 @@ export class SnapshotStore implements SnapshotSource {
     return handle;
   }
 
-  #makeRoom(): void {
+  #evictIfFull(): void {
     const { maxSnapshots } = this.#options.limits;
     for (const entry of this.#entries.values()) {
-      if (this.#entries.size >= maxSnapshots && entry.leases === 0) {
+      if (this.#entries.size >= maxSnapshots && entry.leaseCount === 0) {
         this.#remove(entry);
       }
     }
@@ -249,21 +253,21 @@ export class SnapshotStore implements SnapshotSource {
     }
   }
 
-  #lease(entry: Entry, content: SnapshotContent): SnapshotLease {
-    let open = true;
-    let complete = false;
+  #newLease(entry: SnapshotEntry, content: SnapshotContent): SnapshotLease {
+    let isOpen = true;
+    let wasFullyRead = false;
     return {
       header: this.#header(entry.snapshotId, content),
       read: (target, offset) => content.read(target, offset),
       sha256: async () => {
         const sha256 = await content.sha256();
-        complete = true;
+        wasFullyRead = true;
         return sha256;
       },
       [Symbol.dispose]: () => {
-        if (open) {
-          open = false;
-          this.#release(entry, { complete });
+        if (isOpen) {
+          isOpen = false;
+          this.#release(entry, { wasFullyRead });
         }
       },
     };
@@ -274,25 +278,25 @@ export class SnapshotStore implements SnapshotSource {
   }
 
   /** A frozen database file is released as soon as possible. */
-  #release(entry: Entry, { complete }: { readonly complete: boolean }): void {
-    entry.leases -= 1;
-    if (entry.leases > 0 || !this.#entries.has(entry.snapshotId)) {
+  #release(entry: SnapshotEntry, { wasFullyRead }: { readonly wasFullyRead: boolean }): void {
+    entry.leaseCount -= 1;
+    if (entry.leaseCount > 0 || !this.#entries.has(entry.snapshotId)) {
       return;
     }
-    if (complete && entry.content?.isFrozen) {
+    if (wasFullyRead && entry.content?.isFrozen) {
       this.#remove(entry);
     } else {
       const { runtime, limits } = this.#options;
-      entry.expiry = runtime.timers.after(limits.snapshotTtlMs, () => this.#remove(entry));
+      entry.expiryTimer = runtime.timers.after(limits.snapshotTtlMs, () => this.#remove(entry));
     }
   }
 
-  #remove(entry: Entry): void {
-    entry.expiry?.cancel();
+  #remove(entry: SnapshotEntry): void {
+    entry.expiryTimer?.cancel();
     this.#entries.delete(entry.snapshotId);
     const removal =
       entry.content?.[Symbol.asyncDispose]() ?? entry.ready.then((content) => content[Symbol.asyncDispose]());
-    this.#removals = Promise.allSettled([this.#removals, removal]);
+    this.#pendingRemovals = Promise.allSettled([this.#pendingRemovals, removal]);
   }
 }
 
@@ -338,7 +342,7 @@ class HashedFile {
   }
 
   /** Resolves when all reads have ended; the file stays open. */
-  async settle(): Promise<void> {
+  async finishReads(): Promise<void> {
     await Promise.allSettled(this.#reads);
     await this.#hasher[Symbol.asyncDispose]();
   }
@@ -404,7 +408,7 @@ class CopiedContent implements SnapshotContent {
 
   async [Symbol.asyncDispose](): Promise<void> {
     this.#runtime.files.removeSync(this.#path);
-    await this.#file.settle();
+    await this.#file.finishReads();
     this.#handle.closeSync();
   }
 }
@@ -417,10 +421,10 @@ function snapshotGone(): QuorateError {
 }
 
 /** How often the size of the WAL is checked, in milliseconds. */
-const walIntervalMs = 500;
+const walCheckIntervalMs = 500;
 
 /** Bytes copied at once when the content has to leave the database file. */
-const copyBytes = 1024 * 1024;
+const copyChunkBytes = 1024 * 1024;
 
 interface FrozenContentOptions {
   readonly runtime: Runtime;
@@ -447,7 +451,7 @@ class FrozenContent implements SnapshotContent {
   #file: HashedFile;
   #copy: FileHandle | undefined;
   #isFrozen = true;
-  #isGone = false;
+  #isDisposed = false;
   #timer: Timer | undefined;
   #movingToCopy: Promise<void> | undefined;
 
@@ -470,19 +474,19 @@ class FrozenContent implements SnapshotContent {
   }
 
   async read(target: Uint8Array, offset: number): Promise<number> {
-    if (this.#isGone) {
+    if (this.#isDisposed) {
       throw snapshotGone();
     }
     return await this.#file.read(target, offset);
   }
 
   sha256(): Promise<Uint8Array> {
-    return this.#isGone ? Promise.reject(snapshotGone()) : this.#file.sha256();
+    return this.#isDisposed ? Promise.reject(snapshotGone()) : this.#file.sha256();
   }
 
   #watchWalSize(): void {
     const { runtime, databasePath, limits } = this.#options;
-    this.#timer = runtime.timers.after(walIntervalMs, () => {
+    this.#timer = runtime.timers.after(walCheckIntervalMs, () => {
       const walBytes = tryMeasuring(runtime.logger, 'the WAL', () => runtime.files.fileSizeSync(`${databasePath}-wal`));
       if (walBytes === undefined || walBytes < limits.snapshotWalBytes) {
         this.#watchWalSize();
@@ -505,9 +509,9 @@ class FrozenContent implements SnapshotContent {
       const copy = files.openSync(copyPath, 'create');
       this.#copy = copy;
       await this.#copyTo(copy);
-      const before = this.#file;
+      const previousFile = this.#file;
       this.#file = new HashedFile(copy, this.sizeBytes, this.#options.fileWork);
-      await before.settle();
+      await previousFile.finishReads();
       await this.#thaw();
     } catch (error) {
       logger.warn({ file: databasePath, error: String(error) }, 'snapshot dropped');
@@ -516,9 +520,9 @@ class FrozenContent implements SnapshotContent {
   }
 
   async #copyTo(copy: FileHandle): Promise<void> {
-    const buffer = Buffer.allocUnsafeSlow(copyBytes);
+    const buffer = Buffer.allocUnsafeSlow(copyChunkBytes);
     for (let offset = 0; offset < this.sizeBytes; ) {
-      if (this.#isGone) {
+      if (this.#isDisposed) {
         throw snapshotGone();
       }
       const count = await this.#options.handle.read(buffer.subarray(0, this.sizeBytes - offset), offset);
@@ -549,10 +553,10 @@ class FrozenContent implements SnapshotContent {
   /** Also waits until the WAL is checkpointed. */
   async [Symbol.asyncDispose](): Promise<void> {
     const { runtime, copyPath } = this.#options;
-    this.#isGone = true;
+    this.#isDisposed = true;
     this.#timer?.cancel();
     await this.#movingToCopy;
-    await this.#file.settle();
+    await this.#file.finishReads();
     this.#copy?.closeSync();
     runtime.files.removeSync(copyPath);
     await this.#thaw();

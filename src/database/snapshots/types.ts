@@ -1,3 +1,4 @@
+/** Interfaces for sending and receiving snapshots, with which a replica starts when the log of its upstream is not enough. */
 import type { LogPosition, Term, TxId } from '../../log/interface.ts';
 
 /** Describes a snapshot: a SQLite file with the content of a database at one position. */
@@ -37,8 +38,8 @@ export interface SnapshotInbox {
   /** Progress of an earlier attempt; an empty id and 0 if there was none. */
   received(): { readonly snapshotId: string; readonly bytes: number };
   /**
-   * Starts a copy, or continues the same snapshot at `offset`. `promisedTerm` is the promised term that was reported to the
-   * sender; a later promise ends the copy with STALE_TERM, up to the moment of installation.
+   * Starts a copy, or continues the same snapshot at `offset`. `promisedTerm` is the term that the replica had voted for when it
+   * asked the sender; a vote for a later one ends the copy with STALE_TERM, up to the moment of installation.
    * @throws QuorateError DIVERGED, WRONG_DATABASE, DISK_FULL, PROTOCOL_ERROR, STALE_TERM
    */
   begin(header: SnapshotHeader, offset: number, promisedTerm: Term): Promise<void>;

@@ -12,7 +12,7 @@ const maxReports = 1000;
 /** Maximum length of the texts of a report, in characters. */
 const maxTextLength = 300;
 
-const unfinishedRepair = 'has begun a repair that is not finished';
+const unfinishedRepairMessage = 'has begun a repair that is not finished';
 
 /** Says that a copy of a database was found to differ from another one. */
 export interface DifferenceReport {
@@ -33,16 +33,20 @@ export interface ReceivedReport extends DifferenceReport {
 /** What this copy has found out about itself. */
 type OwnReport = Omit<DifferenceReport, 'nodeName'>;
 
-const ownSchema = v.object({ message: v.string(), atMs: v.number() });
+const ownReportSchema = v.object({ message: v.string(), atMs: v.number() });
 
 const fileSchema = v.object({
-  own: v.optional(ownSchema),
-  received: v.array(v.object({ ...ownSchema.entries, nodeName: v.string(), replicaId: v.string(), user: v.string() })),
+  /** The report about this copy itself. */
+  own: v.optional(ownReportSchema),
+  received: v.array(
+    v.object({ ...ownReportSchema.entries, nodeName: v.string(), replicaId: v.string(), user: v.string() }),
+  ),
+  /** Whether this copy was the primary when it last received reports. */
   receivedAsPrimary: v.boolean(),
   isKnownUpstream: v.boolean(),
 });
 
-type Stored = v.InferOutput<typeof fileSchema>;
+type StoredReports = v.InferOutput<typeof fileSchema>;
 
 interface DifferenceReportsOptions {
   readonly runtime: Runtime;
@@ -53,14 +57,15 @@ interface DifferenceReportsOptions {
 }
 
 /**
- * The differences that are known about this copy of a database and about the replicas that follow it. Replicas pass them on to their
- * upstreams, so the primary has all of them. They are kept on disk until they are repaired.
+ * The known cases in which the content of this copy of a database, or of a replica that follows it, differs from another copy although it
+ * should be equal. Replicas pass these reports on to their upstreams, so the primary has all of them. They are kept on disk until they
+ * are repaired.
  */
 export class DifferenceReports {
   readonly #options: DifferenceReportsOptions;
-  readonly #file: OptionalFile<Stored>;
+  readonly #file: OptionalFile<StoredReports>;
   readonly #listeners = new Listeners();
-  #stored: Stored;
+  #stored: StoredReports;
 
   constructor(options: DifferenceReportsOptions) {
     const { runtime, directory, name } = options;
@@ -107,21 +112,23 @@ export class DifferenceReports {
   /** Records that this copy differs. The time stays that of the first finding. */
   setOwn(message: string): void {
     const atMs = this.own?.atMs ?? Math.floor(this.#options.runtime.clock.nowMs());
-    this.#change({ own: { message: message.slice(0, maxTextLength), atMs } });
+    this.#updateAndSave({ own: { message: message.slice(0, maxTextLength), atMs } });
   }
 
   /** Records that the backup may lack what a repair on this primary has declared to be right. */
   beginRepair(): void {
-    this.setOwn(unfinishedRepair);
+    this.setOwn(unfinishedRepairMessage);
   }
 
-  /** Whether `beginRepair` is the last finding. A comparison with the upstream does not end it, because it says nothing about the backup. */
+  /**
+   * Whether `beginRepair` is the last finding. A comparison with the upstream does not end it, because it says nothing about the backup.
+   */
   get hasUnfinishedRepair(): boolean {
-    return this.own?.message === unfinishedRepair;
+    return this.own?.message === unfinishedRepairMessage;
   }
 
   clearOwn(): void {
-    this.#change({ own: undefined });
+    this.#updateAndSave({ own: undefined });
   }
 
   /** Replaces the reports that have come from a replica. */
@@ -134,21 +141,21 @@ export class DifferenceReports {
       replicaId,
       user,
     }));
-    const others = this.received.filter((report) => report.replicaId !== replicaId);
+    const fromOtherReplicas = this.received.filter((report) => report.replicaId !== replicaId);
     // No user can crowd out the reports that this node makes for a repair.
-    const all = user === '' ? [...added, ...others] : [...others, ...added];
+    const all = user === '' ? [...added, ...fromOtherReplicas] : [...fromOtherReplicas, ...added];
     const received = all.slice(0, maxReports).sort((a, b) => a.replicaId.localeCompare(b.replicaId));
     if (received.length > 0 || this.received.length > 0) {
-      this.#change({ received, receivedAsPrimary: this.#options.isPrimary() });
+      this.#updateAndSave({ received, receivedAsPrimary: this.#options.isPrimary() });
     }
   }
 
   /** Forgets the reports that have come from the replica with this id, or are about the node with this name. False if there are none. */
   forget(replica: string): boolean {
     const received = this.received.filter(({ replicaId, nodeName }) => replicaId !== replica && nodeName !== replica);
-    const isKnown = received.length < this.received.length;
-    this.#change({ received });
-    return isKnown;
+    const hadReports = received.length < this.received.length;
+    this.#updateAndSave({ received });
+    return hadReports;
   }
 
   /**
@@ -160,11 +167,11 @@ export class DifferenceReports {
       if (this.received.length > 0 && this.own === undefined) {
         this.setOwn('differed from its replicas while it was the primary');
       }
-      this.#change({ received: [], receivedAsPrimary: false });
+      this.#updateAndSave({ received: [], receivedAsPrimary: false });
     }
   }
 
-  #change(changes: Partial<Stored>): void {
+  #updateAndSave(changes: Partial<StoredReports>): void {
     const stored = { ...this.#stored, ...changes };
     if (JSON.stringify(stored) !== JSON.stringify(this.#stored)) {
       this.#stored = stored;

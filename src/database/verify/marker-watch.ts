@@ -2,10 +2,10 @@ import { BoundedCache, type Timer, type Timers } from '../../runtime/interface.t
 import { markerOf } from '../../sqlite/interface.ts';
 
 /** How long the writer waits at a marker for a snapshot to be pinned, in milliseconds. */
-const holdMs = 2_000;
+const maxPauseMs = 2_000;
 
 /** Maximum number of awaited markers; beyond it, the oldest is dropped. */
-const maxAwaited = 32;
+const maxAwaitedMarkers = 32;
 
 export interface MarkerWatchOptions {
   readonly timers: Timers;
@@ -16,13 +16,14 @@ export interface MarkerWatchOptions {
 }
 
 /**
- * Stops the writer at markers of verifications, so that a snapshot can be pinned there. The stop is short: it ends when the
- * snapshot is pinned, or after a time limit. Markers are identified by their id in hexadecimal.
+ * Pauses the writer of a database at markers. A marker is a log record written for a verification (a comparison of two copies), so that
+ * both can pin a read snapshot at exactly the same transaction. The pause ends when the snapshot is pinned, or after a time limit.
+ * Markers are identified by their id in hexadecimal.
  */
 export class MarkerWatch {
   readonly #options: MarkerWatchOptions;
-  readonly #awaited = new BoundedCache<string, true>(maxAwaited);
-  #held: string | undefined;
+  readonly #awaitedMarkers = new BoundedCache<string, true>(maxAwaitedMarkers);
+  #pausedAtMarker: string | undefined;
   #timer: Timer | undefined;
 
   constructor(options: MarkerWatchOptions) {
@@ -31,38 +32,39 @@ export class MarkerWatch {
 
   /** Whether the writer is stopped: nothing may commit or be applied. */
   get isHeld(): boolean {
-    return this.#held !== undefined;
+    return this.#pausedAtMarker !== undefined;
   }
 
   /** Whether no verification needs this watch. */
   get isIdle(): boolean {
-    return this.#held === undefined && this.#awaited.size === 0;
+    return this.#pausedAtMarker === undefined && this.#awaitedMarkers.size === 0;
   }
 
+  /** Makes the writer pause when it reaches this marker. */
   await(marker: string): void {
-    this.#awaited.set(marker, true);
+    this.#awaitedMarkers.set(marker, true);
   }
 
   /** The marker in these operations, if a verification waits for it. */
   awaitedIn(operations: Uint8Array): string | undefined {
-    const id = this.#awaited.size === 0 ? undefined : markerOf(operations);
+    const id = this.#awaitedMarkers.size === 0 ? undefined : markerOf(operations);
     const marker = id === undefined ? undefined : Buffer.from(id).toString('hex');
-    return marker !== undefined && this.#awaited.has(marker) ? marker : undefined;
+    return marker !== undefined && this.#awaitedMarkers.has(marker) ? marker : undefined;
   }
 
   /** Call this when SQLite is exactly at the marker. */
   reached(marker: string, txId: number): void {
-    if (this.#awaited.delete(marker)) {
-      this.#held = marker;
-      this.#timer = this.#options.timers.after(holdMs, () => this.release(marker));
+    if (this.#awaitedMarkers.delete(marker)) {
+      this.#pausedAtMarker = marker;
+      this.#timer = this.#options.timers.after(maxPauseMs, () => this.release(marker));
       this.#options.onReached(marker, txId);
     }
   }
 
   /** Call this when the snapshot is pinned or no longer needed. */
   release(marker: string): void {
-    this.#awaited.delete(marker);
-    if (this.#held === marker) {
+    this.#awaitedMarkers.delete(marker);
+    if (this.#pausedAtMarker === marker) {
       this.clear();
       this.#options.onReleased();
     }
@@ -71,6 +73,6 @@ export class MarkerWatch {
   /** Ends a stop when the writer changes its role or closes. */
   clear(): void {
     this.#timer?.cancel();
-    this.#held = undefined;
+    this.#pausedAtMarker = undefined;
   }
 }

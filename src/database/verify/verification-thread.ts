@@ -1,4 +1,7 @@
-/** Entry of the thread that holds one pinned snapshot at a time and reads it for comparisons. */
+/**
+ * Entry of the worker thread that compares a database with another copy. It pins one snapshot at a time (a read transaction at a fixed
+ * position), and answers requests for its tables, the hashes of key ranges (`ranges`, `measure`) and rows.
+ */
 import { parentPort } from 'node:worker_threads';
 import { asQuorateError, assertInvariant } from '../../errors/interface.ts';
 import { lowerThreadPriority } from '../../runtime/interface.ts';
@@ -7,19 +10,20 @@ import type { VerificationAnswer, VerificationRequest } from './verifications.ts
 
 assertInvariant(parentPort !== null, 'this file runs in a worker thread');
 const port = parentPort;
-let isSmall = false;
+/** A thread that reads a small database keeps its priority, so that it can be reused. */
+let isSmallDatabase = false;
 let connection: SnapshotConnection | undefined;
 let snapshot: PinnedSnapshot | undefined;
 
-function pinned(): PinnedSnapshot {
+function requirePinnedSnapshot(): PinnedSnapshot {
   assertInvariant(snapshot !== undefined, 'questions come after the snapshot was pinned');
   return snapshot;
 }
 
-function answer(message: VerificationRequest): unknown {
+function handleRequest(message: VerificationRequest): unknown {
   switch (message.call) {
     case 'open':
-      isSmall = message.start.isSmall;
+      isSmallDatabase = message.start.isSmall;
       connection = SnapshotConnection.open(message.start.file);
       return undefined;
     case 'pin':
@@ -32,27 +36,27 @@ function answer(message: VerificationRequest): unknown {
       snapshot = undefined;
       return undefined;
     case 'digest':
-      return pinned().digest();
+      return requirePinnedSnapshot().digest();
     case 'overview':
-      return pinned().overview();
+      return requirePinnedSnapshot().overview();
     case 'ranges':
-      return pinned().ranges(message.request.table, message.request.after, message.request.limits);
+      return requirePinnedSnapshot().ranges(message.request.table, message.request.after, message.request.limits);
     case 'measure':
-      return pinned().measure(message.request.table, message.request.ranges);
+      return requirePinnedSnapshot().measure(message.request.table, message.request.ranges);
     case 'rows':
-      return pinned().rows(message.request.table, message.request.range, message.request.limits);
+      return requirePinnedSnapshot().rows(message.request.table, message.request.range, message.request.limits);
   }
 }
 
 port.on('message', (message: VerificationRequest) => {
   let reply: VerificationAnswer;
   try {
-    reply = { id: message.id, value: answer(message) };
+    reply = { id: message.id, value: handleRequest(message) };
   } catch (error) {
     reply = { id: message.id, error: asQuorateError(error).serialize() };
   }
   port.postMessage(reply);
-  if (message.call === 'pin' && !isSmall) {
+  if (message.call === 'pin' && !isSmallDatabase) {
     // The writer was blocked until now; from here on, writers and readers have priority.
     lowerThreadPriority();
   }

@@ -29,10 +29,13 @@ const totalTimeoutMs = 60 * 60_000;
  * A database up to this size, in bytes, is read at normal priority. Its thread can then serve the next verification, whereas a lowered
  * priority is permanent, and would keep the next writer waiting at its marker.
  */
-const smallBytes = 4 * 1024 * 1024;
+const smallDatabaseBytes = 4 * 1024 * 1024;
 
-/** How long such a thread is kept, in milliseconds. A server with many replicas compares one every few seconds. */
-const spareThreadMs = 15_000;
+/**
+ * How long the thread for a small database is kept for reuse, in milliseconds. A server with many replicas compares one every few
+ * seconds.
+ */
+const spareThreadTimeoutMs = 15_000;
 
 interface VerificationsOptions {
   readonly runtime: Runtime;
@@ -53,26 +56,27 @@ interface Verification {
 }
 
 /**
- * Snapshots of one database that are compared with those of another node. A marker is a record in the log, so snapshots pinned at
- * the same marker are at exactly the same transaction. Markers are identified by their id in hexadecimal.
+ * The running verifications of one database: comparisons of its content with that of another node. Each pins a snapshot (a read
+ * transaction) on a worker thread when the writer reaches a marker. A marker is a record in the log, so snapshots pinned at the same
+ * marker are at exactly the same transaction. Markers are identified by their id in hexadecimal.
  */
 export class Verifications implements AsyncDisposable {
   readonly #options: VerificationsOptions;
-  readonly #running = new Map<string, Verification>();
-  #starting = 0;
-  #closed = false;
+  readonly #runningByMarker = new Map<string, Verification>();
+  #startingCount = 0;
+  #isClosed = false;
 
   constructor(options: VerificationsOptions) {
     this.#options = options;
   }
 
   get size(): number {
-    return this.#running.size + this.#starting;
+    return this.#runningByMarker.size + this.#startingCount;
   }
 
   /** Prepares to pin a snapshot when the marker arrives. @throws QuorateError OVERLOADED */
   async prepare(marker: string): Promise<void> {
-    if (this.#running.has(marker)) {
+    if (this.#runningByMarker.has(marker)) {
       throw new QuorateError('INVALID_ARGUMENT', `cannot compare ${this.#options.name} with itself`, {
         hint: 'Choose another node or another database.',
       });
@@ -86,38 +90,38 @@ export class Verifications implements AsyncDisposable {
         },
       );
     }
-    this.#starting += 1;
+    this.#startingCount += 1;
     try {
-      const thread = await SnapshotThread.start(this.#start());
-      if (this.#running.has(marker) || this.#closed) {
+      const thread = await SnapshotThread.start(this.#threadParameters());
+      if (this.#runningByMarker.has(marker) || this.#isClosed) {
         await thread[Symbol.asyncDispose]();
         throw new QuorateError('CANCELLED', `${this.#options.name} is closing, or would be compared with itself`);
       }
-      this.#running.set(marker, this.#verification(marker, thread));
+      this.#runningByMarker.set(marker, this.#newVerification(marker, thread));
     } finally {
-      this.#starting -= 1;
+      this.#startingCount -= 1;
     }
     await this.#options.client().call('awaitMarker', marker);
   }
 
-  #start(): VerificationStart {
+  #threadParameters(): VerificationStart {
     const { files } = this.#options.runtime;
     const file = this.#options.file();
-    return { file, isSmall: files.fileSizeSync(file) + files.fileSizeSync(`${file}-wal`) <= smallBytes };
+    return { file, isSmall: files.fileSizeSync(file) + files.fileSizeSync(`${file}-wal`) <= smallDatabaseBytes };
   }
 
-  #verification(marker: string, thread: SnapshotThread): Verification {
+  #newVerification(marker: string, thread: SnapshotThread): Verification {
     const pinned = Promise.withResolvers<void>();
     // The next request reports a failure; until then nobody may be waiting.
     pinned.promise.catch(() => {});
     const schedule = new Schedule(this.#options.runtime.timers);
-    schedule.after(pinTimeoutMs, () => pinned.reject(this.#notArrived()), 'pin');
+    schedule.after(pinTimeoutMs, () => pinned.reject(this.#markerTimeoutError()), 'pin');
     schedule.after(pinTimeoutMs + idleTimeoutMs, () => this.#expire(marker, 'it was idle for too long'), 'idle');
     schedule.after(totalTimeoutMs, () => this.#expire(marker, 'it took too long'), 'total');
     return { thread, pinned, schedule, needsMarker: true };
   }
 
-  #notArrived(): QuorateError {
+  #markerTimeoutError(): QuorateError {
     return new QuorateError(
       'WAIT_TIMEOUT',
       `${this.#options.name} did not reach the marker of the verification within ${pinTimeoutMs} ms`,
@@ -137,23 +141,23 @@ export class Verifications implements AsyncDisposable {
 
   /** Ends all verifications, because their snapshots prevent SQLite's WAL from being shortened. */
   expireAll(): void {
-    for (const marker of this.#running.keys()) {
+    for (const marker of this.#runningByMarker.keys()) {
       this.#expire(marker, 'the WAL has reached its limit');
     }
   }
 
   /** Called when the writer has stopped at a marker: pins the snapshot, then lets the writer continue. */
   reached({ marker, txId }: { readonly marker: string; readonly txId: number }): void {
-    const verification = this.#running.get(marker);
+    const verification = this.#runningByMarker.get(marker);
     const pin = verification === undefined ? Promise.resolve() : this.#pin(verification, txId);
-    const release = () => this.#release(marker);
+    const release = () => this.#releaseWriter(marker);
     pin.then(release, (error: unknown) => {
       verification?.pinned.reject(asQuorateError(error));
       release();
     });
   }
 
-  #release(marker: string): void {
+  #releaseWriter(marker: string): void {
     const release = async () => await this.#options.client().call('releaseMarker', marker);
     // If the writer has ended or is closing, nothing is blocked.
     release().catch(() => {});
@@ -176,7 +180,7 @@ export class Verifications implements AsyncDisposable {
 
   /** Pins the snapshot now, without waiting for the marker; returns its last transaction. */
   async pin(marker: string): Promise<number> {
-    const verification = this.#require(marker);
+    const verification = this.#requireVerification(marker);
     verification.needsMarker = false;
     verification.schedule.cancel('pin');
     const txId = await verification.thread.pin();
@@ -209,13 +213,13 @@ export class Verifications implements AsyncDisposable {
         }
       }
     } catch (cause) {
-      throw this.#running.has(marker) ? cause : this.#cancelled(cause);
+      throw this.#runningByMarker.has(marker) ? cause : this.#readCancelledError(cause);
     } finally {
       await this.end(marker);
     }
   }
 
-  #cancelled(cause: unknown): QuorateError {
+  #readCancelledError(cause: unknown): QuorateError {
     return new QuorateError('CANCELLED', `reading ${this.#options.name} was cancelled`, {
       cause,
       hint: 'The database was closed, or many writes made its WAL too long. Try again when there are fewer writes.',
@@ -223,9 +227,9 @@ export class Verifications implements AsyncDisposable {
   }
 
   async #read<T>(marker: string, read: (thread: SnapshotThread) => Promise<T>): Promise<T> {
-    const verification = this.#require(marker);
+    const verification = this.#requireVerification(marker);
     if (verification.needsMarker) {
-      this.#refuseFailed();
+      this.#throwIfDatabaseFailed();
     }
     await verification.pinned.promise;
     verification.schedule.cancel('idle');
@@ -236,8 +240,8 @@ export class Verifications implements AsyncDisposable {
     }
   }
 
-  #require(marker: string): Verification {
-    const verification = this.#running.get(marker);
+  #requireVerification(marker: string): Verification {
+    const verification = this.#runningByMarker.get(marker);
     if (verification === undefined) {
       throw new QuorateError('INVALID_ARGUMENT', `${this.#options.name} has no snapshot for this verification`, {
         hint: 'The verification has ended or took too long. Run it again.',
@@ -246,7 +250,7 @@ export class Verifications implements AsyncDisposable {
     return verification;
   }
 
-  #refuseFailed(): void {
+  #throwIfDatabaseFailed(): void {
     const failure = this.#options.failure();
     if (failure !== undefined) {
       throw new QuorateError('DIVERGED', `${this.#options.name} has stopped: ${failure.message}`, {
@@ -259,9 +263,9 @@ export class Verifications implements AsyncDisposable {
   /** Fails the wait for markers when the database has stopped. */
   checkFailure(): void {
     try {
-      this.#refuseFailed();
+      this.#throwIfDatabaseFailed();
     } catch (error) {
-      for (const { pinned } of this.#running.values()) {
+      for (const { pinned } of this.#runningByMarker.values()) {
         pinned.reject(error);
       }
     }
@@ -275,52 +279,55 @@ export class Verifications implements AsyncDisposable {
 
   /** Releases a snapshot, if there is one. */
   async end(marker: string): Promise<void> {
-    const verification = this.#running.get(marker);
-    this.#running.delete(marker);
+    const verification = this.#runningByMarker.get(marker);
+    this.#runningByMarker.delete(marker);
     if (verification !== undefined) {
       verification.schedule[Symbol.dispose]();
-      verification.pinned.reject(cancelled());
-      this.#release(marker);
+      verification.pinned.reject(cancelledError());
+      this.#releaseWriter(marker);
       await verification.thread[Symbol.asyncDispose]();
     }
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    this.#closed = true;
-    await Promise.all([...this.#running.keys()].map((marker) => this.end(marker)));
+    this.#isClosed = true;
+    await Promise.all([...this.#runningByMarker.keys()].map((marker) => this.end(marker)));
   }
 }
 
-interface Waiting {
+interface PendingRequest {
   readonly resolve: (value: unknown) => void;
   readonly reject: (error: QuorateError) => void;
 }
 
-const entry = siblingModule('verification-thread', import.meta.url);
+const workerModuleUrl = siblingModule('verification-thread', import.meta.url);
 
-const threads = new SpareThreads(() => new Worker(entry, { name: 'quorate verification' }), spareThreadMs);
+const spareThreads = new SpareThreads(
+  () => new Worker(workerModuleUrl, { name: 'quorate verification' }),
+  spareThreadTimeoutMs,
+);
 
 /** Client of a thread that holds one pinned snapshot. Bytes from it are plain Uint8Arrays. */
 class SnapshotThread implements AsyncDisposable {
   readonly #worker: Worker;
-  readonly #waiting = new Map<number, Waiting>();
-  readonly #mayBeKept: boolean;
+  readonly #pendingRequests = new Map<number, PendingRequest>();
+  readonly #isReusable: boolean;
   #nextId = 1;
   #failure: QuorateError | undefined;
 
   readonly #onMessage = (answer: VerificationAnswer) => this.#receive(answer);
   readonly #onError = (error: unknown) => this.#fail(asQuorateError(error));
-  readonly #onExit = () => this.#fail(cancelled());
+  readonly #onExit = () => this.#fail(cancelledError());
 
   private constructor(worker: Worker, { isSmall }: VerificationStart) {
     this.#worker = worker;
-    this.#mayBeKept = isSmall;
+    this.#isReusable = isSmall;
     worker.on('message', this.#onMessage).on('error', this.#onError).on('exit', this.#onExit);
   }
 
   /** Resolves when the thread has opened the file, so that pinning takes only two messages. */
   static async start(start: VerificationStart): Promise<SnapshotThread> {
-    const thread = new SnapshotThread(threads.take(), start);
+    const thread = new SnapshotThread(spareThreads.take(), start);
     try {
       await thread.#request((id) => ({ id, call: 'open', start }));
       return thread;
@@ -341,63 +348,66 @@ class SnapshotThread implements AsyncDisposable {
   }
 
   ask<K extends SnapshotCall>(call: K, request: SnapshotCalls[K]['request']): Promise<SnapshotCalls[K]['answer']> {
-    const make = (id: number) => ({ id, call, request }) as VerificationRequest;
-    return this.#request(make) as Promise<SnapshotCalls[K]['answer']>;
+    const buildRequest = (id: number) => ({ id, call, request }) as VerificationRequest;
+    return this.#request(buildRequest) as Promise<SnapshotCalls[K]['answer']>;
   }
 
-  #request(make: (id: number) => VerificationRequest): Promise<unknown> {
+  #request(buildRequest: (id: number) => VerificationRequest): Promise<unknown> {
     if (this.#failure !== undefined) {
       return Promise.reject(this.#failure);
     }
     const id = this.#nextId;
     this.#nextId += 1;
     return new Promise((resolve, reject) => {
-      this.#waiting.set(id, { resolve, reject });
-      this.#worker.postMessage(make(id));
+      this.#pendingRequests.set(id, { resolve, reject });
+      this.#worker.postMessage(buildRequest(id));
     });
   }
 
   #receive(answer: VerificationAnswer): void {
-    const waiting = this.#waiting.get(answer.id);
-    this.#waiting.delete(answer.id);
+    const pending = this.#pendingRequests.get(answer.id);
+    this.#pendingRequests.delete(answer.id);
     if ('error' in answer) {
-      waiting?.reject(QuorateError.deserialize(answer.error));
+      pending?.reject(QuorateError.deserialize(answer.error));
     } else {
-      waiting?.resolve(answer.value);
+      pending?.resolve(answer.value);
     }
   }
 
   #fail(failure: QuorateError): void {
     this.#failure ??= failure;
-    for (const waiting of this.#waiting.values()) {
-      waiting.reject(failure);
+    for (const pending of this.#pendingRequests.values()) {
+      pending.reject(failure);
     }
-    this.#waiting.clear();
+    this.#pendingRequests.clear();
   }
 
   /** Closes the snapshot after the current request. */
   async [Symbol.asyncDispose](): Promise<void> {
     const closing = this.#request((id) => ({ id, call: 'close' }));
     // The thread may serve another database next, so it must get no further request from here.
-    this.#failure ??= cancelled();
+    this.#failure ??= cancelledError();
     const isClosed = await closing.then(
       () => true,
       () => false,
     );
-    if (isClosed && this.#mayBeKept) {
+    if (isClosed && this.#isReusable) {
       this.#worker.off('message', this.#onMessage).off('error', this.#onError).off('exit', this.#onExit);
-      threads.keep(this.#worker);
+      spareThreads.keep(this.#worker);
     } else {
       await this.#worker.terminate();
     }
   }
 }
 
-function cancelled(): QuorateError {
+function cancelledError(): QuorateError {
   return new QuorateError('CANCELLED', 'the verification was cancelled');
 }
 
-/** Requests to a pinned snapshot, and their answers. */
+/**
+ * Requests to a pinned snapshot, and their answers. `ranges` divides a table into key ranges and hashes them; `measure` hashes given
+ * ranges.
+ */
 export interface SnapshotCalls {
   overview: { request: Record<string, never>; answer: SnapshotOverview };
   ranges: { request: { table: string; after: Uint8Array; limits: RangeLimits }; answer: RangeDigest[] };

@@ -1,3 +1,7 @@
+/**
+ * Opens and limits the change streams (change data capture) of a node. A token is an opaque string for a position in the stream. A named
+ * consumer has its token stored in the database; one that "keeps a copy" has asked for the existing rows before the changes.
+ */
 import {
   type ChangeMessage,
   type ChangeRequest,
@@ -14,7 +18,7 @@ import { countUsers, exceedsShare, type Runtime } from '../../runtime/interface.
 import { version } from '../version.ts';
 import type { ConsumerPosition } from './consumer-position.ts';
 
-interface SubscriptionParts {
+interface SubscriptionOptions {
   readonly stream: ChangeStream;
   /** Undefined without a name: the consumer keeps its position itself. */
   readonly position: ConsumerPosition | undefined;
@@ -25,13 +29,13 @@ interface SubscriptionParts {
 
 /** The changes of one database for one client. */
 export class ChangeSubscription implements AsyncDisposable {
-  readonly #parts: SubscriptionParts;
+  readonly #options: SubscriptionOptions;
   #hasStarted = false;
   #failure: QuorateError | undefined;
   #closing: Promise<void> | undefined;
 
-  constructor(parts: SubscriptionParts) {
-    this.#parts = parts;
+  constructor(options: SubscriptionOptions) {
+    this.#options = options;
   }
 
   /**
@@ -40,7 +44,7 @@ export class ChangeSubscription implements AsyncDisposable {
    * @throws QuorateError CHANGES_EXPIRED, CONSUMER_REPLACED, PERMISSION_DENIED, UNAVAILABLE … The stream has then ended.
    */
   async next(): Promise<readonly ChangeMessage[]> {
-    const { stream, position, start } = this.#parts;
+    const { stream, position, start } = this.#options;
     if (!this.#hasStarted && this.#closing === undefined) {
       this.#hasStarted = true;
       const json = Buffer.from(JSON.stringify({ token: start, changes: [] }));
@@ -65,7 +69,7 @@ export class ChangeSubscription implements AsyncDisposable {
 
   /** Records that the consumer has processed everything up to a token. Only the position of a named consumer is stored. */
   processed(token: string): void {
-    this.#parts.position?.processed(token);
+    this.#options.position?.processed(token);
   }
 
   /** Ends the stream: `next` throws this error. */
@@ -81,7 +85,7 @@ export class ChangeSubscription implements AsyncDisposable {
   }
 
   async #close(): Promise<void> {
-    const { stream, position, onClose } = this.#parts;
+    const { stream, position, onClose } = this.#options;
     onClose();
     await Promise.all([stream[Symbol.asyncDispose](), position?.[Symbol.asyncDispose]()]);
   }
@@ -99,35 +103,36 @@ interface Subscriber {
 
 /** The open change streams of a node, for all databases and clients. */
 export class ChangeSubscriptions implements AsyncDisposable {
-  readonly #limit: number;
+  readonly #maxStreams: number;
   readonly #streams: ChangeStreams;
   /** The stream of each subscriber; undefined while it is being opened. */
-  readonly #open = new Map<Subscriber, ChangeSubscription | undefined>();
+  readonly #subscriptions = new Map<Subscriber, ChangeSubscription | undefined>();
 
   /** @param limit maximum number of streams */
   constructor(runtime: Runtime, limit: number) {
-    this.#limit = limit;
+    this.#maxStreams = limit;
     this.#streams = new ChangeStreams({ runtime, version });
   }
 
   /** Number of streams of a database, or of all. */
   count(name?: string): number {
-    return [...this.#open.keys()].filter(({ database }) => name === undefined || database.name === name).length;
+    return [...this.#subscriptions.keys()].filter(({ database }) => name === undefined || database.name === name)
+      .length;
   }
 
   /** @throws QuorateError OVERLOADED, CHANGES_EXPIRED, INVALID_ARGUMENT … */
   async open(subscriber: Subscriber): Promise<ChangeSubscription> {
     this.#admit(subscriber.user);
-    this.#open.set(subscriber, undefined);
+    this.#subscriptions.set(subscriber, undefined);
     const stack = new DisposableStack();
-    stack.defer(() => this.#open.delete(subscriber));
+    stack.defer(() => this.#subscriptions.delete(subscriber));
     try {
       const subscription = await this.#subscribe(subscriber, () => stack.dispose());
-      if (!this.#open.has(subscriber)) {
+      if (!this.#subscriptions.has(subscriber)) {
         await subscription[Symbol.asyncDispose]();
         throw new QuorateError('UNAVAILABLE', `database ${subscriber.database.name} was closed on this server`);
       }
-      this.#open.set(subscriber, subscription);
+      this.#subscriptions.set(subscriber, subscription);
       stack.defer(subscriber.watch((error) => subscription.end(error)));
       return subscription;
     } catch (error) {
@@ -138,21 +143,21 @@ export class ChangeSubscriptions implements AsyncDisposable {
 
   async #subscribe({ database, request, position }: Subscriber, onClose: () => void): Promise<ChangeSubscription> {
     const visible = database.visiblePosition();
-    const now = encodePosition(visible);
+    const currentToken = encodePosition(visible);
     if (request.after === '' && request.rows !== true && position === undefined) {
       throw new QuorateError('INVALID_ARGUMENT', 'the token is empty', {
         hint: 'Leave out `after` to get the changes from now on, or add `rows` to get all existing rows first.',
       });
     }
-    const given = request.after || undefined;
-    if (given !== undefined) {
+    const requestedToken = request.after || undefined;
+    if (requestedToken !== undefined) {
       // An invalid token must not become the position of a consumer.
-      requireReachable(database, positionOf(given));
+      requireTransactionExists(database, positionOf(requestedToken));
     }
-    const start = given ?? (request.rows === true ? '' : now);
+    const start = requestedToken ?? (request.rows === true ? '' : currentToken);
     let subscription: ChangeSubscription | undefined;
-    const stored = await position?.claim(start, visible.txId, (error) => subscription?.end(error));
-    const after = given ?? stored ?? start;
+    const storedToken = await position?.claim(start, visible.txId, (error) => subscription?.end(error));
+    const after = requestedToken ?? storedToken ?? start;
     // A named consumer may have wanted all rows at its first start, and not have processed any.
     const rows = after === '' || (position?.keepsCopy ?? keepsCopy({ ...request, after }));
     const stream = await this.#streams
@@ -160,7 +165,7 @@ export class ChangeSubscriptions implements AsyncDisposable {
       .catch(async (error: unknown) => {
         position?.failed(error);
         await position?.[Symbol.asyncDispose]();
-        throw given === undefined && position !== undefined ? position.explain(error) : error;
+        throw requestedToken === undefined && position !== undefined ? position.explain(error) : error;
       });
     const token = rows && after !== '' ? withCopyMark(after) : after;
     subscription = new ChangeSubscription({ stream, position, start: token, onClose });
@@ -169,9 +174,9 @@ export class ChangeSubscriptions implements AsyncDisposable {
 
   /** @throws QuorateError OVERLOADED */
   #admit(user: string): void {
-    const users = [...this.#open.keys()].map((subscriber) => subscriber.user);
-    if (exceedsShare(user, countUsers(users), users.length, this.#limit)) {
-      throw new QuorateError('OVERLOADED', `limit of ${this.#limit} change streams reached`, {
+    const users = [...this.#subscriptions.keys()].map((subscriber) => subscriber.user);
+    if (exceedsShare(user, countUsers(users), users.length, this.#maxStreams)) {
+      throw new QuorateError('OVERLOADED', `limit of ${this.#maxStreams} change streams reached`, {
         hint: 'End unused ones, or raise max-change-streams.',
       });
     }
@@ -179,11 +184,11 @@ export class ChangeSubscriptions implements AsyncDisposable {
 
   /** Ends the streams of a database, or of all, before it is closed. */
   async end(reason: QuorateError, name?: string): Promise<void> {
-    const ended = [...this.#open].filter(([{ database }]) => name === undefined || database.name === name);
+    const ended = [...this.#subscriptions].filter(([{ database }]) => name === undefined || database.name === name);
     for (const [subscriber, subscription] of ended) {
       subscription?.end(reason);
       // For a stream that is still being opened, `open` notices the missing entry and ends it.
-      this.#open.delete(subscriber);
+      this.#subscriptions.delete(subscriber);
     }
     await Promise.all(ended.map(([, subscription]) => subscription?.[Symbol.asyncDispose]()));
   }
@@ -200,10 +205,10 @@ export class ChangeSubscriptions implements AsyncDisposable {
  * been replaced without knowing it.
  * @throws QuorateError DIVERGED
  */
-function requireReachable(database: Database, position: Position): void {
+function requireTransactionExists(database: Database, position: Position): void {
   const { tip, term } = database.positions();
-  const isUnknown = position.term > term ? database.settings.group !== undefined : position.txId > tip;
-  if (isUnknown && database.leadership.isLeaseValid()) {
+  const isBeyondLog = position.term > term ? database.settings.group !== undefined : position.txId > tip;
+  if (isBeyondLog && database.leadership.isLeaseValid()) {
     throw missing(database.name, position);
   }
 }

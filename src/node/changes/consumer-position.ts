@@ -1,3 +1,8 @@
+/**
+ * Stores how far a named consumer of a change stream has got, as a token (an opaque position) in the table `quorate_consumers`. The
+ * column `session` has the id of the consumer's current stream, followed by its state as JSON. A consumer "keeps a copy" if it has asked
+ * for the existing rows.
+ */
 import { consumersTableSql, endedSession, sessionIdLength } from '../../admin/interface.ts';
 import { type ChangeRequest, keepsCopy, lacksRows, positionOf, withoutRows } from '../../changes/interface.ts';
 import type { Writer } from '../../database/interface.ts';
@@ -15,7 +20,7 @@ const storeIntervalMs = 1_000;
 const maxUnstoredTransactions = 1_000;
 
 /** Milliseconds that the end of a stream may wait for its position to be stored. */
-const closeWaitMs = 2_000;
+const closeTimeoutMs = 2_000;
 
 /** Errors which mean that the position is lost: every stream that starts at the same token gets them again. */
 const lostPositionCodes: ReadonlySet<ErrorCode> = new Set(['CHANGES_EXPIRED', 'DIVERGED']);
@@ -28,7 +33,7 @@ const lostToken = 'q1-0-0';
  *
  * A row with the same name but another database id means that the database was restored or copied. The restore may have undone changes that
  * the consumer has processed, so the new row gets `lostToken`, and the consumer can continue only with a token of its own. Multi-primary
- * databases are exempt, because each member has its own id and tokens.
+ * databases are exempt, because each of their primaries has its own id and tokens.
  */
 const claimSql = `INSERT INTO quorate_consumers (database_id, name, token, tx_id, session, stored_at)
 SELECT :databaseId, :name, ifnull(before.token, :token), ifnull(before.tx_id, :txId), :id || :state, :at
@@ -63,24 +68,24 @@ export interface ConsumerPositionOptions {
  */
 export class ConsumerPosition implements AsyncDisposable {
   readonly #options: ConsumerPositionOptions;
-  readonly #id: string;
+  readonly #streamId: string;
   #state: ConsumerState = {};
   #isStateStored = true;
   readonly #schedule: Schedule;
   #onReplaced: (error: QuorateError) => void = () => {};
   #storedTxId = 0;
   /** Whether its position is from the database that this one was restored or copied from. */
-  #isLost = false;
+  #isPositionLost = false;
   /** Whether the stored position is within the initial copy of existing rows. Progress there does not change the transaction number. */
-  #lacksRows = false;
+  #isInInitialCopy = false;
   /** Last transaction whose changes the consumer has received. */
   #receivedTxId = 0;
   #pendingToken: string | undefined;
-  #storing: Promise<void> = Promise.resolve();
+  #storeQueue: Promise<void> = Promise.resolve();
 
   constructor(options: ConsumerPositionOptions) {
     this.#options = options;
-    this.#id = Buffer.from(options.runtime.random.bytes(sessionIdLength / 2)).toString('hex');
+    this.#streamId = Buffer.from(options.runtime.random.bytes(sessionIdLength / 2)).toString('hex');
     this.#schedule = new Schedule(options.runtime.timers);
   }
 
@@ -98,18 +103,18 @@ export class ConsumerPosition implements AsyncDisposable {
     const asksForRows = keepsCopy({ rows: request.rows, after: request.after || undefined });
     this.#state = { tables: request.tables, where: request.where, keepsCopy: asksForRows || undefined };
     const state = JSON.stringify(this.#state);
-    const claim = { sql: claimSql, parameters: { databaseId, name, token, txId, id: this.#id, state, at } };
+    const claim = { sql: claimSql, parameters: { databaseId, name, token, txId, id: this.#streamId, state, at } };
     const results = await this.#transact([claim]).catch((error: unknown) => {
       if (!isQuorateError(error) || error.code !== 'SQL_ERROR') {
         throw error;
       }
       return this.#transact([{ sql: consumersTableSql }, claim]);
     });
-    const [last, session] = results.at(-1)?.rows[0] ?? [];
-    this.#isLost = last === lostToken;
-    const stored = await this.#updateSelection(String(last), consumerStateOf(String(session)));
+    const [storedToken, session] = results.at(-1)?.rows[0] ?? [];
+    this.#isPositionLost = storedToken === lostToken;
+    const stored = await this.#updateSelection(String(storedToken), consumerStateOf(String(session)));
     this.#storedTxId = stored === '' ? txId : positionOf(stored).txId;
-    this.#lacksRows = stored === '' || lacksRows(stored);
+    this.#isInInitialCopy = stored === '' || lacksRows(stored);
     return stored;
   }
 
@@ -117,20 +122,20 @@ export class ConsumerPosition implements AsyncDisposable {
    * Stores the tables and filter that the consumer selects now. Returns its token, changed so that it also gets the existing rows of newly
    * selected tables if it asks for rows.
    */
-  async #updateSelection(token: string, before: ConsumerState | undefined): Promise<string> {
+  async #updateSelection(token: string, previous: ConsumerState | undefined): Promise<string> {
     const { request } = this.#options;
     if (request === undefined) {
       return token;
     }
-    const hadCopy = before?.keepsCopy ?? (token === '' || keepsCopy({ after: token }));
-    this.#state = { ...this.#state, keepsCopy: hadCopy || this.#state.keepsCopy, failure: before?.failure };
-    if (JSON.stringify(before) === JSON.stringify(this.#state)) {
+    const hadCopy = previous?.keepsCopy ?? (token === '' || keepsCopy({ after: token }));
+    this.#state = { ...this.#state, keepsCopy: hadCopy || this.#state.keepsCopy, failure: previous?.failure };
+    if (JSON.stringify(previous) === JSON.stringify(this.#state)) {
       return token;
     }
-    const continues = token === '' || this.#isLost || request.rows !== true || Boolean(request.after);
-    const added = continues || before === undefined ? [] : addedTables(before, request);
-    const next = added?.length === 0 ? token : withoutRows(token, added);
-    await this.#storeSession(this.#id, next);
+    const needsNoExtraRows = token === '' || this.#isPositionLost || request.rows !== true || Boolean(request.after);
+    const addedTableNames = needsNoExtraRows || previous === undefined ? [] : addedTables(previous, request);
+    const next = addedTableNames?.length === 0 ? token : withoutRows(token, addedTableNames);
+    await this.#storeSession(this.#streamId, next);
     return next;
   }
 
@@ -147,15 +152,15 @@ export class ConsumerPosition implements AsyncDisposable {
       return error;
     }
     const { name } = this.#options;
-    return new QuorateError(error.code, `consumer ${name} cannot continue: ${this.#reasonOf(error)}`, {
+    return new QuorateError(error.code, `consumer ${name} cannot continue: ${this.#failureMessageOf(error)}`, {
       cause: error,
       hint: restartHint(error),
       details: error.details,
     });
   }
 
-  #reasonOf({ message }: QuorateError): string {
-    return this.#isLost
+  #failureMessageOf({ message }: QuorateError): string {
+    return this.#isPositionLost
       ? 'the database was restored or copied, and may lack changes that the consumer has processed'
       : message;
   }
@@ -170,10 +175,10 @@ export class ConsumerPosition implements AsyncDisposable {
     if (error.details?.['oldest'] !== undefined) {
       return;
     }
-    const message = this.#reasonOf(error);
+    const message = this.#failureMessageOf(error);
     const hint = lostPositionCodes.has(error.code) ? restartHint(error) : (error.hint ?? '');
-    const before = this.#state.failure;
-    const atMs = before?.message === message ? before.atMs : Math.floor(this.#options.runtime.clock.nowMs());
+    const previous = this.#state.failure;
+    const atMs = previous?.message === message ? previous.atMs : Math.floor(this.#options.runtime.clock.nowMs());
     this.#state = { ...this.#state, failure: { code: error.code, message, hint, atMs } };
   }
 
@@ -185,7 +190,7 @@ export class ConsumerPosition implements AsyncDisposable {
     if (this.#state.failure !== undefined) {
       this.#state = { ...this.#state, failure: undefined };
       this.#isStateStored = false;
-      this.#schedule.within(storeIntervalMs, () => void this.#store());
+      this.#schedule.within(storeIntervalMs, () => void this.#enqueueStore());
     }
   }
 
@@ -196,29 +201,29 @@ export class ConsumerPosition implements AsyncDisposable {
 
   /** Records that the consumer has processed everything up to a token, and schedules storing it. */
   processed(token: string): void {
-    const hasChanges = this.#receivedTxId > this.#storedTxId || this.#lacksRows;
+    const hasChanges = this.#receivedTxId > this.#storedTxId || this.#isInInitialCopy;
     if (hasChanges || positionOf(token).txId >= this.#storedTxId + maxUnstoredTransactions) {
       this.#pendingToken = token;
-      this.#schedule.within(storeIntervalMs, () => void this.#store());
+      this.#schedule.within(storeIntervalMs, () => void this.#enqueueStore());
     }
   }
 
   /** Writes one position at a time. */
-  #store(): Promise<void> {
-    this.#storing = this.#storing.then(() => this.#storeNext());
-    return this.#storing;
+  #enqueueStore(): Promise<void> {
+    this.#storeQueue = this.#storeQueue.then(() => this.#storePending());
+    return this.#storeQueue;
   }
 
-  async #storeNext(): Promise<void> {
+  async #storePending(): Promise<void> {
     const { name, runtime } = this.#options;
     const next = this.#pendingToken;
     this.#pendingToken = undefined;
     try {
       if (next !== undefined) {
-        await this.#storeOwn(next);
+        await this.#storeUnlessReplaced(next);
       }
       if (!this.#isStateStored) {
-        await this.#storeSession(this.#id);
+        await this.#storeSession(this.#streamId);
         this.#isStateStored = true;
       }
     } catch (error) {
@@ -226,17 +231,17 @@ export class ConsumerPosition implements AsyncDisposable {
       const fields = { consumer: name, error: asQuorateError(error).message };
       runtime.logger.info(fields, 'could not store the position of a consumer; will try again');
       this.#pendingToken ??= next;
-      this.#schedule.within(storeIntervalMs, () => void this.#store());
+      this.#schedule.within(storeIntervalMs, () => void this.#enqueueStore());
     }
   }
 
   /** Stores a position, unless another stream has replaced this one. */
-  async #storeOwn(token: string): Promise<void> {
-    const isStored = await this.store(token, this.#id);
+  async #storeUnlessReplaced(token: string): Promise<void> {
+    const isStored = await this.store(token, this.#streamId);
     this.#storedTxId = positionOf(token).txId;
-    this.#lacksRows = lacksRows(token);
+    this.#isInInitialCopy = lacksRows(token);
     if (!isStored) {
-      this.#onReplaced(replaced(this.#options));
+      this.#onReplaced(replacedError(this.#options));
     }
   }
 
@@ -261,7 +266,7 @@ export class ConsumerPosition implements AsyncDisposable {
   async #storeSession(streamId: string, token?: string): Promise<void> {
     const { name, databaseId } = this.#options;
     const session = `${streamId}${JSON.stringify(this.#state)}`;
-    await this.#transact([{ sql: sessionSql, parameters: [session, token ?? null, databaseId, name, this.#id] }]);
+    await this.#transact([{ sql: sessionSql, parameters: [session, token ?? null, databaseId, name, this.#streamId] }]);
   }
 
   async #transact(statements: Parameters<Writer['transact']>[0]) {
@@ -274,12 +279,12 @@ export class ConsumerPosition implements AsyncDisposable {
     this.#schedule[Symbol.dispose]();
     const timeoutError = () =>
       new QuorateError('WAIT_TIMEOUT', 'the position of a consumer could not be stored in time');
-    const ended = this.#store().then(() => this.#storeSession(endedSession));
-    await inTime(this.#options.runtime.timers, closeWaitMs, ended, timeoutError).catch(() => {});
+    const ended = this.#enqueueStore().then(() => this.#storeSession(endedSession));
+    await inTime(this.#options.runtime.timers, closeTimeoutMs, ended, timeoutError).catch(() => {});
   }
 }
 
-function replaced({ name, databaseId }: ConsumerPositionOptions): QuorateError {
+function replacedError({ name, databaseId }: ConsumerPositionOptions): QuorateError {
   return new QuorateError('CONSUMER_REPLACED', `another stream continues as consumer ${name}, or it was forgotten`, {
     hint: 'Run one process for each consumer, or give each its own name.',
     details: { databaseId: Buffer.from(databaseId).toString('hex') },

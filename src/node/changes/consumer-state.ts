@@ -1,3 +1,7 @@
+/**
+ * The stored state of a named consumer of a change stream: which tables and rows it selects, and why it has failed. It lets a restarted
+ * consumer that selects more get the existing rows that it lacks. `session` is a column of the table `quorate_consumers`.
+ */
 import { isDeepStrictEqual } from 'node:util';
 import * as v from 'valibot';
 import { sessionIdLength } from '../../admin/interface.ts';
@@ -22,12 +26,12 @@ export function consumerStateOf(session: string): ConsumerState | undefined {
 }
 
 /** The tables whose existing rows a consumer may lack because it selects more than before; undefined for all. */
-export function addedTables(old: ConsumerState, now: ChangeRequest): readonly string[] | undefined {
-  if (now.tables === undefined) {
-    return old.tables === undefined && isDeepStrictEqual(old.where, now.where) ? [] : undefined;
+export function addedTables(previous: ConsumerState, request: ChangeRequest): readonly string[] | undefined {
+  if (request.tables === undefined) {
+    return previous.tables === undefined && isDeepStrictEqual(previous.where, request.where) ? [] : undefined;
   }
-  return now.tables.filter(
-    (name) => old.tables?.includes(name) === false || conditionOf(old, name) !== conditionOf(now, name),
+  return request.tables.filter(
+    (name) => previous.tables?.includes(name) === false || conditionOf(previous, name) !== conditionOf(request, name),
   );
 }
 

@@ -1,3 +1,7 @@
+/**
+ * Entry points for clients of change streams (change data capture): checks their permissions, opens a stream, and stores the position of
+ * a named consumer, which is one whose progress the database remembers.
+ */
 import type { Database } from '../../database/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import type { Identity } from '../auth/authenticator.ts';
@@ -23,23 +27,26 @@ export async function openChanges(
   { consumer, ...request }: SubscriptionRequest,
 ): Promise<ChangeSubscription> {
   refuseSystemDatabase(name);
-  const check = () => {
+  const checkPermissions = () => {
     identity.require(name, 'read');
     return consumer === undefined ? undefined : identity.require(name, 'write');
   };
-  check();
-  const managed = node.databases.get(name);
+  checkPermissions();
+  const managedDatabase = node.databases.get(name);
   const watch = (end: (error: QuorateError) => void) => {
-    const unwatch = node.security.streams.add({ check, end });
-    const release = managed.hold();
+    const unwatch = node.security.streams.add({ check: checkPermissions, end });
+    // The database is kept from being closed as idle while the stream is open.
+    const release = managedDatabase.hold();
     return () => {
       unwatch();
       release();
     };
   };
-  return await managed.use((database) => {
+  return await managedDatabase.use((database) => {
     const position =
-      consumer === undefined ? undefined : consumerPosition(node, database, identity, { name: consumer, request });
+      consumer === undefined
+        ? undefined
+        : createConsumerPosition(node, database, identity, { name: consumer, request });
     return node.changeStreams.open({ database, user: identity.user, request, position, watch });
   });
 }
@@ -56,7 +63,7 @@ export async function storeProcessed(
 ): Promise<void> {
   refuseSystemDatabase(name);
   identity.require(name, 'write');
-  const position = consumerPosition(node, await node.databases.wake(name), identity, { name: consumer });
+  const position = createConsumerPosition(node, await node.databases.wake(name), identity, { name: consumer });
   if (!(await position.store(after))) {
     throw new QuorateError('INVALID_ARGUMENT', `database ${name} has no consumer named ${consumer}`, {
       hint: 'It is created when its first stream is opened.',
@@ -65,10 +72,11 @@ export async function storeProcessed(
 }
 
 /**
- * Refuses named consumers on publications and their replicas, which cannot have a table of their own for the positions.
+ * Refuses named consumers on publications (databases with selected rows and columns of another one) and their replicas, which cannot have
+ * a table of their own for the positions.
  * @throws QuorateError INVALID_ARGUMENT
  */
-function refusePartial({ name, isPartial }: DatabaseSpecification): void {
+function refusePartialDatabase({ name, isPartial }: DatabaseSpecification): void {
   if (isPartial) {
     throw new QuorateError(
       'INVALID_ARGUMENT',
@@ -80,7 +88,7 @@ function refusePartial({ name, isPartial }: DatabaseSpecification): void {
   }
 }
 
-function consumerPosition(
+function createConsumerPosition(
   node: Node,
   database: Database,
   { user, isNode }: Identity,
@@ -90,13 +98,13 @@ function consumerPosition(
   if (name === '' || name.length > maxNameLength) {
     throw new QuorateError('INVALID_ARGUMENT', `the name of a consumer has 1 to ${maxNameLength} characters`);
   }
-  refusePartial(node.databases.get(database.name).specification);
+  refusePartialDatabase(node.databases.get(database.name).specification);
   const databaseId = database.requireContent();
   return new ConsumerPosition({
     ...consumer,
     databaseId,
     user,
     runtime: node.runtime,
-    writer: () => writerOf(node, database, isNode),
+    writer: () => writerOf(node, database, isNode ? 'forwarded' : 'client'),
   });
 }

@@ -5,7 +5,7 @@ import { type Backoff, createBackoff, type Runtime, Schedule } from '../../runti
 import type { UpstreamClients } from './upstream-clients.ts';
 
 /** The first and the longest pause between two reports, in milliseconds. */
-const repeatMs = { initial: 500, max: 10_000 } as const;
+const reportBackoffMs = { initial: 500, max: 10_000 } as const;
 
 interface DifferenceReporterOptions {
   readonly runtime: Runtime;
@@ -17,8 +17,9 @@ interface DifferenceReporterOptions {
 }
 
 /**
- * Tells the upstream of a replica which differences are known here. The report is repeated while there are any: the upstream may have
- * been down, and a replica that has stopped learns of a repair only from the answers. Without differences, there is no request and no timer.
+ * Tells the upstream of a replica about copies whose content was found to differ: this one, or replicas of it. The report is repeated
+ * while there are any: the upstream may have been down, and a replica that has stopped learns of a repair only from the answers. Without
+ * differences, there is no request and no timer. Repairs are numbered by their generation.
  */
 export class DifferenceReporter implements Disposable {
   readonly #options: DifferenceReporterOptions;
@@ -30,7 +31,7 @@ export class DifferenceReporter implements Disposable {
   constructor(options: DifferenceReporterOptions) {
     this.#options = options;
     this.#schedule = new Schedule(options.runtime.timers);
-    this.#backoff = createBackoff(options.runtime.random, repeatMs.initial, repeatMs.max);
+    this.#backoff = createBackoff(options.runtime.random, reportBackoffMs.initial, reportBackoffMs.max);
   }
 
   start(): void {
@@ -46,6 +47,7 @@ export class DifferenceReporter implements Disposable {
   /** Schedules a report unless one is in flight. That one schedules the next itself, so reports cannot arrive out of order. */
   #sendAfter(delayMs: number): void {
     const { differences } = this.#options.database;
+    // `isKnownUpstream`: the upstream may still have reports of this copy, so it must be told that they have ended.
     if (!this.#isSending && (!differences.isEmpty || differences.isKnownUpstream)) {
       this.#schedule.after(delayMs, () => void this.#trySending());
     }
@@ -71,7 +73,7 @@ export class DifferenceReporter implements Disposable {
   async #send(): Promise<void> {
     const { database, identity, upstreams, onRepair } = this.#options;
     const { differences } = database;
-    const reports = this.#reports();
+    const reports = this.#collectReports();
     const repairGeneration = database.lastRepair?.generation ?? 0;
     // Set this before sending: the upstream may store the report even if its answer is lost.
     differences.isKnownUpstream = true;
@@ -87,11 +89,11 @@ export class DifferenceReporter implements Disposable {
     }
   }
 
-  #reports(): DifferenceReport[] {
+  #collectReports(): DifferenceReport[] {
     const { database, identity } = this.#options;
     const { own, received } = database.differences;
-    const others = received.map(({ nodeName, message, atMs }) => ({ nodeName, message, atMs }));
-    return own === undefined ? others : [{ ...own, nodeName: identity.replicaName }, ...others];
+    const fromReplicas = received.map(({ nodeName, message, atMs }) => ({ nodeName, message, atMs }));
+    return own === undefined ? fromReplicas : [{ ...own, nodeName: identity.replicaName }, ...fromReplicas];
   }
 
   [Symbol.dispose](): void {

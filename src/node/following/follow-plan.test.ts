@@ -40,13 +40,13 @@ test('a database that nobody can follow yet is neither created nor taken for del
 });
 
 test('what a person made here is left alone, whether the other server has the name or not', () => {
-  const own = { followed: undefined, databaseId: Buffer.from([9]) };
+  const own: Partial<LocalDatabase> = { followed: undefined, databaseId: Buffer.from([9]) };
   assert.deepEqual(plan([listed('a')], [local('a', own), local('b', own)]), { ...nothing, leftAlone: ['a'] });
 });
 
 test('a replica that a person made just as following would have made it is as good', () => {
   assert.deepEqual(plan([listed('a')], [local('a', { followed: undefined })]), nothing);
-  const fresh = { followed: undefined, databaseId: Buffer.alloc(0) };
+  const fresh: Partial<LocalDatabase> = { followed: undefined, databaseId: Buffer.alloc(0) };
   assert.deepEqual(plan([listed('a')], [local('a', fresh)]), nothing);
 });
 

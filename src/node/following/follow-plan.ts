@@ -38,59 +38,62 @@ type Step = 'create' | 'redirect' | 'missing' | 'none' | { readonly leftAlone: s
  */
 export function planFollowing({ nodeId, upstream, local, isWanted }: FollowPlanInput): FollowPlan {
   const listed = new Map(upstream.databases.filter(({ database }) => isWanted(database)).map((d) => [d.database, d]));
-  const here = new Map(local.map((database) => [database.name, database]));
+  const localByName = new Map(local.map((database) => [database.name, database]));
   const steps = new Map<string, Step>();
   for (const database of listed.values()) {
     steps.set(
       database.database,
-      stepFor(database, here.get(database.database), { nodeId, upstreamId: upstream.nodeId }),
+      stepFor(database, localByName.get(database.database), { nodeId, upstreamId: upstream.nodeId }),
     );
   }
   for (const database of local) {
     if (!listed.has(database.name) && database.followed !== undefined) {
-      steps.set(database.name, isWanted(database.name) ? goneStep(database, upstream.nodeId) : excluded);
+      steps.set(database.name, isWanted(database.name) ? stepForVanished(database, upstream.nodeId) : excludedStep);
     }
   }
-  const names = (wanted: Step) => [...steps].filter(([, step]) => step === wanted).map(([name]) => name);
+  const namesWithStep = (wanted: Step) => [...steps].filter(([, step]) => step === wanted).map(([name]) => name);
   const leftAlone = [...steps].flatMap(([name, step]) =>
     typeof step === 'object' ? [[name, step.leftAlone] as const] : [],
   );
   return {
-    create: names('create'),
-    redirect: names('redirect'),
-    missing: names('missing'),
+    create: namesWithStep('create'),
+    redirect: namesWithStep('redirect'),
+    missing: namesWithStep('missing'),
     leftAlone: new Map(leftAlone),
   };
 }
 
-const excluded: Step = { leftAlone: 'no longer selected by the patterns; left unchanged' };
+const excludedStep: Step = { leftAlone: 'no longer selected by the patterns; left unchanged' };
 
 function stepFor(
   { state, databaseId, path }: ListedDatabase,
-  here: LocalDatabase | undefined,
+  localDatabase: LocalDatabase | undefined,
   { nodeId, upstreamId }: { readonly nodeId: string; readonly upstreamId: string },
 ): Step {
-  if (here === undefined && path.some((id) => id.startsWith(`${nodeId}/`))) {
+  // `path` has the replica ids of the listed database and of its upstreams. Following one that follows this node would be a loop.
+  if (localDatabase === undefined && path.some((id) => id.startsWith(`${nodeId}/`))) {
     return { leftAlone: 'it follows a database of this server' };
   }
-  if (here === undefined) {
+  if (localDatabase === undefined) {
     return state === 'open' ? 'create' : 'none';
   }
-  const isOther =
-    databaseId.length > 0 && here.databaseId.length > 0 && Buffer.compare(databaseId, here.databaseId) !== 0;
-  if (here.followed === undefined) {
+  const hasOtherId =
+    databaseId.length > 0 &&
+    localDatabase.databaseId.length > 0 &&
+    Buffer.compare(databaseId, localDatabase.databaseId) !== 0;
+  if (localDatabase.followed === undefined) {
     // A user may have created manually what following would have created.
-    return here.isCurrent && !isOther
+    return localDatabase.isCurrent && !hasOtherId
       ? 'none'
       : { leftAlone: 'this node already has a different database of that name' };
   }
-  if (isOther) {
-    return goneStep(here, upstreamId);
+  if (hasOtherId) {
+    return stepForVanished(localDatabase, upstreamId);
   }
-  return here.isCurrent && here.followed === upstreamId ? 'none' : 'redirect';
+  return localDatabase.isCurrent && localDatabase.followed === upstreamId ? 'none' : 'redirect';
 }
 
-function goneStep({ followed }: LocalDatabase, upstreamId: string): Step {
+function stepForVanished({ followed }: LocalDatabase, upstreamId: string): Step {
   return followed === upstreamId
     ? 'missing'
     : { leftAlone: `it came from node ${followed}, and node ${upstreamId} does not have it` };

@@ -1,6 +1,8 @@
 /**
  * Validates requests to create or update a database, and turns them into its settings: role, upstream, delay, schedule and
- * acknowledgements.
+ * acknowledgements. Three stored fields need a word: `followed` is the id of the server whose databases this node replicates as a whole,
+ * `members` lists the replicas whose acknowledgements count, and `whenShort` says whether writes block or degrade while too few of them
+ * are connected.
  */
 import {
   type AckLevel,
@@ -54,16 +56,20 @@ function checkRole(role: string): Role {
   return role;
 }
 
-function wantsUpstream(request: FollowRequest): boolean {
+function namesUpstream(request: FollowRequest): boolean {
   const { host, port, database, username, password } = request;
   return host !== '' || port !== 0 || database !== '' || username !== '' || password !== '';
 }
 
 /** Settings of a new database. Replication options make it a replica unless the role is explicitly primary. */
-export function newSettings(name: string, request: FollowRequest, own: NodeAddress | undefined): DatabaseSettings {
-  const implied = request.enabled || wantsUpstream(request) ? 'replica' : 'primary';
-  const role = checkRole(request.role === '' ? implied : request.role);
-  const settings = settingsOf(name, role, role === 'primary' ? firstTerm : 0, request, own);
+export function newSettings(
+  name: string,
+  request: FollowRequest,
+  ownAddress: NodeAddress | undefined,
+): DatabaseSettings {
+  const impliedRole = request.enabled || namesUpstream(request) ? 'replica' : 'primary';
+  const role = checkRole(request.role === '' ? impliedRole : request.role);
+  const settings = settingsOf(name, role, role === 'primary' ? firstTerm : 0, request, ownAddress);
   const { group } = request;
   return {
     ...settings,
@@ -81,7 +87,7 @@ export function changedSettings(
   name: string,
   current: DatabaseSettings,
   change: UpdateDatabaseRequest,
-  own: NodeAddress | undefined,
+  ownAddress: NodeAddress | undefined,
 ): DatabaseSettings {
   const { enabled, upstream } = current.replication;
   const request: FollowRequest = {
@@ -96,7 +102,7 @@ export function changedSettings(
     ...changedReplicaOptions(current, change),
     followed: isFollowingChanged(change) ? undefined : current.replication.followed,
   };
-  const settings = settingsOf(name, checkRole(request.role), current.term, request, own);
+  const settings = settingsOf(name, checkRole(request.role), current.term, request, ownAddress);
   if (change.primaryPassword === undefined) {
     refusePasswordReuse(upstream, settings.replication.upstream);
   }
@@ -119,12 +125,12 @@ function storedPort(upstream: Upstream | undefined): number {
  * need not know the password, and could otherwise obtain it by naming a server of their own.
  */
 function refusePasswordReuse(stored: Upstream | undefined, next: Upstream | undefined): void {
-  const isSame =
+  const isSameUpstream =
     stored?.host === next?.host &&
     (stored?.host === thisNode || stored?.port === next?.port) &&
     stored?.username === next?.username &&
     stored?.database === next?.database;
-  if (next !== undefined && next.password !== '' && !isSame) {
+  if (next !== undefined && next.password !== '' && !isSameUpstream) {
     throw new QuorateError(
       'INVALID_ARGUMENT',
       "changing the primary's host, port, user or database requires its password",
@@ -140,11 +146,11 @@ function changedReplicaOptions(
   { replication }: DatabaseSettings,
   { role, replicationDelayMs, replicationSnapshotSchedule, replicationForwardWrites }: UpdateDatabaseRequest,
 ): Pick<FollowRequest, 'delayMs' | 'snapshotSchedule' | 'forwardWrites'> {
-  const before = role === 'primary' ? undefined : replication;
+  const previous = role === 'primary' ? undefined : replication;
   return {
-    delayMs: replicationDelayMs ?? before?.delayMs,
-    snapshotSchedule: replicationSnapshotSchedule ?? before?.snapshotSchedule,
-    forwardWrites: replicationForwardWrites ?? before?.forwardWrites,
+    delayMs: replicationDelayMs ?? previous?.delayMs,
+    snapshotSchedule: replicationSnapshotSchedule ?? previous?.snapshotSchedule,
+    forwardWrites: replicationForwardWrites ?? previous?.forwardWrites,
   };
 }
 
@@ -152,8 +158,16 @@ function changedReplicaOptions(
 function isFollowingChanged(change: UpdateDatabaseRequest): boolean {
   const { role, replicationEnabled, primaryHost, primaryPort, primaryDatabase, primaryUsername, primaryPassword } =
     change;
-  const given = [role, replicationEnabled, primaryHost, primaryPort, primaryDatabase, primaryUsername, primaryPassword];
-  return given.some((value) => value !== undefined);
+  const followingFields = [
+    role,
+    replicationEnabled,
+    primaryHost,
+    primaryPort,
+    primaryDatabase,
+    primaryUsername,
+    primaryPassword,
+  ];
+  return followingFields.some((value) => value !== undefined);
 }
 
 function settingsOf(
@@ -161,7 +175,7 @@ function settingsOf(
   role: Role,
   term: number,
   request: FollowRequest,
-  own: NodeAddress | undefined,
+  ownAddress: NodeAddress | undefined,
 ): DatabaseSettings {
   if (role === 'primary') {
     refuseReplicationOfPrimary(request);
@@ -169,20 +183,20 @@ function settingsOf(
   }
   const { delayMs = 0, forwardWrites = false, followed } = request;
   const snapshotSchedule = scheduleOf(request);
-  const lasting = {
+  const replicaOptions = {
     ...(delayMs > 0 && { delayMs }),
     ...(snapshotSchedule !== undefined && { snapshotSchedule }),
     ...(forwardWrites && { forwardWrites }),
     ...(followed !== undefined && { followed }),
   };
-  if (!request.enabled && !wantsUpstream(request)) {
-    return { role, term, replication: { enabled: false, ...lasting } };
+  if (!request.enabled && !namesUpstream(request)) {
+    return { role, term, replication: { enabled: false, ...replicaOptions } };
   }
-  const upstream = upstreamOf(name, request, own);
+  const upstream = upstreamOf(name, request, ownAddress);
   if (request.enabled) {
-    checkUpstream(name, upstream, own);
+    checkUpstream(name, upstream, ownAddress);
   }
-  return { role, term, replication: { enabled: request.enabled, upstream, ...lasting } };
+  return { role, term, replication: { enabled: request.enabled, upstream, ...replicaOptions } };
 }
 
 /** The schedule of a replica, if it has one. @throws QuorateError INVALID_ARGUMENT */
@@ -228,25 +242,26 @@ function refuseReplicationOfPrimary(request: FollowRequest): void {
 
 const defaultPort = 3322;
 
-function upstreamOf(name: string, request: FollowRequest, own: NodeAddress | undefined): Upstream {
+function upstreamOf(name: string, request: FollowRequest, ownAddress: NodeAddress | undefined): Upstream {
   const { host, port, username, password } = request;
   const database = request.database === '' ? name : request.database;
   // Without a host, a port other than this node's means another node on this machine.
-  const isThisNode = host === '' && (port === 0 || port === own?.port);
+  const isThisNode = host === '' && (port === 0 || port === ownAddress?.port);
   const address = isThisNode
-    ? { host: thisNode, port: own?.port ?? defaultPort }
+    ? { host: thisNode, port: ownAddress?.port ?? defaultPort }
     : { host: host === '' ? '127.0.0.1' : host, port: port === 0 ? defaultPort : port };
   return { ...address, database, username, password };
 }
 
-function checkUpstream(name: string, upstream: Upstream, own: NodeAddress | undefined): void {
+function checkUpstream(name: string, upstream: Upstream, ownAddress: NodeAddress | undefined): void {
   if (upstream.username === '' || upstream.password === '') {
     throw new QuorateError('INVALID_ARGUMENT', 'a replica needs a user and password for its primary', {
       hint: 'Add --replication-primary-username and --replication-primary-password-file.',
     });
   }
   checkDatabaseName(upstream.database);
-  const isThisNode = upstream.host === thisNode || (upstream.host === own?.host && upstream.port === own.port);
+  const isThisNode =
+    upstream.host === thisNode || (upstream.host === ownAddress?.host && upstream.port === ownAddress.port);
   if (isThisNode && upstream.database === name) {
     throw new QuorateError('INVALID_ARGUMENT', `${name} cannot follow itself`, {
       hint: 'Add --replication-primary-database, or the host and port of another server.',
@@ -255,14 +270,14 @@ function checkUpstream(name: string, upstream: Upstream, own: NodeAddress | unde
 }
 
 /** Replaces the host of an upstream on this node with an address that can be dialled. */
-export function resolveUpstream(upstream: Upstream, own: NodeAddress | undefined): Upstream {
+export function resolveUpstream(upstream: Upstream, ownAddress: NodeAddress | undefined): Upstream {
   if (upstream.host !== thisNode) {
     return upstream;
   }
-  if (own === undefined) {
+  if (ownAddress === undefined) {
     throw new QuorateError('UNAVAILABLE', 'this node does not listen, so its databases cannot follow each other');
   }
-  return { ...upstream, host: own.host, port: own.port };
+  return { ...upstream, host: ownAddress.host, port: ownAddress.port };
 }
 
 /** Decodes an acknowledgement level; undefined if the request has none. @throws QuorateError INVALID_ARGUMENT */
@@ -290,41 +305,41 @@ function changedAcks(current: AckSettings | undefined, request: WireAckSettings 
   if (request === undefined) {
     return current;
   }
-  const before = current ?? defaultAckSettings;
+  const previous = current ?? defaultAckSettings;
   const settings: AckSettings = {
-    level: changedLevel(before.level, request),
-    members: changedMembers(before.members, request.members),
-    whenShort: changedPolicy(before.whenShort, request.whenShort),
-    degradeAfterMs: request.degradeAfterMs || before.degradeAfterMs,
-    timeoutMs: request.timeoutMs || before.timeoutMs,
+    level: changedLevel(previous.level, request),
+    members: changedMembers(previous.members, request.members),
+    whenShort: changedShortagePolicy(previous.whenShort, request.whenShort),
+    degradeAfterMs: request.degradeAfterMs || previous.degradeAfterMs,
+    timeoutMs: request.timeoutMs || previous.timeoutMs,
   };
   checkAckSettings(settings);
   return settings;
 }
 
-function changedLevel(before: AckLevel, { level, acks }: WireAckSettings): AckLevel {
-  const kept = 'acks' in before ? before.acks : 1;
-  const given = acks > 0 && before.kind === 'async' ? 'sync' : before.kind;
-  return levelOf(level === '' ? given : level, acks || kept);
+function changedLevel(previous: AckLevel, { level, acks }: WireAckSettings): AckLevel {
+  const previousAcks = 'acks' in previous ? previous.acks : 1;
+  const impliedKind = acks > 0 && previous.kind === 'async' ? 'sync' : previous.kind;
+  return levelOf(level === '' ? impliedKind : level, acks || previousAcks);
 }
 
-function changedMembers(before: readonly string[], given: readonly string[]): readonly string[] {
-  if (given.length === 0) {
-    return before;
+function changedMembers(previous: readonly string[], requested: readonly string[]): readonly string[] {
+  if (requested.length === 0) {
+    return previous;
   }
-  return given.length === 1 && given[0] === '*' ? [] : given;
+  return requested.length === 1 && requested[0] === '*' ? [] : requested;
 }
 
-function changedPolicy(before: AckSettings['whenShort'], given: string): AckSettings['whenShort'] {
-  if (given === '') {
-    return before;
+function changedShortagePolicy(previous: AckSettings['whenShort'], requested: string): AckSettings['whenShort'] {
+  if (requested === '') {
+    return previous;
   }
-  if (given !== 'block' && given !== 'degrade') {
-    throw new QuorateError('INVALID_ARGUMENT', `invalid policy for missing replicas: ${JSON.stringify(given)}`, {
+  if (requested !== 'block' && requested !== 'degrade') {
+    throw new QuorateError('INVALID_ARGUMENT', `invalid policy for missing replicas: ${JSON.stringify(requested)}`, {
       hint: 'Use block or degrade.',
     });
   }
-  return given;
+  return requested;
 }
 
 /** The replicas that writes of a primary wait for; undefined if they wait for none. */

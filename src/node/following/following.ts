@@ -43,11 +43,11 @@ import { explainDivergence } from './rejoining.ts';
 const scrubsPerInterval = 4;
 
 /** How often the upstream of an embedded replica is checked, and how long it may be gone before another one is followed, in milliseconds. */
-const upstreamCheckMs = 250;
+const upstreamCheckIntervalMs = 250;
 const upstreamGraceMs = 500;
 
 /** How often an embedded replica asks for the members of its upstream's group, in milliseconds. */
-const groupMembersMs = 60_000;
+const groupMembersRefreshMs = 60_000;
 
 /** File in the folder of a replica with a schedule. */
 const refreshFile = 'refresh.json';
@@ -67,8 +67,10 @@ interface FollowingOptions {
 }
 
 /**
- * Keeps one database in sync with its upstream, through its own replicator or an external one, and compares the two
- * periodically. A member of a multi-primary database is kept in sync with its hub. While a replica is idle, this waits for changes.
+ * Keeps one database in sync with whatever it follows. A replica follows its upstream through its own replicator or an external one, and
+ * a scrubber compares the two periodically; while the replica is idle (closed because unused), this only waits for changes. A member of a
+ * multi-primary database exchanges changes with its hub, the database that merges those of all members. A publication takes selected rows
+ * and columns from one source database, a collection from several.
  */
 export class Following {
   readonly #name: string;
@@ -77,16 +79,16 @@ export class Following {
   #upstreamPath: readonly string[];
   #upstreamVersions: NodeVersions | undefined;
   /** The stream from an external replicator; at most one at a time. */
-  #inbound: InboundStream | undefined;
+  #inboundStream: InboundStream | undefined;
   #replicator: Replicator | ScheduledReplicator | undefined;
   #scrubber: Scrubber | undefined;
-  #reporter: DifferenceReporter | undefined;
+  #differenceReporter: DifferenceReporter | undefined;
   #upstreamWatch: Schedule | undefined;
   #hubLink: HubLink | undefined;
   /** One link for a publication, or one for each source of a collection. */
-  #publications: readonly PublicationLink[] = [];
+  #publicationLinks: readonly PublicationLink[] = [];
   #isCollection = false;
-  /** The AwaitChanges stream to the node of the upstream. */
+  /** The one stream on which the node of the upstream reports changes of its databases. */
   #upstreamChanges: UpstreamChanges | undefined;
   #closedReplica: ClosedReplica | undefined;
 
@@ -98,16 +100,16 @@ export class Following {
   }
 
   get status(): ReplicatorStatus | undefined {
-    const status = this.#sourceStatus();
+    const status = this.#replicationStatus();
     return status && { upstreamVersions: this.#upstreamVersions, ...status };
   }
 
-  #sourceStatus(): ReplicatorStatus | undefined {
+  #replicationStatus(): ReplicatorStatus | undefined {
     const status = this.#closedReplica?.status() ?? this.#replicator?.status();
-    if (status !== undefined || this.#inbound === undefined) {
+    if (status !== undefined || this.#inboundStream === undefined) {
       return status;
     }
-    const { address, state, lag, snapshot } = this.#inbound;
+    const { address, state, lag, snapshot } = this.#inboundStream;
     return { state, reason: '', upstream: `fed by ${address}`, ...lag, retries: 0, snapshot };
   }
 
@@ -144,7 +146,7 @@ export class Following {
   /** Lets the upstream of an idle replica call `onChanged` once when there is something new. */
   wait(upstream: Upstream, idle: IdleDatabase, onChanged: () => void): void {
     const { runtime, upstreamChanges } = this.#services;
-    const waiting = new ClosedReplica({
+    const closedReplica = new ClosedReplica({
       runtime,
       upstreamChanges,
       upstream: resolveUpstream(upstream, this.#services.address()),
@@ -152,9 +154,9 @@ export class Following {
       identity: this.identity,
       open: onChanged,
       isDone: (): boolean =>
-        this.#services.signal?.aborted === true || (this.#closedReplica !== waiting && !this.#isCatchingUp),
+        this.#services.signal?.aborted === true || (this.#closedReplica !== closedReplica && !this.#isCatchingUp),
     });
-    this.#closedReplica = waiting;
+    this.#closedReplica = closedReplica;
   }
 
   get #isCatchingUp(): boolean {
@@ -167,13 +169,13 @@ export class Following {
 
   /** Ends the wait of an idle replica. Returns whether it was waiting and still has all transactions of its upstream. */
   endWaiting(): boolean {
-    const waiting = this.#closedReplica;
+    const closedReplica = this.#closedReplica;
     this.#closedReplica = undefined;
-    waiting?.end();
-    return waiting?.isCurrent === true;
+    closedReplica?.end();
+    return closedReplica?.isCurrent === true;
   }
 
-  /** See `Replicator.settled`. */
+  /** Resolves when the replica streams for the first time, or its first attempt has failed. Undefined without a continuous replicator. */
   get settled(): Promise<void> | undefined {
     return this.#replicator instanceof Replicator ? this.#replicator.settled : undefined;
   }
@@ -183,14 +185,14 @@ export class Following {
     return this.#scrubber;
   }
 
-  /** How a member exchanges changes with its hub; undefined for others. */
+  /** How a multi-primary member exchanges changes with its hub; undefined for other databases. */
   get member(): MemberStatus | undefined {
     return this.#hubLink?.status();
   }
 
   /** How a publication or a collection follows its sources; undefined for others. */
   get publication(): PublicationState | undefined {
-    const states = this.#publications.map((link) => link.state);
+    const states = this.#publicationLinks.map((link) => link.state);
     return this.#isCollection && states.length > 0 ? collectionState(states) : states[0];
   }
 
@@ -203,18 +205,19 @@ export class Following {
     const isCurrent = this.endWaiting();
     if (upstream !== undefined) {
       const resolved = resolveUpstream(upstream, this.#services.address());
-      this.#replicate(database, resolved, { isInGroup, isCurrent, wasSync });
+      this.#startReplicator(database, resolved, { isInGroup, isCurrent, wasSync });
       this.#reportDifferences(database);
       if (this.#services.options.followsGroups === true && !isInGroup) {
         this.#watchUpstream(database);
       }
     }
+    // `part` is the role of the database in multi-primary replication or in publications.
     if (part?.kind === 'member') {
-      this.#hubLink = this.#newMember(database, part.hub);
+      this.#hubLink = this.#newHubLink(database, part.hub);
     } else {
       const names = part?.kind === 'collection' ? part.sources : undefined;
       this.#isCollection = names !== undefined;
-      this.#publications = sources.map((source, i) => this.#newPublication(database, source, names?.[i]));
+      this.#publicationLinks = sources.map((source, i) => this.#newPublicationLink(database, source, names?.[i]));
     }
   }
 
@@ -223,18 +226,24 @@ export class Following {
     // Only a diverged replica needs this prompt. Others learn of the repair when they connect, and connected ones when the repair
     // disconnects them.
     const onRepair = () => this.status?.state === 'diverged' && this.#listeners.onRepairOffered();
-    this.#reporter = new DifferenceReporter({ runtime, database, identity: this.identity, upstreams, onRepair });
-    this.#reporter.start();
+    this.#differenceReporter = new DifferenceReporter({
+      runtime,
+      database,
+      identity: this.identity,
+      upstreams,
+      onRepair,
+    });
+    this.#differenceReporter.start();
   }
 
   #repairOptions(database: Database): ReplicatorOptions['repairs'] {
-    let installed = database.lastRepair;
+    let installedRepair = database.lastRepair;
     return {
       generation: () => database.announcedRepair,
       onRequired: (generation) => database.awaitRepair(generation),
       onInstalled: () => {
-        if (database.lastRepair !== installed) {
-          installed = database.lastRepair;
+        if (database.lastRepair !== installedRepair) {
+          installedRepair = database.lastRepair;
           this.#listeners.onRepaired();
         }
       },
@@ -244,6 +253,7 @@ export class Following {
   /** Switches to another member of the upstream's failover group when the upstream is gone. */
   #watchUpstream(database: Database): void {
     const { runtime, upstreams, find } = this.#services;
+    // `HubNodes` tracks the nodes of another database's failover group. Here that database is the upstream, not a multi-primary hub.
     const file = hubNodesFile(runtime, database);
     const hub = () => find(database.name);
     const nodes = new HubNodes({ hub, upstreams, runtime, file, patienceMs: upstreamGraceMs });
@@ -253,29 +263,37 @@ export class Following {
       await nodes.check().catch((error: unknown) => {
         runtime.logger.debug({ error: asQuorateError(error).message }, "could not check the upstream's group");
       });
-      schedule.after(upstreamCheckMs, () => void check());
+      schedule.after(upstreamCheckIntervalMs, () => void check());
     };
     void check();
-    schedule.every(groupMembersMs, () => nodes.changed());
+    schedule.every(groupMembersRefreshMs, () => nodes.changed());
   }
 
-  #newPublication(database: Database, sourceName: string, collected?: string): PublicationLink {
+  #newPublicationLink(database: Database, sourceName: string, collected?: string): PublicationLink {
     const { runtime, options, find } = this.#services;
     const limits = options.replicationLimits;
-    // A subscriber can have the name of the source.
+    // A database that subscribes to a publication can have the same name as the source, and must not be its own source.
     const source = () => (sourceName === database.name ? undefined : find(sourceName));
     return new PublicationLink({ database, sourceName, collected, source, runtime, limits });
   }
 
-  #newMember(database: Database, hubName: string): HubLink {
+  #newHubLink(database: Database, hubName: string): HubLink {
     const { runtime, upstreams, options, find, otherMembers } = this.#services;
     const { replicationLimits: limits } = options;
     const hub = () => find(hubName);
     const nodes = new HubNodes({ hub, upstreams, runtime, file: hubNodesFile(runtime, database) });
     const others = () => otherMembers(database.name);
-    const known = () => nodes.known;
+    const knownHubNodes = () => nodes.known;
     const { logger } = runtime;
-    const sharing = new HubSharing({ database: database.name, hubName, hub, nodes: known, others, upstreams, logger });
+    const sharing = new HubSharing({
+      database: database.name,
+      hubName,
+      hub,
+      nodes: knownHubNodes,
+      others,
+      upstreams,
+      logger,
+    });
     return new HubLink({
       database,
       hubName,
@@ -288,20 +306,20 @@ export class Following {
     });
   }
 
-  /** @param before what was known about the replica while it was closed */
-  #replicate(
+  /** @param whileClosed what was known about the replica while it was closed */
+  #startReplicator(
     database: Database,
     upstream: Upstream,
     {
       isInGroup,
-      ...before
+      ...whileClosed
     }: Pick<DatabaseSpecification, 'isInGroup'> & Pick<ReplicatorOptions, 'isCurrent' | 'wasSync'>,
   ): void {
     const identity = this.identity;
     const { runtime, transport, upstreams, options, backups } = this.#services;
     const changes = this.#services.upstreamChanges.of(upstream);
     this.#upstreamChanges = changes;
-    const current = () => ({
+    const describeReplica = () => ({
       database: upstream.database,
       databaseId: database.databaseId,
       shown: database.visiblePosition(),
@@ -329,19 +347,19 @@ export class Following {
       },
       identity,
       changes: {
-        wait: (signal) => changes.wait(current(), signal),
+        wait: (signal) => changes.wait(describeReplica(), signal),
         status: () => changes.status(database.visiblePosition()),
       },
       sharing: changes.streams,
       isNewReason: (reason) => changes.isNewReason(reason),
-      ...before,
+      ...whileClosed,
       repairs: this.#repairOptions(database),
       latestOperation: () => {
-        const known = database.gauges.knownReplicas();
-        return Math.min(latestOperation, ...known.map((replica) => replica.latestOperation ?? latestOperation));
+        const replicas = database.gauges.knownReplicas();
+        return Math.min(latestOperation, ...replicas.map((replica) => replica.latestOperation ?? latestOperation));
       },
       indirectReplicas: () => reportedReplicas(database.gauges.knownReplicas()),
-      // In a group, only members of the latest term may be followed.
+      // In a failover group, only a copy of the latest term may be followed.
       mayLowerTerm: !isInGroup,
       explainDivergence: (error) => explainDivergence({ database, isInGroup, upstreams }, error),
       onUpstreamPath: (path, upstreamVersions) => this.setUpstreamPath(path, upstreamVersions),
@@ -353,7 +371,7 @@ export class Following {
       database.knownReplicas.watch(() => continuous.reportReplicas());
       this.#scrubber = this.#newScrubber(database, continuous);
     } else {
-      this.#replicator = scheduled(database, snapshotSchedule, {
+      this.#replicator = newScheduledReplicator(database, snapshotSchedule, {
         ...replicator,
         changes: undefined,
         sharing: undefined,
@@ -372,7 +390,7 @@ export class Following {
         state === 'idle' || (this.#replicator.isCaughtUp && !isSync && this.#upstreamChanges?.isConnected === true)
       );
     }
-    return this.#replicator === undefined && this.#inbound === undefined;
+    return this.#replicator === undefined && this.#inboundStream === undefined;
   }
 
   /** Refreshes a replica with a schedule now; resolves when reads see the new state. @throws QuorateError WRONG_ROLE … */
@@ -420,10 +438,10 @@ export class Following {
   async stop(reason: string, { isIdle = false } = {}): Promise<void> {
     this.#upstreamWatch?.[Symbol.dispose]();
     this.#upstreamWatch = undefined;
-    this.#reporter?.[Symbol.dispose]();
-    this.#reporter = undefined;
+    this.#differenceReporter?.[Symbol.dispose]();
+    this.#differenceReporter = undefined;
     const upstreamPath = isIdle ? this.#upstreamPath : [];
-    await this.#inbound?.stop(new QuorateError('CANCELLED', reason));
+    await this.#inboundStream?.stop(new QuorateError('CANCELLED', reason));
     const replicator = this.#replicator;
     this.#replicator = undefined;
     const scrubber = this.#scrubber;
@@ -431,11 +449,11 @@ export class Following {
     if (scrubber !== undefined) {
       this.#services.scrubbers.delete(scrubber);
     }
-    const member = this.#hubLink;
+    const hubLink = this.#hubLink;
     this.#hubLink = undefined;
-    const publications = this.#publications;
-    this.#publications = [];
-    await Promise.all([replicator, scrubber, member, ...publications].map((one) => one?.[Symbol.asyncDispose]()));
+    const publications = this.#publicationLinks;
+    this.#publicationLinks = [];
+    await Promise.all([replicator, scrubber, hubLink, ...publications].map((one) => one?.[Symbol.asyncDispose]()));
     this.setUpstreamPath(upstreamPath);
   }
 
@@ -445,12 +463,16 @@ export class Following {
    * replica continue.
    */
   async handOver(former: Replica, { replication }: DatabaseSettings): Promise<void> {
-    const before = former.settings.replication.upstream;
+    const formerUpstream = former.settings.replication.upstream;
     const { upstream } = replication;
-    if (before === undefined || upstream === undefined || before.username === upstream.username) {
+    if (formerUpstream === undefined || upstream === undefined || formerUpstream.username === upstream.username) {
       return;
     }
-    if (before.host !== upstream.host || before.port !== upstream.port || before.database !== upstream.database) {
+    if (
+      formerUpstream.host !== upstream.host ||
+      formerUpstream.port !== upstream.port ||
+      formerUpstream.database !== upstream.database
+    ) {
       return;
     }
     const { upstreams, runtime } = this.#services;
@@ -459,7 +481,7 @@ export class Following {
         client.handOverReplica(database, this.identity.replicaId, upstream.username),
       );
     } catch (error) {
-      const fields = { database: former.name, user: before.username, error: asQuorateError(error).message };
+      const fields = { database: former.name, user: formerUpstream.username, error: asQuorateError(error).message };
       runtime.logger.info(fields, 'the former user of this replica could not hand it over to the new one');
     }
   }
@@ -476,21 +498,21 @@ export class Following {
         hint: `An external replicator needs a replica with replication disabled: quorate database update ${name} --role replica --replication-enabled=false`,
       });
     }
-    if (this.#inbound !== undefined) {
+    if (this.#inboundStream !== undefined) {
       const message = `another external replicator is already connected to database ${name}`;
       throw new QuorateError('DATABASE_LOCKED', message, {
         hint: 'Only one at a time can feed it. After a network failure, the earlier one ends within 30 s.',
       });
     }
-    this.#inbound = stream;
+    this.#inboundStream = stream;
     return () => {
-      this.#inbound = undefined;
+      this.#inboundStream = undefined;
     };
   }
 
   /** Ends the inbound stream of this replica. */
   endInboundStream(reason: QuorateError): void {
-    void this.#inbound?.stop(reason);
+    void this.#inboundStream?.stop(reason);
   }
 }
 
@@ -499,7 +521,11 @@ interface Replica {
   readonly settings: DatabaseSettings;
 }
 
-function scheduled(database: Database, schedule: string, replicator: ReplicatorOptions): ScheduledReplicator {
+function newScheduledReplicator(
+  database: Database,
+  schedule: string,
+  replicator: ReplicatorOptions,
+): ScheduledReplicator {
   const { directory, source, snapshots } = database;
   return new ScheduledReplicator({
     replicator,

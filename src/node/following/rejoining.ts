@@ -16,6 +16,7 @@ import type { UpstreamClients } from './upstream-clients.ts';
 
 interface Replica {
   readonly database: Database;
+  /** Whether the database belongs to a failover group: copies that elect their primary. */
   readonly isInGroup: boolean;
   readonly upstreams: UpstreamClients;
 }
@@ -41,7 +42,7 @@ export async function rejoinRequest(context: RejoinContext): Promise<RejoinReque
     });
   }
   const { state } = replicator;
-  const hasHigherTerm = isAhead(context);
+  const hasHigherTerm = hasHigherTermThanUpstream(context);
   if (state !== 'diverged' && !hasHigherTerm && !snapshot) {
     throw new QuorateError('WRONG_ROLE', `database ${name} has not diverged: its replication is ${state}`, {
       hint: `To copy it again anyway: quorate database rejoin ${name} --snapshot`,
@@ -55,7 +56,7 @@ export async function rejoinRequest(context: RejoinContext): Promise<RejoinReque
 
 /**
  * Treats the fork point as unknown if the replica's user may replicate but not compare histories. The whole log of the replica is then
- * saved (I6).
+ * saved to a file, because no transaction may be dropped silently (invariant I6).
  */
 function unknownIfDenied(error: unknown): Pick<ForkPoint, 'commonTxId' | 'certain'> {
   if (isQuorateError(error) && error.code === 'PERMISSION_DENIED') {
@@ -64,20 +65,24 @@ function unknownIfDenied(error: unknown): Pick<ForkPoint, 'commonTxId' | 'certai
   throw error;
 }
 
-/** Whether the upstream was refused because of its lower term. In a group, the replica gets another upstream by itself. */
-function isAhead({ isInGroup, replicator }: RejoinContext): boolean {
+/** Whether the upstream was refused because of its lower term. In a failover group, the replica gets another upstream by itself. */
+function hasHigherTermThanUpstream({ isInGroup, replicator }: RejoinContext): boolean {
   const isRefused = replicator?.lastError?.code === 'STALE_TERM' && !hasContact(replicator);
   return isRefused && !isInGroup;
 }
 
 /**
  * Finds the last common transaction of a replica and its upstream.
- * @param other stands in for the upstream
+ * @param otherUpstream is compared instead of the configured upstream
  * @throws QuorateError WRONG_ROLE, UNAVAILABLE …
  */
-export function findForkPointOf(database: Database, upstreams: UpstreamClients, other?: Upstream): Promise<ForkPoint> {
+export function findForkPointOf(
+  database: Database,
+  upstreams: UpstreamClients,
+  otherUpstream?: Upstream,
+): Promise<ForkPoint> {
   const { name, settings } = database;
-  const replication = { ...settings.replication, upstream: other ?? settings.replication.upstream };
+  const replication = { ...settings.replication, upstream: otherUpstream ?? settings.replication.upstream };
   return upstreams.use({ name, settings: { ...settings, replication } }, async (client, remoteName) => {
     const { tipTxId } = await client.verification.positions(remoteName, []);
     return await findForkPoint(ownHistory(database), {
@@ -110,24 +115,24 @@ export async function explainDivergence(
   error: QuorateError,
 ): Promise<QuorateError> {
   if (error.code === 'STALE_TERM') {
-    // A group changes the upstream of its members by itself.
+    // A failover group changes the upstream of its members by itself.
     return isInGroup ? error : explainHigherTerm(database.name, error);
   }
   if (newerSqliteHint(error) !== undefined) {
     // Its content is right, and it continues with a newer Node.js.
     return error;
   }
-  const parting = await findForkPointOf(database, upstreams);
-  const { commonTxId, firstDifferentTxId } = parting;
+  const forkPoint = await findForkPointOf(database, upstreams);
+  const { commonTxId, firstDifferentTxId } = forkPoint;
   const { tip } = database.positions();
-  const rejoin = `quorate database rejoin ${database.name}`;
-  if (commonTxId >= tip && parting.certain) {
-    const hint = `Either copy may be the right one. On the primary: quorate repair ${database.name} --trust NODE. If only this replica is wrong: quorate verify ${database.name} --with UPSTREAM --repair. Or copy it again: ${rejoin}`;
+  const rejoinCommand = `quorate database rejoin ${database.name}`;
+  if (commonTxId >= tip && forkPoint.certain) {
+    const hint = `Either copy may be the right one. On the primary: quorate repair ${database.name} --trust NODE. If only this replica is wrong: quorate verify ${database.name} --with UPSTREAM --repair. Or copy it again: ${rejoinCommand}`;
     return new QuorateError(error.code, error.message, { cause: error, hint, details: error.details });
   }
-  return new QuorateError('DIVERGED', `the replica has diverged from its upstream: ${forkPointText(parting, tip)}`, {
+  return new QuorateError('DIVERGED', `the replica has diverged from its upstream: ${forkPointText(forkPoint, tip)}`, {
     cause: error,
-    hint: `Rejoin the upstream; transactions that only this replica has are saved to a file: ${rejoin}`,
+    hint: `Rejoin the upstream; transactions that only this replica has are saved to a file: ${rejoinCommand}`,
     details: { commonTxId, tipTxId: tip, ...(firstDifferentTxId !== undefined && { firstDifferentTxId }) },
   });
 }

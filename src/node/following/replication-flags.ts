@@ -50,6 +50,7 @@ export async function checkReplicationFlags(node: StartingNode): Promise<void> {
   if (!options.replication.enabled || settings?.role !== 'primary') {
     return;
   }
+  // `promotedFrom` is the upstream that the database followed before it was made a primary.
   const { promotedFrom } = readSettings(runtime.files, systemPath);
   const { upstream } = newSettings(systemDatabaseName, followRequest(options, systemDatabaseName), address).replication;
   const isPromoted =
@@ -68,8 +69,8 @@ export async function checkReplicationFlags(node: StartingNode): Promise<void> {
 /** Warns if a server is a primary although its options name another one, or a coordinator that it does not use. */
 export function warnOfUnusedFlags({ options, runtime, settings }: StartingNode): void {
   const { enabled, host, port, database, username, password } = options.replication;
-  const namesPrimary = [host, port, database, username, password].some((value) => value !== undefined);
-  if (namesPrimary && enabled === undefined && settings?.role !== 'replica') {
+  const hasPrimaryOptions = [host, port, database, username, password].some((value) => value !== undefined);
+  if (hasPrimaryOptions && enabled === undefined && settings?.role !== 'replica') {
     runtime.logger.warn(
       {
         hint: 'For a replica, add --replication-enabled and start with an empty --dir. Otherwise remove these options.',
@@ -114,13 +115,13 @@ export async function ensureBuiltIn(
   upstreamDatabase: string,
 ): Promise<void> {
   const { enabled, host, port, username, password } = options.replication;
-  const follows = name === systemDatabaseName || isWanted(name);
+  const shouldFollow = name === systemDatabaseName || isWanted(name);
   if (!databases.has(name)) {
-    await databases.create(name, follows ? followRequest(options, upstreamDatabase) : standalonePrimary);
+    await databases.create(name, shouldFollow ? followRequest(options, upstreamDatabase) : standalonePrimary);
     return;
   }
   const database = databases.get(name);
-  if (enabled === undefined || !follows || database.opened === undefined) {
+  if (enabled === undefined || !shouldFollow || database.opened === undefined) {
     return;
   }
   if (database.opened.settings.role === 'primary') {

@@ -16,18 +16,20 @@ const intervalPerDatabaseMs = 1;
 const maxConcurrentCreations = 4;
 
 /** How long a new replica may delay the creation of the next one, in milliseconds: large databases are copied beside others. */
-const contentWaitMs = 5_000;
+const firstContentTimeoutMs = 5_000;
 
 /** How many consecutive responses must lack a database before it is deleted here. */
 const answersBeforeDeletion = 2;
 
 export interface ServerFollowerOptions {
   readonly databases: Pick<DatabaseCatalog, 'list' | 'create' | 'change' | 'delete'>;
+  /** Lists the databases of the followed server. */
   readonly directory: UpstreamDirectory;
   readonly runtime: Runtime;
   readonly nodeId: string;
-  /** Upstream of `systemdb`: the server to follow. Undefined without an upstream. */
+  /** The server to follow: the upstream of the built-in database `systemdb`. Undefined without an upstream. */
   readonly upstream: () => Upstream | undefined;
+  /** Whether the configured name patterns select a database. */
   readonly isWanted: (name: string) => boolean;
   readonly intervalMs: number;
   /** Longest wait between attempts while the server is unreachable. */
@@ -48,15 +50,16 @@ export class ServerFollower implements AsyncDisposable {
   readonly #options: ServerFollowerOptions;
   readonly #schedule: Schedule;
   readonly #backoff: Backoff;
-  readonly #missingCounts = new Map<string, number>();
+  readonly #consecutiveMissesByName = new Map<string, number>();
+  /** The databases that are not followed, with the reason. */
   #leftAlone: ReadonlyMap<string, string> = new Map();
   /** Databases of which both servers are primaries: they were promoted here, and the followed server accepts writes again. */
-  #splitBrain: ReadonlySet<string> = new Set();
+  #splitBrainNames: ReadonlySet<string> = new Set();
   /** The last list from the server; it is reused while its digest is unchanged. */
   #lastAnswer: ListDatabasesResponse | undefined;
   #state = 'asking';
   /** Whether this node once had all databases of the upstream. */
-  #isComplete = false;
+  #hasHadAllDatabases = false;
   #lastError: ErrorInfo | undefined;
   #running: Promise<void> | undefined;
 
@@ -83,12 +86,12 @@ export class ServerFollower implements AsyncDisposable {
 
   /** Address of the followed server if it is a primary of this database, too; otherwise undefined. */
   otherPrimaryOf(database: string): string | undefined {
-    return this.#splitBrain.has(database) ? this.status().upstream : undefined;
+    return this.#splitBrainNames.has(database) ? this.status().upstream : undefined;
   }
 
   /** @throws QuorateError UNAVAILABLE while databases of the upstream may be missing here since the start */
   requireComplete(): void {
-    if (!this.#isComplete && this.#options.upstream() !== undefined) {
+    if (!this.#hasHadAllDatabases && this.#options.upstream() !== undefined) {
       throw new QuorateError('UNAVAILABLE', 'this server does not know all databases of its upstream yet', {
         hint: 'Try again in a moment. If it lasts, see: quorate status',
       });
@@ -114,7 +117,7 @@ export class ServerFollower implements AsyncDisposable {
     const upstream = this.#options.upstream();
     if (upstream === undefined) {
       this.#state = 'stopped';
-      this.#splitBrain = new Set();
+      this.#splitBrainNames = new Set();
       return intervalMs;
     }
     let answer: ListDatabasesResponse;
@@ -129,8 +132,8 @@ export class ServerFollower implements AsyncDisposable {
     this.#state = 'following';
     this.#lastError = undefined;
     this.#detectSplitBrain(answer);
-    await this.#follow(answer, upstream);
-    this.#isComplete = true;
+    await this.#planAndExecute(answer, upstream);
+    this.#hasHadAllDatabases = true;
     return Math.max(intervalMs, answer.databases.length * intervalPerDatabaseMs);
   }
 
@@ -143,28 +146,30 @@ export class ServerFollower implements AsyncDisposable {
       runtime.logger.warn({ code, error: message }, 'could not list the databases of the followed server');
     }
     this.#state = 'unreachable';
-    this.#splitBrain = new Set();
+    this.#splitBrainNames = new Set();
     this.#lastError = { code, message, hint, atMs: runtime.clock.nowMs() };
   }
 
   #detectSplitBrain({ databases: listed }: ListDatabasesResponse): void {
     const { databases, runtime } = this.#options;
-    const theirs = new Map(
+    const remotePrimaryIds = new Map(
       listed.filter(({ role }) => role === 'primary').map((one) => [one.database, one.databaseId]),
     );
-    const isSplit = ({ name, databaseId, settings }: ManagedDatabase) =>
-      settings?.role === 'primary' && databaseId !== undefined && theirs.get(name)?.equals(databaseId) === true;
-    const split = databases.list().filter(isSplit);
-    for (const { name } of split.filter((one) => !this.#splitBrain.has(one.name))) {
+    const isPrimaryOnBoth = ({ name, databaseId, settings }: ManagedDatabase) =>
+      settings?.role === 'primary' &&
+      databaseId !== undefined &&
+      remotePrimaryIds.get(name)?.equals(databaseId) === true;
+    const split = databases.list().filter(isPrimaryOnBoth);
+    for (const { name } of split.filter((one) => !this.#splitBrainNames.has(one.name))) {
       runtime.logger.error(
         { database: name },
         'two primaries: the followed server accepts writes to this database, too',
       );
     }
-    this.#splitBrain = new Set(split.map(({ name }) => name));
+    this.#splitBrainNames = new Set(split.map(({ name }) => name));
   }
 
-  async #follow(answer: ListDatabasesResponse, upstream: Upstream): Promise<void> {
+  async #planAndExecute(answer: ListDatabasesResponse, upstream: Upstream): Promise<void> {
     const { nodeId, databases, isWanted } = this.#options;
     const plan = planFollowing({
       nodeId,
@@ -174,37 +179,37 @@ export class ServerFollower implements AsyncDisposable {
       isWanted: (name) => !builtInDatabases.has(name) && isWanted(name),
     });
     const leftAlone = new Map(plan.leftAlone);
-    const attempt = async (name: string, action: () => Promise<unknown>) => {
+    const tryOrSkip = async (name: string, action: () => Promise<unknown>) => {
       try {
         await action();
       } catch (error) {
         leftAlone.set(name, asQuorateError(error).message);
       }
     };
-    await this.#execute(plan, { id: answer.nodeId, upstream }, attempt);
+    await this.#execute(plan, { id: answer.nodeId, upstream }, tryOrSkip);
     this.#reportSkipped(leftAlone);
   }
 
   async #execute(
     { create, redirect, missing }: FollowPlan,
     server: FollowedServer,
-    attempt: (name: string, action: () => Promise<unknown>) => Promise<void>,
+    tryOrSkip: (name: string, action: () => Promise<unknown>) => Promise<void>,
   ): Promise<void> {
-    await mapConcurrently(create, maxConcurrentCreations, (name) => attempt(name, () => this.#create(name, server)));
+    await mapConcurrently(create, maxConcurrentCreations, (name) => tryOrSkip(name, () => this.#create(name, server)));
     for (const name of redirect) {
-      await attempt(name, () => this.#redirect(name, server));
+      await tryOrSkip(name, () => this.#redirect(name, server));
     }
-    for (const name of this.#countMissing(missing)) {
-      await attempt(name, () => this.#delete(name, server));
+    for (const name of this.#confirmMissing(missing)) {
+      await tryOrSkip(name, () => this.#delete(name, server));
     }
   }
 
   /** Names of databases that were missing in enough consecutive responses. */
-  #countMissing(missing: readonly string[]): string[] {
-    const counts = missing.map((name) => [name, (this.#missingCounts.get(name) ?? 0) + 1] as const);
-    this.#missingCounts.clear();
+  #confirmMissing(missing: readonly string[]): string[] {
+    const counts = missing.map((name) => [name, (this.#consecutiveMissesByName.get(name) ?? 0) + 1] as const);
+    this.#consecutiveMissesByName.clear();
     for (const [name, count] of counts) {
-      this.#missingCounts.set(name, count);
+      this.#consecutiveMissesByName.set(name, count);
     }
     return counts.filter(([, count]) => count >= answersBeforeDeletion).map(([name]) => name);
   }
@@ -224,22 +229,22 @@ export class ServerFollower implements AsyncDisposable {
     runtime.logger.info({ database: name }, 'started to follow a new database of the followed server');
     // Wait for the first content. Otherwise thousands of empty replicas would be open at once, and none of them could be closed.
     if (replica.settled !== undefined) {
-      await Promise.race([replica.settled, this.#schedule.pause(contentWaitMs)]);
+      await Promise.race([replica.settled, this.#schedule.pause(firstContentTimeoutMs)]);
     }
   }
 
   async #redirect(name: string, { id, upstream }: FollowedServer): Promise<void> {
     await this.#options.databases.change(name, (_name, current) => {
       requireFollowed(name, current.replication.followed);
-      const followed = { enabled: true, upstream: { ...upstream, database: name }, followed: id };
-      return { ...current, replication: { ...current.replication, ...followed } };
+      const redirected = { enabled: true, upstream: { ...upstream, database: name }, followed: id };
+      return { ...current, replication: { ...current.replication, ...redirected } };
     });
   }
 
   async #delete(name: string, { id }: FollowedServer): Promise<void> {
     const { databases, runtime } = this.#options;
     await databases.delete(name, ({ settings }) => requireFollowed(name, settings?.replication.followed, id));
-    this.#missingCounts.delete(name);
+    this.#consecutiveMissesByName.delete(name);
     runtime.logger.warn({ database: name }, 'deleted a database because it was deleted on the followed server');
   }
 
@@ -280,9 +285,13 @@ function localDatabase(
   };
 }
 
-/** @throws QuorateError WRONG_ROLE if a user has taken the database over meanwhile */
-function requireFollowed(name: string, followed: string | undefined, upstreamId = followed): void {
-  if (followed === undefined || followed !== upstreamId) {
+/**
+ * Checks that following a server still manages a database.
+ * @param followedNodeId the id of the server that it was created for, from its settings
+ * @throws QuorateError WRONG_ROLE if a user has taken the database over meanwhile
+ */
+function requireFollowed(name: string, followedNodeId: string | undefined, upstreamId = followedNodeId): void {
+  if (followedNodeId === undefined || followedNodeId !== upstreamId) {
     throw new QuorateError('WRONG_ROLE', `database ${name} is no longer managed by following another server`);
   }
 }

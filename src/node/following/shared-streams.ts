@@ -7,10 +7,10 @@ import { type Runtime, Slots } from '../../runtime/interface.ts';
 export const maxReconnects = 16;
 
 /** How long a replica may hold a reconnect slot, in milliseconds. It is limited because the database may be stalled on either node. */
-const reconnectMs = 1_000;
+const reconnectSlotTimeoutMs = 1_000;
 
 /** How long replicas wait for an unreachable upstream before they try themselves, as a multiple of `replication-backoff-max`. */
-const unreachableBackoffs = 6;
+const unreachableWaitFactor = 6;
 
 interface SharedStreamsOptions {
   readonly runtime: Runtime;
@@ -23,20 +23,20 @@ interface SharedStreamsOptions {
 
 /**
  * Reduces the cost of many replication streams from one upstream node. Beyond the first `dedicatedStreams`, their heartbeats are coalesced
- * on the AwaitChanges stream. While the node is unreachable, only that stream tries to connect; afterwards the others reconnect a few at a
- * time, to avoid a thundering herd.
+ * on AwaitChanges, the one notification stream from that node. While the node is unreachable, only that stream tries to connect; afterwards
+ * the others reconnect a few at a time, to avoid a thundering herd.
  */
 export class SharedStreams implements StreamSharing {
   /** Names the AwaitChanges stream to the upstream. */
   readonly streamId: string;
   readonly #options: SharedStreamsOptions;
-  readonly #listeners = new Map<number, (txId: number) => void>();
-  readonly #reconnects = new Slots(maxReconnects);
+  readonly #heartbeatListeners = new Map<number, (txId: number) => void>();
+  readonly #reconnectSlots = new Slots(maxReconnects);
   /** Functions that wake the replicas that wait for the upstream; undefined while it is not known to be unreachable. */
-  #blocked: Set<() => void> | undefined;
-  #lastNumber = 0;
-  #dedicated = 0;
-  #shared = 0;
+  #reachabilityWaiters: Set<() => void> | undefined;
+  #lastStreamNumber = 0;
+  #dedicatedCount = 0;
+  #sharedCount = 0;
 
   constructor(options: SharedStreamsOptions) {
     this.#options = options;
@@ -45,35 +45,36 @@ export class SharedStreams implements StreamSharing {
 
   /** Whether replicas rely on the AwaitChanges stream. */
   get isUsed(): boolean {
-    return this.#shared > 0;
+    return this.#sharedCount > 0;
   }
 
+  /** Registers a replica that needs a stream, until the result is disposed of. The first few get their own connection and heartbeats. */
   join(): ReturnType<StreamSharing['join']> {
-    if (this.#dedicated < this.#options.limits.dedicatedStreams) {
-      this.#dedicated += 1;
-      return { isShared: false, [Symbol.dispose]: () => void this.#dedicated-- };
+    if (this.#dedicatedCount < this.#options.limits.dedicatedStreams) {
+      this.#dedicatedCount += 1;
+      return { isShared: false, [Symbol.dispose]: () => void this.#dedicatedCount-- };
     }
-    this.#shared += 1;
+    this.#sharedCount += 1;
     this.#options.connect();
-    return { isShared: true, [Symbol.dispose]: () => void this.#shared-- };
+    return { isShared: true, [Symbol.dispose]: () => void this.#sharedCount-- };
   }
 
   subscribe(onHeartbeat: (txId: number) => void): HeartbeatSubscription {
-    this.#lastNumber += 1;
-    const number = this.#lastNumber;
-    this.#listeners.set(number, onHeartbeat);
-    return { streamId: this.streamId, number, [Symbol.dispose]: () => void this.#listeners.delete(number) };
+    this.#lastStreamNumber += 1;
+    const number = this.#lastStreamNumber;
+    this.#heartbeatListeners.set(number, onHeartbeat);
+    return { streamId: this.streamId, number, [Symbol.dispose]: () => void this.#heartbeatListeners.delete(number) };
   }
 
-  /** Passes coalesced heartbeats to their replicas. */
+  /** Passes coalesced heartbeats to their replicas. Each names a stream with nothing to send, and the last transaction of its database. */
   receive(quiet: readonly QuietStream[]): void {
     for (const { number, txId } of quiet) {
-      this.#listeners.get(number)?.(txId);
+      this.#heartbeatListeners.get(number)?.(txId);
     }
   }
 
   reportStreaming(): void {
-    if (this.#blocked !== undefined) {
+    if (this.#reachabilityWaiters !== undefined) {
       this.markReachable();
       this.#options.connectNow();
     }
@@ -81,44 +82,45 @@ export class SharedStreams implements StreamSharing {
 
   /** Call this when the upstream has answered, even with an error. */
   markReachable(): void {
-    const blocked = this.#blocked ?? [];
-    this.#blocked = undefined;
-    for (const wake of blocked) {
+    const waiters = this.#reachabilityWaiters ?? [];
+    this.#reachabilityWaiters = undefined;
+    for (const wake of waiters) {
       wake();
     }
   }
 
   markUnreachable(): void {
-    this.#blocked ??= new Set();
+    this.#reachabilityWaiters ??= new Set();
   }
 
+  /** Resolves when a replica may reconnect, with a function that releases its slot. */
   async awaitTurn(signal: AbortSignal): Promise<() => void> {
     await this.#awaitReachable(signal);
-    const slot = await this.#reconnects.take(signal).catch(() => undefined);
-    let isOver = false;
-    const end = () => {
-      if (!isOver) {
-        isOver = true;
+    const slot = await this.#reconnectSlots.take(signal).catch(() => undefined);
+    let isReleased = false;
+    const release = () => {
+      if (!isReleased) {
+        isReleased = true;
         timer.cancel();
         slot?.[Symbol.dispose]();
       }
     };
-    const timer = this.#options.runtime.timers.after(reconnectMs, end);
-    return end;
+    const timer = this.#options.runtime.timers.after(reconnectSlotTimeoutMs, release);
+    return release;
   }
 
   async #awaitReachable(signal: AbortSignal): Promise<void> {
-    const blocked = this.#blocked;
-    if (blocked === undefined) {
+    const waiters = this.#reachabilityWaiters;
+    if (waiters === undefined) {
       return;
     }
     const { runtime, limits } = this.#options;
     const reached = new AbortController();
     const wake = () => reached.abort();
-    blocked.add(wake);
-    const limitMs = limits.backoffMaxMs * unreachableBackoffs;
+    waiters.add(wake);
+    const limitMs = limits.backoffMaxMs * unreachableWaitFactor;
     // Either signal only ends the wait.
     await runtime.timers.sleep(limitMs, AbortSignal.any([signal, reached.signal])).catch(() => {});
-    blocked.delete(wake);
+    waiters.delete(wake);
   }
 }

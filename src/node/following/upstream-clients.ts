@@ -11,6 +11,7 @@ export interface UpstreamClientsOptions {
   readonly runtime: Pick<Runtime, 'clock' | 'timers'>;
   /** Milliseconds that a write waits for a connection. */
   readonly connectMs: number;
+  /** The address of this node; undefined while it does not listen. */
   readonly address: () => NodeAddress | undefined;
 }
 
@@ -24,7 +25,10 @@ interface UpstreamConnection extends WriterConnection {
   readonly client: NodeClient;
 }
 
-/** Sends requests other than replication to the upstreams of replicas, with the same credentials. */
+/**
+ * Sends requests other than replication, such as forwarded writes and comparisons, to the upstream of a replica (the database that it
+ * follows), with the credentials of that replica.
+ */
 export class UpstreamClients {
   readonly #options: UpstreamClientsOptions;
   /** For forwarded writes and other single requests, which would otherwise each set up a channel. */
@@ -54,12 +58,12 @@ export class UpstreamClients {
 
   /**
    * Returns a writer for the upstream.
-   * @param gone aborted when the upstream can no longer answer for the database
+   * @param upstreamGone aborted when the upstream can no longer answer for the database
    */
-  writer(database: Replica, gone?: AbortSignal): Writer {
+  writer(database: Replica, upstreamGone?: AbortSignal): Writer {
     const { runtime, connectMs } = this.#options;
     const connect = async () => await this.#connect(this.#upstreamOf(database), this.#connections);
-    return new RemoteWriter(connect, { timers: runtime.timers, waitMs: connectMs, gone });
+    return new RemoteWriter(connect, { timers: runtime.timers, waitMs: connectMs, gone: upstreamGone });
   }
 
   /** Returns the writer of a database's primary, which is here or its upstream. */

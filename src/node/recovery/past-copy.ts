@@ -1,3 +1,4 @@
+/** Makes a temporary copy of a database as it was at an earlier time or transaction, from which users can inspect and restore rows. */
 import path from 'node:path';
 import { type RestoreProgress, restoreDatabase, withRestoreCommand } from '../../backup/interface.ts';
 import { Database, type DatabaseContext, logPath, requireFreeBytes } from '../../database/interface.ts';
@@ -15,7 +16,7 @@ import { openPastBackup, PastLog } from './past-log.ts';
 import type { CopyRequest, CopyStep, PastCopy } from './types.ts';
 
 /** Size of the records that are undone in one SQLite transaction, in bytes. They are in memory meanwhile. */
-const blockBytes = 8 * 1024 * 1024;
+const undoBlockBytes = 8 * 1024 * 1024;
 
 /** If more bytes of records than this must be undone, restoring a backup is faster. */
 const maxUndoneBytes = 256 * 1024 * 1024;
@@ -38,9 +39,9 @@ const logInsufficientCodes: ReadonlySet<ErrorCode> = new Set([
  * content, which needs no backup. If the log is not enough for that, it restores the backup.
  * @throws QuorateError INVALID_ARGUMENT, BACKUP_NOT_FOUND, DISK_FULL, and those of a restore
  */
-export async function* makePastCopy(given: CopyRequest, runtime: Runtime): AsyncGenerator<CopyStep> {
+export async function* makePastCopy(original: CopyRequest, runtime: Runtime): AsyncGenerator<CopyStep> {
   // Doubling the required free space makes the copy fail before it fills the disk so far that live databases refuse writes.
-  const request = { ...given, limits: { ...given.limits, minFreeBytes: 2 * given.limits.minFreeBytes } };
+  const request = { ...original, limits: { ...original.limits, minFreeBytes: 2 * original.limits.minFreeBytes } };
   const { source, directory } = request;
   runtime.files.makeDirectorySync(directory);
   const copy = yield* copyFromLog(request, runtime);
@@ -74,19 +75,19 @@ async function* copyFromLog(
   const blocks = (after: LogPosition, end: LogPosition) =>
     listBlocks(readRange(files, logPath(path.dirname(source.file)), after.txId + 1, end), { after, end, maxBytes });
   try {
-    const known = blocks(position, log.end);
+    const blocksBeforeCopy = blocks(position, log.end);
     requireFreeBytes(files, directory, files.fileSizeSync(source.file), limits.minFreeBytes);
     const end = await copySnapshot(source.file, file);
-    const undone = [...known, ...blocks(log.end, end)].reverse();
+    const blocksToUndo = [...blocksBeforeCopy, ...blocks(log.end, end)].reverse();
     using copy = ReplicaConnection.open(file);
-    for (const [i, block] of undone.entries()) {
+    for (const [i, block] of blocksToUndo.entries()) {
       const records = Array.from(readRange(files, logPath(path.dirname(source.file)), block.firstTxId, block.end));
       copy.begin();
       for (const { operations } of records.reverse()) {
-        copy.undo(operations, true);
+        copy.undo(operations, { rowsOnly: true });
       }
       copy.commit();
-      yield { kind: 'progress', progress: progressOf((i + 1) / undone.length) };
+      yield { kind: 'progress', progress: progressOf((i + 1) / blocksToUndo.length) };
     }
     return { file, txId: position.txId, hash: Uint8Array.from(position.hash), names: [] };
   } catch (error) {
@@ -103,7 +104,7 @@ function progressOf(fraction: number): RestoreProgress {
 }
 
 /** Consecutive records that are undone in one SQLite transaction. */
-interface Block {
+interface UndoBlock {
   readonly firstTxId: number;
   readonly end: Pick<LogPosition, 'txId' | 'hash'>;
 }
@@ -115,21 +116,21 @@ interface BlockLimits {
 }
 
 /** Divides records into blocks. @throws QuorateError SNAPSHOT_REQUIRED if they cannot be undone, or are too many */
-function listBlocks(records: ReturnType<typeof readRange>, { after, end, maxBytes }: BlockLimits): Block[] {
-  const blocks: Block[] = [];
+function listBlocks(records: ReturnType<typeof readRange>, { after, end, maxBytes }: BlockLimits): UndoBlock[] {
+  const blocks: UndoBlock[] = [];
   let firstTxId = after.txId + 1;
-  let size = 0;
-  let total = 0;
+  let currentBlockBytes = 0;
+  let totalBytes = 0;
   for (const { txId, hash, sizeBytes, operations } of end.txId <= after.txId ? [] : records) {
-    size += sizeBytes;
-    total += sizeBytes;
-    if (total > maxBytes || inverseOperations(operations, true) === undefined) {
+    currentBlockBytes += sizeBytes;
+    totalBytes += sizeBytes;
+    if (totalBytes > maxBytes || inverseOperations(operations, { rowsOnly: true }) === undefined) {
       throw new QuorateError('SNAPSHOT_REQUIRED', `transaction ${txId} cannot be undone`);
     }
-    if (size >= blockBytes || txId === end.txId) {
+    if (currentBlockBytes >= undoBlockBytes || txId === end.txId) {
       blocks.push({ firstTxId, end: { txId, hash: Uint8Array.from(hash) } });
       firstTxId = txId + 1;
-      size = 0;
+      currentBlockBytes = 0;
     }
   }
   return blocks;
@@ -139,36 +140,36 @@ async function* copyFromBackup(
   { source, directory, point, limits }: CopyRequest,
   runtime: Runtime,
 ): AsyncGenerator<CopyStep> {
-  await using opened = await openPastBackup(source, runtime, point);
+  await using openedBackup = await openPastBackup(source, runtime, point);
   const context = { runtime, name: source.database, directory: path.join(directory, 'restored'), origin: 0n, limits };
   let progress: RestoreProgress | undefined;
-  const restored = restoreDatabase({
-    backup: opened.backup,
+  const restoring = restoreDatabase({
+    backup: openedBackup.backup,
     point,
     context,
     workDirectory: path.join(directory, 'unfinished'),
-    onProgress: (now) => {
-      progress = now;
+    onProgress: (latest) => {
+      progress = latest;
     },
   }).catch((error: unknown) => {
     throw withRestoreCommand(error, () => `quorate restore-rows ${source.database}`);
   });
   const isDone = () =>
-    Promise.race([restored.then(() => true), runtime.timers.sleep(progressIntervalMs).then(() => false)]);
+    Promise.race([restoring.then(() => true), runtime.timers.sleep(progressIntervalMs).then(() => false)]);
   while (!(await isDone())) {
     if (progress !== undefined) {
       yield { kind: 'progress', progress };
     }
   }
-  const { end } = await restored;
-  const file = await fileOf(context);
+  const { end } = await restoring;
+  const file = await sqliteFileOf(context);
   yield {
     kind: 'done',
     copy: { file, txId: end.txId, hash: undefined, names: renameToPresentNames(source.file, file) },
   };
 }
 
-async function fileOf(context: DatabaseContext): Promise<string> {
+async function sqliteFileOf(context: DatabaseContext): Promise<string> {
   await using database = await Database.open(context);
   return database.filePath;
 }

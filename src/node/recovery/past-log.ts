@@ -23,9 +23,9 @@ import { RowPage, shownJson } from './row-page.ts';
 import type { PastSource } from './types.ts';
 
 /** The log is listed backwards in blocks of this many transactions. */
-const blockLength = 200;
+const blockTransactions = 200;
 
-const readBytes = 4 * 1024 * 1024;
+const maxReadBytes = 4 * 1024 * 1024;
 
 /** How long a search for transactions may take before the answer says where to continue, in milliseconds. */
 const searchLimitMs = 3_000;
@@ -67,7 +67,7 @@ export class PastLog implements Disposable {
     return low < this.firstTxId ? undefined : low;
   }
 
-  /** Like `lastUntil`, for the state at that time. @throws QuorateError BACKUP_NOT_FOUND if the clock was not set then */
+  /** Like `lastTxIdUntil`, for restoring the state at that time. @throws QuorateError BACKUP_NOT_FOUND if the clock was not set then */
   async stateAt(atMs: number): Promise<number | undefined> {
     const txId = await this.lastUntil(atMs);
     const record = txId === undefined ? undefined : await this.record(txId);
@@ -79,10 +79,10 @@ export class PastLog implements Disposable {
 
   /** Yields the transactions before `txId`, newest first. */
   async *before(txId: number): AsyncGenerator<BackupLogEntry, void, undefined> {
-    for (let last = txId - 1; last >= this.firstTxId; last -= blockLength) {
+    for (let last = txId - 1; last >= this.firstTxId; last -= blockTransactions) {
       const entries: BackupLogEntry[] = [];
-      for (let next = Math.max(this.firstTxId, last - blockLength + 1); next <= last; ) {
-        const { bytes, lastTxId } = await this.reader.read(next, last, readBytes);
+      for (let next = Math.max(this.firstTxId, last - blockTransactions + 1); next <= last; ) {
+        const { bytes, lastTxId } = await this.reader.read(next, last, maxReadBytes);
         entries.push(...Array.from(decodeRecords(bytes), entryOf));
         next = lastTxId + 1;
       }
@@ -115,10 +115,12 @@ export async function openPastBackup(
   runtime: Runtime,
   point: RestorePoint = { kind: 'latest' },
 ): Promise<AsyncDisposable & { readonly backup: BackupReader }> {
-  await using opening = new AsyncDisposableStack();
-  const stores = await Promise.all(targets.map(async (target) => opening.use(await openObjectStore(target, runtime))));
+  await using resources = new AsyncDisposableStack();
+  const stores = await Promise.all(
+    targets.map(async (target) => resources.use(await openObjectStore(target, runtime))),
+  );
   const { backup } = await openBackup(stores, database, { key, databaseId, point });
-  const opened = opening.move();
+  const opened = resources.move();
   return { backup, [Symbol.asyncDispose]: () => opened.disposeAsync() };
 }
 
@@ -130,46 +132,50 @@ export async function listTransactions(
 ): Promise<TransactionsResponse> {
   using log = new PastLog(source, runtime);
   const { clock } = runtime;
-  const endMs = clock.monotonicMs() + searchLimitMs;
+  const deadlineMs = clock.monotonicMs() + searchLimitMs;
   const transactions: BackupLogEntry[] = [];
-  const wanted = table.toLowerCase();
+  const wantedTable = table.toLowerCase();
   /** Adds an entry if it matches the request. Returns true when the answer is full or the time is up. */
-  const add = (entry: BackupLogEntry) => {
+  const addIfWanted = (entry: BackupLogEntry) => {
     const { tables, schemaChanges, atMs } = entry;
     const hasWantedRows = tables.some(
-      ({ name, deleted }) => (wanted === '' || name.toLowerCase() === wanted) && (!deletions || deleted > 0),
+      ({ name, deleted }) => (wantedTable === '' || name.toLowerCase() === wantedTable) && (!deletions || deleted > 0),
     );
     const isWanted =
       entry.unreadable ||
       hasWantedRows ||
-      (wanted === '' && schemaChanges.some((sql) => !deletions || /^DROP TABLE/i.test(sql)));
+      (wantedTable === '' && schemaChanges.some((sql) => !deletions || /^DROP TABLE/i.test(sql)));
     if (isWanted && (untilMs === 0 || atMs <= untilMs)) {
       transactions.push(entry);
     }
-    return transactions.length >= (limit || defaultLimit) || clock.monotonicMs() > endMs;
+    return transactions.length >= (limit || defaultLimit) || clock.monotonicMs() > deadlineMs;
   };
   const answer = (nextTxId: number) => ({ transactions, nextTxId, loggedTxId: log.firstTxId });
   const lastTxId = untilMs === 0 ? log.end.txId : ((await log.lastUntil(untilMs)) ?? log.firstTxId - 1);
-  const before = Math.min(lastTxId + 1, beforeTxId || Infinity);
-  for await (const entry of log.before(before)) {
-    if (add(entry)) {
+  const listBeforeTxId = Math.min(lastTxId + 1, beforeTxId || Infinity);
+  for await (const entry of log.before(listBeforeTxId)) {
+    if (addIfWanted(entry)) {
       return answer(entry.txId > 1 ? entry.txId : 0);
     }
   }
-  const older = Math.min(before, log.firstTxId);
-  if (source.targets.length === 0 || older <= 1) {
+  const firstListedTxId = Math.min(listBeforeTxId, log.firstTxId);
+  if (source.targets.length === 0 || firstListedTxId <= 1) {
     return answer(0);
   }
   await using opened = await openPastBackup(source, runtime);
-  for await (const record of opened.backup.recordsBefore(older, untilMs || Infinity)) {
-    if (add(entryOf(record))) {
+  for await (const record of opened.backup.recordsBefore(firstListedTxId, untilMs || Infinity)) {
+    if (addIfWanted(entryOf(record))) {
       return answer(record.txId);
     }
   }
   return answer(0);
 }
 
-async function storedRecord(source: PastSource, txId: number, runtime: Runtime): Promise<LogRecord | undefined> {
+async function readRecordFromBackup(
+  source: PastSource,
+  txId: number,
+  runtime: Runtime,
+): Promise<LogRecord | undefined> {
   if (source.targets.length === 0) {
     return undefined;
   }
@@ -185,16 +191,16 @@ export async function listChanges(
   runtime: Runtime,
 ): Promise<TransactionChangesResponse> {
   using log = new PastLog(source, runtime);
-  const record = (await log.record(txId)) ?? (await storedRecord(source, txId, runtime));
+  const record = (await log.record(txId)) ?? (await readRecordFromBackup(source, txId, runtime));
   if (record?.txId !== txId) {
     throw new QuorateError('INVALID_ARGUMENT', `there is no transaction ${txId} in the log or the backup`, {
       hint: `List them with: quorate transactions ${source.database}`,
     });
   }
-  const wanted = table.toLowerCase();
+  const wantedTable = table.toLowerCase();
   const changes = describeRecord(source.file, record)
     .filter((change) => 'table' in change)
-    .filter(({ table: name }) => wanted === '' || name.toLowerCase() === wanted);
+    .filter(({ table: name }) => wantedTable === '' || name.toLowerCase() === wantedTable);
   const page = new RowPage(maxRows || defaultLimit);
   changes.drop(skipRows).every((change) => page.add(shownJson(change, ['before', 'after'])));
   return { transaction: entryOf(record), changesJson: page.rows, more: page.more };

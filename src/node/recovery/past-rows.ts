@@ -19,11 +19,11 @@ import { databaseFor, type Node } from '../node.ts';
 import { RowPage } from './row-page.ts';
 import type { PastCopy, PastSource } from './types.ts';
 
-/** Most rows and transactions in an answer. */
-const maxLimit = 1_000;
+/** Maximum number of rows or transactions in an answer. */
+const maxPageLength = 1_000;
 
 /** How long a restore waits until the newest transactions are in the backup, in milliseconds. */
-const flushLimitMs = 10_000;
+const backupFlushTimeoutMs = 10_000;
 
 const emptyResponse: PastRowsResponse = {
   pastTxId: 0,
@@ -47,14 +47,14 @@ export class Recovery {
   }
 
   transactions(request: TransactionsRequest, signal: AbortSignal): Promise<TransactionsResponse> {
-    const limited = { ...request, limit: Math.min(request.limit, maxLimit) };
+    const limited = { ...request, limit: Math.min(request.limit, maxPageLength) };
     return this.#withSource(request.database, (source) =>
       this.#node.past.read({ kind: 'transactions', source, request: limited }, signal),
     );
   }
 
   changes(request: TransactionChangesRequest, signal: AbortSignal): Promise<TransactionChangesResponse> {
-    const limited = { ...request, maxRows: Math.min(request.maxRows, maxLimit) };
+    const limited = { ...request, maxRows: Math.min(request.maxRows, maxPageLength) };
     return this.#withSource(request.database, (source) =>
       this.#node.past.read({ kind: 'changes', source, request: limited }, signal),
     );
@@ -65,12 +65,14 @@ export class Recovery {
    * @param begin begins a transaction of the caller, with deferred foreign keys; undefined to change nothing
    * @throws QuorateError INVALID_ARGUMENT, BACKUP_NOT_FOUND, OVERLOADED, and those of `copyRowsBack`
    */
-  rows(request: PastRowsRequest, begin: Begin | undefined, signal: AbortSignal): Promise<PastRowsResponse> {
-    return this.#withSource(request.database, async (source, database, managed) => {
-      const point = pointOf(request, database);
-      const completeBackup = () =>
-        Promise.allSettled([...managed.backup.uploads.values()].map((upload) => upload.flush(flushLimitMs)));
-      const answer = await this.#node.past.use(source, point, completeBackup, (copy) =>
+  rows(request: PastRowsRequest, begin: BeginTransaction | undefined, signal: AbortSignal): Promise<PastRowsResponse> {
+    return this.#withSource(request.database, async (source, database, managedDatabase) => {
+      const point = restorePointOf(request, database);
+      const flushBackup = () =>
+        Promise.allSettled(
+          [...managedDatabase.backup.uploads.values()].map((upload) => upload.flush(backupFlushTimeoutMs)),
+        );
+      const answer = await this.#node.past.use(source, point, flushBackup, (copy) =>
         this.#compare(request, { source, copy, begin, signal }),
       );
       return 'progress' in answer ? { ...emptyResponse, ...answer } : answer;
@@ -83,10 +85,11 @@ export class Recovery {
   ): Promise<PastRowsResponse & { readonly progress: undefined }> {
     const { runtime, past } = this.#node;
     using _slot = await past.readers.take(signal);
+    // `until` names the earlier state: by a time, by its last transaction, or by the transaction to undo (`undoneTxId`).
     const { until, tables, where, columns, skipRows, unchangedSince } = request;
     const undoneTxId = until?.$case === 'undoneTxId' ? until.value : undefined;
     const kinds = request.kinds.length === 0 ? [...rowKinds] : request.kinds;
-    const page = new RowPage(Math.min(request.maxRows, maxLimit));
+    const page = new RowPage(Math.min(request.maxRows, maxPageLength));
     const answer = { ...emptyResponse, progress: undefined, pastTxId: copy.txId, tables: [...emptyResponse.tables] };
     const collect = ({ message }: CompareRowsResponse) => {
       if (message?.$case === 'liveTxId') {
@@ -105,7 +108,7 @@ export class Recovery {
         where,
         columns,
         kinds,
-        maxRows: Math.min(request.maxRows, maxLimit) + 1,
+        maxRows: Math.min(request.maxRows, maxPageLength) + 1,
         writes: begin !== undefined,
       },
       past: {
@@ -135,29 +138,29 @@ export class Recovery {
   /** Runs an action with the files and backups of a database, and keeps the database open meanwhile. */
   #withSource<Answer>(
     name: string,
-    action: (source: PastSource, database: Database, managed: ManagedDatabase) => Promise<Answer>,
+    action: (source: PastSource, database: Database, managedDatabase: ManagedDatabase) => Promise<Answer>,
   ): Promise<Answer> {
-    const managed = databaseFor(this.#node, name);
-    return managed.use((database) => {
+    const managedDatabase = databaseFor(this.#node, name);
+    return managedDatabase.use((database) => {
       const databaseId = Buffer.from(database.requireContent()).toString('hex');
-      const { targets } = managed.backup;
+      const { targets } = managedDatabase.backup;
       const source = { database: name, databaseId, file: database.filePath, targets, key: this.#node.backups.seal.key };
-      return action(source, database, managed);
+      return action(source, database, managedDatabase);
     });
   }
 }
 
-type Begin = () => Promise<InteractiveTransaction>;
+type BeginTransaction = () => Promise<InteractiveTransaction>;
 
 interface Comparison {
   readonly source: PastSource;
   readonly copy: PastCopy;
-  readonly begin: Begin | undefined;
+  readonly begin: BeginTransaction | undefined;
   readonly signal: AbortSignal;
 }
 
 /** @throws QuorateError INVALID_ARGUMENT */
-function pointOf({ until }: PastRowsRequest, database: Database): RestorePoint {
+function restorePointOf({ until }: PastRowsRequest, database: Database): RestorePoint {
   if (until === undefined) {
     throw new QuorateError('INVALID_ARGUMENT', 'name the earlier state: a time or a transaction');
   }

@@ -19,7 +19,7 @@ const maxWaitMs = 2_000;
 /** Processes that read logs or compare databases at the same time. Other requests wait. */
 const maxReaders = 2;
 
-const entry = siblingModule('past-work-main', import.meta.url);
+const childProcessModuleUrl = siblingModule('past-work-main', import.meta.url);
 
 const noProgress: RestoreProgress = { phase: 'transactions', fraction: 0, bytes: 0, bytesPerSecond: 0 };
 
@@ -33,11 +33,11 @@ export interface PastStatesOptions {
 /** A copy that is ready or being made. */
 interface CachedCopy {
   readonly directory: string;
-  readonly stop: AbortController;
+  readonly abortController: AbortController;
   readonly ready: Promise<PastCopy>;
   progress: RestoreProgress;
   isReady: boolean;
-  users: number;
+  activeRequests: number;
   usedAtMs: number;
 }
 
@@ -62,7 +62,7 @@ export class PastStates implements AsyncDisposable {
    */
   async read<Answer>(work: PastWork, signal: AbortSignal): Promise<Answer> {
     using _slot = await this.readers.take(signal);
-    const results = workResults<Answer>(entry, work, AbortSignal.any([signal, this.#schedule.signal]));
+    const results = workResults<Answer>(childProcessModuleUrl, work, AbortSignal.any([signal, this.#schedule.signal]));
     try {
       return (await results.next()).value as Answer;
     } finally {
@@ -72,20 +72,20 @@ export class PastStates implements AsyncDisposable {
 
   /**
    * Uses a database as it was. The copy is made for the first request, and kept for the next ones.
-   * @param completeBackup called if the backup is needed
+   * @param flushBackup uploads the newest transactions; called if the backup is needed
    * @returns the progress if the copy is not ready yet: ask again
    * @throws QuorateError OVERLOADED if others use all copies; those of `makePastCopy`
    */
   async use<Result>(
     source: PastSource,
     point: RestorePoint,
-    completeBackup: () => Promise<unknown>,
+    flushBackup: () => Promise<unknown>,
     action: (copy: PastCopy) => Promise<Result>,
   ): Promise<Result | { readonly progress: RestoreProgress }> {
     const key = JSON.stringify([source.databaseId, source.file, point]);
-    const cached = this.#copies.get(key) ?? this.#make(key, { source, point }, completeBackup);
+    const cached = this.#copies.get(key) ?? this.#startCopy(key, { source, point }, flushBackup);
     this.#schedule.cancel(key);
-    cached.users += 1;
+    cached.activeRequests += 1;
     try {
       const copy = await this.#awaitBriefly(cached.ready).catch((error: unknown) => {
         this.#remove(key);
@@ -93,9 +93,9 @@ export class PastStates implements AsyncDisposable {
       });
       return copy === undefined ? { progress: cached.progress } : await action(copy);
     } finally {
-      cached.users -= 1;
+      cached.activeRequests -= 1;
       cached.usedAtMs = this.#options.runtime.clock.monotonicMs();
-      if (cached.users === 0 && this.#copies.get(key) === cached) {
+      if (cached.activeRequests === 0 && this.#copies.get(key) === cached) {
         this.#schedule.after(cached.isReady ? readyTtlMs : abandonedTtlMs, () => this.#remove(key), key);
       }
     }
@@ -108,18 +108,18 @@ export class PastStates implements AsyncDisposable {
     return await Promise.race([ready, timeout]).finally(() => answered.abort());
   }
 
-  #make(
+  #startCopy(
     key: string,
     wanted: { readonly source: PastSource; readonly point: RestorePoint },
-    completeBackup: () => Promise<unknown>,
+    flushBackup: () => Promise<unknown>,
   ): CachedCopy {
     this.#evictIfFull();
     const { limits, newWorkPath } = this.#options;
     const directory = newWorkPath();
-    const stop = new AbortController();
+    const abortController = new AbortController();
     const work: PastWork = { kind: 'copy', ...wanted, directory, limits };
     const copy = async () => {
-      for await (const step of workResults<CopyStep>(entry, work, stop.signal)) {
+      for await (const step of workResults<CopyStep>(childProcessModuleUrl, work, abortController.signal)) {
         if (step.kind === 'done') {
           cached.isReady = true;
           return step.copy;
@@ -127,13 +127,21 @@ export class PastStates implements AsyncDisposable {
         if (step.kind === 'progress') {
           cached.progress = step.progress;
         } else {
-          await completeBackup();
+          await flushBackup();
         }
       }
       throw new QuorateError('UNAVAILABLE', 'the earlier state could not be prepared');
     };
     const ready = copy();
-    const cached: CachedCopy = { directory, stop, ready, progress: noProgress, isReady: false, users: 0, usedAtMs: 0 };
+    const cached: CachedCopy = {
+      directory,
+      abortController,
+      ready,
+      progress: noProgress,
+      isReady: false,
+      activeRequests: 0,
+      usedAtMs: 0,
+    };
     this.#copies.set(key, cached);
     // This only prevents an unhandled rejection. The next request for the copy gets the error.
     ready.catch(() => {});
@@ -145,7 +153,7 @@ export class PastStates implements AsyncDisposable {
     if (this.#copies.size < maxCopies) {
       return;
     }
-    const unused = [...this.#copies].filter(([, { users, isReady }]) => users === 0 && isReady);
+    const unused = [...this.#copies].filter(([, { activeRequests, isReady }]) => activeRequests === 0 && isReady);
     const [oldest] = unused.sort(([, a], [, b]) => a.usedAtMs - b.usedAtMs);
     if (oldest === undefined) {
       throw new QuorateError('OVERLOADED', `others look at ${maxCopies} earlier states on this server`, {
@@ -163,7 +171,7 @@ export class PastStates implements AsyncDisposable {
     }
     this.#copies.delete(key);
     this.#schedule.cancel(key);
-    cached.stop.abort();
+    cached.abortController.abort();
     const { directory } = cached;
     const remove = async () => {
       await cached.ready.catch(() => {});
@@ -176,8 +184,8 @@ export class PastStates implements AsyncDisposable {
     this.#schedule[Symbol.dispose]();
     const copies = [...this.#copies.values()];
     this.#copies.clear();
-    for (const { stop, ready, directory } of copies) {
-      stop.abort();
+    for (const { abortController, ready, directory } of copies) {
+      abortController.abort();
       await ready.catch(() => {});
       this.#options.runtime.files.removeSync(directory);
     }

@@ -1,4 +1,7 @@
-/** Entry of the process that reads earlier states of databases; `PastStates` starts it. */
+/**
+ * Entry of the child process that lists past transactions and makes copies of databases at earlier points, to keep that work off the
+ * node's thread. `PastStates` starts it.
+ */
 import { createNodeRuntime, lowerThreadPriority } from '../../runtime/interface.ts';
 import { serveWork } from '../work-process.ts';
 import { makePastCopy } from './past-copy.ts';

@@ -1,14 +1,16 @@
+/** Limits the size of answers that list rows, by paging them and by truncating long values. */
+
 /** Maximum length of the rows in an answer, in characters; it has one row at least. */
-const maxLength = 4 * 1024 * 1024;
+const maxPageCharacters = 4 * 1024 * 1024;
 
 /** Values are truncated to this many characters. */
-const shownLength = 1_000;
+const maxValueCharacters = 1_000;
 
 /** Collects rows as JSON until a page of results is full, by their number or their total length. */
 export class RowPage {
   readonly rows: string[] = [];
   readonly #maxRows: number;
-  #length = 0;
+  #totalCharacters = 0;
   /** Whether there are more rows. */
   more = false;
 
@@ -18,26 +20,29 @@ export class RowPage {
 
   /** Returns false if there is no room for the row. */
   add(json: string): boolean {
-    this.more ||= this.rows.length >= this.#maxRows || this.#length > maxLength;
+    this.more ||= this.rows.length >= this.#maxRows || this.#totalCharacters > maxPageCharacters;
     if (!this.more) {
       this.rows.push(json);
-      this.#length += json.length;
+      this.#totalCharacters += json.length;
     }
     return !this.more;
   }
 }
 
-/** A row as JSON, with only the start of long values. @param sides fields that have the values by column; keys stay complete */
-export function shownJson<Row extends object>(row: Row, sides: readonly (keyof Row)[]): string {
-  return JSON.stringify({ ...row, ...Object.fromEntries(sides.map((side) => [side, shortened(row[side])])) });
+/** A row as JSON, with only the start of long values. @param valueFields the fields with column values; keys stay complete */
+export function shownJson<Row extends object>(row: Row, valueFields: readonly (keyof Row)[]): string {
+  return JSON.stringify({
+    ...row,
+    ...Object.fromEntries(valueFields.map((field) => [field, truncateStrings(row[field])])),
+  });
 }
 
 /** Truncates strings recursively, because some values are objects that wrap a string with its type. */
-function shortened(value: unknown): unknown {
+function truncateStrings(value: unknown): unknown {
   if (typeof value === 'string') {
-    return value.length > shownLength ? `${value.slice(0, shownLength)}…` : value;
+    return value.length > maxValueCharacters ? `${value.slice(0, maxValueCharacters)}…` : value;
   }
   return typeof value === 'object' && value !== null
-    ? Object.fromEntries(Object.entries(value).map(([name, field]) => [name, shortened(field)]))
+    ? Object.fromEntries(Object.entries(value).map(([name, field]) => [name, truncateStrings(field)]))
     : value;
 }

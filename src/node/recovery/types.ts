@@ -1,3 +1,7 @@
+/**
+ * Messages between a node and its child process for point-in-time recovery of rows, which reads earlier states of a database from its log
+ * or its backups.
+ */
 import type { RestorePoint } from '../../backup/interface.ts';
 import type { DatabaseLimits } from '../../config/interface.ts';
 import type { RestoreProgress, TransactionChangesRequest, TransactionsRequest } from '../../proto/interface.ts';

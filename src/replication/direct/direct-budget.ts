@@ -1,3 +1,7 @@
+/**
+ * Limits the direct connections of a node. A direct connection is a socket between a replica and the writer thread of its primary, which
+ * bypasses gRPC to shorten the wait for acknowledgements. The primary offers it; a database is "busy" while it logs many transactions.
+ */
 import type { Clock } from '../../runtime/interface.ts';
 
 /** Maximum number of direct connections from the databases of one node. Each costs a TLS handshake, a socket and its buffers. */
@@ -7,7 +11,7 @@ export const maxDirectConnections = 32;
 export const freeDirectConnections = 4;
 
 /** A connection that has carried no record for this long, in milliseconds, is evicted when a busy database needs its slot. */
-const unusedMs = 10_000;
+const evictAfterUnusedMs = 10_000;
 
 /** A direct connection, or an offer of one. */
 export interface BudgetedConnection {
@@ -28,13 +32,13 @@ export class DirectBudget {
 
   /** Returns whether the connection may be offered. It then counts until it has ended. */
   admit(connection: BudgetedConnection, { isBusy }: { readonly isBusy: boolean }): boolean {
-    const latestMs = this.#clock.monotonicMs() - unusedMs;
-    for (const other of this.#connections) {
-      if (isBusy && this.#connections.size >= maxDirectConnections && other.usedAtMs <= latestMs) {
-        other.end();
+    const evictionCutoffMs = this.#clock.monotonicMs() - evictAfterUnusedMs;
+    for (const existing of this.#connections) {
+      if (isBusy && this.#connections.size >= maxDirectConnections && existing.usedAtMs <= evictionCutoffMs) {
+        existing.end();
       }
-      if (other.hasEnded) {
-        this.#connections.delete(other);
+      if (existing.hasEnded) {
+        this.#connections.delete(existing);
       }
     }
     const hasRoom = this.#connections.size < (isBusy ? maxDirectConnections : freeDirectConnections);

@@ -1,3 +1,7 @@
+/**
+ * The replica's side of a direct connection: a socket to the writer thread of its upstream that bypasses gRPC, so that writes are
+ * acknowledged sooner. The upstream offers a port and a secret over gRPC, and each side proves its identity with one half of that secret.
+ */
 import { timingSafeEqual } from 'node:crypto';
 import net from 'node:net';
 import tls from 'node:tls';
@@ -17,7 +21,7 @@ import type { DirectOffer } from '../../proto/interface.ts';
 import { type ConnectionSecurity, socketSecurity } from '../../tls/interface.ts';
 
 /** Time limit for connecting, in milliseconds. The upstream does not keep the port open for longer. */
-const connectMs = 5_000;
+const connectTimeoutMs = 5_000;
 
 /** Connects to the port of an offer. @throws QuorateError INVALID_ARGUMENT, TLS_FAILED, IO_ERROR */
 export function connectDirectly(
@@ -26,12 +30,12 @@ export function connectDirectly(
   security: ConnectionSecurity | undefined,
   listener: FrameListener,
 ): FrameChannel {
-  const secured = socketSecurity(host, security);
+  const tlsOptions = socketSecurity(host, security);
   const address = { host, port, noDelay: true, keepAlive: true };
-  const socket = secured === undefined ? net.connect(address) : tls.connect({ ...address, ...secured });
+  const socket = tlsOptions === undefined ? net.connect(address) : tls.connect({ ...address, ...tlsOptions });
   socket.setNoDelay(true);
-  socket.setTimeout(connectMs, () => socket.destroy());
-  socket.once(secured === undefined ? 'connect' : 'secureConnect', () => socket.setTimeout(0));
+  socket.setTimeout(connectTimeoutMs, () => socket.destroy());
+  socket.once(tlsOptions === undefined ? 'connect' : 'secureConnect', () => socket.setTimeout(0));
   return new SocketFrames(socket, maxContentBytes, () => listener);
 }
 
@@ -60,7 +64,7 @@ export class DirectConnection {
   constructor(options: DirectConnectionOptions) {
     this.#options = options;
     this.#channel = options.connect({
-      onFrame: (content) => (this.#isAuthenticated ? this.#receive(content) : this.#checkProof(content)),
+      onFrame: (content) => (this.#isAuthenticated ? this.#receive(content) : this.#authenticateUpstream(content)),
       onEnd: () => {
         this.#hasEnded = true;
         if (this.#isAuthenticated) {
@@ -72,7 +76,7 @@ export class DirectConnection {
   }
 
   /** Authenticates the upstream: only it knows the second half of the secret. */
-  #checkProof(proof: Uint8Array): void {
+  #authenticateUpstream(proof: Uint8Array): void {
     const expected = this.#options.offer.secret.subarray(proofBytes);
     if (proof.length !== expected.length || !timingSafeEqual(proof, expected)) {
       throw new QuorateError('UNAUTHENTICATED', 'the port belongs to another program than the upstream');

@@ -1,18 +1,22 @@
+/**
+ * The upstream's control of a direct connection: a socket between its writer thread and one replica, which bypasses gRPC so that writes
+ * are acknowledged sooner. gRPC stays the fallback, and resends whatever the socket has lost.
+ */
 import { type DirectAddress, DirectPositions, type ReplicationSource } from '../../database/interface.ts';
 import type { DirectOffer } from '../../proto/interface.ts';
 import { type Backoff, createBackoff, type Runtime } from '../../runtime/interface.ts';
 import type { BudgetedConnection, DirectBudget } from './direct-budget.ts';
 
 /** First and longest delay before another offer to the same replica, in milliseconds: it may never reach the port. */
-const firstRetryMs = 1_000;
-const longestRetryMs = 10 * 60_000;
+const initialOfferBackoffMs = 1_000;
+const maxOfferBackoffMs = 10 * 60_000;
 
 /** A connection that has lasted this many milliseconds resets the backoff between offers. */
 const stableConnectionMs = 60_000;
 
 /** A database is busy if it logs this many transactions within this time, in milliseconds. */
 export const busyTransactions = 20;
-const busyMs = 1_000;
+const busyWindowMs = 1_000;
 
 interface DirectPathOptions {
   readonly source: ReplicationSource;
@@ -31,30 +35,30 @@ export class DirectPath implements BudgetedConnection {
   readonly #options: DirectPathOptions;
   readonly #backoff: Backoff;
   #offeredAtMs = 0;
-  #nextOfferMs = Number.NEGATIVE_INFINITY;
+  #nextOfferAtMs = Number.NEGATIVE_INFINITY;
   /** The positions of the present connection, or of the last one, shared with the writer's thread. */
-  #positions = new DirectPositions();
+  #sharedPositions = new DirectPositions();
   /** The last record that an earlier connection has sent. */
-  #sentBefore = 0;
+  #sentByEarlierConnectionsTxId = 0;
   /** True while there is no connection or offer: before the first one, and after `consumeDisconnect` has reported its end. */
   #isDisconnected = true;
   #tipTxId = 0;
   /** Start of the period in which transactions are counted, and the last transaction before it. */
-  #period = { sinceMs: Number.NEGATIVE_INFINITY, txId: 0 };
+  #busyWindow = { sinceMs: Number.NEGATIVE_INFINITY, txId: 0 };
   usedAtMs = Number.NEGATIVE_INFINITY;
 
   constructor(options: DirectPathOptions) {
     const { random } = options.runtime;
     this.#options = options;
-    this.#backoff = createBackoff(random, firstRetryMs, longestRetryMs);
+    this.#backoff = createBackoff(random, initialOfferBackoffMs, maxOfferBackoffMs);
   }
 
   get isOpen(): boolean {
-    return this.#positions.isOpen;
+    return this.#sharedPositions.isOpen;
   }
 
   get hasEnded(): boolean {
-    return this.#positions.hasEnded;
+    return this.#sharedPositions.hasEnded;
   }
 
   /** Call this when the log may have grown. */
@@ -62,15 +66,15 @@ export class DirectPath implements BudgetedConnection {
     if (txId !== this.#tipTxId) {
       this.#tipTxId = txId;
       this.usedAtMs = this.#options.runtime.clock.monotonicMs();
-      if (this.usedAtMs - this.#period.sinceMs > busyMs) {
-        this.#period = { sinceMs: this.usedAtMs, txId };
+      if (this.usedAtMs - this.#busyWindow.sinceMs > busyWindowMs) {
+        this.#busyWindow = { sinceMs: this.usedAtMs, txId };
       }
     }
   }
 
   /** The last record that was sent directly, also over earlier connections. */
   get sentTxId(): number {
-    return Math.max(this.#sentBefore, this.#positions.get('sent'));
+    return Math.max(this.#sentByEarlierConnectionsTxId, this.#sharedPositions.get('sent'));
   }
 
   /**
@@ -78,41 +82,41 @@ export class DirectPath implements BudgetedConnection {
    * it is read first.
    */
   get sent(): { readonly txId: number; readonly bytes: number; readonly commitTxId: number } | undefined {
-    const txId = this.#positions.get('sent');
-    const bytes = this.#positions.get('sentBytes');
-    const commitTxId = this.#positions.get('sentCommit');
+    const txId = this.#sharedPositions.get('sent');
+    const bytes = this.#sharedPositions.get('sentBytes');
+    const commitTxId = this.#sharedPositions.get('sentCommit');
     return this.#isDisconnected ? undefined : { txId, bytes, commitTxId };
   }
 
   /** The last record that was acknowledged over the present connection. */
   get durableTxId(): number {
-    return this.#positions.get('durable');
+    return this.#sharedPositions.get('durable');
   }
 
   /** Call this when the replica has acknowledged a record over gRPC. */
   confirmed(txId: number): void {
-    this.#positions.set('confirmed', txId);
+    this.#sharedPositions.set('confirmed', txId);
   }
 
   /** Offers a connection to a replica that has these records, unless it has one, could not use it lately, or the node has too many. */
   offerIfDue(durableTxId: number): void {
     const nowMs = this.#options.runtime.clock.monotonicMs();
-    if (this.#isDisconnected && nowMs >= this.#nextOfferMs && this.#isAdmitted()) {
+    if (this.#isDisconnected && nowMs >= this.#nextOfferAtMs && this.#tryAdmitToBudget()) {
       this.#offeredAtMs = nowMs;
-      this.#sentBefore = this.sentTxId;
+      this.#sentByEarlierConnectionsTxId = this.sentTxId;
       this.#isDisconnected = false;
-      this.#positions = new DirectPositions();
+      this.#sharedPositions = new DirectPositions();
       this.confirmed(durableTxId);
-      void this.#offer(this.#positions);
+      void this.#openPortAndSendOffer(this.#sharedPositions);
     }
   }
 
-  #isAdmitted(): boolean {
-    const isBusy = this.#tipTxId - this.#period.txId >= busyTransactions;
+  #tryAdmitToBudget(): boolean {
+    const isBusy = this.#tipTxId - this.#busyWindow.txId >= busyTransactions;
     return this.#options.budget?.admit(this, { isBusy }) ?? true;
   }
 
-  async #offer(positions: DirectPositions): Promise<void> {
+  async #openPortAndSendOffer(positions: DirectPositions): Promise<void> {
     const { source, address, offer } = this.#options;
     try {
       const invitation = await source.offerDirect?.({ address: address(), positions: positions.buffer });
@@ -128,14 +132,14 @@ export class DirectPath implements BudgetedConnection {
 
   /** Ends the connection: from now on, its acknowledgements do not count. */
   end(): void {
-    this.#positions.end();
+    this.#sharedPositions.end();
   }
 
   /**
    * True if the connection has closed with unacknowledged records after `durableTxId`, which gRPC must resend. Reports each closure once.
    */
   consumeDisconnect(durableTxId: number): boolean {
-    if (this.#isDisconnected || !this.#positions.hasEnded) {
+    if (this.#isDisconnected || !this.#sharedPositions.hasEnded) {
       return false;
     }
     const nowMs = this.#options.runtime.clock.monotonicMs();
@@ -143,12 +147,12 @@ export class DirectPath implements BudgetedConnection {
       this.#backoff.reset();
     }
     this.#isDisconnected = true;
-    this.#nextOfferMs = nowMs + this.#backoff.nextDelayMs();
-    return this.#positions.get('sent') > durableTxId;
+    this.#nextOfferAtMs = nowMs + this.#backoff.nextDelayMs();
+    return this.#sharedPositions.get('sent') > durableTxId;
   }
 
   /** Whether records that were sent directly are still on their way. gRPC must not overtake them. */
   isAhead(durableTxId: number): boolean {
-    return this.isOpen && this.#positions.get('sent') > durableTxId;
+    return this.isOpen && this.#sharedPositions.get('sent') > durableTxId;
   }
 }
