@@ -18,24 +18,26 @@ import { SparseIndex } from './sparse-index.ts';
 import type { LogPosition, RecordBatch, TxId } from './types.ts';
 
 /** Maximum number of open segment files. */
-const openSegmentLimit = 8;
+const maxOpenSegments = 8;
 
 /** The records of one frame, or a part of them. */
-interface Slice {
+interface RecordSlice {
   readonly bytes: Buffer;
   readonly lastTxId: TxId;
 }
 
 /**
- * Reads the files of a log that another thread writes. It finds new segments by itself; after a truncation, call `forget`. Calls
- * may run concurrently.
+ * Reads records from a transaction log that another thread writes, without blocking the event loop. The log is a series of segment files,
+ * which consist of frames: checksummed batches of records.
+ *
+ * The reader finds new segments by itself; after a truncation, call `invalidateCache`. Calls may run concurrently.
  */
 export class LogReader {
   readonly #files: FileSystem;
   readonly #directory: string;
-  #entries: ReturnType<typeof existingSegments> | undefined;
+  #segmentList: ReturnType<typeof existingSegments> | undefined;
   /** An LRU cache of open segments, by their first txId. */
-  readonly #open = new BoundedCache<TxId, SegmentReader>(openSegmentLimit, (reader) => reader.retire());
+  readonly #openSegments = new BoundedCache<TxId, SegmentReader>(maxOpenSegments, (reader) => reader.closeWhenIdle());
   #closed = false;
 
   private constructor(files: FileSystem, directory: string) {
@@ -61,7 +63,7 @@ export class LogReader {
    */
   async read(fromTxId: TxId, throughTxId: TxId, maxBytes: number): Promise<RecordBatch> {
     assertInvariant(fromTxId >= 1 && fromTxId <= throughTxId, 'the range has at least one record');
-    const batch = await this.#withCurrentFiles(() => this.#tryRead(fromTxId, throughTxId, maxBytes));
+    const batch = await this.#retryWithFreshSegmentList(() => this.#tryRead(fromTxId, throughTxId, maxBytes));
     if (batch === undefined) {
       const { path } = this.#entryFor(fromTxId);
       throw corruptLog(
@@ -83,17 +85,17 @@ export class LogReader {
     if (txId < firstTxId) {
       return txId === firstTxId - 1 ? this.#startPosition() : undefined;
     }
-    const batch = await this.#withCurrentFiles(() => this.#tryRead(txId, txId, 1));
+    const batch = await this.#retryWithFreshSegmentList(() => this.#tryRead(txId, txId, 1));
     return batch?.end;
   }
 
   /** Clears the cached list of segments and closes their files. Call this after the log was truncated. */
   forget(): void {
-    this.#entries = undefined;
-    for (const reader of this.#open.values()) {
-      reader.retire();
+    this.#segmentList = undefined;
+    for (const reader of this.#openSegments.values()) {
+      reader.closeWhenIdle();
     }
-    this.#open.clear();
+    this.#openSegments.clear();
   }
 
   /** Running calls end with `CANCELLED` or with their result. */
@@ -110,7 +112,7 @@ export class LogReader {
    * Runs an attempt. If it fails or finds nothing, lists the files again and retries once, because a segment may have been added or
    * removed.
    */
-  async #withCurrentFiles<T>(attempt: () => Promise<T | undefined>): Promise<T | undefined> {
+  async #retryWithFreshSegmentList<T>(attempt: () => Promise<T | undefined>): Promise<T | undefined> {
     try {
       const result = await attempt();
       if (result !== undefined) {
@@ -126,8 +128,8 @@ export class LogReader {
   }
 
   async #tryRead(fromTxId: TxId, throughTxId: TxId, maxBytes: number): Promise<RecordBatch | undefined> {
-    const segment = this.#segmentOf(fromTxId);
-    const slices = await segment.use(() => collectSlices(segment, fromTxId, throughTxId, maxBytes));
+    const segment = this.#segmentReaderFor(fromTxId);
+    const slices = await segment.keepOpenDuring(() => collectSlices(segment, fromTxId, throughTxId, maxBytes));
     const last = slices.at(-1);
     if (last === undefined) {
       return undefined;
@@ -139,25 +141,25 @@ export class LogReader {
   }
 
   async #startPosition(): Promise<LogPosition> {
-    const segment = this.#segmentOf(this.firstTxId());
-    const header = await segment.use(() => segment.header());
+    const segment = this.#segmentReaderFor(this.firstTxId());
+    const header = await segment.keepOpenDuring(() => segment.header());
     return header.previous;
   }
 
-  #segmentOf(txId: TxId): SegmentReader {
+  #segmentReaderFor(txId: TxId): SegmentReader {
     if (this.#closed) {
       throw new QuorateError('CANCELLED', 'the log reader was closed');
     }
     const entry = this.#entryFor(txId);
-    const reader = this.#open.get(entry.firstTxId) ?? new SegmentReader(this.#files, entry);
-    this.#open.setNewest(entry.firstTxId, reader);
+    const reader = this.#openSegments.get(entry.firstTxId) ?? new SegmentReader(this.#files, entry);
+    this.#openSegments.setNewest(entry.firstTxId, reader);
     return reader;
   }
 
   #entryFor(txId: TxId): SegmentEntry {
-    this.#entries ??= existingSegments(this.#files, this.#directory);
-    const [{ firstTxId }] = this.#entries;
-    const entry = this.#entries.findLast((candidate) => candidate.firstTxId <= txId);
+    this.#segmentList ??= existingSegments(this.#files, this.#directory);
+    const [{ firstTxId }] = this.#segmentList;
+    const entry = this.#segmentList.findLast((candidate) => candidate.firstTxId <= txId);
     if (entry === undefined) {
       throw new QuorateError(
         'SNAPSHOT_REQUIRED',
@@ -178,50 +180,54 @@ async function collectSlices(
   fromTxId: TxId,
   throughTxId: TxId,
   maxBytes: number,
-): Promise<Slice[]> {
-  const slices: Slice[] = [];
+): Promise<RecordSlice[]> {
+  const slices: RecordSlice[] = [];
   let nextTxId = fromTxId;
-  let room = maxBytes;
+  let remainingBytes = maxBytes;
   for await (const frame of segment.frames(fromTxId, maxBytes)) {
-    const slice = frame.firstTxId <= nextTxId ? sliceOf(frame, nextTxId, throughTxId, room) : undefined;
-    if (slice === undefined || (slices.length > 0 && slice.bytes.length > room)) {
+    const slice = frame.firstTxId <= nextTxId ? sliceOf(frame, nextTxId, throughTxId, remainingBytes) : undefined;
+    if (slice === undefined || (slices.length > 0 && slice.bytes.length > remainingBytes)) {
       break;
     }
     slices.push(slice);
-    room -= slice.bytes.length;
+    remainingBytes -= slice.bytes.length;
     nextTxId = slice.lastTxId + 1;
-    if (nextTxId > throughTxId || nextTxId < frame.firstTxId + frame.count || room <= 0) {
+    if (nextTxId > throughTxId || nextTxId < frame.firstTxId + frame.count || remainingBytes <= 0) {
       break;
     }
   }
   return slices;
 }
 
-/** The records `fromTxId … throughTxId` of a frame as far as they fit into `room` bytes, but at least one. */
-function sliceOf(frame: LoadedFrame, fromTxId: TxId, throughTxId: TxId, room: number): Slice {
+/** The records `fromTxId … throughTxId` of a frame as far as they fit into `remainingBytes` bytes, but at least one. */
+function sliceOf(frame: LoadedFrame, fromTxId: TxId, throughTxId: TxId, remainingBytes: number): RecordSlice {
   const view = viewOf(frame.records);
   const start = offsetAfter(frame.records, fromTxId - 1);
   let end = start + recordSizeAt(view, start);
   let lastTxId = fromTxId;
-  while (lastTxId < throughTxId && end < frame.records.length && end + recordSizeAt(view, end) - start <= room) {
+  while (
+    lastTxId < throughTxId &&
+    end < frame.records.length &&
+    end + recordSizeAt(view, end) - start <= remainingBytes
+  ) {
     end += recordSizeAt(view, end);
     lastTxId += 1;
   }
   return { bytes: frame.records.subarray(start, end), lastTxId };
 }
 
-/** Size of the first read if it is unknown how much there is, in bytes: near the tip, it is little. */
+/** Size of the first read when the caller gives only a large upper limit. Most readers are near the end of the log, and find little. */
 const firstReadBytes = 64 * 1024;
 
 /** Largest read, except for a longer frame, in bytes. */
 const maxReadBytes = 512 * 1024;
 
 /** The first read is larger than the wanted records, to cover the frames around them: by this factor, plus these bytes. */
-const frameShare = 1.25;
+const frameOverheadFactor = 1.25;
 const minReadBytes = 4 * 1024;
 
 /** How much larger each further read is than the one before. */
-const readGrowth = 4;
+const readGrowthFactor = 4;
 
 /** An intact frame; the caller owns its bytes. */
 interface LoadedFrame extends FrameHeader {
@@ -229,7 +235,7 @@ interface LoadedFrame extends FrameHeader {
 }
 
 /** A part of the file that was read. */
-interface Window {
+interface ReadWindow {
   readonly bytes: Buffer;
   readonly offset: number;
 }
@@ -241,7 +247,7 @@ class SegmentReader {
   readonly #index = new SparseIndex();
   #header: SegmentHeader | undefined;
   #refCount = 0;
-  #retired = false;
+  #isCloseRequested = false;
 
   constructor(files: FileSystem, entry: SegmentEntry) {
     this.#handle = files.openSync(entry.path, 'read');
@@ -249,21 +255,21 @@ class SegmentReader {
   }
 
   /** Runs `action` and keeps the file open until it has ended. */
-  async use<T>(action: () => Promise<T>): Promise<T> {
+  async keepOpenDuring<T>(action: () => Promise<T>): Promise<T> {
     this.#refCount += 1;
     try {
       return await action();
     } finally {
       this.#refCount -= 1;
-      this.#closeWhenUnused();
+      this.#closeIfRequestedAndIdle();
     }
   }
 
   /** Closes the file when no call uses it any more. */
-  retire(): void {
-    if (!this.#retired) {
-      this.#retired = true;
-      this.#closeWhenUnused();
+  closeWhenIdle(): void {
+    if (!this.#isCloseRequested) {
+      this.#isCloseRequested = true;
+      this.#closeIfRequestedAndIdle();
     }
   }
 
@@ -286,17 +292,17 @@ class SegmentReader {
     let offset = this.#index.startFor(fromTxId) ?? segmentHeaderBytes;
     // A large `wantedBytes` is only a limit, and there may be far less to read. The first read is then small, because large buffers make
     // the garbage collector run often.
-    const firstBytes = Math.ceil(minReadBytes + wantedBytes * frameShare);
-    let window: Window = await this.#readWindow(offset, firstBytes > maxReadBytes ? firstReadBytes : firstBytes);
+    const firstBytes = Math.ceil(minReadBytes + wantedBytes * frameOverheadFactor);
+    let window: ReadWindow = await this.#readWindow(offset, firstBytes > maxReadBytes ? firstReadBytes : firstBytes);
     for (;;) {
-      window = await this.#slide(window, offset, frameHeaderBytes);
+      window = await this.#windowCovering(window, offset, frameHeaderBytes);
       const header = readFrameHeader(viewInto(window, offset, frameHeaderBytes));
       if (header === undefined) {
         return;
       }
       const sizeBytes = frameHeaderBytes + header.payloadBytes;
       if (header.firstTxId + header.count > fromTxId) {
-        window = await this.#slide(window, offset, sizeBytes);
+        window = await this.#windowCovering(window, offset, sizeBytes);
         const frame = viewInto(window, offset, sizeBytes);
         if (frame.length < sizeBytes || !isFrameIntact(frame, checksumSeed(checksum, offset))) {
           return;
@@ -312,33 +318,33 @@ class SegmentReader {
   }
 
   /** A window with `length` bytes at `offset`, or fewer at the end of the file. */
-  #slide(window: Window, offset: number, length: number): Window | Promise<Window> {
-    const holds = offset >= window.offset && offset + length <= window.offset + window.bytes.length;
-    const nextBytes = Math.min(maxReadBytes, window.bytes.length * readGrowth);
-    return holds ? window : this.#readWindow(offset, Math.max(length, nextBytes));
+  #windowCovering(window: ReadWindow, offset: number, length: number): ReadWindow | Promise<ReadWindow> {
+    const isCovered = offset >= window.offset && offset + length <= window.offset + window.bytes.length;
+    const nextBytes = Math.min(maxReadBytes, window.bytes.length * readGrowthFactor);
+    return isCovered ? window : this.#readWindow(offset, Math.max(length, nextBytes));
   }
 
-  async #readWindow(offset: number, length: number): Promise<Window> {
+  async #readWindow(offset: number, length: number): Promise<ReadWindow> {
     const target = Buffer.allocUnsafeSlow(length);
-    let done = 0;
-    while (done < length) {
-      const count = await this.#handle.read(target.subarray(done), offset + done);
+    let filledBytes = 0;
+    while (filledBytes < length) {
+      const count = await this.#handle.read(target.subarray(filledBytes), offset + filledBytes);
       if (count === 0) {
         break;
       }
-      done += count;
+      filledBytes += count;
     }
-    return { bytes: target.subarray(0, done), offset };
+    return { bytes: target.subarray(0, filledBytes), offset };
   }
 
-  #closeWhenUnused(): void {
-    if (this.#retired && this.#refCount === 0) {
+  #closeIfRequestedAndIdle(): void {
+    if (this.#isCloseRequested && this.#refCount === 0) {
       this.#handle.closeSync();
     }
   }
 }
 
-function viewInto(window: Window, offset: number, length: number): Buffer {
+function viewInto(window: ReadWindow, offset: number, length: number): Buffer {
   const start = offset - window.offset;
   return window.bytes.subarray(start, start + length);
 }

@@ -1,4 +1,7 @@
-/** Verifies the hash chain of consecutive records, and removes and restores their hashes for compression. */
+/**
+ * Verifies the hash chain of consecutive log records, and removes and restores their hashes for compression. Each record ends with a
+ * SHA-256 over the previous hash and its own bytes, so a valid chain proves that the records continue a given history.
+ */
 import { QuorateError } from '../errors/interface.ts';
 import {
   asBuffer,
@@ -26,14 +29,14 @@ type ChainResult =
  * The hash of a record covers the previous hash, which lies directly before it in memory; only for the first record they must be
  * joined.
  */
-export function followChain(records: Uint8Array, after: LogPosition): ChainResult {
+export function followChain(records: Uint8Array, previous: LogPosition): ChainResult {
   const bytes = asBuffer(records);
   const view = viewOf(bytes);
-  let { txId, term }: { txId: TxId; term: Term } = after;
+  let { txId, term }: { txId: TxId; term: Term } = previous;
   let offset = 0;
   while (offset < bytes.length) {
     const sizeBytes = recordSizeAt(view, offset);
-    const reason = problemOf(view, offset, sizeBytes, txId, term);
+    const reason = findMalformation(view, offset, sizeBytes, txId, term);
     if (reason !== undefined) {
       return { kind: 'malformed', offset, reason };
     }
@@ -41,7 +44,7 @@ export function followChain(records: Uint8Array, after: LogPosition): ChainResul
     const hashOffset = offset + sizeBytes - hashSizeBytes;
     const expected =
       offset === 0
-        ? detachedChainDigest(after.hash, bytes.subarray(0, hashOffset))
+        ? detachedChainDigest(previous.hash, bytes.subarray(0, hashOffset))
         : chainDigest(bytes.subarray(offset - hashSizeBytes, hashOffset));
     if (bytes.toString('latin1', hashOffset, hashOffset + hashSizeBytes) !== expected) {
       return { kind: 'broken-chain', offset, txId };
@@ -49,10 +52,10 @@ export function followChain(records: Uint8Array, after: LogPosition): ChainResul
     term = recordTermAt(view, offset);
     offset += sizeBytes;
   }
-  return { kind: 'intact', end: { txId, term, hash: lastHash(bytes, after) } };
+  return { kind: 'intact', end: { txId, term, hash: lastHash(bytes, previous) } };
 }
 
-function problemOf(
+function findMalformation(
   view: DataView,
   offset: number,
   sizeBytes: number,
@@ -73,18 +76,18 @@ function problemOf(
   return undefined;
 }
 
-function lastHash(bytes: Buffer, after: LogPosition): Uint8Array {
-  return bytes.length === 0 ? after.hash : Buffer.from(bytes.subarray(bytes.length - hashSizeBytes));
+function lastHash(bytes: Buffer, previous: LogPosition): Uint8Array {
+  return bytes.length === 0 ? previous.hash : Buffer.from(bytes.subarray(bytes.length - hashSizeBytes));
 }
 
 /**
- * Parses records from another node and verifies that they continue the history at `after`. The batch refers to `bytes` without
+ * Parses records from another node and verifies that they continue the history at `previous`. The batch refers to `bytes` without
  * copying.
  * @throws QuorateError DIVERGED when a correctly numbered record does not continue this hash chain
  * @throws QuorateError PROTOCOL_ERROR when the bytes are not complete, consecutive records
  */
-export function verifyBatch(bytes: Uint8Array, after: LogPosition): RecordBatch {
-  const result = bytes.length === 0 ? noRecords : followChain(bytes, after);
+export function verifyBatch(bytes: Uint8Array, previous: LogPosition): RecordBatch {
+  const result = bytes.length === 0 ? emptyBatchResult : followChain(bytes, previous);
   if (result.kind === 'malformed') {
     throw new QuorateError('PROTOCOL_ERROR', `invalid log record at byte ${result.offset}: ${result.reason}`, {
       hint: 'Nothing was applied. Send the records again from the position that this node reports.',
@@ -93,13 +96,13 @@ export function verifyBatch(bytes: Uint8Array, after: LogPosition): RecordBatch 
   if (result.kind === 'broken-chain') {
     throw new QuorateError('DIVERGED', `transaction ${result.txId} does not continue the history of this log`, {
       hint: 'The two nodes have different transactions. To adopt the history of the upstream: quorate database rejoin DATABASE. It first saves the transactions that only the replica has.',
-      details: { txId: result.txId, localTxId: after.txId, localTerm: after.term },
+      details: { txId: result.txId, localTxId: previous.txId, localTerm: previous.term },
     });
   }
-  return { bytes, firstTxId: after.txId + 1, lastTxId: result.end.txId, end: result.end };
+  return { bytes, firstTxId: previous.txId + 1, lastTxId: result.end.txId, end: result.end };
 }
 
-const noRecords: ChainResult = { kind: 'malformed', offset: 0, reason: 'no records' };
+const emptyBatchResult: ChainResult = { kind: 'malformed', offset: 0, reason: 'no records' };
 
 /**
  * Consecutive records without their hashes, except for the last one. In a log of small transactions, hashes are the largest part
@@ -124,19 +127,19 @@ export function removeHashes(records: Uint8Array): Buffer {
  * @param previousHash chain hash before the first record
  * @throws QuorateError PROTOCOL_ERROR when a record is malformed
  */
-export function restoreHashes(shortened: Uint8Array, previousHash: Uint8Array): Uint8Array {
-  const view = viewOf(shortened);
-  const end = shortened.length - hashSizeBytes;
+export function restoreHashes(withoutHashes: Uint8Array, previousHash: Uint8Array): Uint8Array {
+  const view = viewOf(withoutHashes);
+  const end = withoutHashes.length - hashSizeBytes;
   const parts: Uint8Array[] = [];
   let hash = previousHash;
   for (let offset = 0; offset < end; ) {
     const sizeBytes = view.getUint32(offset, true);
     const next = offset + sizeBytes - hashSizeBytes;
     if (sizeBytes < recordOverheadBytes || next > end) {
-      throw invalidRecord(shortened, offset);
+      throw invalidRecord(withoutHashes, offset);
     }
-    const body = shortened.subarray(offset, next);
-    hash = next === end ? shortened.subarray(end) : Buffer.from(detachedChainDigest(hash, body), 'latin1');
+    const body = withoutHashes.subarray(offset, next);
+    hash = next === end ? withoutHashes.subarray(end) : Buffer.from(detachedChainDigest(hash, body), 'latin1');
     parts.push(body, hash);
     offset = next;
   }

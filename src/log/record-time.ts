@@ -2,9 +2,12 @@
 import type { LogRecord } from './types.ts';
 
 /** 2020-01-01 in milliseconds since 1970. A clock that has lost its time starts earlier, for example in 1970 or 2000. */
-const earliestRealMs = 1_577_836_800_000;
+const earliestPlausibleTimeMs = 1_577_836_800_000;
 
-/** A `timeCounter` from this one on says that the record was written at its `timeMs` or at any later time. */
+/**
+ * A `timeCounter` (the logical part of the hybrid logical clock) of at least this value marks a record as undated: it was written at its
+ * `timeMs` or at any later time.
+ */
 export const firstUndatedCounter = 0xff00;
 
 /**
@@ -12,7 +15,7 @@ export const firstUndatedCounter = 0xff00;
  * @param referenceMs a time to compare it with; if that is before 2020, too, the result is false
  */
 export function isUnsetTime(timeMs: number, referenceMs: number): boolean {
-  return timeMs < earliestRealMs && referenceMs >= earliestRealMs;
+  return timeMs < earliestPlausibleTimeMs && referenceMs >= earliestPlausibleTimeMs;
 }
 
 /** Whether a record with a time up to `atMs` may have been written later, because the clock was not set. */

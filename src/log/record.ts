@@ -1,6 +1,7 @@
 /**
- * Encodes and decodes log records. Each ends with a SHA-256 over the previous hash and its own bytes, so the hash of a record identifies
- * the whole history up to it (I7).
+ * Encodes and decodes the records of the transaction log. Each ends with a SHA-256 over the previous hash and its own bytes, so the hash of
+ * a record identifies the whole history up to it. Nodes compare these hashes to prove that they have the same content at the same position
+ * (invariant I7).
  */
 import { createHash, hash as digest } from 'node:crypto';
 import { assertInvariant, QuorateError } from '../errors/interface.ts';
@@ -185,7 +186,7 @@ export function readSafeInteger(view: DataView, offset: number): number {
 const initialSizeBytes = 4 * 1024;
 
 /** A buffer above this size, grown by a large transaction, is released at the next `reset`. */
-const keptSizeBytes = 1024 * 1024;
+const maxRetainedBufferBytes = 1024 * 1024;
 
 /**
  * Encodes the consecutive records of one group commit, each chained to the previous one.
@@ -196,67 +197,67 @@ const keptSizeBytes = 1024 * 1024;
 export class RecordEncoder {
   #buffer = Buffer.allocUnsafeSlow(initialSizeBytes);
   #view = viewOf(this.#buffer);
-  #length = hashSizeBytes;
+  #lengthBytes = hashSizeBytes;
   /** Where each record starts. */
-  #starts: number[] = [];
-  #txId = 0;
-  #term = 0;
+  #recordOffsets: number[] = [];
+  #lastTxId = 0;
+  #lastTerm = 0;
 
-  constructor(after: LogPosition) {
-    this.reset(after);
+  constructor(previous: LogPosition) {
+    this.reset(previous);
   }
 
   /** The consecutive records so far; valid until the next `add` or `reset`. */
   get bytes(): Uint8Array {
-    return this.#buffer.subarray(hashSizeBytes, this.#length);
+    return this.#buffer.subarray(hashSizeBytes, this.#lengthBytes);
   }
 
   get count(): number {
-    return this.#starts.length;
+    return this.#recordOffsets.length;
   }
 
-  /** The records from this one on. */
+  /** The encoded records from transaction `txId` on. */
   bytesFrom(txId: number): Uint8Array {
-    const first = Math.max(0, txId - (this.#txId - this.count + 1));
-    return this.#buffer.subarray(this.#starts[first] ?? this.#length, this.#length);
+    const first = Math.max(0, txId - (this.#lastTxId - this.count + 1));
+    return this.#buffer.subarray(this.#recordOffsets[first] ?? this.#lengthBytes, this.#lengthBytes);
   }
 
   /** The position after the last record. */
   get end(): LogPosition {
-    const hash = Buffer.from(this.#buffer.subarray(this.#length - hashSizeBytes, this.#length));
-    return { txId: this.#txId, term: this.#term, hash };
+    const hash = Buffer.from(this.#buffer.subarray(this.#lengthBytes - hashSizeBytes, this.#lengthBytes));
+    return { txId: this.#lastTxId, term: this.#lastTerm, hash };
   }
 
   /** Appends one record and returns its size in bytes. @throws QuorateError TRANSACTION_TOO_LARGE */
   add(fields: RecordFields): number {
-    assertInvariant(fields.txId === this.#txId + 1, 'transaction ids have no gaps');
-    assertInvariant(fields.term >= this.#term, 'terms never decrease');
-    const start = this.#length;
+    assertInvariant(fields.txId === this.#lastTxId + 1, 'transaction ids have no gaps');
+    assertInvariant(fields.term >= this.#lastTerm, 'terms never decrease');
+    const start = this.#lengthBytes;
     const sizeBytes = recordSizeOf(fields);
     this.#reserve(start + sizeBytes);
     writeRecordBody(this.#buffer, this.#view, start, fields);
     const end = start + sizeBytes;
     const hash = chainDigest(this.#buffer.subarray(start - hashSizeBytes, end - hashSizeBytes));
     this.#buffer.write(hash, end - hashSizeBytes, hashSizeBytes, 'latin1');
-    this.#length = end;
-    this.#starts.push(start);
-    this.#txId = fields.txId;
-    this.#term = fields.term;
+    this.#lengthBytes = end;
+    this.#recordOffsets.push(start);
+    this.#lastTxId = fields.txId;
+    this.#lastTerm = fields.term;
     return sizeBytes;
   }
 
-  /** Drops all records; the next one continues `after`. */
-  reset(after: LogPosition): void {
-    assertInvariant(after.hash.length === hashSizeBytes, 'a chain hash has 32 bytes');
-    if (this.#buffer.length > keptSizeBytes) {
+  /** Drops all records; the next one continues `previous`. */
+  reset(previous: LogPosition): void {
+    assertInvariant(previous.hash.length === hashSizeBytes, 'a chain hash has 32 bytes');
+    if (this.#buffer.length > maxRetainedBufferBytes) {
       this.#buffer = Buffer.allocUnsafeSlow(initialSizeBytes);
       this.#view = viewOf(this.#buffer);
     }
-    this.#buffer.set(after.hash, 0);
-    this.#length = hashSizeBytes;
-    this.#starts = [];
-    this.#txId = after.txId;
-    this.#term = after.term;
+    this.#buffer.set(previous.hash, 0);
+    this.#lengthBytes = hashSizeBytes;
+    this.#recordOffsets = [];
+    this.#lastTxId = previous.txId;
+    this.#lastTerm = previous.term;
   }
 
   #reserve(sizeBytes: number): void {
@@ -264,7 +265,7 @@ export class RecordEncoder {
       return;
     }
     const larger = Buffer.allocUnsafeSlow(Math.max(sizeBytes, this.#buffer.length * 2));
-    this.#buffer.copy(larger, 0, 0, this.#length);
+    this.#buffer.copy(larger, 0, 0, this.#lengthBytes);
     this.#buffer = larger;
     this.#view = viewOf(larger);
   }

@@ -1,3 +1,7 @@
+/**
+ * Opens the transaction log after a crash or a clean stop. The log is a series of segment files, which consist of frames: the records of
+ * one commit batch under one checksum. The records are linked by a chain of hashes, and the last one is called the tip.
+ */
 import path from 'node:path';
 import { assertInvariant } from '../errors/interface.ts';
 import type { FileHandle, FileSystem } from '../runtime/interface.ts';
@@ -34,7 +38,7 @@ export interface RecoveredLog {
 }
 
 /** Reading position in the log and in the current file. */
-interface Progress {
+interface ScanProgress {
   readonly position: LogPosition;
   readonly offset: number;
   /** Start of the last frame; `offset` when there is none. */
@@ -58,22 +62,22 @@ interface Predecessor {
  */
 export function recoverLog(files: FileSystem, directory: string): RecoveredLog {
   removeUnfinishedFiles(files, directory);
-  const [first, ...later] = existingSegments(files, directory);
-  const last = later.at(-1) ?? first;
+  const [first, ...laterSegments] = existingSegments(files, directory);
+  const last = laterSegments.at(-1) ?? first;
   // Fails early on a read-only disk, before the whole log is read.
   files.openSync(last.path, 'readwrite').closeSync();
   const segments: SizedSegment[] = [];
-  let before: Predecessor | undefined;
+  let predecessor: Predecessor | undefined;
   let bytesBefore = 0;
   let entry = first;
-  for (const next of later) {
-    const complete = readCompleteSegment(files, entry, next.firstTxId - 1, before);
-    before = complete.end;
+  for (const next of laterSegments) {
+    const complete = readCompleteSegment(files, entry, next.firstTxId - 1, predecessor);
+    predecessor = complete.end;
     segments.push({ ...entry, sizeBytes: complete.sizeBytes, bytesBefore });
     bytesBefore += complete.recordBytes;
     entry = next;
   }
-  const tail = recoverLastSegment(files, last, before);
+  const tail = recoverLastSegment(files, last, predecessor);
   segments.push({ ...last, sizeBytes: tail.writer.segment.sizeBytes, bytesBefore });
   const records = tail.tip.txId - first.firstTxId + 1;
   const recordBytes = bytesBefore + tail.recordBytes;
@@ -107,13 +111,13 @@ function removeUnfinishedFiles(files: FileSystem, directory: string): void {
 }
 
 /** Opens a segment and checks that it continues the previous one. */
-function openScanner(handle: FileHandle, entry: SegmentEntry, before: Predecessor | undefined): SegmentScanner {
+function openScanner(handle: FileHandle, entry: SegmentEntry, predecessor: Predecessor | undefined): SegmentScanner {
   const scanner = new SegmentScanner(handle, entry);
   const { databaseId, previous } = scanner.header;
-  if (before !== undefined && Buffer.compare(before.databaseId, databaseId) !== 0) {
+  if (predecessor !== undefined && Buffer.compare(predecessor.databaseId, databaseId) !== 0) {
     throw corruptLog(entry.path, 0, entry.firstTxId, 'the segment belongs to another database');
   }
-  const expected = before?.position ?? expectedStart(databaseId, previous);
+  const expected = predecessor?.position ?? expectedStart(databaseId, previous);
   const follows = expected.txId === previous.txId && expected.term === previous.term;
   if (!follows || Buffer.compare(expected.hash, previous.hash) !== 0) {
     throw corruptLog(entry.path, 0, entry.firstTxId, 'the segment does not continue the previous one');
@@ -131,21 +135,21 @@ function readCompleteSegment(
   files: FileSystem,
   entry: SegmentEntry,
   lastTxId: TxId,
-  before: Predecessor | undefined,
+  predecessor: Predecessor | undefined,
 ): { readonly end: Predecessor; readonly sizeBytes: number; readonly recordBytes: number } {
   using handle = files.openSync(entry.path, 'read');
-  const scanner = openScanner(handle, entry, before);
+  const scanner = openScanner(handle, entry, predecessor);
   const { position, offset, recordBytes } = readFrames(scanner, lastTxId);
   if (position.txId !== lastTxId) {
-    const what = `a frame is damaged or missing; later segments start at transaction ${lastTxId + 1}`;
-    throw corruptLog(entry.path, offset, position.txId + 1, what);
+    const problem = `a frame is damaged or missing; later segments start at transaction ${lastTxId + 1}`;
+    throw corruptLog(entry.path, offset, position.txId + 1, problem);
   }
   return { end: { position, databaseId: scanner.header.databaseId }, sizeBytes: scanner.sizeBytes, recordBytes };
 }
 
 /** Reads frames up to `lastTxId` or to the first invalid frame. */
-function readFrames(scanner: SegmentScanner, lastTxId: TxId): Progress {
-  let progress: Progress = {
+function readFrames(scanner: SegmentScanner, lastTxId: TxId): ScanProgress {
+  let progress: ScanProgress = {
     position: scanner.header.previous,
     offset: segmentHeaderBytes,
     frameOffset: segmentHeaderBytes,
@@ -157,7 +161,7 @@ function readFrames(scanner: SegmentScanner, lastTxId: TxId): Progress {
       break;
     }
     progress = {
-      position: followFrame(scanner, frame, progress.position),
+      position: verifyFrame(scanner, frame, progress.position),
       offset: frame.endOffset,
       frameOffset: frame.offset,
       recordBytes: progress.recordBytes + frame.payloadBytes,
@@ -167,7 +171,7 @@ function readFrames(scanner: SegmentScanner, lastTxId: TxId): Progress {
 }
 
 /** A frame with a valid checksum is complete: if its content is wrong, the log is damaged and the frame must not be removed. */
-function followFrame(scanner: SegmentScanner, frame: Frame, position: LogPosition): LogPosition {
+function verifyFrame(scanner: SegmentScanner, frame: Frame, position: LogPosition): LogPosition {
   const result = followChain(frame.records, position);
   const { path: filePath } = scanner.entry;
   if (result.kind === 'broken-chain') {
@@ -185,7 +189,7 @@ function followFrame(scanner: SegmentScanner, frame: Frame, position: LogPositio
 function recoverLastSegment(
   files: FileSystem,
   entry: SegmentEntry,
-  before: Predecessor | undefined,
+  predecessor: Predecessor | undefined,
 ): {
   readonly writer: SegmentWriter;
   readonly tip: LogPosition;
@@ -194,10 +198,10 @@ function recoverLastSegment(
 } {
   const handle = files.openSync(entry.path, 'readwrite');
   try {
-    const scanner = openScanner(handle, entry, before);
+    const scanner = openScanner(handle, entry, predecessor);
     const read = readFrames(scanner, Number.MAX_SAFE_INTEGER);
     const { position: tip, offset: tail, frameOffset, recordBytes } = read;
-    const cutBytes = cutTornTail(handle, scanner, tail, tip.txId);
+    const cutBytes = eraseTornTail(handle, scanner, tail, tip.txId);
     // If the fsync of the last frame had failed, the kernel may still return the frame but consider its pages clean; only after
     // rewriting them does the next fsync write them to disk.
     copyBytes(handle, handle, frameOffset, tail);
@@ -213,15 +217,15 @@ function recoverLastSegment(
 }
 
 /** Zeroes an incomplete frame after `tail` and returns its size in bytes. @throws QuorateError LOG_CORRUPT */
-function cutTornTail(handle: FileHandle, scanner: SegmentScanner, tail: number, lastTxId: TxId): number {
+function eraseTornTail(handle: FileHandle, scanner: SegmentScanner, tail: number, lastTxId: TxId): number {
   const end = scanner.endOfContent(tail);
   if (end === tail) {
     return 0;
   }
-  const intact = scanner.findFrame(tail, lastTxId);
-  if (intact !== undefined) {
-    const what = `the frame is damaged, and an intact one follows at byte ${intact}`;
-    throw corruptLog(scanner.entry.path, tail, lastTxId + 1, what);
+  const intactFrameOffset = scanner.findFrame(tail, lastTxId);
+  if (intactFrameOffset !== undefined) {
+    const problem = `the frame is damaged, and an intact one follows at byte ${intactFrameOffset}`;
+    throw corruptLog(scanner.entry.path, tail, lastTxId + 1, problem);
   }
   writeZeros(handle, tail, end);
   return end - tail;

@@ -1,6 +1,6 @@
 /**
- * The layout of a segment file: a header of one page, frames, and zeros up to its preallocated size. A frame holds the records of one batch
- * under one checksum. docs/log-format.md describes the bytes.
+ * The layout of a segment, which is one file of the transaction log: a header of one page, frames, and zeros up to its preallocated size. A
+ * frame holds the records of one commit batch under one checksum. docs/log-format.md describes the bytes; all numbers are little endian.
  */
 import path from 'node:path';
 import { crc32 } from 'node:zlib';
@@ -33,7 +33,7 @@ const headerOffsets = {
 export interface SegmentHeader {
   /** 16 bytes. */
   readonly databaseId: Uint8Array;
-  /** End of the log when the segment was started; its first record is `previous.txId + 1`. */
+  /** End of the log when the segment was started; the first record of the segment follows it. */
   readonly previous: LogPosition;
   /** CRC-32 of the fields above, and the seed of the checksums of all frames in the segment. */
   readonly checksum: number;
@@ -126,10 +126,10 @@ export function existingSegments(files: FileSystem, directory: string): [Segment
 }
 
 /** The error for damage in the middle of a log. */
-export function corruptLog(filePath: string, offset: number, txId: TxId, what: string): QuorateError {
+export function corruptLog(filePath: string, offset: number, txId: TxId, problem: string): QuorateError {
   return new QuorateError(
     'LOG_CORRUPT',
-    `transaction log damaged in ${filePath} at byte ${offset} (transaction ${txId}): ${what}`,
+    `transaction log damaged in ${filePath} at byte ${offset} (transaction ${txId}): ${problem}`,
     {
       hint:
         'Nothing was changed. Move the folder of this database elsewhere, then copy the database from another node ' +
@@ -164,17 +164,17 @@ export function checksumSeed(segmentChecksum: number, offset: number): number {
   return (segmentChecksum ^ offset) >>> 0;
 }
 
-const marker = viewOf(frameMarker).getUint32(0, true);
+const frameMarkerUint32 = viewOf(frameMarker).getUint32(0, true);
 
 /** Writes the header for records in another buffer. `target` has `frameHeaderBytes`. */
 export function writeFrameHeader(target: Buffer, header: FrameHeader, records: Uint8Array, seed: number): void {
   const view = viewOf(target);
-  view.setUint32(frameOffsets.marker, marker, true);
+  view.setUint32(frameOffsets.marker, frameMarkerUint32, true);
   view.setUint32(frameOffsets.payloadBytes, header.payloadBytes, true);
   view.setUint32(frameOffsets.count, header.count, true);
   writeSafeInteger(view, frameOffsets.firstTxId, header.firstTxId);
-  const covered = target.subarray(frameOffsets.payloadBytes, frameHeaderBytes);
-  view.setUint32(frameOffsets.checksum, crc32(records, crc32(covered, seed)), true);
+  const checksummedFields = target.subarray(frameOffsets.payloadBytes, frameHeaderBytes);
+  view.setUint32(frameOffsets.checksum, crc32(records, crc32(checksummedFields, seed)), true);
 }
 
 /** Reads a frame header at the start of `bytes`; undefined if there is none or its fields are implausible. */
@@ -187,7 +187,7 @@ export function readFrameHeader(bytes: Uint8Array): FrameHeader | undefined {
   const count = view.getUint32(frameOffsets.count, true);
   const firstTxId = readSafeInteger(view, frameOffsets.firstTxId);
   const plausible =
-    view.getUint32(frameOffsets.marker, true) === marker &&
+    view.getUint32(frameOffsets.marker, true) === frameMarkerUint32 &&
     count > 0 &&
     payloadBytes >= count * recordOverheadBytes &&
     payloadBytes <= maxPayloadBytes &&

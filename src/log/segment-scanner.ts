@@ -1,4 +1,7 @@
-/** Synchronous reading of segment files, for recovery, truncation and replay, and helpers that iterate over encoded records. */
+/**
+ * Synchronous reading of the segments (files) of the transaction log, for recovery, truncation and replay, and helpers that iterate over
+ * encoded records. A segment consists of frames, each of which holds the records of one commit batch under one checksum.
+ */
 import { assertInvariant, QuorateError } from '../errors/interface.ts';
 import type { FileHandle, FileSystem } from '../runtime/interface.ts';
 import { decodeRecord, invalidRecord, offsetAfter, recordSizeAt, recordTxIdAt, viewOf } from './record.ts';
@@ -19,11 +22,11 @@ import {
 import type { LogPosition, LogRecord, RecordBatch, TxId } from './types.ts';
 
 /** Largest read. Small enough to stay in a processor's cache between reading, checksum and hashing. */
-const windowBytes = 1024 * 1024;
+const maxWindowBytes = 1024 * 1024;
 
 /** First read, which is enough for the end of most logs. Each further one is larger. */
 const firstWindowBytes = 32 * 1024;
-const windowGrowth = 4;
+const windowGrowthFactor = 4;
 
 /** Zeros to compare with, to find the unused space at the end of a segment. */
 const zeros = Buffer.alloc(128 * 1024);
@@ -46,7 +49,7 @@ export class SegmentScanner {
   readonly #handle: FileHandle;
   #window = Buffer.alloc(0);
   #windowOffset = 0;
-  #nextBytes = firstWindowBytes;
+  #nextWindowBytes = firstWindowBytes;
 
   /** @throws QuorateError LOG_CORRUPT, FORMAT_VERSION */
   constructor(handle: FileHandle, entry: SegmentEntry) {
@@ -63,7 +66,7 @@ export class SegmentScanner {
       return undefined;
     }
     const sizeBytes = frameHeaderBytes + header.payloadBytes;
-    const bytes = this.#load(offset, sizeBytes);
+    const bytes = this.#readBytes(offset, sizeBytes);
     if (bytes.length < sizeBytes || !isFrameIntact(bytes, checksumSeed(this.header.checksum, offset))) {
       return undefined;
     }
@@ -72,14 +75,14 @@ export class SegmentScanner {
 
   /** The plausible frame header at `offset`; does not verify the checksum of the frame. */
   #frameHeaderAt(offset: number): FrameHeader | undefined {
-    const header = readFrameHeader(this.#load(offset, frameHeaderBytes));
+    const header = readFrameHeader(this.#readBytes(offset, frameHeaderBytes));
     return header && offset + frameHeaderBytes + header.payloadBytes <= this.sizeBytes ? header : undefined;
   }
 
   /**
-   * Skips over the frames before the one that contains `txId`, or over all.
-   * @param start offset of one of them
-   * @returns where they end, and the bytes of their records from there on
+   * Skips over the frames before the one that contains `txId`, or over all frames if none does.
+   * @param start offset of the frame to begin with
+   * @returns the offset after the skipped frames, and the total size of their records
    */
   skipTo(txId: TxId, start = segmentHeaderBytes): { readonly offset: number; readonly recordBytes: number } {
     let offset = start;
@@ -110,7 +113,7 @@ export class SegmentScanner {
   endOfContent(offset: number): number {
     let end = offset;
     for (let start = offset; start < this.sizeBytes; start += zeros.length) {
-      const bytes = this.#load(start, Math.min(zeros.length, this.sizeBytes - start));
+      const bytes = this.#readBytes(start, Math.min(zeros.length, this.sizeBytes - start));
       if (!bytes.equals(zeros.subarray(0, bytes.length))) {
         end = start + bytes.findLastIndex((byte) => byte !== 0) + 1;
       }
@@ -119,9 +122,9 @@ export class SegmentScanner {
   }
 
   #findMarker(from: number): number | undefined {
-    const step = windowBytes - (frameMarker.length - 1);
-    for (let offset = from; offset + frameHeaderBytes <= this.sizeBytes; offset += step) {
-      const found = this.#load(offset, Math.min(windowBytes, this.sizeBytes - offset)).indexOf(frameMarker);
+    const strideBytes = maxWindowBytes - (frameMarker.length - 1);
+    for (let offset = from; offset + frameHeaderBytes <= this.sizeBytes; offset += strideBytes) {
+      const found = this.#readBytes(offset, Math.min(maxWindowBytes, this.sizeBytes - offset)).indexOf(frameMarker);
       if (found >= 0) {
         return offset + found;
       }
@@ -130,11 +133,11 @@ export class SegmentScanner {
   }
 
   /** `length` bytes at `offset`, fewer at the end of the file. */
-  #load(offset: number, length: number): Buffer {
+  #readBytes(offset: number, length: number): Buffer {
     assertInvariant(offset >= 0 && length >= 0, 'the scanner stays inside its file');
     if (offset < this.#windowOffset || offset + length > this.#windowOffset + this.#window.length) {
-      const size = Math.min(Math.max(length, this.#nextBytes), Math.max(this.sizeBytes - offset, 0));
-      this.#nextBytes = Math.min(windowBytes, this.#nextBytes * windowGrowth);
+      const size = Math.min(Math.max(length, this.#nextWindowBytes), Math.max(this.sizeBytes - offset, 0));
+      this.#nextWindowBytes = Math.min(maxWindowBytes, this.#nextWindowBytes * windowGrowthFactor);
       const target =
         size <= this.#window.buffer.byteLength
           ? Buffer.from(this.#window.buffer, 0, size)
@@ -238,10 +241,10 @@ export function* decodeRecords(bytes: Uint8Array): Generator<LogRecord, void, un
 }
 
 interface RecordRange {
-  /** The transaction before the first one. */
+  /** The range begins after this transaction. */
   readonly afterTxId: TxId;
   readonly throughTxId: TxId;
-  /** Size from which a piece ends. */
+  /** A piece ends as soon as it has at least this size. */
   readonly pieceBytes: number;
 }
 

@@ -1,3 +1,7 @@
+/**
+ * Writes the segments (files) of the transaction log. A segment is filled with zeros in advance, and then overwritten frame by frame; a
+ * frame holds the records of one commit batch under one checksum.
+ */
 import path from 'node:path';
 import type { FileHandle, FileSystem } from '../runtime/interface.ts';
 import {
@@ -15,7 +19,7 @@ import { SparseIndex } from './sparse-index.ts';
 import type { LogPosition, TxId } from './types.ts';
 
 /** Frames up to this size are assembled here and written with one call. The logs of a thread share it, because they write synchronously. */
-const scratch = Buffer.allocUnsafeSlow(256 * 1024);
+const scratchBuffer = Buffer.allocUnsafeSlow(256 * 1024);
 
 export interface OpenSegment {
   readonly handle: FileHandle;
@@ -29,56 +33,56 @@ export class SegmentWriter {
   readonly segment: OpenSegment;
   /** Offsets of the frames that this writer has written. */
   readonly index = new SparseIndex();
-  #tail: number;
+  #tailOffset: number;
   /** End of the data that a failed write may have left after the tail. */
-  #dirtyEnd: number;
+  #dirtyEndOffset: number;
 
   constructor(segment: OpenSegment, tail: number) {
     this.segment = segment;
-    this.#tail = tail;
-    this.#dirtyEnd = tail;
+    this.#tailOffset = tail;
+    this.#dirtyEndOffset = tail;
   }
 
   /** Offset of the next frame. */
   get tail(): number {
-    return this.#tail;
+    return this.#tailOffset;
   }
 
   get hasFailedFrame(): boolean {
-    return this.#dirtyEnd > this.#tail;
+    return this.#dirtyEndOffset > this.#tailOffset;
   }
 
   hasRoomFor(payloadBytes: number): boolean {
-    return this.#tail + frameHeaderBytes + payloadBytes <= this.segment.sizeBytes;
+    return this.#tailOffset + frameHeaderBytes + payloadBytes <= this.segment.sizeBytes;
   }
 
   /** Writes one frame after the last one; it is durable after `sync`. @throws QuorateError DISK_FULL, IO_ERROR */
   writeFrame(records: Uint8Array, count: number, firstTxId: TxId): void {
-    const header = scratch.subarray(0, frameHeaderBytes);
-    const seed = checksumSeed(this.segment.header.checksum, this.#tail);
+    const header = scratchBuffer.subarray(0, frameHeaderBytes);
+    const seed = checksumSeed(this.segment.header.checksum, this.#tailOffset);
     writeFrameHeader(header, { payloadBytes: records.length, count, firstTxId }, records, seed);
-    const end = this.#tail + frameHeaderBytes + records.length;
-    this.#dirtyEnd = end;
-    this.#writeAll(header, records);
-    this.index.add(firstTxId, this.#tail);
-    this.#tail = end;
+    const end = this.#tailOffset + frameHeaderBytes + records.length;
+    this.#dirtyEndOffset = end;
+    this.#writeHeaderAndRecords(header, records);
+    this.index.add(firstTxId, this.#tailOffset);
+    this.#tailOffset = end;
   }
 
-  #writeAll(header: Buffer, records: Uint8Array): void {
+  #writeHeaderAndRecords(header: Buffer, records: Uint8Array): void {
     const sizeBytes = header.length + records.length;
-    if (sizeBytes <= scratch.length) {
-      scratch.set(records, header.length);
-      this.segment.handle.writeSync(scratch.subarray(0, sizeBytes), this.#tail);
+    if (sizeBytes <= scratchBuffer.length) {
+      scratchBuffer.set(records, header.length);
+      this.segment.handle.writeSync(scratchBuffer.subarray(0, sizeBytes), this.#tailOffset);
     } else {
-      this.segment.handle.writeSync(records, this.#tail + header.length);
-      this.segment.handle.writeSync(header, this.#tail);
+      this.segment.handle.writeSync(records, this.#tailOffset + header.length);
+      this.segment.handle.writeSync(header, this.#tailOffset);
     }
   }
 
   /** Zeroes the remains of a failed `writeFrame`; durable after `sync`. @throws QuorateError */
   eraseFailedFrame(): void {
-    writeZeros(this.segment.handle, this.#tail, this.#dirtyEnd);
-    this.#dirtyEnd = this.#tail;
+    writeZeros(this.segment.handle, this.#tailOffset, this.#dirtyEndOffset);
+    this.#dirtyEndOffset = this.#tailOffset;
   }
 
   sync(): void {
@@ -123,8 +127,8 @@ export class NextSegment {
    * removed then
    */
   prepare(sizeBytes: number, maxBytes: number): void {
-    this.#orDiscard(() => {
-      const handle = this.#fill(Math.min(sizeBytes, this.#filledBytes + maxBytes));
+    this.#discardOnError(() => {
+      const handle = this.#fillWithZeros(Math.min(sizeBytes, this.#filledBytes + maxBytes));
       handle.syncSync();
     });
   }
@@ -134,8 +138,8 @@ export class NextSegment {
    * caller renames it from `path` to its final name. @throws QuorateError DISK_FULL, IO_ERROR; the file is removed then
    */
   finish(databaseId: Uint8Array, previous: LogPosition, sizeBytes: number): OpenSegment {
-    return this.#orDiscard(() => {
-      const handle = this.#fill(sizeBytes);
+    return this.#discardOnError(() => {
+      const handle = this.#fillWithZeros(sizeBytes);
       const bytes = encodeSegmentHeader(databaseId, previous);
       handle.writeSync(bytes, 0);
       handle.syncSync();
@@ -160,7 +164,7 @@ export class NextSegment {
     this.#reset();
   }
 
-  #fill(sizeBytes: number): FileHandle {
+  #fillWithZeros(sizeBytes: number): FileHandle {
     if (this.#handle === undefined) {
       this.#files.removeSync(this.path);
       this.#handle = this.#files.openSync(this.path, 'create');
@@ -170,7 +174,7 @@ export class NextSegment {
     return this.#handle;
   }
 
-  #orDiscard<T>(run: () => T): T {
+  #discardOnError<T>(run: () => T): T {
     try {
       return run();
     } catch (error) {

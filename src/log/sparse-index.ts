@@ -5,13 +5,16 @@ import type { TxId } from './types.ts';
 const spacingBytes = 64 * 1024;
 
 /** Number of exact offsets kept for readers that continue where they stopped, usually replicas at the tip. */
-const rememberedLimit = 64;
+const maxResumeOffsets = 64;
 
-/** Offsets of frames in a segment file: one for about every 64 KiB, and those that readers will request next. */
+/**
+ * Maps transaction numbers to offsets in a segment (one file of the transaction log), so that a read need not scan the file from its start.
+ * It has an entry for about every 64 KiB of frames (checksummed batches of records), and exact offsets for where readers have stopped.
+ */
 export class SparseIndex {
   /** In ascending order. */
   readonly #frames: { readonly txId: TxId; readonly offset: number }[] = [];
-  readonly #remembered = new BoundedCache<TxId, number>(rememberedLimit);
+  readonly #resumeOffsets = new BoundedCache<TxId, number>(maxResumeOffsets);
 
   /** Records that the frame at `offset` starts with `txId`. */
   add(txId: TxId, offset: number): void {
@@ -22,11 +25,11 @@ export class SparseIndex {
 
   /** Records that `txId` will start at `offset` once it is written. */
   remember(txId: TxId, offset: number): void {
-    this.#remembered.setNewest(txId, offset);
+    this.#resumeOffsets.setNewest(txId, offset);
   }
 
   /** The best known offset to start searching for `txId`. */
   startFor(txId: TxId): number | undefined {
-    return this.#remembered.get(txId) ?? this.#frames.findLast((frame) => frame.txId <= txId)?.offset;
+    return this.#resumeOffsets.get(txId) ?? this.#frames.findLast((frame) => frame.txId <= txId)?.offset;
   }
 }

@@ -7,6 +7,7 @@ import {
   checksumSeed,
   copyBytes,
   corruptLog,
+  type FrameHeader,
   frameHeaderBytes,
   listSegments,
   maxPayloadBytes,
@@ -30,37 +31,38 @@ import type { LogOptions, LogPosition, LogRecord, LogTail, NewLogOptions, Recove
 const defaultSegmentSizeBytes = 16 * 1024 * 1024;
 
 /** Fraction of a segment that is filled before the next one is prepared. */
-const preparationThreshold = 0.5;
+const preallocationThreshold = 0.5;
 
 /**
- * The transaction log of one database, open for writing. One thread owns it; all calls are synchronous.
+ * The transaction log of one database, open for writing. One thread owns it; all calls are synchronous. The log is a series of preallocated
+ * segment files, which consist of frames: the records of one commit batch under one checksum. Its tip is its last record.
  *
- * `append` writes one frame (one group commit), `sync` makes it durable. Only then is the next `append` allowed: recovery relies
- * on this to distinguish an incomplete write from damage.
+ * `append` writes one frame, `sync` makes it durable. Only then is the next `append` allowed: recovery relies on this to distinguish an
+ * incomplete write from damage. The messages of assertions begin with the number of an invariant in ARCHITECTURE.md.
  */
 export class TransactionLog {
   readonly #files: FileSystem;
   readonly #directory: string;
   readonly #segmentSizeBytes: number;
-  readonly #next: NextSegment;
+  readonly #nextSegment: NextSegment;
   #segments: readonly SizedSegment[];
   #writer: SegmentWriter;
   #tip: LogPosition;
-  #durable: LogPosition;
+  #durablePosition: LogPosition;
   #recordBytes: number;
-  #preparationFailed = false;
-  #failure: unknown;
+  #preallocationFailed = false;
+  #diskFailure: unknown;
   #closed = false;
 
   private constructor(files: FileSystem, directory: string, recovered: RecoveredLog, options: Partial<LogOptions>) {
     this.#files = files;
     this.#directory = directory;
     this.#segmentSizeBytes = options.segmentSizeBytes ?? defaultSegmentSizeBytes;
-    this.#next = new NextSegment(files, directory);
+    this.#nextSegment = new NextSegment(files, directory);
     this.#segments = recovered.segments;
     this.#writer = recovered.writer;
     this.#tip = recovered.tip;
-    this.#durable = recovered.tip;
+    this.#durablePosition = recovered.tip;
     this.#recordBytes = recovered.recordBytes;
   }
 
@@ -68,7 +70,7 @@ export class TransactionLog {
     return listSegments(files, directory).length > 0;
   }
 
-  /** Creates an empty log durably and opens it. @throws as `make` */
+  /** Creates an empty log durably and opens it. @throws as `createFiles` */
   static create(
     ...[files, directory, databaseId, options = {}]: Parameters<typeof TransactionLog.make>
   ): TransactionLog {
@@ -77,7 +79,7 @@ export class TransactionLog {
   }
 
   /**
-   * Creates an empty log durably.
+   * Creates the files of an empty log durably, without opening it.
    * @param databaseId 16 bytes; the hash chain starts with it
    * @throws QuorateError DATABASE_EXISTS, DISK_FULL, IO_ERROR
    */
@@ -137,7 +139,7 @@ export class TransactionLog {
 
   /** The last transaction that survives a power loss. */
   get durable(): LogPosition {
-    return this.#durable;
+    return this.#durablePosition;
   }
 
   /** The oldest transaction kept, or the next one of an empty log. */
@@ -150,7 +152,10 @@ export class TransactionLog {
     return this.#segments.reduce((sum, segment) => sum + segment.sizeBytes, 0);
   }
 
-  /** Bytes of the records up to the tip, counted from the oldest one at the time of opening. */
+  /**
+   * A byte position of the tip, for measuring distances in the log: the total size of the records since the oldest one that the log had
+   * when it was opened.
+   */
   get recordBytes(): number {
     return this.#recordBytes;
   }
@@ -176,7 +181,7 @@ export class TransactionLog {
     this.#checkUsable();
     const lastHash = records.subarray(-hashSizeBytes);
     assertInvariant(Buffer.compare(lastHash, end.hash) === 0, 'I7: a frame ends with the record of its end position');
-    assertInvariant(this.#tip === this.#durable, 'I10: a frame is synced before the next one is appended');
+    assertInvariant(this.#tip === this.#durablePosition, 'I10: a frame is synced before the next one is appended');
     assertInvariant(count > 0 && end.txId === this.#tip.txId + count, 'I7: the records of a frame continue the log');
     assertInvariant(end.term >= this.#tip.term, 'I5: terms never decrease');
     assertInvariant(records.length <= maxPayloadBytes, 'a frame stays below its size limit');
@@ -202,9 +207,9 @@ export class TransactionLog {
    */
   sync(): void {
     this.#checkUsable();
-    if (this.#durable !== this.#tip) {
-      this.#durably(() => this.#writer.sync());
-      this.#durable = this.#tip;
+    if (this.#durablePosition !== this.#tip) {
+      this.#failPermanentlyOnError(() => this.#writer.sync());
+      this.#durablePosition = this.#tip;
     }
   }
 
@@ -216,20 +221,20 @@ export class TransactionLog {
   prepareNextSegment(maxBytes: number): void {
     this.#checkUsable();
     const sizeBytes = this.#nextSegmentSizeBytes;
-    const needed = this.#writer.tail >= this.#writer.segment.sizeBytes * preparationThreshold;
-    if (!needed || this.#preparationFailed || this.#next.filledBytes >= sizeBytes) {
+    const isDue = this.#writer.tail >= this.#writer.segment.sizeBytes * preallocationThreshold;
+    if (!isDue || this.#preallocationFailed || this.#nextSegment.filledBytes >= sizeBytes) {
       return;
     }
     try {
-      this.#next.prepare(sizeBytes, maxBytes);
+      this.#nextSegment.prepare(sizeBytes, maxBytes);
     } catch {
-      this.#preparationFailed = true;
+      this.#preallocationFailed = true;
     }
   }
 
   /**
    * Durably removes all transactions after `txId`. A crash meanwhile leaves an intact log that ends at `txId` or later. Call
-   * `forget` on its readers afterwards.
+   * `invalidateCache` on its readers afterwards.
    * @throws QuorateError DISK_FULL, IO_ERROR
    */
   truncateAfter(txId: TxId): void {
@@ -248,9 +253,9 @@ export class TransactionLog {
     const removed = this.#segments.slice(keptCount);
     this.#segments = this.#segments.slice(0, keptCount);
     this.#writer = new SegmentWriter(shortened.segment, shortened.tail);
-    this.#durably(() => replaceSegment(this.#files, this.#directory, last, removed));
+    this.#failPermanentlyOnError(() => replaceSegment(this.#files, this.#directory, last, removed));
     this.#tip = position;
-    this.#durable = position;
+    this.#durablePosition = position;
     this.#recordBytes = recordBytes;
   }
 
@@ -262,22 +267,25 @@ export class TransactionLog {
    */
   dropBefore(txId: TxId): boolean {
     this.#checkUsable();
-    const keptFrom = this.#segments.findLastIndex((segment) => segment.firstTxId <= txId);
-    for (const segment of this.#segments.slice(0, Math.max(0, keptFrom))) {
-      this.#durably(() => {
+    const firstKeptIndex = this.#segments.findLastIndex((segment) => segment.firstTxId <= txId);
+    for (const segment of this.#segments.slice(0, Math.max(0, firstKeptIndex))) {
+      this.#failPermanentlyOnError(() => {
         this.#files.removeSync(segment.path);
         // Each removal is synced before the next one. Otherwise a crash could keep an earlier segment without a later one, which is a gap.
         this.#files.syncDirectorySync(this.#directory);
       });
       this.#segments = this.#segments.slice(1);
     }
-    assertInvariant(keptFrom <= 0 || this.firstTxId <= txId, 'I1: the log keeps the records that are still needed');
-    return keptFrom > 0;
+    assertInvariant(
+      firstKeptIndex <= 0 || this.firstTxId <= txId,
+      'I1: the log keeps the records that are still needed',
+    );
+    return firstKeptIndex > 0;
   }
 
   /** Whether nothing has failed and everything is durable, so that `resume` is possible. */
   get isWhole(): boolean {
-    return this.#failure === undefined && this.#durable === this.#tip && !this.#writer.hasFailedFrame;
+    return this.#diskFailure === undefined && this.#durablePosition === this.#tip && !this.#writer.hasFailedFrame;
   }
 
   /** The end of the log, for `resume`. */
@@ -314,16 +322,16 @@ export class TransactionLog {
 
   /**
    * Closes the files. Appended records that were not synced may be lost.
-   * @param isTaken whether another thread writes this log now, so that no file may be removed
+   * @param isFenced whether another thread has taken over this log, so that no file may be removed
    */
-  close(isTaken = false): void {
+  close({ isFenced = false }: { readonly isFenced?: boolean | undefined } = {}): void {
     if (!this.#closed) {
       this.#closed = true;
       this.#writer.close();
-      if (isTaken) {
-        this.#next.close();
+      if (isFenced) {
+        this.#nextSegment.close();
       } else {
-        this.#next.discard();
+        this.#nextSegment.discard();
       }
     }
   }
@@ -345,24 +353,24 @@ export class TransactionLog {
   /** Starts a segment. Everything before it is durable, so its existence proves that its predecessors are complete. */
   #beginSegment(neededBytes: number): void {
     const sizeBytes = Math.max(neededBytes, this.#nextSegmentSizeBytes);
-    const segment = this.#next.finish(this.databaseId, this.#tip, sizeBytes);
-    const replacesEmptyOne = segment.entry.firstTxId === this.#writer.segment.entry.firstTxId;
+    const segment = this.#nextSegment.finish(this.databaseId, this.#tip, sizeBytes);
+    const replacesEmptySegment = segment.entry.firstTxId === this.#writer.segment.entry.firstTxId;
     this.#writer.close();
     this.#writer = new SegmentWriter(segment, segmentHeaderBytes);
-    this.#preparationFailed = false;
-    this.#durably(() => {
-      this.#files.renameSync(this.#next.path, segment.entry.path);
+    this.#preallocationFailed = false;
+    this.#failPermanentlyOnError(() => {
+      this.#files.renameSync(this.#nextSegment.path, segment.entry.path);
       this.#files.syncDirectorySync(this.#directory);
     });
-    const earlier = replacesEmptyOne ? this.#segments.slice(0, -1) : this.#segments;
-    const added = { ...segment.entry, sizeBytes: segment.sizeBytes, bytesBefore: this.#recordBytes };
+    const earlier = replacesEmptySegment ? this.#segments.slice(0, -1) : this.#segments;
+    const added: SizedSegment = { ...segment.entry, sizeBytes: segment.sizeBytes, bytesBefore: this.#recordBytes };
     this.#segments = [...earlier, added];
   }
 
   #eraseFailedFrame(): void {
     if (this.#writer.hasFailedFrame) {
       this.#writer.eraseFailedFrame();
-      this.#durably(() => this.#writer.sync());
+      this.#failPermanentlyOnError(() => this.#writer.sync());
     }
   }
 
@@ -376,20 +384,20 @@ export class TransactionLog {
   }
 
   /** Runs an operation whose failure leaves the disk in an unknown state; after a failure the log refuses all further use. */
-  #durably(run: () => void): void {
+  #failPermanentlyOnError(run: () => void): void {
     try {
       run();
     } catch (error) {
-      this.#failure = error;
+      this.#diskFailure = error;
       this.#checkUsable();
     }
   }
 
   #checkUsable(): void {
     assertInvariant(!this.#closed, 'a closed log is not used');
-    if (this.#failure !== undefined) {
+    if (this.#diskFailure !== undefined) {
       throw new QuorateError('IO_ERROR', `the transaction log in ${this.#directory} is closed after a disk error`, {
-        cause: this.#failure,
+        cause: this.#diskFailure,
         hint: 'Its last records may not be on disk. Check the disk, then restart this node or reload the database.',
       });
     }
@@ -432,7 +440,7 @@ function writeShortenedSegment(
     const scanner = new SegmentScanner(sourceHandle, source);
     const { offset } = scanner.skipTo(lastTxId + 1);
     copyBytes(sourceHandle, handle, 0, offset);
-    const tail = copyFrameStart(scanner, handle, offset, lastTxId);
+    const tail = copyFramePrefix(scanner, handle, offset, lastTxId);
     writeZeros(handle, tail, scanner.sizeBytes);
     handle.syncSync();
     return { segment: { handle, entry: source, header: scanner.header, sizeBytes: scanner.sizeBytes }, tail };
@@ -462,7 +470,7 @@ function replaceSegment(
 }
 
 /** Writes the records up to `lastTxId` of the frame at `offset` as a separate frame; returns its end. */
-function copyFrameStart(scanner: SegmentScanner, target: FileHandle, offset: number, lastTxId: TxId): number {
+function copyFramePrefix(scanner: SegmentScanner, target: FileHandle, offset: number, lastTxId: TxId): number {
   const frame = scanner.frameAt(offset);
   if (frame === undefined) {
     throw corruptLog(scanner.entry.path, offset, lastTxId + 1, 'the frame to truncate is damaged');
@@ -473,7 +481,7 @@ function copyFrameStart(scanner: SegmentScanner, target: FileHandle, offset: num
   }
   const records = frame.records.subarray(0, offsetAfter(frame.records, lastTxId));
   const header = Buffer.alloc(frameHeaderBytes);
-  const fields = { payloadBytes: records.length, count, firstTxId: frame.firstTxId };
+  const fields: FrameHeader = { payloadBytes: records.length, count, firstTxId: frame.firstTxId };
   writeFrameHeader(header, fields, records, checksumSeed(scanner.header.checksum, offset));
   target.writeSync(header, offset);
   target.writeSync(records, offset + frameHeaderBytes);

@@ -1,3 +1,7 @@
+/**
+ * The types of the transaction log: positions, records and options. Each record is one transaction, and ends with a chain hash that covers
+ * all records before it. The log is stored in segment files, which consist of frames: checksummed batches of records.
+ */
 /** Number of a transaction in one log: 1, 2, 3 … without gaps. 0 is the position before the first one. */
 export type TxId = number;
 
@@ -19,7 +23,7 @@ export interface RecordFields {
   readonly timeMs: number;
   /** Orders records within a millisecond (16 bits): the logical part of a hybrid logical clock. */
   readonly timeCounter: number;
-  /** The node that created the transaction. */
+  /** The id of the node that created the transaction. */
   readonly origin: bigint;
   /** Hash of the schema *after* this transaction. */
   readonly schemaHash: bigint;
@@ -57,12 +61,13 @@ export interface NewLogOptions extends Partial<LogOptions> {
   readonly after?: LogPosition | undefined;
 }
 
-/** The end of a log. */
+/** The end of a log, which another thread needs to continue writing without reading the files. */
 export interface LogTail {
+  /** The last record. */
   readonly tip: LogPosition;
   /** Where the next frame starts in the last segment, in bytes. */
   readonly offset: number;
-  /** See `TransactionLog.recordBytes`. */
+  /** Total size of the records up to the tip, since the oldest one that the log had when it was opened. */
   readonly recordBytes: number;
 }
 

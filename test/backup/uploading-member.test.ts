@@ -163,14 +163,14 @@ test('no member closes its database before the backup has its transactions, whoe
 test('members close one after the other, then send nothing, and the same one continues', async () => {
   const group = new Group();
   await group.after(6_000);
-  await group.primary.backup.close(true);
+  await group.primary.backup.close({ flushes: true });
   group.one.isStreaming = false;
   group.two.isStreaming = false;
-  await group.two.backup.close(true);
+  await group.two.backup.close({ flushes: true });
   group.two.open();
   assert.equal(await group.after(10_000), '- current standby');
   assert.deepEqual(group.needs, [false, false, false]);
-  await Promise.all([group.one.backup.close(true), group.two.backup.close(true)]);
+  await Promise.all([group.one.backup.close({ flushes: true }), group.two.backup.close({ flushes: true })]);
   group.calls = 0;
   await group.after(60_000);
   assert.equal(group.calls, 0);
@@ -181,8 +181,8 @@ test('members close one after the other, then send nothing, and the same one con
   }
   group.write();
   assert.equal(await group.after(5_000), 'standby current standby');
-  await group.one.backup.close(true);
-  await group.two.backup.close(true);
+  await group.one.backup.close({ flushes: true });
+  await group.two.backup.close({ flushes: true });
   group.primary.node.write();
   assert.equal(await group.after(7_000), 'current - -');
 });

@@ -1,4 +1,4 @@
-/** Small logs for tests. */
+/** Builds small transaction logs for tests. A frame is one checksummed batch of records in a log file. */
 import path from 'node:path';
 import { createSeededRandom, SimulatedFileSystem } from '../../runtime/interface.ts';
 import {
@@ -66,7 +66,7 @@ export function simulatedFiles(seed = 1): SimulatedFileSystem {
   return new SimulatedFileSystem(createSeededRandom(seed));
 }
 
-/** What one would have to tell apart two logs by: the chain hash of every record. */
+/** The chain hash of every record. Two logs with the same hashes have the same records. */
 export function hashesOf(log: TransactionLog): string[] {
   return [...log.records(log.firstTxId)].map(hashOf);
 }

@@ -1,15 +1,18 @@
-/** What users are told when a name alone does not say which backup they want. */
+/**
+ * The warning and the error for a restore by name when unrelated databases have backups under that name. A `BackupDoubt` has the backup
+ * that was chosen and the unrelated ones, each as the span of time that it covers.
+ */
 import type { BackupDoubt, BackupSpan } from '../../backup/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import { isoTime } from '../../runtime/interface.ts';
 
 /** Number of other backups that a message names. */
-const maxNamed = 3;
+const maxListedBackups = 3;
 
 /** The warning for a restore that goes on with the chosen backup. */
 export function doubtWarning(database: string, { chosen, unrelated }: BackupDoubt): string {
-  const used = `this backup of ${database} (${spanText(chosen)}) does not continue another one with that name`;
-  return `${used}. To get the other database: quorate restore ${database} ${choices(unrelated)}`;
+  const problem = `this backup of ${database} (${spanText(chosen)}) does not continue another one with that name`;
+  return `${problem}. To get the other database: quorate restore ${database} ${databaseIdOptionsText(unrelated)}`;
 }
 
 /**
@@ -17,18 +20,18 @@ export function doubtWarning(database: string, { chosen, unrelated }: BackupDoub
  * @throws QuorateError INVALID_ARGUMENT
  */
 export function requireOneServer(database: string, { chosen, unrelated }: BackupDoubt): void {
-  const isForeign = ({ serverId }: BackupSpan) => serverId !== undefined && serverId !== chosen.serverId;
-  if (chosen.serverId !== undefined && unrelated.some(isForeign)) {
+  const isFromOtherServer = ({ serverId }: BackupSpan) => serverId !== undefined && serverId !== chosen.serverId;
+  if (chosen.serverId !== undefined && unrelated.some(isFromOtherServer)) {
     const message = `this place has backups of unrelated databases with the name ${database}`;
     throw new QuorateError('INVALID_ARGUMENT', message, {
-      hint: `A server or application that starts with an empty folder begins a new backup. Choose one: ${choices([chosen])}, or ${choices(unrelated)}`,
+      hint: `A server or application that starts with an empty folder begins a new backup. Choose one: ${databaseIdOptionsText([chosen])}, or ${databaseIdOptionsText(unrelated)}`,
     });
   }
 }
 
-function choices(spans: readonly BackupSpan[]): string {
-  const named = spans.slice(0, maxNamed).map((span) => `--database-id ${span.databaseId} (${spanText(span)})`);
-  const others = spans.length > maxNamed ? ['an id from: quorate backup list'] : [];
+function databaseIdOptionsText(spans: readonly BackupSpan[]): string {
+  const named = spans.slice(0, maxListedBackups).map((span) => `--database-id ${span.databaseId} (${spanText(span)})`);
+  const others = spans.length > maxListedBackups ? ['an id from: quorate backup list'] : [];
   return [...named, ...others].join(', or ');
 }
 

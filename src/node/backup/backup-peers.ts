@@ -8,26 +8,26 @@ import type { DatabaseBackup } from './database-backup.ts';
 import { UploadReports } from './upload-reports.ts';
 
 /** How long a member may take to confirm that it has reloaded a backup, in milliseconds. */
-const reloadLimitMs = 2_000;
+const reloadTimeoutMs = 2_000;
 
 /** How long a forwarded call waits until this copy has its role in the group. */
-const roleWait = { limitMs: 5_000, tickMs: 20 };
+const rolePolling = { limitMs: 5_000, tickMs: 20 };
 
 interface BackupPeersOptions {
   readonly runtime: Runtime;
   readonly nodeId: string;
   readonly upstreams: UpstreamClients;
   /** Returns the groups of this node, or undefined if it has no coordinator. */
-  readonly groups: () => MemberGroups | undefined;
+  readonly groups: () => FailoverGroups | undefined;
 }
 
-interface MemberGroups {
+interface FailoverGroups {
   awaitPrimary(database: string): Promise<void>;
   readonly commands: { others(database: string): readonly { readonly upstream: Upstream }[] };
 }
 
 /** The part of a `ManagedDatabase` that is needed here. */
-interface LocalCopy {
+interface LocalDatabase {
   readonly name: string;
   readonly specification: DatabaseSpecification;
   readonly backup: DatabaseBackup;
@@ -35,7 +35,7 @@ interface LocalCopy {
   use<T>(request: () => Promise<T>): Promise<T>;
 }
 
-/** Calls to the other members of a group about its backups. */
+/** Calls to the other members of a failover group (the copies of a database that elect a primary) about the backups of that database. */
 export class BackupPeers {
   readonly #options: BackupPeersOptions;
   readonly uploadReports: UploadReports;
@@ -51,7 +51,7 @@ export class BackupPeers {
    * database has no group.
    * @throws QuorateError WRONG_ROLE or UNAVAILABLE while the group has no primary; the errors of the call
    */
-  async forward<T>(managed: LocalCopy, call: (backups: RemoteBackups) => Promise<T>): Promise<T | undefined> {
+  async forward<T>(managed: LocalDatabase, call: (backups: RemoteBackups) => Promise<T>): Promise<T | undefined> {
     const { groups, upstreams } = this.#options;
     if (!managed.specification.isInGroup) {
       return undefined;
@@ -60,7 +60,7 @@ export class BackupPeers {
     // The coordinator names the primary shortly before this copy has taken on its role, so wait for the role.
     const hasRole = () =>
       managed.specification.upstream !== undefined || managed.specification.settings?.role === 'primary';
-    await holdsInTime(this.#options.runtime, roleWait, hasRole);
+    await holdsInTime(this.#options.runtime, rolePolling, hasRole);
     const database = managed.require();
     return database.settings.role === 'primary'
       ? undefined
@@ -77,7 +77,7 @@ export class BackupPeers {
     const calls = (groups()?.commands.others(database) ?? []).map(({ upstream }) =>
       this.#reload(upstream, database, timeout.signal),
     );
-    await answerInTime(runtime.timers, reloadLimitMs, 'reloading', Promise.allSettled(calls)).catch(() =>
+    await answerInTime(runtime.timers, reloadTimeoutMs, 'reloading', Promise.allSettled(calls)).catch(() =>
       timeout.abort(),
     );
   }
@@ -88,9 +88,12 @@ export class BackupPeers {
   }
 }
 
-/** Adds a baseline snapshot to the backups of a database, on the primary if it has a group. @throws as `DatabaseBackup.takeSnapshot` does */
+/**
+ * Adds a baseline snapshot (a complete one, with which later restores begin) to the backups of a database. In a group, the primary does so.
+ * @throws as `DatabaseBackup.takeSnapshot` does
+ */
 export function snapshotOnPrimary(
-  managed: LocalCopy,
+  managed: LocalDatabase,
   peers: BackupPeers,
   signal: AbortSignal,
 ): Promise<BackupSnapshotResponse> {

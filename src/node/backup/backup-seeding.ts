@@ -6,7 +6,7 @@ import { maxBackups, type SnapshotTransport, snapshotFormat } from '../../replic
 import type { NodeBackups } from './node-backups.ts';
 
 /** How long a backup may be unavailable before the snapshot is copied from the upstream instead, in milliseconds. */
-const unavailableLimitMs = 60_000;
+const maxUnavailableMs = 60_000;
 
 /** A snapshot in a backup. */
 interface FoundSnapshot {
@@ -16,7 +16,7 @@ interface FoundSnapshot {
   readonly snapshotId: string;
 }
 
-type Messages = AsyncGenerator<ExportSnapshotResponse, void, undefined>;
+type SnapshotMessages = AsyncGenerator<ExportSnapshotResponse, void, undefined>;
 
 /**
  * Seeds a new replica from a backup, so that its upstream need not send a whole snapshot. The replica offers the positions of the backup's
@@ -24,33 +24,34 @@ type Messages = AsyncGenerator<ExportSnapshotResponse, void, undefined>;
  * own snapshot.
  */
 export class BackupSeeding implements SnapshotTransport {
-  readonly #upstreams: SnapshotTransport;
+  readonly #upstreamTransport: SnapshotTransport;
   readonly #backups: NodeBackups;
   readonly #target: string;
   /** When a read failed for the first time since the last success, by the monotonic clock. */
   #unavailableSinceMs: number | undefined;
+  /** URL of the backup from which the snapshot is being copied; undefined if it comes from the upstream. */
   backup: string | undefined;
 
   /** @param target URL of the backups */
   constructor(upstreams: SnapshotTransport, backups: NodeBackups, target: string) {
-    this.#upstreams = upstreams;
+    this.#upstreamTransport = upstreams;
     this.#backups = backups;
     this.#target = target;
   }
 
-  async *openSnapshot(upstream: Upstream, request: ExportSnapshotRequest, signal: AbortSignal): Messages {
+  async *openSnapshot(upstream: Upstream, request: ExportSnapshotRequest, signal: AbortSignal): SnapshotMessages {
     const { database } = upstream;
     this.backup = undefined;
     // A scheduled replica that refreshes gets only the differences, which only the upstream can compute.
-    const found = request.refresh === undefined ? await this.#find(database, request, signal) : [];
+    const found = request.refresh === undefined ? await this.#listSnapshots(database, request, signal) : [];
     const backups = found.map(({ snapshot }) => positionMessage(snapshot));
     let chosen: Position | undefined;
-    for await (const response of this.#upstreams.openSnapshot(upstream, { ...request, backups }, signal)) {
+    for await (const response of this.#upstreamTransport.openSnapshot(upstream, { ...request, backups }, signal)) {
       if (response.message?.$case === 'backup') {
         chosen = response.message.value;
       } else {
         if (response.message?.$case === 'header' && found.length > 0) {
-          this.#warn(database, 'the log of the upstream does not continue it');
+          this.#warnOfFallback(database, 'the log of the upstream does not continue it');
         }
         yield response;
       }
@@ -58,16 +59,16 @@ export class BackupSeeding implements SnapshotTransport {
     if (chosen !== undefined) {
       try {
         using _slot = await this.#backups.seedingSlots.take(1, signal);
-        yield* this.#copy(found, chosen, request);
+        yield* this.#streamSnapshot(found, chosen, request);
       } catch (error) {
         this.#fallBackOrThrow(database, error, signal);
-        yield* this.#upstreams.openSnapshot(upstream, { ...request, snapshotId: '', offset: 0 }, signal);
+        yield* this.#upstreamTransport.openSnapshot(upstream, { ...request, snapshotId: '', offset: 0 }, signal);
       }
     }
   }
 
   /** Lists the snapshots of the backup, newest first. An interrupted copy can only resume with the snapshot that it began with. */
-  async #find(
+  async #listSnapshots(
     database: string,
     { snapshotId }: ExportSnapshotRequest,
     signal: AbortSignal,
@@ -88,10 +89,14 @@ export class BackupSeeding implements SnapshotTransport {
     }
   }
 
-  async *#copy(found: readonly FoundSnapshot[], { txId }: Position, request: ExportSnapshotRequest): Messages {
+  async *#streamSnapshot(
+    found: readonly FoundSnapshot[],
+    { txId }: Position,
+    request: ExportSnapshotRequest,
+  ): SnapshotMessages {
     const { database } = request;
     const { backup, snapshot, snapshotId } =
-      found.find(({ snapshot: { position } }) => position.txId === txId) ?? unknownSnapshot();
+      found.find(({ snapshot: { position } }) => position.txId === txId) ?? throwUnknownSnapshot();
     this.backup = this.#target;
     this.#backups.runtime.logger.info({ database, backup: this.#target, txId }, 'copying a snapshot from a backup');
     let offset = snapshotId === request.snapshotId ? request.offset : 0;
@@ -111,27 +116,27 @@ export class BackupSeeding implements SnapshotTransport {
 
   /**
    * Handles a failed read of the backup. Returns normally if the caller should fall back to a snapshot from the upstream.
-   * @throws QuorateError if the replica should repeat this first
+   * @throws QuorateError if the copy was cancelled, or the backup should be tried again before falling back
    */
   #fallBackOrThrow(database: string, thrown: unknown, signal: AbortSignal): void {
     const error = asQuorateError(thrown);
     const nowMs = this.#backups.runtime.clock.monotonicMs();
     this.#unavailableSinceMs ??= nowMs;
-    if (signal.aborted || (error.retryable && nowMs - this.#unavailableSinceMs < unavailableLimitMs)) {
+    if (signal.aborted || (error.retryable && nowMs - this.#unavailableSinceMs < maxUnavailableMs)) {
       // The message omits the URL of the backup, which not every user who sees this error may know.
       throw new QuorateError(error.code, 'the backup cannot be read at the moment', { cause: error });
     }
     this.backup = undefined;
-    this.#warn(database, error.message);
+    this.#warnOfFallback(database, error.message);
   }
 
-  #warn(database: string, reason: string): void {
+  #warnOfFallback(database: string, reason: string): void {
     const fields = { database, backup: this.#target, reason };
     this.#backups.runtime.logger.warn(fields, 'cannot copy from the backup: copying a snapshot from the upstream');
   }
 }
 
-function unknownSnapshot(): never {
+function throwUnknownSnapshot(): never {
   throw new QuorateError('PROTOCOL_ERROR', 'the upstream has chosen a snapshot that the backup does not have');
 }
 

@@ -10,14 +10,14 @@ const retryMaxMs = {
   'replacement snapshot': 30 * 60_000,
 } as const;
 
-interface TaskName {
+interface TaskKey {
   readonly kind: keyof typeof retryMaxMs;
   /** URL of the backup. */
   readonly target: string;
 }
 
-interface Task extends TaskName {
-  readonly stop: AbortController;
+interface Task extends TaskKey {
+  readonly abortController: AbortController;
 }
 
 type Work<Result> = (signal: AbortSignal) => Promise<Result>;
@@ -29,7 +29,7 @@ type Work<Result> = (signal: AbortSignal) => Promise<Result>;
 export class BackupTasks implements AsyncDisposable {
   readonly #runtime: Runtime;
   readonly #database: string;
-  readonly #closed = new AbortController();
+  readonly #closeController = new AbortController();
   readonly #tasks = new Set<Task>();
   readonly #running = new Set<Promise<unknown>>();
 
@@ -40,7 +40,9 @@ export class BackupTasks implements AsyncDisposable {
 
   /** Runs work once, for a caller that waits. */
   async run<Result>(signal: AbortSignal | undefined, work: Work<Result>): Promise<Result> {
-    const running = work(signal === undefined ? this.#closed.signal : AbortSignal.any([signal, this.#closed.signal]));
+    const running = work(
+      signal === undefined ? this.#closeController.signal : AbortSignal.any([signal, this.#closeController.signal]),
+    );
     this.#running.add(running);
     try {
       return await running;
@@ -49,23 +51,23 @@ export class BackupTasks implements AsyncDisposable {
     }
   }
 
-  /** Repeats work in the background until it succeeds. Does nothing while a task of this name is running. */
-  start(name: TaskName, work: Work<unknown>): void {
-    if (!this.#tasks.values().some(({ kind, target }) => kind === name.kind && target === name.target)) {
-      const task = { ...name, stop: new AbortController() };
+  /** Repeats work in the background until it succeeds. Does nothing while a task of this kind is running for this target. */
+  start(key: TaskKey, work: Work<unknown>): void {
+    if (!this.#tasks.values().some(({ kind, target }) => kind === key.kind && target === key.target)) {
+      const task = { ...key, abortController: new AbortController() };
       this.#tasks.add(task);
-      void this.run(task.stop.signal, (signal) => this.#repeat(task, work, signal));
+      void this.run(task.abortController.signal, (signal) => this.#retryUntilSuccess(task, work, signal));
     }
   }
 
-  cancelIf(isObsolete: (task: TaskName) => boolean): void {
+  cancelIf(isObsolete: (task: TaskKey) => boolean): void {
     for (const task of this.#tasks.values().filter(isObsolete)) {
       this.#tasks.delete(task);
-      task.stop.abort();
+      task.abortController.abort();
     }
   }
 
-  async #repeat(task: Task, work: Work<unknown>, signal: AbortSignal): Promise<void> {
+  async #retryUntilSuccess(task: Task, work: Work<unknown>, signal: AbortSignal): Promise<void> {
     const { random, timers, logger } = this.#runtime;
     const backoff = createBackoff(random, retryInitialMs, retryMaxMs[task.kind]);
     for (let loggedCode = ''; !signal.aborted; ) {
@@ -86,7 +88,7 @@ export class BackupTasks implements AsyncDisposable {
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    this.#closed.abort();
+    this.#closeController.abort();
     await Promise.allSettled(this.#running);
   }
 }

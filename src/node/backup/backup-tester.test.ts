@@ -24,7 +24,7 @@ test('a backup with a missing part fails its test, and passes the next one becau
   const place = path.join(folder.path, 'backups');
   await using node = new NodeBackups(runtime, { backupTo: pathToFileURL(place).href });
   const backup = new DatabaseBackup({ specification, node, isStreaming: () => false, isNew: () => false });
-  await using _end = { [Symbol.asyncDispose]: () => backup.close(false) };
+  await using _end = { [Symbol.asyncDispose]: () => backup.close({ flushes: false }) };
   backup.update(database);
   await until('the backup has begun', () => backup.uploads.size === 1);
   const opened = { opened: database, require: () => database, use: (request: () => unknown) => request() };
@@ -64,7 +64,7 @@ test('the result of a test does not count for a database that has replaced the t
   const target = pathToFileURL(path.join(folder.path, 'backups')).href;
   await using node = new NodeBackups(createNodeRuntime(), { backupTo: target });
   const backup = new DatabaseBackup({ specification, node, isStreaming: () => false, isNew: () => false });
-  await using _end = { [Symbol.asyncDispose]: () => backup.close(false) };
+  await using _end = { [Symbol.asyncDispose]: () => backup.close({ flushes: false }) };
   backup.update(current);
   const outcome = {
     atMs: 1,

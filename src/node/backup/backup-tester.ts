@@ -14,13 +14,14 @@ import { type RestoredState, restoreForTest, type TestRestore } from './test-res
 import type { TestVerdict } from './test-results.ts';
 
 /** Errors of a restore for which a new snapshot is the remedy. */
-const damageCodes: ReadonlySet<ErrorCode> = new Set(['BACKUP_CORRUPT', 'BACKUP_NOT_FOUND']);
+const damagedBackupCodes: ReadonlySet<ErrorCode> = new Set(['BACKUP_CORRUPT', 'BACKUP_NOT_FOUND']);
 
 export interface BackupTesterOptions {
   readonly runtime: Runtime;
   readonly databases: { list(): readonly ManagedDatabase[]; get(name: string): ManagedDatabase };
   readonly nodeId: string;
   readonly peers: Pick<BackupPeers, 'forward'>;
+  /** The key with which the backups are encrypted. */
   readonly seal: SealOptions;
   readonly limits: DatabaseLimits;
   /** When all backups are tested, see `parseSchedule`; never if absent. */
@@ -32,23 +33,24 @@ export interface BackupTesterOptions {
 }
 
 /**
- * Restores backups, one at a time, and compares each with the live database at the same transaction. In a group, the primary does so.
- * The result is part of the status of the backup.
+ * Tests backups, on a schedule or on request: restores them one at a time, and compares each with the live database at the same
+ * transaction. In a failover group, the primary does so. The result is part of the status of the backup. A target is the URL of one backup
+ * location.
  */
 export class BackupTester implements AsyncDisposable {
   readonly #options: BackupTesterOptions;
-  readonly #timetable: ReturnType<typeof parseSchedule> | undefined;
-  readonly #schedule: Schedule;
+  readonly #testTimes: ReturnType<typeof parseSchedule> | undefined;
+  readonly #timer: Schedule;
   readonly #queue = new SerialQueue();
   /** Time of the last scheduled run, in milliseconds since 1970. */
-  readonly #lastRun: OptionalFile<number>;
+  readonly #lastRunFile: OptionalFile<number>;
 
   /** @throws QuorateError INVALID_ARGUMENT for an invalid schedule */
   constructor(options: BackupTesterOptions) {
     this.#options = options;
-    this.#timetable = options.schedule === undefined ? undefined : parseSchedule(options.schedule);
-    this.#schedule = new Schedule(options.runtime.timers);
-    this.#lastRun = new OptionalFile({
+    this.#testTimes = options.schedule === undefined ? undefined : parseSchedule(options.schedule);
+    this.#timer = new Schedule(options.runtime.timers);
+    this.#lastRunFile = new OptionalFile({
       runtime: options.runtime,
       path: options.recordPath,
       subject: 'when all backups were tested',
@@ -59,45 +61,45 @@ export class BackupTester implements AsyncDisposable {
   /** Starts the scheduled tests. If runs were missed while the node was down, one run makes up for them. */
   start(): void {
     const { clock, random } = this.#options.runtime;
-    if (this.#timetable !== undefined) {
+    if (this.#testTimes !== undefined) {
       const nowMs = clock.nowMs();
-      const dueMs = this.#timetable.next(this.#lastRun.read() ?? this.#saveRun(nowMs), random);
-      this.#waitUntil(dueMs < nowMs ? this.#timetable.makeUp(nowMs, random) : dueMs);
+      const dueMs = this.#testTimes.next(this.#lastRunFile.read() ?? this.#saveLastRunTime(nowMs), random);
+      this.#scheduleRunAt(dueMs < nowMs ? this.#testTimes.makeUp(nowMs, random) : dueMs);
     }
   }
 
-  #waitUntil(atMs: number): void {
-    this.#schedule.at(this.#options.runtime.clock, atMs, () => void this.#testAll());
+  #scheduleRunAt(atMs: number): void {
+    this.#timer.at(this.#options.runtime.clock, atMs, () => void this.#testAll());
   }
 
   async #testAll(): Promise<void> {
     const { databases, runtime } = this.#options;
-    const beganMs = runtime.clock.nowMs();
+    const startMs = runtime.clock.nowMs();
     for (const managed of databases.list()) {
-      if (!this.#schedule.hasEnded && managed.backups.length > 0) {
+      if (!this.#timer.hasEnded && managed.backups.length > 0) {
         // A failed test is already in the server log and the status, and must not stop the tests of other databases.
         await this.#testIfUploading(managed).catch(() => {});
       }
     }
-    if (this.#timetable !== undefined && !this.#schedule.hasEnded) {
-      this.#waitUntil(this.#timetable.next(this.#saveRun(beganMs), runtime.random));
+    if (this.#testTimes !== undefined && !this.#timer.hasEnded) {
+      this.#scheduleRunAt(this.#testTimes.next(this.#saveLastRunTime(startMs), runtime.random));
     }
   }
 
-  /** All members of a group have the schedule, so only the one that uploads starts the test. */
+  /** All members of a failover group have the schedule, so only the one that uploads starts the test. */
   async #testIfUploading(managed: ManagedDatabase): Promise<void> {
     // After a restart, only the saved status of an idle database shows whether this member was its uploader.
     const hasUploaded = managed.idle?.backups.some(({ state }) => state !== 'standby') === true;
     await managed.use(async () => {
       await managed.backup.opened();
       if (hasUploaded || managed.backup.uploads.size > 0) {
-        await this.test(managed.name, () => {}, this.#schedule.signal);
+        await this.test(managed.name, () => {}, this.#timer.signal);
       }
     });
   }
 
-  #saveRun(atMs: number): number {
-    this.#lastRun.write(atMs);
+  #saveLastRunTime(atMs: number): number {
+    this.#lastRunFile.write(atMs);
     return atMs;
   }
 
@@ -111,17 +113,17 @@ export class BackupTester implements AsyncDisposable {
     callerSignal: AbortSignal,
   ): Promise<void> {
     const managed = this.#options.databases.get(database);
-    const signal = AbortSignal.any([callerSignal, this.#schedule.signal]);
+    const signal = AbortSignal.any([callerSignal, this.#timer.signal]);
     const failures: unknown[] = [];
     await managed.use(async () => {
-      const testedOnPrimary = await this.#forward(managed, onTested, signal);
+      const testedOnPrimary = await this.#testOnPrimary(managed, onTested, signal);
       await managed.backup.opened();
       const targets = testableTargets(managed).filter((target) => !testedOnPrimary.includes(target));
       if (targets.length + testedOnPrimary.length === 0) {
-        throw noBackup(database);
+        throw noBackupError(database);
       }
       for (const target of targets) {
-        await this.#test(managed, target, signal).then(onTested, (error: unknown) => failures.push(error));
+        await this.#testTarget(managed, target, signal).then(onTested, (error: unknown) => failures.push(error));
       }
     });
     if (failures.length > 0) {
@@ -133,7 +135,7 @@ export class BackupTester implements AsyncDisposable {
    * Forwards the test to the primary of the group, and returns the targets that were tested there. A replica and the backup are both built
    * from the log, so comparing them would miss changes that never reached the log.
    */
-  async #forward(
+  async #testOnPrimary(
     managed: ManagedDatabase,
     onTested: (backup: TestBackupResponse) => void,
     signal: AbortSignal,
@@ -156,14 +158,14 @@ export class BackupTester implements AsyncDisposable {
     return targets;
   }
 
-  #test(managed: ManagedDatabase, target: string, signal: AbortSignal): Promise<TestBackupResponse> {
+  #testTarget(managed: ManagedDatabase, target: string, signal: AbortSignal): Promise<TestBackupResponse> {
     const { logger, clock } = this.#options.runtime;
     return this.#queue.run(async () => {
-      const beganMs = clock.monotonicMs();
+      const startMs = clock.monotonicMs();
       const fields = { database: managed.name, target };
       try {
-        const tested = await this.#compare(managed, target, signal);
-        const seconds = Math.round((clock.monotonicMs() - beganMs) / 1000);
+        const tested = await this.#restoreAndCompare(managed, target, signal);
+        const seconds = Math.round((clock.monotonicMs() - startMs) / 1000);
         logger.info({ ...fields, txId: tested.txId, seconds }, 'a test restore of the backup matches the database');
         return tested;
       } catch (thrown) {
@@ -177,7 +179,7 @@ export class BackupTester implements AsyncDisposable {
     });
   }
 
-  async #compare(managed: ManagedDatabase, target: string, signal: AbortSignal): Promise<TestBackupResponse> {
+  async #restoreAndCompare(managed: ManagedDatabase, target: string, signal: AbortSignal): Promise<TestBackupResponse> {
     const { runtime, nodeId } = this.#options;
     const { backup } = managed;
     const database = managed.require();
@@ -196,7 +198,7 @@ export class BackupTester implements AsyncDisposable {
     }
     const verdict = verdictOf(database.name, { txId, digest }, restored);
     const recorded = await backup.recordTest(database, target, { atMs: runtime.clock.nowMs(), txId, nodeId, verdict });
-    if (verdict.kind === 'failed' && damageCodes.has(verdict.error.code)) {
+    if (verdict.kind === 'failed' && damagedBackupCodes.has(verdict.error.code)) {
       backup.replaceSnapshot(target);
     }
     if (verdict.kind !== 'matches') {
@@ -223,7 +225,7 @@ export class BackupTester implements AsyncDisposable {
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    this.#schedule[Symbol.dispose]();
+    this.#timer[Symbol.dispose]();
     const ended = this.#queue.run(async () => {});
     this.#queue.end(new QuorateError('CANCELLED', 'the node is stopping'));
     await ended.catch(() => {});
@@ -250,18 +252,18 @@ function verdictOf(database: string, live: LogicalDigest, restored: RestoredStat
   if (details?.['failedTxId'] !== undefined) {
     return { kind: 'differs', error: new QuorateError(code, message, { cause: restored, hint }) };
   }
-  if (!damageCodes.has(code)) {
+  if (!damagedBackupCodes.has(code)) {
     return { kind: 'failed', error: restored };
   }
-  const again = `The server uploads a new snapshot now. Then test the backup again: quorate backup test ${database}`;
-  return { kind: 'failed', error: new QuorateError(code, message, { cause: restored, hint: again }) };
+  const retestHint = `The server uploads a new snapshot now. Then test the backup again: quorate backup test ${database}`;
+  return { kind: 'failed', error: new QuorateError(code, message, { cause: restored, hint: retestHint }) };
 }
 
 function differenceHint(database: string): string {
   return `Either side may be right, so nothing is repaired automatically. Choose the right copy: quorate repair ${database} --trust NODE. If only the backup is wrong: quorate backup snapshot ${database}`;
 }
 
-function noBackup(database: string): QuorateError {
+function noBackupError(database: string): QuorateError {
   return new QuorateError('INVALID_ARGUMENT', `this server uploads no backup of ${database}`, {
     hint: 'Test the backup on the primary of the database. If there is none, start the server with --backup-to.',
   });

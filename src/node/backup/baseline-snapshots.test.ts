@@ -27,14 +27,14 @@ test('the snapshot after an upgrade waits for its turn without writing, and is m
     (await BackupReader.open(store, 'shop')).content.snapshots.map(({ position }) => position.txId);
   const specification = () => new DatabaseSpecification({ name: 'shop', settings: primarySettings });
   const backup = new DatabaseBackup({ specification, node, isStreaming: () => false, isNew: () => false });
-  await using _end = { [Symbol.asyncDispose]: () => backup.close(false) };
+  await using _end = { [Symbol.asyncDispose]: () => backup.close({ flushes: false }) };
 
   {
     using _otherDatabase = await node.baselineSlots.take(1);
     backup.update(database);
     await until('it waits', () => node.baselineSlots.waiting === 1 && backup.status()[0]?.state === 'current');
     assert.equal(backup.needsDatabase, true);
-    await backup.close(true);
+    await backup.close({ flushes: true });
     assert.deepEqual([node.baselineSlots.waiting, database.positions().commit, await snapshots()], [0, 1, [1]]);
   }
   backup.update(database);

@@ -10,7 +10,7 @@ import type { NodeBackups } from './node-backups.ts';
  * Maximum number of databases that a node keeps open only because they wait for a slot to upload a baseline. Further ones leave the queue
  * when they become idle, and enter it again when they are next opened.
  */
-const maxHeldDatabases = 64;
+const maxDatabasesKeptOpen = 64;
 
 const fileSchema = v.object({
   /** The id of the database, in hexadecimal. The list is ignored after the database was replaced, because the new one has other backups. */
@@ -22,26 +22,27 @@ interface BaselineSnapshotsOptions {
   readonly node: NodeBackups;
   readonly database: Database;
   readonly access: (target: string, signal: AbortSignal) => Promise<BackupAccess>;
-  /** Makes the uploader read the backup again and upload at once, on whichever member it runs. */
+  /** Makes the uploader read the backup again and upload at once, on whichever member of the failover group it runs. */
   readonly reloadUploaders: () => Promise<void>;
 }
 
 /**
- * Adds baseline snapshots (`src/backup/baseline.ts`) to the backups of an open database: on request, and once to each backup that an
- * earlier version has begun, because those versions could commit changes that never reached the log.
+ * Adds baseline snapshots to the backups of an open database. A baseline is a complete snapshot with which restores of later states begin,
+ * so it corrects a backup whose log lacks changes. One is added on request, and once to each backup that an earlier version has begun,
+ * because those versions could commit changes that never reached the log. A target is the URL of one backup.
  */
 export class BaselineSnapshots {
   readonly #options: BaselineSnapshotsOptions;
   /** Caches which targets have a baseline, to save requests each time the database is opened. The backup itself is authoritative. */
-  readonly #file: OptionalFile<v.InferOutput<typeof fileSchema>>;
+  readonly #cacheFile: OptionalFile<v.InferOutput<typeof fileSchema>>;
   /** Allows one snapshot of this database at a time, because two concurrent ones would invalidate each other. */
   readonly #lock = new Budget(1);
-  #holds = 0;
+  #keepOpenCount = 0;
 
   constructor(options: BaselineSnapshotsOptions) {
     const { node, database } = options;
     this.#options = options;
-    this.#file = new OptionalFile({
+    this.#cacheFile = new OptionalFile({
       runtime: node.runtime,
       path: path.join(database.directory, 'backup-baselines.json'),
       subject: 'which backups have a baseline snapshot',
@@ -51,37 +52,37 @@ export class BaselineSnapshots {
 
   /** Whether the database should not become idle now. */
   get needsDatabase(): boolean {
-    return this.#holds > 0;
+    return this.#keepOpenCount > 0;
   }
 
-  #hold(): Disposable {
-    this.#holds += 1;
+  #keepDatabaseOpen(): Disposable {
+    this.#keepOpenCount += 1;
     return {
       [Symbol.dispose]: () => {
-        this.#holds -= 1;
+        this.#keepOpenCount -= 1;
       },
     };
   }
 
   /** Queues a snapshot if the backup has never had a baseline. */
   async addIfMissing(target: string, signal: AbortSignal): Promise<void> {
-    if (await this.#isMissing(target, signal)) {
+    if (await this.#lacksBaseline(target, signal)) {
       using _slot = await this.#acquireSlot(signal);
       // A snapshot that a user requested may have added the baseline while this one waited for its slot.
-      if (!this.#knownTargets().includes(target)) {
+      if (!this.#targetsWithBaseline().includes(target)) {
         await this.add(target, signal);
       }
     }
   }
 
-  async #isMissing(target: string, signal: AbortSignal): Promise<boolean> {
-    if (this.#knownTargets().includes(target)) {
+  async #lacksBaseline(target: string, signal: AbortSignal): Promise<boolean> {
+    if (this.#targetsWithBaseline().includes(target)) {
       return false;
     }
-    using _hold = this.#hold();
+    using _keepOpen = this.#keepDatabaseOpen();
     const state = await baselineState(await this.#options.access(target, signal));
     if (state === 'present') {
-      this.#remember(target);
+      this.#recordBaseline(target);
     }
     return state === 'missing';
   }
@@ -94,17 +95,20 @@ export class BaselineSnapshots {
 
   async #acquireSlot(signal: AbortSignal): Promise<Disposable> {
     const { baselineSlots } = this.#options.node;
-    using _hold = baselineSlots.waiting < maxHeldDatabases ? this.#hold() : undefined;
+    using _keepOpen = baselineSlots.waiting < maxDatabasesKeptOpen ? this.#keepDatabaseOpen() : undefined;
     return await baselineSlots.take(1, signal);
   }
 
   /** Adds a snapshot now, and returns its last transaction. @throws QuorateError as `addBaseline` does */
   async add(target: string, signal: AbortSignal): Promise<number> {
     const { node, database, access, reloadUploaders } = this.#options;
-    using _hold = this.#hold();
+    using _keepOpen = this.#keepDatabaseOpen();
     using _lock = await this.#lock.take(1, signal);
-    const txId = await addBaseline({ ...(await access(target, signal)), prepare: () => this.#prepare(signal) });
-    this.#remember(target);
+    const txId = await addBaseline({
+      ...(await access(target, signal)),
+      prepare: () => this.#chooseSnapshotTxId(signal),
+    });
+    this.#recordBaseline(target);
     await reloadUploaders();
     const message = `the backup has a new snapshot from the ${database.settings.role}`;
     node.runtime.logger.info({ database: database.name, target, txId }, message);
@@ -112,11 +116,11 @@ export class BaselineSnapshots {
   }
 
   /**
-   * Returns the transaction that the new snapshot must include. A primary commits a marker, so that the snapshot gets a position of its
-   * own. If it shared its position with an older snapshot, restores would never use the older one again, although that may hold the only
-   * copy of some rows.
+   * Returns the transaction that the new snapshot must include. A primary commits a marker (a record that changes no rows), so that the
+   * snapshot gets a position of its own. If it shared its position with an older snapshot, restores would never use the older one again,
+   * although that may hold the only copy of some rows.
    */
-  async #prepare(signal: AbortSignal): Promise<number> {
+  async #chooseSnapshotTxId(signal: AbortSignal): Promise<number> {
     const { node, database, reloadUploaders } = this.#options;
     let txId = database.positions().applied;
     if (database.settings.role === 'primary') {
@@ -134,13 +138,16 @@ export class BaselineSnapshots {
     return Buffer.from(this.#options.database.databaseId ?? []).toString('hex');
   }
 
-  #knownTargets(): readonly string[] {
-    const stored = this.#file.read();
+  #targetsWithBaseline(): readonly string[] {
+    const stored = this.#cacheFile.read();
     return stored?.databaseId === this.#databaseId ? stored.targets : [];
   }
 
-  #remember(target: string): void {
-    this.#file.write({ databaseId: this.#databaseId, targets: [...new Set([...this.#knownTargets(), target])] });
+  #recordBaseline(target: string): void {
+    this.#cacheFile.write({
+      databaseId: this.#databaseId,
+      targets: [...new Set([...this.#targetsWithBaseline(), target])],
+    });
   }
 }
 

@@ -1,4 +1,7 @@
-/** Entry of the process that compares a database with a restored copy; `compareRows` starts it. */
+/**
+ * Entry of the child process that compares a live database with a restored copy; `compareRows` starts it. It streams the differing rows
+ * and, on request, the SQL that copies them back. `past` is set if the copy is a temporary earlier state of the database.
+ */
 import path from 'node:path';
 import { logPath } from '../../database/interface.ts';
 import { isQuorateError, QuorateError } from '../../errors/interface.ts';
@@ -21,8 +24,8 @@ async function* compare({ live, copy, request, past }: ComparedFiles): AsyncGene
   using comparison = RowComparison.open(live, copy, past?.names);
   yield { $case: 'liveTxId', value: comparison.tables.history().live.txId };
   const { files } = createNodeRuntime();
-  const isKnown = await traceRowsSinceCopy(comparison, files, { live, copy, past });
-  if (!isKnown && request.writes && where === '' && kinds.includes('changed')) {
+  const areRowsTraced = await traceRowsSinceCopy(comparison, files, { live, copy, past });
+  if (!areRowsTraced && request.writes && where === '' && kinds.includes('changed')) {
     throw new QuorateError('INVALID_ARGUMENT', 'the log no longer shows which rows were deleted since the copy', {
       hint: 'A changed row can be a later one with the id of a deleted row, and would be lost. Look at the changed rows, and choose those to copy back with --where.',
     });
@@ -71,15 +74,15 @@ async function traceRowsSinceCopy(
   if (commonTxId === undefined) {
     return false;
   }
-  const since = (side: 'live' | 'copy') =>
+  const recordsSinceCommonTxId = (side: 'live' | 'copy') =>
     positions[side].txId === commonTxId ? [] : readRange(files, logs[side], commonTxId + 1, positions[side]);
   try {
-    for (const { operations } of since('copy')) {
+    for (const { operations } of recordsSinceCommonTxId('copy')) {
       if (hasStreamedChanges(operations)) {
         return false;
       }
     }
-    for (const { operations } of since('live')) {
+    for (const { operations } of recordsSinceCommonTxId('live')) {
       if (!comparison.follow(operations)) {
         return false;
       }
@@ -94,7 +97,7 @@ async function traceRowsSinceCopy(
 }
 
 /**
- * Marks in the comparison the rows that the transaction to undo has changed, and the rows that were changed after `unchangedSince`, which
+ * Marks in the comparison the rows that the transaction to undo has changed, and the rows that were changed after `unchangedSinceTxId`, which
  * are conflicts.
  * @throws QuorateError INVALID_ARGUMENT if the log does not tell
  */
@@ -105,21 +108,27 @@ function markChangedRows(
   { undoneTxId, unchangedSince = Infinity }: PastChoice,
 ): void {
   const position = comparison.tables.history().live;
-  const first = undoneTxId ?? unchangedSince + 1;
-  const unknown = (cause?: unknown) =>
-    new QuorateError('INVALID_ARGUMENT', `the log does not tell which rows have changed since transaction ${first}`, {
-      cause,
-      hint: 'Its records are gone, or a table was built again since. Compare the database with the state before this transaction instead, and choose rows.',
-    });
+  const firstTxId = undoneTxId ?? unchangedSince + 1;
+  const untraceableError = (cause?: unknown) =>
+    new QuorateError(
+      'INVALID_ARGUMENT',
+      `the log does not tell which rows have changed since transaction ${firstTxId}`,
+      {
+        cause,
+        hint: 'Its records are gone, or a table was built again since. Compare the database with the state before this transaction instead, and choose rows.',
+      },
+    );
   try {
-    for (const record of first > position.txId ? [] : readRange(files, logPath(path.dirname(live)), first, position)) {
+    for (const record of firstTxId > position.txId
+      ? []
+      : readRange(files, logPath(path.dirname(live)), firstTxId, position)) {
       const isUndone = record.txId === undoneTxId;
-      if ((isUndone || record.txId > unchangedSince) && !comparison.note(record, isUndone)) {
-        throw unknown();
+      if ((isUndone || record.txId > unchangedSince) && !comparison.note(record, isUndone ? 'undone' : 'later')) {
+        throw untraceableError();
       }
     }
   } catch (error) {
-    throw isQuorateError(error) && error.code === 'SNAPSHOT_REQUIRED' ? unknown(error) : error;
+    throw isQuorateError(error) && error.code === 'SNAPSHOT_REQUIRED' ? untraceableError(error) : error;
   }
 }
 
@@ -143,9 +152,13 @@ async function lastCommonTxId(
   using live = LogReader.open(files, logs.live);
   using copy = LogReader.open(files, logs.copy);
   for (const txId of [copyTxId, ...earlierTxIds].filter((end) => end <= liveTxId)) {
-    const own = await live.positionOf(txId);
-    const old = await copy.positionOf(txId);
-    if (own !== undefined && old !== undefined && Buffer.compare(own.hash, old.hash) === 0) {
+    const livePosition = await live.positionOf(txId);
+    const copyPosition = await copy.positionOf(txId);
+    if (
+      livePosition !== undefined &&
+      copyPosition !== undefined &&
+      Buffer.compare(livePosition.hash, copyPosition.hash) === 0
+    ) {
       return txId;
     }
   }

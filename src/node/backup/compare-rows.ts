@@ -1,3 +1,7 @@
+/**
+ * Starts a child process that compares the rows of a live database with those of a restored copy, so that a user can see the differences
+ * and copy rows back.
+ */
 import type { Receiver } from '../../grpc-client/interface.ts';
 import type { CompareRowsRequest, CompareRowsResponse } from '../../proto/interface.ts';
 import { type Runtime, siblingModule } from '../../runtime/interface.ts';
@@ -7,6 +11,7 @@ import { workResults } from '../work-process.ts';
 
 /** A request to the process that compares two SQLite files. */
 export interface ComparedFiles {
+  /** Paths of the two files. */
   readonly live: string;
   readonly copy: string;
   readonly request: Omit<CompareRowsRequest, 'database' | 'copy'>;
@@ -22,14 +27,16 @@ export interface PastChoice {
   readonly undoneTxId: number | undefined;
   /** Rows that a later transaction has changed are conflicts; undefined if there can be none. */
   readonly unchangedSince: number | undefined;
+  /** Number of differing rows to skip, for paging. */
   readonly skipRows: number;
+  /** The present names of the tables of the earlier state. */
   readonly names: PresentNames;
 }
 
 /** Time limit of a comparison, in milliseconds. While it reads, SQLite cannot reset the WAL of the database, which keeps growing. */
 const timeoutMs = 60 * 60_000;
 
-const entry = siblingModule('compare-rows-main', import.meta.url);
+const childProcessModule = siblingModule('compare-rows-main', import.meta.url);
 
 /**
  * Compares the rows of a database with those of a restored copy on this node, in a process of its own.
@@ -63,7 +70,7 @@ export async function compareFiles(
   const timer = timers.after(timeoutMs, () => timeout.abort());
   try {
     for await (const message of workResults<CompareRowsResponse>(
-      entry,
+      childProcessModule,
       files,
       AbortSignal.any([signal, timeout.signal]),
     )) {

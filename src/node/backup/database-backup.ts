@@ -32,7 +32,7 @@ interface DatabaseBackupOptions {
    * backup for the latest one.
    */
   readonly isNew: () => boolean;
-  /** Whether the upstream runs a version that audits its capture, so that its log is known to have every change. */
+  /** Whether the upstream runs a version that checks that each transaction is logged completely, so that its log has every change. */
   readonly isUpstreamAudited?: () => boolean;
   /** Used only if the database has a group and a backup. */
   readonly reports?: () => UploadReports;
@@ -49,37 +49,40 @@ interface OpenState {
 }
 
 /** How long a test restore waits for the uploader of this node, and how long `reload` does, in milliseconds. */
-const uploadLimitMs = 60_000;
-const reloadLimitMs = 2_000;
+const uploadTimeoutMs = 60_000;
+const reloadTimeoutMs = 2_000;
 
 /** How long the uploads of a replica may fail before it leaves them to another member, in milliseconds. */
-const failingLimitMs = 30_000;
+const maxFailingMs = 30_000;
 
 /**
- * Backs up one database of this node while it is open. A primary is uploaded by its node, a replica only if its own settings name a
- * target. Of a replication group, one member uploads.
+ * Backs up one database of this node while it is open, to each of its targets (the URLs of backup locations). A primary is uploaded by its
+ * node, a replica only if its own settings name a target. In a failover group, one member uploads, and the others stand by.
+ *
+ * It also keeps the results of test restores, and adds baseline snapshots: complete snapshots with which later restores begin.
  */
 export class DatabaseBackup {
   readonly #options: DatabaseBackupOptions;
-  readonly #running = new Map<string, TargetBackup>();
-  #ended: Promise<unknown> = Promise.resolve();
-  #open: OpenState | undefined;
+  readonly #backupsByTarget = new Map<string, TargetBackup>();
+  /** Resolves when all backups that were stopped so far have ended. */
+  #stoppedBackups: Promise<unknown> = Promise.resolve();
+  #openState: OpenState | undefined;
   /** Decides whether this member of a group is the one that uploads. */
   readonly duty: UploadDuty;
-  /** The node's `UploadReports` while `duty` is registered with them. */
-  #reports: UploadReports | undefined;
+  /** The node's `UploadReporter` while `uploadDuty` is registered with them. */
+  #reporter: UploadReports | undefined;
 
   constructor(options: DatabaseBackupOptions) {
     this.#options = options;
     const copy = {
       name: () => this.name,
       upstream: () => options.specification().upstream,
-      commitTxId: () => this.#open?.database.positions().commit ?? 0,
+      commitTxId: () => this.#openState?.database.positions().commit ?? 0,
       savedTxId: () => this.#savedTxId,
       isStreaming: options.isStreaming,
       isFailing: () => this.#isFailing,
-      differs: () => this.#open?.database.differences.own !== undefined,
-      onChange: () => this.#open && this.update(this.#open.database),
+      differs: () => this.#openState?.database.differences.own !== undefined,
+      onChange: () => this.#openState && this.update(this.#openState.database),
     };
     this.duty = new UploadDuty(copy, options.node.runtime.clock);
   }
@@ -90,8 +93,8 @@ export class DatabaseBackup {
 
   /** Starts and ends backups as needed. Call this when the database was opened, and after each change of its role or settings. */
   update(database: Database): void {
-    if (this.#open?.database !== database) {
-      this.#open = this.#openState(database);
+    if (this.#openState?.database !== database) {
+      this.#openState = this.#createOpenState(database);
     }
     const { isInGroup } = this.#options.specification();
     const targets = this.targets;
@@ -100,36 +103,36 @@ export class DatabaseBackup {
     } else {
       this.duty.close();
     }
-    this.#reportTo(isInGroup && targets.length > 0 ? this.#options.reports?.() : undefined);
+    this.#registerWithReporter(isInGroup && targets.length > 0 ? this.#options.reports?.() : undefined);
     const uploads = !isInGroup || this.duty.isUploading;
-    for (const [target, backup] of this.#running) {
-      if (!targets.includes(target) || backup.uploads !== uploads) {
-        this.#end(target);
+    for (const [target, backup] of this.#backupsByTarget) {
+      if (!targets.includes(target) || backup.isUploading !== uploads) {
+        this.#stopBackup(target);
       }
     }
-    for (const target of targets.filter((one) => !this.#running.has(one))) {
+    for (const target of targets.filter((candidate) => !this.#backupsByTarget.has(candidate))) {
       const { node, isUpstreamAudited = () => false } = this.#options;
       const isLogAudited = () => database.settings.role === 'primary' || isUpstreamAudited();
-      this.#running.set(
+      this.#backupsByTarget.set(
         target,
-        new TargetBackup({ node, database, target, uploads, isLogAudited, before: this.#ended }),
+        new TargetBackup({ node, database, target, uploads, isLogAudited, previousBackupsEnded: this.#stoppedBackups }),
       );
     }
     this.#updateTasks(targets);
   }
 
-  #reportTo(reports: UploadReports | undefined): void {
-    if (reports !== this.#reports) {
-      this.#reports?.delete(this.duty);
-      this.#reports = reports;
+  #registerWithReporter(reports: UploadReports | undefined): void {
+    if (reports !== this.#reporter) {
+      this.#reporter?.delete(this.duty);
+      this.#reporter = reports;
       reports?.add(this.duty);
     }
   }
 
-  #openState(database: Database): OpenState {
+  #createOpenState(database: Database): OpenState {
     const { node, reloadOthers = async () => {} } = this.#options;
     const { runtime } = node;
-    const access = (target: string, signal: AbortSignal) => this.#access(database, target, signal);
+    const access = (target: string, signal: AbortSignal) => this.#accessBackup(database, target, signal);
     const reloadUploaders = async () => {
       await Promise.all([this.#reloadUploaders(), reloadOthers()]);
     };
@@ -142,20 +145,20 @@ export class DatabaseBackup {
   }
 
   /** @throws QuorateError CANCELLED */
-  #require(): OpenState {
-    if (this.#open === undefined) {
+  #requireOpenState(): OpenState {
+    if (this.#openState === undefined) {
       throw new QuorateError('CANCELLED', `database ${this.name} was closed`);
     }
-    return this.#open;
+    return this.#openState;
   }
 
-  async #access(database: Database, target: string, signal: AbortSignal): Promise<BackupAccess> {
+  async #accessBackup(database: Database, target: string, signal: AbortSignal): Promise<BackupAccess> {
     const { node } = this.#options;
     return { ...node.uploaderOptions(database, await node.targets.open(target)), signal };
   }
 
   #updateTasks(targets: readonly string[]): void {
-    const { database, tasks, baselines } = this.#require();
+    const { database, tasks, baselines } = this.#requireOpenState();
     const isPrimary = database.settings.role === 'primary';
     tasks.cancelIf(({ kind, target }) => !targets.includes(target) || (kind === 'baseline snapshot' && !isPrimary));
     for (const target of targets) {
@@ -167,14 +170,16 @@ export class DatabaseBackup {
   }
 
   #readTestResult(target: string): void {
-    if (this.#reportsTests(target)) {
-      const { tasks, tests } = this.#require();
+    if (this.#reportsTestResults(target)) {
+      const { tasks, tests } = this.#requireOpenState();
       tasks.start({ kind: 'test result', target }, (signal) => tests.synchronize(target, signal));
     }
   }
 
-  #reportsTests(target: string): boolean {
-    return this.#open?.database.settings.role === 'primary' || this.#running.get(target)?.uploads === true;
+  #reportsTestResults(target: string): boolean {
+    return (
+      this.#openState?.database.settings.role === 'primary' || this.#backupsByTarget.get(target)?.isUploading === true
+    );
   }
 
   /** Where the database is backed up, according to its settings and those of the node. */
@@ -184,31 +189,33 @@ export class DatabaseBackup {
     return isNew() ? [] : (settings?.backupTo ?? (isOriginal ? node.defaultTargets : []));
   }
 
-  #end(target: string, { flushes = false } = {}): void {
-    const ending = this.#running.get(target)?.end({ flushes });
-    this.#running.delete(target);
-    this.#ended = Promise.all([this.#ended, ending]);
+  #stopBackup(target: string, { flushes = false } = {}): void {
+    const ending = this.#backupsByTarget.get(target)?.end({ flushes });
+    this.#backupsByTarget.delete(target);
+    this.#stoppedBackups = Promise.all([this.#stoppedBackups, ending]);
   }
 
   get #savedTxId(): number {
-    const saved = [...this.#running.values()].map(({ uploader }) => uploader?.savedTxId ?? 0);
+    const saved = [...this.#backupsByTarget.values()].map(({ uploader }) => uploader?.savedTxId ?? 0);
     return saved.length === 0 ? 0 : Math.min(...saved);
   }
 
   get #isFailing(): boolean {
     const statuses = this.status();
-    const isLate = ({ state, exposureMs }: BackupStatus) => state === 'retrying' && exposureMs > failingLimitMs;
+    const isLate = ({ state, exposureMs }: BackupStatus) => state === 'retrying' && exposureMs > maxFailingMs;
     return statuses.length > 0 && statuses.every(isLate);
   }
 
-  /** Resolves when `uploads` is complete, after the database was opened. */
+  /** Resolves when the uploaders of all targets were started, after the database was opened. */
   async opened(): Promise<void> {
-    await Promise.all([...this.#running.values()].map(({ opening }) => opening));
+    await Promise.all([...this.#backupsByTarget.values()].map(({ opening }) => opening));
   }
 
   /** The backups that this node uploads, by target. */
   get uploads(): ReadonlyMap<string, BackupUploader> {
-    return new Map([...this.#running].flatMap(([target, { uploader }]) => (uploader ? [[target, uploader]] : [])));
+    return new Map(
+      [...this.#backupsByTarget].flatMap(([target, { uploader }]) => (uploader ? [[target, uploader]] : [])),
+    );
   }
 
   /**
@@ -218,12 +225,15 @@ export class DatabaseBackup {
   async awaitUpload(target: string, signal: AbortSignal): Promise<void> {
     const uploader = this.uploads.get(target);
     if (uploader !== undefined) {
-      return await uploader.flush(uploadLimitMs);
+      return await uploader.flush(uploadTimeoutMs);
     }
-    const { database, tasks } = this.#require();
+    const { database, tasks } = this.#requireOpenState();
     const { commit } = database.positions();
     await this.#options.reloadOthers?.();
-    await tasks.run(signal, async (ended) => await awaitUpload(await this.#access(database, target, ended), commit));
+    await tasks.run(
+      signal,
+      async (taskSignal) => await awaitUpload(await this.#accessBackup(database, target, taskSignal), commit),
+    );
   }
 
   /**
@@ -231,13 +241,13 @@ export class DatabaseBackup {
    * @throws QuorateError BACKUP_UNAVAILABLE, BACKUP_REFUSED, BACKUP_CONFLICT, CANCELLED, and the errors of a write
    */
   async takeSnapshot(signal: AbortSignal): Promise<AddedSnapshot[]> {
-    const { database, tasks, baselines, tests } = this.#require();
+    const { database, tasks, baselines, tests } = this.#requireOpenState();
     await this.opened();
     const added: AddedSnapshot[] = [];
     for (const target of database.positions().commit === 0 ? [] : this.targets) {
-      await tasks.run(signal, async (ended) => {
-        const txId = await baselines.add(target, ended);
-        await tests.recordRepair(target, txId, ended);
+      await tasks.run(signal, async (taskSignal) => {
+        const txId = await baselines.add(target, taskSignal);
+        await tests.recordRepair(target, txId, taskSignal);
         added.push({ target, txId });
       });
     }
@@ -246,15 +256,15 @@ export class DatabaseBackup {
 
   /** Adds a baseline snapshot in the background, because parts of a backup are damaged or missing. The failed test stays reported. */
   replaceSnapshot(target: string): void {
-    const { tasks, baselines } = this.#require();
+    const { tasks, baselines } = this.#requireOpenState();
     tasks.start({ kind: 'replacement snapshot', target }, (signal) => baselines.addQueued(target, signal));
   }
 
   /** Call this when another member of the group has changed the backups, or waits for an upload. */
   async reload(): Promise<void> {
-    const targets = [...this.#running.keys()].filter((target) => this.#reportsTests(target));
+    const targets = [...this.#backupsByTarget.keys()].filter((target) => this.#reportsTestResults(target));
     const reading = targets.map(async (target) => {
-      const { tasks, tests } = this.#require();
+      const { tasks, tests } = this.#requireOpenState();
       await tasks
         .run(undefined, (signal) => tests.synchronize(target, signal))
         .catch(() => this.#readTestResult(target));
@@ -264,15 +274,15 @@ export class DatabaseBackup {
 
   async #reloadUploaders(): Promise<void> {
     // Errors are ignored here, because each uploader reports its own failures and retries.
-    await Promise.allSettled([...this.uploads.values()].map((uploader) => uploader.reload(reloadLimitMs)));
+    await Promise.allSettled([...this.uploads.values()].map((uploader) => uploader.reload(reloadTimeoutMs)));
   }
 
   /** Stores the outcome of a test restore, unless the database was replaced meanwhile. Returns the result that the status now reports. */
   async recordTest(database: Database, target: string, outcome: TestOutcome): Promise<BackupTest | undefined> {
-    if (this.#open?.database !== database) {
+    if (this.#openState?.database !== database) {
       return undefined;
     }
-    const { tasks, tests } = this.#open;
+    const { tasks, tests } = this.#openState;
     // If the result cannot be stored in the backup now, a background task retries.
     await tasks
       .run(undefined, (signal) => tests.recordTest(target, outcome, signal))
@@ -282,9 +292,9 @@ export class DatabaseBackup {
 
   /** One status for each target. */
   status(): TestedBackupStatus[] {
-    return [...this.#running].map(([target, backup]) => {
+    return [...this.#backupsByTarget].map(([target, backup]) => {
       const status = backup.status();
-      const lastTest = this.#reportsTests(target) ? this.#open?.tests.last(target) : undefined;
+      const lastTest = this.#reportsTestResults(target) ? this.#openState?.tests.last(target) : undefined;
       const differs = status.state === 'current' && (lastTest?.differsAtTxId ?? 0) > 0;
       return { ...status, state: differs ? 'differs' : status.state, lastTest };
     });
@@ -297,25 +307,25 @@ export class DatabaseBackup {
   get needsDatabase(): boolean {
     const isBackedUp = ({ state, exposureTransactions }: BackupStatus) =>
       state === 'standby'
-        ? this.#reports !== undefined && this.duty.isBackedUp
+        ? this.#reporter !== undefined && this.duty.isBackedUp
         : state === 'current' && exposureTransactions === 0;
     const needsWork = (status: TestedBackupStatus) => status.lastTest?.failure !== undefined || !isBackedUp(status);
-    return this.#open?.baselines.needsDatabase === true || this.status().some(needsWork);
+    return this.#openState?.baselines.needsDatabase === true || this.status().some(needsWork);
   }
 
   /**
    * Call this before the database is closed.
    * @param flushes whether to upload what is missing first, for a limited time
    */
-  async close(flushes: boolean): Promise<void> {
+  async close({ flushes }: { readonly flushes: boolean }): Promise<void> {
     this.duty.close();
-    this.#reportTo(undefined);
-    for (const target of this.#running.keys()) {
-      this.#end(target, { flushes });
+    this.#registerWithReporter(undefined);
+    for (const target of this.#backupsByTarget.keys()) {
+      this.#stopBackup(target, { flushes });
     }
-    const tasks = this.#open?.tasks;
-    this.#open = undefined;
-    await Promise.all([this.#ended, tasks?.[Symbol.asyncDispose]()]);
+    const tasks = this.#openState?.tasks;
+    this.#openState = undefined;
+    await Promise.all([this.#stoppedBackups, tasks?.[Symbol.asyncDispose]()]);
   }
 }
 
@@ -326,14 +336,14 @@ interface TargetBackupOptions {
   readonly target: string;
   /** Whether this node uploads; otherwise it is ready to continue after another member of the group. */
   readonly uploads: boolean;
-  /** See `BackupUploaderOptions`. */
+  /** Whether the log is known to have every change of the primary. */
   readonly isLogAudited: () => boolean;
   /** Resolves when the previous uploaders of the database have ended. This one starts only then. */
-  readonly before: Promise<unknown>;
+  readonly previousBackupsEnded: Promise<unknown>;
 }
 
 /** How long a database that is being closed waits for its last uploads, in milliseconds. */
-const flushLimitMs = 5_000;
+const flushTimeoutMs = 5_000;
 
 /** Backs up an open database to one target. */
 class TargetBackup {
@@ -347,10 +357,10 @@ class TargetBackup {
   constructor(options: TargetBackupOptions) {
     this.#options = options;
     this.#startedAtMs = options.node.runtime.clock.nowMs();
-    this.opening = options.before.then(() => this.#open());
+    this.opening = options.previousBackupsEnded.then(() => this.#start());
   }
 
-  get uploads(): boolean {
+  get isUploading(): boolean {
     return this.#options.uploads;
   }
 
@@ -359,7 +369,7 @@ class TargetBackup {
     return this.#backup instanceof BackupUploader ? this.#backup : undefined;
   }
 
-  async #open(): Promise<void> {
+  async #start(): Promise<void> {
     const { node, database, target, uploads, isLogAudited } = this.#options;
     try {
       const options = { ...node.uploaderOptions(database, await node.targets.open(target)), isLogAudited };
@@ -376,9 +386,9 @@ class TargetBackup {
       return this.#backup.status();
     }
     const { node, database, target } = this.#options;
-    const exposureTransactions = this.uploads ? database.positions().commit : 0;
+    const exposureTransactions = this.isUploading ? database.positions().commit : 0;
     return {
-      state: this.uploads ? 'retrying' : 'standby',
+      state: this.isUploading ? 'retrying' : 'standby',
       target,
       exposureTransactions,
       lastError: this.#failure,
@@ -392,7 +402,7 @@ class TargetBackup {
   async end({ flushes }: { readonly flushes: boolean }): Promise<void> {
     await this.opening;
     if (flushes && this.#backup instanceof BackupUploader && this.#backup.status().state !== 'conflict') {
-      await this.#backup.flush(flushLimitMs).catch((error: unknown) => this.#warn(error));
+      await this.#backup.flush(flushTimeoutMs).catch((error: unknown) => this.#warn(error));
     }
     await this.#backup?.[Symbol.asyncDispose]();
   }

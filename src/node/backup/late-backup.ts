@@ -1,8 +1,11 @@
-/** Finds the backups of a database that need attention, given their status. */
+/**
+ * Finds the backups of a database that need attention, given their status. A test restore restores a backup and compares it with the live
+ * database; `exposureMs` is the age of the oldest transaction that a backup lacks.
+ */
 import type { BackupStatus } from '../../proto/interface.ts';
 
 /** A backup counts as late when its oldest missing transaction is older than this, in milliseconds. */
-const defaultLimitMs = 60_000;
+const defaultMaxLagMs = 60_000;
 
 /** The first backup whose last test restore has failed. */
 export function failedTest(backups: readonly BackupStatus[]): BackupStatus | undefined {
@@ -15,6 +18,6 @@ export function differingBackup(backups: readonly BackupStatus[]): BackupStatus 
 }
 
 /** The first backup that is further behind than a limit in milliseconds, or that cannot continue. */
-export function lateBackup(backups: readonly BackupStatus[], limitMs = defaultLimitMs): BackupStatus | undefined {
-  return backups.find(({ state, exposureMs }) => state === 'conflict' || exposureMs > limitMs);
+export function lateBackup(backups: readonly BackupStatus[], maxLagMs = defaultMaxLagMs): BackupStatus | undefined {
+  return backups.find(({ state, exposureMs }) => state === 'conflict' || exposureMs > maxLagMs);
 }

@@ -1,3 +1,7 @@
+/**
+ * Restores, lists and verifies backups in this process, as opposed to asking a server to do so. A target is the URL of a backup location. A
+ * `BackupDoubt` says that several unrelated databases have backups under the requested name.
+ */
 import {
   type BackupDoubt,
   type BackupTransaction,
@@ -36,9 +40,9 @@ import type { NodeBackups } from './node-backups.ts';
 interface LocalRestorerOptions {
   readonly archive: LocalArchive;
   readonly node: Node;
-  /** Runs the restore of a new database, and makes its group. */
+  /** Runs the restore of a new database, and creates its failover group. */
   readonly create?: (name: string, restore: () => Promise<void>) => Promise<void>;
-  /** Whether the node takes part in its groups, so that their databases can be replaced. */
+  /** Whether the node takes part in its failover groups, so that their databases can be replaced. */
   readonly inGroups?: boolean;
   /** Whether all databases of a server are being restored. Publications then keep their role without a check of their source. */
   readonly isWholeServer?: boolean;
@@ -66,9 +70,9 @@ export class LocalRestorer implements BackupRestorer {
     if (!replaces) {
       databases.checkNew(name);
     }
-    const point = pointOf(request);
+    const point = restorePointOf(request);
     const { backup, candidates, failures } = await archive.open(request, { signal, point });
-    const warnings = await this.#warningsFor(request, await findUnrelated(backup, candidates, point));
+    const warnings = await this.#ambiguityWarnings(request, await findUnrelated(backup, candidates, point));
     const { end, endMs: atMs, sizeBytes } = await backup.plan(point);
     const problems = [...failures.map(({ message }) => message), ...warnings];
     const plan = { newName: name, replaces, txId: end.txId, atMs, sizeBytes, problems };
@@ -77,30 +81,32 @@ export class LocalRestorer implements BackupRestorer {
       return;
     }
     let content: NewContent = { databaseId: '', term: 0 };
-    const fill = async (context: DatabaseContext, workDirectory: string) => {
+    const restoreInto = async (context: DatabaseContext, workDirectory: string) => {
       const { newDatabaseId, newTerm } = await restoreDatabase({
         backup,
         point,
         workDirectory,
         context: { ...context, signal },
         statements: name === systemDatabaseName ? forgetTokens : [],
-        keepsPart: (restored) => this.#keepsPart(restored, name === request.database),
+        keepsPart: (restored) => this.#keepsPart(restored, { hasOriginalName: name === request.database }),
         onProgress: (value) => void receive({ message: { $case: 'progress', value } }),
       });
       content = { databaseId: Buffer.from(newDatabaseId).toString('hex'), term: newTerm };
     };
     const swapIn = (swap: () => Promise<void>) => replaceInGroup(node, name, content, swap);
-    const restore = () => databases.restore(name, request.replace, fill, inGroups ? swapIn : undefined);
+    const restore = () =>
+      databases.restore(name, { replace: request.replace }, restoreInto, inGroups ? swapIn : undefined);
     await (replaces ? restore() : create(name, restore));
     await receive({ message: { $case: 'restored', value: { database: name, txId: end.txId } } });
   }
 
   /**
-   * Returns a warning if unrelated servers have backups under the same name. That is enough for a node that prefers its own backups, for a
-   * folder that goes back in its own history, and for a whole server, which was chosen before. In any other case the request is ambiguous.
+   * Returns a warning if unrelated servers have backups under the same name. A warning is enough if the node prefers its own backups, if a
+   * database goes back in its own history, or if a whole server is restored, which the user has chosen before. In any other case the
+   * request is ambiguous.
    * @throws QuorateError INVALID_ARGUMENT in that case
    */
-  async #warningsFor({ database, until }: RestoreRequest, doubt: BackupDoubt | undefined): Promise<string[]> {
+  async #ambiguityWarnings({ database, until }: RestoreRequest, doubt: BackupDoubt | undefined): Promise<string[]> {
     const { node, isWholeServer = false } = this.#options;
     if (doubt === undefined || (isWholeServer && database === systemDatabaseName)) {
       return [];
@@ -125,15 +131,19 @@ export class LocalRestorer implements BackupRestorer {
   }
 
   /**
-   * Whether the restored database keeps its role as hub, member, publication or collection. It does under its original name; under another
-   * name it becomes an ordinary database. A publication also needs its real source on this node, because an unrelated database can have the
-   * name of that source.
+   * Whether the restored database keeps its part: its role as the hub or a member of a multi-primary database, as a publication (a filtered
+   * copy of a source database), or as a collection (a union of several). It does under its original name; under another name it becomes an
+   * ordinary database. A publication also needs its real source on this node, because an unrelated database can have the name of that
+   * source.
    */
-  async #keepsPart({ merging, filePath }: Database, isOriginal: boolean): Promise<boolean> {
+  async #keepsPart(
+    { merging, filePath }: Database,
+    { hasOriginalName }: { readonly hasOriginalName: boolean },
+  ): Promise<boolean> {
     const { node, isWholeServer = false } = this.#options;
     const part = merging.part();
-    if (part?.kind !== 'publication' || !isOriginal || isWholeServer) {
-      return part === undefined || isOriginal;
+    if (part?.kind !== 'publication' || !hasOriginalName || isWholeServer) {
+      return part === undefined || hasOriginalName;
     }
     const source = node.databases.find(part.source);
     await source?.openIfPending();
@@ -158,7 +168,7 @@ export class LocalRestorer implements BackupRestorer {
   }
 }
 
-function pointOf({ until }: RestoreRequest): RestorePoint {
+function restorePointOf({ until }: RestoreRequest): RestorePoint {
   switch (until?.$case) {
     case 'timeMs':
       return { kind: 'time', atMs: until.value };
@@ -170,7 +180,7 @@ function pointOf({ until }: RestoreRequest): RestorePoint {
 }
 
 /** What identifies a backup; an empty target means where this node backs up the database. */
-interface BackupName {
+interface BackupReference {
   readonly target: string;
   readonly database: string;
   readonly databaseId: string;
@@ -182,7 +192,7 @@ export interface BackupWithTerm extends ListedBackup {
 }
 
 /** Maximum number of transactions in one message of `log`. */
-const pageLength = 500;
+const transactionsPerMessage = 500;
 
 interface LocalArchiveOptions {
   /** Where a database of this node is backed up, if it has a setting of its own. */
@@ -203,10 +213,10 @@ export class LocalArchive implements BackupArchive {
 
   /** See `openBackup`. @throws QuorateError BACKUP_NOT_FOUND, BACKUP_UNAVAILABLE, BACKUP_REFUSED … */
   async open(
-    { target, database, databaseId }: BackupName,
+    { target, database, databaseId }: BackupReference,
     options: { readonly point: RestorePoint; readonly signal?: AbortSignal | undefined },
   ): ReturnType<typeof openBackup> {
-    return await openBackup(await this.#stores(target, database), database, {
+    return await openBackup(await this.#openStores(target, database), database, {
       ...this.#backups.seal,
       databaseId: databaseId || undefined,
       serverId: this.#options.serverId ?? this.#backups.serverId,
@@ -215,20 +225,20 @@ export class LocalArchive implements BackupArchive {
   }
 
   /** Opens the given target or, if that is empty, all targets to which this node backs up the database. */
-  #stores(target: string, database: string): Promise<ObjectStore[]> {
-    const own = this.#options.settingOf?.(database) ?? this.#backups.defaultTargets;
-    const chosen = target === '' ? own : [target];
+  #openStores(target: string, database: string): Promise<ObjectStore[]> {
+    const configuredTargets = this.#options.settingOf?.(database) ?? this.#backups.defaultTargets;
+    const chosen = target === '' ? configuredTargets : [target];
     if (chosen.length === 0) {
       throw new QuorateError('INVALID_ARGUMENT', 'this server has no backups', {
         hint: 'Name their place, such as s3://BUCKET/PREFIX, or start the server with --backup-to.',
       });
     }
-    return Promise.all(chosen.map((place) => this.#backups.targets.open(place)));
+    return Promise.all(chosen.map((url) => this.#backups.targets.open(url)));
   }
 
   /** The ids of unrelated servers that also have a backup of `systemdb` in the target, which makes the request ambiguous. */
   async unrelatedServers(request: RestoreRequest): Promise<string[]> {
-    const point = pointOf(request);
+    const point = restorePointOf(request);
     const { backup, candidates } = await this.open({ ...request, database: systemDatabaseName }, { point });
     const doubt = await findUnrelated(backup, candidates, point);
     return doubt?.unrelated.map(({ databaseId }) => databaseId) ?? [];
@@ -241,7 +251,7 @@ export class LocalArchive implements BackupArchive {
 
   /** @throws QuorateError BACKUP_NOT_FOUND if the target has no backups; BACKUP_UNAVAILABLE, BACKUP_REFUSED … */
   async listWithTerms({ target }: ListBackupsRequest): Promise<{ backups: BackupWithTerm[]; problems: string[] }> {
-    const { found, failures } = await listBackups(await this.#stores(target, ''), this.#backups.seal);
+    const { found, failures } = await listBackups(await this.#openStores(target, ''), this.#backups.seal);
     if (target !== '' && found.length === 0) {
       throw new QuorateError('BACKUP_NOT_FOUND', `${target} does not exist or has no backups`, {
         hint: 'Use the same URL as in --backup-to of the server.',
@@ -265,7 +275,7 @@ export class LocalArchive implements BackupArchive {
     let transactions: BackupLogEntry[] = [];
     for await (const transaction of backup.transactions(fromMs, toMs || undefined)) {
       transactions.push(logEntry(transaction));
-      if (transactions.length === pageLength) {
+      if (transactions.length === transactionsPerMessage) {
         await receive({ transactions });
         transactions = [];
       }
@@ -278,18 +288,18 @@ export class LocalArchive implements BackupArchive {
     receive: Receiver<VerifyBackupResponse>,
     signal?: AbortSignal,
   ): Promise<void> {
-    const sum = { objects: 0, transactions: 0, damaged: [] as DamagedObject[] };
-    for (const { name: target } of await this.#stores(name.target, name.database)) {
+    const totals = { objects: 0, transactions: 0, damaged: [] as DamagedObject[] };
+    for (const { name: target } of await this.#openStores(name.target, name.database)) {
       const { backup } = await this.open({ ...name, target }, { signal, point: { kind: 'latest' } });
-      const before = sum.objects;
+      const before = totals.objects;
       const report = await verifyBackup(backup, ({ objects, totalObjects }) => {
         void receive({ objects: before + objects, totalObjects: before + totalObjects });
       });
-      sum.objects += report.objects;
-      sum.transactions += report.transactions;
-      sum.damaged.push(...report.damaged);
+      totals.objects += report.objects;
+      totals.transactions += report.transactions;
+      totals.damaged.push(...report.damaged);
     }
-    await receive({ objects: sum.objects, totalObjects: sum.objects, report: sum });
+    await receive({ objects: totals.objects, totalObjects: totals.objects, report: totals });
   }
 }
 

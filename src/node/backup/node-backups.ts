@@ -16,34 +16,38 @@ import type { BackupOptions } from '../node-options.ts';
 /** Number of new replicas that read from backups at the same time. Each can take more than 64 MiB of memory. */
 const maxConcurrentSeedings = 2;
 
-/** The settings, object stores and concurrency limits that the backups of all databases of a node share. */
+/**
+ * The settings, object stores and concurrency limits that the backups of all databases of a node share. A target is the URL of a backup
+ * location.
+ */
 export class NodeBackups implements AsyncDisposable {
   readonly runtime: Runtime;
   readonly targets: BackupTargets;
   /** Where databases without a setting of their own are backed up. */
   readonly defaultTargets: readonly string[];
+  /** The key with which backups are encrypted. */
   readonly seal: SealOptions;
   /** URL of the backups from which new replicas are copied. */
   readonly seedFrom: string | undefined;
   readonly seedingSlots = new Budget(maxConcurrentSeedings);
   /** Baseline snapshots that nobody waits for are uploaded one at a time, because an upgrade makes one due for every database. */
   readonly baselineSlots = new Budget(1);
-  readonly #users: () => Pick<Database, 'databaseId'> | undefined;
+  readonly #usersDatabase: () => Pick<Database, 'databaseId'> | undefined;
   readonly #settings: BackupSettings;
   readonly #retentionClock: RetentionClock;
 
-  /** @param users the database with the users of the node @throws QuorateError INVALID_ARGUMENT for an invalid key; IO_ERROR */
+  /** @param usersDatabase the database with the users of the node @throws QuorateError INVALID_ARGUMENT for an invalid key; IO_ERROR */
   constructor(
     runtime: Runtime,
-    given: Partial<BackupOptions> = {},
-    users: () => Pick<Database, 'databaseId'> | undefined = () => undefined,
+    options: Partial<BackupOptions> = {},
+    usersDatabase: () => Pick<Database, 'databaseId'> | undefined = () => undefined,
   ) {
-    const { backupTo, backupKeyFile, seedFrom, ...settings } = { ...limitValues(backupOptions, {}), ...given };
+    const { backupTo, backupKeyFile, seedFrom, ...settings } = { ...limitValues(backupOptions, {}), ...options };
     this.runtime = runtime;
-    this.#users = users;
+    this.#usersDatabase = usersDatabase;
     this.#retentionClock = new RetentionClock(runtime);
     this.targets = new BackupTargets(runtime);
-    this.defaultTargets = backupTo === undefined ? [] : targetList(backupTo);
+    this.defaultTargets = backupTo === undefined ? [] : parseTargetList(backupTo);
     this.seal = { key: backupKeyFile === undefined ? undefined : readKeyFile(backupKeyFile) };
     this.seedFrom = seedFrom;
     this.#settings = {
@@ -55,7 +59,7 @@ export class NodeBackups implements AsyncDisposable {
 
   /** Identifies this server among several that share a target. It is the id of `systemdb`, which all nodes of a cluster have in common. */
   get serverId(): string | undefined {
-    return Buffer.from(this.#users()?.databaseId ?? []).toString('hex') || undefined;
+    return Buffer.from(this.#usersDatabase()?.databaseId ?? []).toString('hex') || undefined;
   }
 
   /**
@@ -89,13 +93,13 @@ export class NodeBackups implements AsyncDisposable {
 }
 
 /** Splits a comma-separated list of URLs. */
-function targetList(text: string): readonly string[] {
+function parseTargetList(text: string): readonly string[] {
   return [...new Set(text.split(',').map((target) => target.trim()))];
 }
 
 /** Reads the setting of one database; undefined for the targets of the node. */
 export function backupSetting(text: string): readonly string[] | undefined {
-  return text === 'default' ? undefined : text === 'none' ? [] : targetList(text);
+  return text === 'default' ? undefined : text === 'none' ? [] : parseTargetList(text);
 }
 
 /** The object stores that a node backs up to, by URL. All databases share one connection to each. */

@@ -1,3 +1,4 @@
+/** Copies rows back from a restored copy: runs the SQL that a comparison with that copy generates on the live database. */
 import type { InteractiveTransaction, Position } from '../../database/interface.ts';
 import { asQuorateError, QuorateError } from '../../errors/interface.ts';
 import type { Receiver } from '../../grpc-client/interface.ts';
@@ -12,7 +13,7 @@ export interface RowWriterOptions {
   readonly maxLength?: number | undefined;
 }
 
-const defaultMaxLength = 64 * 1024 * 1024;
+const defaultMaxSqlLength = 64 * 1024 * 1024;
 
 /** Time after which another transaction begins, in milliseconds: a third of the default limit. */
 const maxTransactionMs = 20_000;
@@ -34,19 +35,20 @@ export async function copyRowsBack(
     return writer.position;
   } catch (error) {
     await writer.rollback();
-    throw withResumeHint(asQuorateError(error), writer.committed);
+    throw withResumeHint(asQuorateError(error), writer.committedCount);
   }
 }
 
 /** Runs the SQL that a comparison generates, and splits it into transactions that stay within the limits of size and time. */
 class RowWriter {
   readonly #options: RowWriterOptions;
+  /** The statements that disable triggers at the start of each transaction, and enable them again at its end. */
   #triggers: TriggerPause = { before: [], after: [] };
   #transaction: InteractiveTransaction | undefined;
   #sqlLength = 0;
   #deadlineMs = 0;
   /** Number of committed transactions. */
-  committed = 0;
+  committedCount = 0;
   position: Position | undefined;
 
   constructor(options: RowWriterOptions) {
@@ -62,7 +64,7 @@ class RowWriter {
   }
 
   async #write({ sql, rows, unfinished }: RowWrite): Promise<void> {
-    const { clock, maxLength = defaultMaxLength } = this.#options;
+    const { clock, maxLength = defaultMaxSqlLength } = this.#options;
     const transaction = this.#transaction ?? (await this.#begin());
     const { changes } = await transaction.run({ sql });
     if (rows !== undefined && Number(changes) !== rows) {
@@ -71,6 +73,7 @@ class RowWriter {
       });
     }
     this.#sqlLength += sql.length;
+    // An unfinished statement leaves temporary values, so the transaction must not end after it.
     if (!unfinished && (this.#sqlLength >= maxLength || clock.monotonicMs() >= this.#deadlineMs)) {
       await this.commit();
     }
@@ -95,7 +98,7 @@ class RowWriter {
       }
       this.#transaction = undefined;
       this.position = await transaction.commit();
-      this.committed += 1;
+      this.committedCount += 1;
     }
   }
 
@@ -105,11 +108,13 @@ class RowWriter {
   }
 }
 
-function withResumeHint(error: QuorateError, committed: number): QuorateError {
+function withResumeHint(error: QuorateError, committedCount: number): QuorateError {
   const { code, message, cause = error, details } = error;
-  const done = `${committed} transactions with a part of the rows are committed. To continue, run the command again.`;
-  const isOrphan = message.includes('FOREIGN KEY');
-  const reason = isOrphan ? 'Restored rows refer to rows that are missing, too. Add their tables.' : error.hint;
-  const hint = [committed === 0 ? undefined : done, reason].filter((text) => text !== undefined).join(' ');
+  const progressHint = `${committedCount} transactions with a part of the rows are committed. To continue, run the command again.`;
+  const violatesForeignKey = message.includes('FOREIGN KEY');
+  const reason = violatesForeignKey
+    ? 'Restored rows refer to rows that are missing, too. Add their tables.'
+    : error.hint;
+  const hint = [committedCount === 0 ? undefined : progressHint, reason].filter((text) => text !== undefined).join(' ');
   return new QuorateError(code, message, { cause, details, hint });
 }

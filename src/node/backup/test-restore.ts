@@ -1,3 +1,4 @@
+/** Starts a child process that restores a backup and hashes the result, so that the backup can be compared with the live database. */
 import type { DatabaseLimits } from '../../config/interface.ts';
 import { siblingModule } from '../../runtime/interface.ts';
 import { workResults } from '../work-process.ts';
@@ -8,6 +9,7 @@ export interface TestRestore {
   readonly database: string;
   /** 32 hexadecimal digits. */
   readonly databaseId: string;
+  /** The encryption key of the backup. */
   readonly key: Uint8Array | undefined;
   /** The last transaction to restore. */
   readonly txId: number;
@@ -23,14 +25,14 @@ export interface RestoredState {
   readonly snapshot: { readonly txId: number; readonly atMs: number };
 }
 
-const entry = siblingModule('test-restore-main', import.meta.url);
+const childProcessModule = siblingModule('test-restore-main', import.meta.url);
 
 /**
  * Restores a backup into a folder, and returns the digest of its content. This runs in a process of its own, at low priority.
  * @throws QuorateError as `restoreDatabase` does
  */
 export async function restoreForTest(request: TestRestore, signal: AbortSignal): Promise<RestoredState> {
-  const results = workResults<RestoredState>(entry, request, signal);
+  const results = workResults<RestoredState>(childProcessModule, request, signal);
   try {
     return (await results.next()).value as RestoredState;
   } finally {

@@ -37,7 +37,7 @@ export interface TestOutcome {
  * an equally old snapshot. A test that begins with a newer snapshot, or compares another node after a switchover, can succeed although
  * earlier states are still wrong and the former primary has the only copy of some rows.
  */
-function afterTest(previous: BackupTest | undefined, { atMs, txId, nodeId, verdict }: TestOutcome): BackupTest {
+function resultAfterTest(previous: BackupTest | undefined, { atMs, txId, nodeId, verdict }: TestOutcome): BackupTest {
   if (previous === undefined || previous.differsAtTxId === 0) {
     const failure = verdict.kind === 'matches' ? undefined : failureOf(verdict.error, atMs);
     return verdict.kind === 'differs'
@@ -72,8 +72,9 @@ interface TestResultsOptions {
 }
 
 /**
- * The results of the test restores of an open database. Each is stored in its backup for the other nodes, and in the folder of the
- * database, so that it is known at once after a restart and while the backup is unreachable. The record with the higher number counts.
+ * The results of the test restores of an open database. A test restore restores the backup at one target (URL), and compares it with the
+ * live database. Each result is stored in its backup for the other nodes, and in the folder of the database, so that it is known at once
+ * after a restart and while the backup is unreachable. Of these two records, the one with the higher sequence number counts.
  */
 export class TestResults {
   readonly #options: TestResultsOptions;
@@ -81,7 +82,7 @@ export class TestResults {
   readonly #queue = new SerialQueue();
   /** The transaction of the last repair, by target. A test of an earlier transaction ran during the repair, and its outcome is ignored. */
   readonly #repairedTxIds = new Map<string, number>();
-  #loaded: Map<string, TestRecord> | undefined;
+  #cachedRecords: Map<string, TestRecord> | undefined;
 
   constructor(options: TestResultsOptions) {
     this.#options = options;
@@ -101,10 +102,10 @@ export class TestResults {
   synchronize(target: string, signal: AbortSignal): Promise<void> {
     return this.#queue.run(async () => {
       const access = await this.#options.access(target, signal);
-      const storedSeq = await this.#adopt(target, access);
-      const own = this.#records.get(target);
-      if (own !== undefined && own.seq > storedSeq) {
-        await this.#store(target, own, access);
+      const storedSeq = await this.#adoptStoredRecord(target, access);
+      const localRecord = this.#records.get(target);
+      if (localRecord !== undefined && localRecord.seq > storedSeq) {
+        await this.#storeInBackup(target, localRecord, access);
       }
     });
   }
@@ -112,16 +113,20 @@ export class TestResults {
   /** @throws the errors of the store; the result is kept on this node, and `synchronize` stores it later */
   recordTest(target: string, outcome: TestOutcome, signal: AbortSignal): Promise<void> {
     const isObsolete = () => outcome.txId < (this.#repairedTxIds.get(target) ?? 0);
-    return this.#change(target, (previous) => (isObsolete() ? previous : afterTest(previous, outcome)), signal);
+    return this.#updateResult(
+      target,
+      (previous) => (isObsolete() ? previous : resultAfterTest(previous, outcome)),
+      signal,
+    );
   }
 
   /** Ends the report of a failed test, because the backup has a requested snapshot at `txId`. @throws as `recordTest` does */
   recordRepair(target: string, txId: number, signal: AbortSignal): Promise<void> {
     this.#repairedTxIds.set(target, txId);
-    return this.#change(target, (previous) => (previous?.failure === undefined ? previous : undefined), signal);
+    return this.#updateResult(target, (previous) => (previous?.failure === undefined ? previous : undefined), signal);
   }
 
-  #change(
+  #updateResult(
     target: string,
     change: (previous: BackupTest | undefined) => BackupTest | undefined,
     signal: AbortSignal,
@@ -129,32 +134,32 @@ export class TestResults {
     return this.#queue.run(async () => {
       const access = await this.#options.access(target, signal);
       // The change must not be lost if the backup cannot be read. Storing it then fails, too, and reports the error.
-      const storedSeq = await this.#adopt(target, access).catch(() => 0);
+      const storedSeq = await this.#adoptStoredRecord(target, access).catch(() => 0);
       const previous = this.#records.get(target);
       const test = change(previous?.test);
       if (test !== previous?.test) {
-        this.#set(target, { seq: Math.max(storedSeq, previous?.seq ?? 0) + 1, test });
+        this.#saveLocally(target, { seq: Math.max(storedSeq, previous?.seq ?? 0) + 1, test });
       }
-      const own = this.#records.get(target);
-      if (own !== undefined && own.seq > storedSeq) {
-        await this.#store(target, own, access);
+      const localRecord = this.#records.get(target);
+      if (localRecord !== undefined && localRecord.seq > storedSeq) {
+        await this.#storeInBackup(target, localRecord, access);
       }
     });
   }
 
   /** Adopts the record in the backup unless the local one is newer. Returns the highest sequence number in the backup. */
-  async #adopt(target: string, access: BackupAccess): Promise<number> {
+  async #adoptStoredRecord(target: string, access: BackupAccess): Promise<number> {
     const { seq, record } = await readTestRecord(access);
-    const own = this.#records.get(target);
-    if (record !== undefined && seq >= (own?.seq ?? 0) && !isDeepStrictEqual(record, own)) {
-      this.#set(target, record);
+    const localRecord = this.#records.get(target);
+    if (record !== undefined && seq >= (localRecord?.seq ?? 0) && !isDeepStrictEqual(record, localRecord)) {
+      this.#saveLocally(target, record);
     }
     return seq;
   }
 
-  async #store(target: string, record: TestRecord, access: BackupAccess): Promise<void> {
+  async #storeInBackup(target: string, record: TestRecord, access: BackupAccess): Promise<void> {
     if (!(await addTestRecord(access, record))) {
-      this.#set(target, { ...record, seq: record.seq + 1 });
+      this.#saveLocally(target, { ...record, seq: record.seq + 1 });
       throw new QuorateError('BACKUP_UNAVAILABLE', 'another node has stored the result of a test at the same time');
     }
     await this.#options.onStored();
@@ -165,19 +170,19 @@ export class TestResults {
   }
 
   get #records(): Map<string, TestRecord> {
-    if (this.#loaded === undefined) {
+    if (this.#cachedRecords === undefined) {
       const stored = this.#file.read();
-      this.#loaded = stored?.databaseId === this.#databaseId ? recordsOf(stored) : new Map();
+      this.#cachedRecords = stored?.databaseId === this.#databaseId ? recordsOf(stored) : new Map();
     }
-    return this.#loaded;
+    return this.#cachedRecords;
   }
 
-  #set(target: string, record: TestRecord): void {
+  #saveLocally(target: string, record: TestRecord): void {
     const records = [...this.#records.set(target, record)];
     this.#file.write({
       databaseId: this.#databaseId,
-      tests: records.flatMap(([one, { test }]): StoredResults['tests'] => (test === undefined ? [] : [[one, test]])),
-      seqs: records.map(([one, { seq }]) => [one, seq]),
+      tests: records.flatMap(([url, { test }]): StoredResults['tests'] => (test === undefined ? [] : [[url, test]])),
+      seqs: records.map(([url, { seq }]) => [url, seq]),
     });
   }
 }

@@ -6,22 +6,25 @@ import { systemDatabaseName } from '../auth/permissions.ts';
 import type { DatabaseCatalog } from '../databases/database-catalog.ts';
 import type { NodeBackups } from './node-backups.ts';
 
-/** How long a start waits for the places of the backups, in milliseconds. */
-const lookupLimitMs = 3_000;
+/** How long a start waits for the object stores of the backups, in milliseconds. */
+const lookupTimeoutMs = 3_000;
 
 /** Number of databases that a warning names. */
-const maxNamed = 5;
+const maxListedDatabases = 5;
 
 /** Warnings for a node with a new data folder. Call this before it uploads anything. */
 export function unrestoredNodeWarnings(backups: NodeBackups, databases: DatabaseCatalog): Promise<string[]> {
-  return lookUp(backups, async (store, signal) => {
+  return collectWarnings(backups, async (store, signal) => {
     const names = await store.folders('', signal);
     // Nodes that are about to join a cluster upload users of their own.
     const missing = names.filter((name) => name !== systemDatabaseName && !databases.has(name));
     if (missing.length === 0) {
       return undefined;
     }
-    const listed = [...missing.slice(0, maxNamed), ...(missing.length > maxNamed ? ['…'] : [])].join(', ');
+    const listed = [
+      ...missing.slice(0, maxListedDatabases),
+      ...(missing.length > maxListedDatabases ? ['…'] : []),
+    ].join(', ');
     return `this node starts with a new data folder, but ${store.name} has backups of ${listed}. To get that data back, stop the node and restore into an empty folder: quorate restore --all --from URL --data-dir DIR`;
   });
 }
@@ -32,7 +35,7 @@ export function unrestoredDatabaseWarnings(
   database: string,
   directory: string,
 ): Promise<string[]> {
-  return lookUp(backups, async (store, signal) => {
+  return collectWarnings(backups, async (store, signal) => {
     const ids = await store.folders(`${database}/`, signal);
     if (ids.length === 0) {
       return undefined;
@@ -43,8 +46,8 @@ export function unrestoredDatabaseWarnings(
   });
 }
 
-/** Collects the warnings of all places. A place that cannot be read causes one, too, and does not prevent the start. */
-async function lookUp(
+/** Collects the warnings of all targets. A target that cannot be read causes one, too, and does not prevent the start. */
+async function collectWarnings(
   { defaultTargets, targets, runtime }: NodeBackups,
   warningOf: (store: ObjectStore, signal: AbortSignal) => Promise<string | undefined>,
 ): Promise<string[]> {
@@ -52,7 +55,7 @@ async function lookUp(
   const warnings = await Promise.all(
     defaultTargets.map(async (target) => {
       const store = await targets.open(target);
-      const warning = answerInTime(runtime.timers, lookupLimitMs, 'the request', warningOf(store, lookups.signal));
+      const warning = answerInTime(runtime.timers, lookupTimeoutMs, 'the request', warningOf(store, lookups.signal));
       return await warning.catch(
         (error: unknown) => `cannot check ${store.name} for earlier backups: ${asQuorateError(error).message}`,
       );

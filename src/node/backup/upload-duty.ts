@@ -3,7 +3,7 @@ import type { UploadAssignment, UploadReport } from '../../proto/interface.ts';
 import type { Clock } from '../../runtime/interface.ts';
 
 /** Milliseconds without a report or an answer after which a member uploads itself. */
-const silenceLimitMs = 3_500;
+const contactTimeoutMs = 3_500;
 /** Milliseconds for which a primary without an uploading replica waits for one. */
 const delegateWaitMs = 1_500;
 /** Cooldown in milliseconds during which a replica whose uploads keep failing does not offer to upload. */
@@ -27,10 +27,10 @@ export interface UploadingCopy {
 }
 
 /**
- * Decides whether this member of a group uploads the backup of its database. Two uploaders do no harm, but there must be one, so
- * every doubt ends with an upload.
+ * Decides whether this member of a failover group uploads the backup of its database. Two uploaders do no harm, but there must be
+ * one, so a member that is in doubt uploads.
  *
- * While the database is open, each replica reports to the primary once a second (`UploadReports`). The primary delegates the uploads
+ * While the database is open, each replica reports to the primary once a second (`UploadReporter`). The primary delegates the uploads
  * to the first replica that can make them, and uploads itself while there is none. Its answers tell all replicas how far the backup
  * is, and each member keeps the database open until the backup has its transactions. A replica that gets no answer, because the
  * primary is gone or runs an earlier version, uploads what may be missing.
@@ -44,11 +44,11 @@ export class UploadDuty {
   #isOpen = false;
   #isUploading = false;
   /** On the primary: the node id of the replica that uploads. */
-  #delegate: string | undefined;
+  #delegateNodeId: string | undefined;
   /** When the primary last heard from its delegate, or a replica from its primary, by the monotonic clock. */
   #lastContactMs = 0;
   /** The last transaction in the backup according to other members. After closing, the last value that this member knew. */
-  #savedTxId: number | undefined;
+  #reportedSavedTxId: number | undefined;
   #cooldownUntilMs = Number.NEGATIVE_INFINITY;
 
   constructor(copy: UploadingCopy, clock: Clock) {
@@ -62,20 +62,20 @@ export class UploadDuty {
 
   /** Whether the backup is known to have all transactions of this copy. */
   get isBackedUp(): boolean {
-    return (this.#knownTxId ?? -1) >= this.#copy.commitTxId();
+    return (this.#backedUpTxId ?? -1) >= this.#copy.commitTxId();
   }
 
-  get #knownTxId(): number | undefined {
-    return this.#isUploading ? this.#copy.savedTxId() : this.#savedTxId;
+  get #backedUpTxId(): number | undefined {
+    return this.#isUploading ? this.#copy.savedTxId() : this.#reportedSavedTxId;
   }
 
   /** Call this when the database was opened, and whenever its role may have changed. */
   open(role: 'primary' | 'replica'): void {
     if (!this.#isOpen || role !== this.#role) {
-      this.#delegate = role === this.#role ? this.#delegate : undefined;
+      this.#delegateNodeId = role === this.#role ? this.#delegateNodeId : undefined;
       this.#role = role;
       this.#isOpen = true;
-      this.#savedTxId = undefined;
+      this.#reportedSavedTxId = undefined;
       this.#lastContactMs = this.#clock.monotonicMs();
     }
   }
@@ -83,7 +83,7 @@ export class UploadDuty {
   /** Call this before the database is closed. */
   close(): void {
     if (this.#isOpen) {
-      this.#savedTxId = this.isBackedUp ? this.#knownTxId : undefined;
+      this.#reportedSavedTxId = this.isBackedUp ? this.#backedUpTxId : undefined;
       this.#isOpen = false;
     }
   }
@@ -93,13 +93,13 @@ export class UploadDuty {
     const nowMs = this.#clock.monotonicMs();
     const silentMs = nowMs - this.#lastContactMs;
     if (this.#role === 'primary') {
-      if (silentMs > (this.#delegate === undefined ? delegateWaitMs : silenceLimitMs)) {
-        this.#delegate = undefined;
+      if (silentMs > (this.#delegateNodeId === undefined ? delegateWaitMs : contactTimeoutMs)) {
+        this.#delegateNodeId = undefined;
         this.#setUploading(true);
       }
     } else if (this.#isUploading && this.#copy.isFailing()) {
       this.#cooldownUntilMs = nowMs + cooldownMs;
-    } else if (silentMs > silenceLimitMs && !this.isBackedUp && !this.#copy.differs()) {
+    } else if (silentMs > contactTimeoutMs && !this.isBackedUp && !this.#copy.differs()) {
       this.#setUploading(true);
     }
   }
@@ -123,24 +123,26 @@ export class UploadDuty {
     }
     if (!this.#isOpen) {
       const uploads = savedTxId !== undefined;
-      return this.#savedTxId === undefined ? undefined : { database, uploads, savedTxId: this.#savedTxId };
+      return this.#reportedSavedTxId === undefined
+        ? undefined
+        : { database, uploads, savedTxId: this.#reportedSavedTxId };
     }
     const nowMs = this.#clock.monotonicMs();
-    const isVacant = this.#delegate === undefined || nowMs - this.#lastContactMs > silenceLimitMs;
-    if (nodeId === this.#delegate || (isVacant && canUpload)) {
-      this.#delegate = canUpload ? nodeId : undefined;
-      this.#savedTxId = canUpload ? savedTxId : undefined;
+    const hasNoLiveDelegate = this.#delegateNodeId === undefined || nowMs - this.#lastContactMs > contactTimeoutMs;
+    if (nodeId === this.#delegateNodeId || (hasNoLiveDelegate && canUpload)) {
+      this.#delegateNodeId = canUpload ? nodeId : undefined;
+      this.#reportedSavedTxId = canUpload ? savedTxId : undefined;
       this.#lastContactMs = nowMs;
       this.#setUploading(false);
     }
-    return { database, uploads: nodeId === this.#delegate, savedTxId: this.#knownTxId };
+    return { database, uploads: nodeId === this.#delegateNodeId, savedTxId: this.#backedUpTxId };
   }
 
   /** On a replica: follows the answer of the primary. */
   accept({ uploads, savedTxId }: UploadAssignment): void {
     if (this.#isOpen && this.#role === 'replica') {
       this.#lastContactMs = this.#clock.monotonicMs();
-      this.#savedTxId = savedTxId;
+      this.#reportedSavedTxId = savedTxId;
       this.#setUploading(uploads);
     }
   }

@@ -7,10 +7,11 @@ import type { UploadDuty } from './upload-duty.ts';
 
 /** Milliseconds between two reports, and the time limit of each. */
 const intervalMs = 1_000;
-const callLimitMs = 3_000;
+const callTimeoutMs = 3_000;
 
 export interface ReportConnection {
   readonly client: Disposable & { readonly backups: Pick<RemoteBackups, 'reportUploads'> };
+  /** Call this when the other node has rejected the access token of this connection. */
   tokenRefused(): void;
 }
 
@@ -29,21 +30,24 @@ interface NodeReports {
 }
 
 /**
- * Drives the `UploadDuty` of all open databases that have a group and a backup. Once a second, it sends one message to each node that
- * is the primary of some of them. Without such databases it has no timer and no connection.
+ * In a failover group, one member uploads the backup of the database: replicas report to the primary whether they can, and the primary
+ * answers which one does. Each member's side of this is an `UploadDuty`.
+ *
+ * This class sends the reports of all open databases of a node. Once a second, it sends one message to each node that is the primary of
+ * some of them. Without such databases it has no timer and no connection.
  */
 export class UploadReports {
   readonly #options: UploadReportsOptions;
-  readonly #schedule: Schedule;
+  readonly #timer: Schedule;
   readonly #duties = new Set<UploadDuty>();
   /** Open connections, by the address of the other node. */
   readonly #connections = new Map<string, ReportConnection>();
   /** Addresses with a running call. */
-  readonly #calling = new Set<string>();
+  readonly #addressesInFlight = new Set<string>();
 
   constructor(options: UploadReportsOptions) {
     this.#options = options;
-    this.#schedule = new Schedule(options.runtime.timers);
+    this.#timer = new Schedule(options.runtime.timers);
   }
 
   add(duty: UploadDuty): void {
@@ -53,7 +57,7 @@ export class UploadReports {
 
   delete(duty: UploadDuty): void {
     if (this.#duties.delete(duty) && this.#duties.size === 0) {
-      this.#schedule.cancel();
+      this.#timer.cancel();
       this.#disconnectUnless(() => false);
     }
   }
@@ -61,7 +65,7 @@ export class UploadReports {
   #scheduleRound(): void {
     const { clock } = this.#options.runtime;
     const dueMs = clock.monotonicMs() + intervalMs;
-    this.#schedule.within(intervalMs, () => {
+    this.#timer.within(intervalMs, () => {
       this.#scheduleRound();
       // After a stall of this process, the messages of other members are still unread, so their silence means nothing.
       if (clock.monotonicMs() - dueMs < intervalMs) {
@@ -69,17 +73,17 @@ export class UploadReports {
           duty.check();
         }
       }
-      this.#report();
+      this.#sendReports();
     });
   }
 
-  #report(): void {
+  #sendReports(): void {
     const byAddress = this.#reportsByAddress();
     this.#disconnectUnless((address) => byAddress.has(address));
     for (const [address, nodeReports] of byAddress) {
-      if (!this.#calling.has(address)) {
-        this.#calling.add(address);
-        void this.#send(address, nodeReports).finally(() => this.#calling.delete(address));
+      if (!this.#addressesInFlight.has(address)) {
+        this.#addressesInFlight.add(address);
+        void this.#send(address, nodeReports).finally(() => this.#addressesInFlight.delete(address));
       }
     }
   }
@@ -108,7 +112,7 @@ export class UploadReports {
       const connection = this.#connections.get(address) ?? (await connect(upstream));
       this.#connections.set(address, connection);
       const call = connection.client.backups.reportUploads({ nodeId, reports }, timeout.signal);
-      const { assignments } = await answerInTime(runtime.timers, callLimitMs, 'reporting uploads', call);
+      const { assignments } = await answerInTime(runtime.timers, callTimeoutMs, 'reporting uploads', call);
       for (const assignment of assignments) {
         duties.get(assignment.database)?.accept(assignment);
       }

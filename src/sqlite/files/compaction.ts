@@ -7,7 +7,7 @@ import { pragmaOf } from '../sql/pragmas.ts';
 import { identifierOf, quoteIdentifier, startsWithKeyword, tokenize } from '../sql/tokenizer.ts';
 import type { Statement } from '../types.ts';
 
-/** How the log represents a VACUUM: a marker with this id, which replicas of earlier versions pass over. */
+/** The log represents a VACUUM as a marker (an operation that changes no rows) with this id. Replicas of earlier versions ignore it. */
 export const compactionMarker: Uint8Array = Buffer.from('VACUUM'.padEnd(markerIdBytes, '\0'));
 
 /** The SQL by which earlier versions have logged a VACUUM. */
@@ -16,7 +16,7 @@ export const compactionSql = 'VACUUM';
 const rowidIndexPrefix = `${internalPrefix}rowid_`;
 
 /** Tables with implicit rowids and without an index. */
-const unkeyedSql = `
+const tablesWithUnstableRowidsSql = `
   SELECT name FROM main.sqlite_schema AS s
   WHERE type = 'table' AND rootpage > 0 AND name NOT LIKE 'sqlite\\_%' ESCAPE '\\'
     AND NOT EXISTS (SELECT 1 FROM pragma_index_list(s.name, 'main'))
@@ -66,7 +66,7 @@ export function compactFile(db: DatabaseSync): void {
   db.exec('BEGIN IMMEDIATE');
   try {
     dropRowidKeepers(db);
-    for (const [i, { name }] of db.prepare(unkeyedSql).all().entries()) {
+    for (const [i, { name }] of db.prepare(tablesWithUnstableRowidsSql).all().entries()) {
       db.exec(`CREATE INDEX main.${rowidIndexPrefix}${i} ON ${quoteIdentifier(name as string)} (1) WHERE 0`);
     }
     db.exec('COMMIT');

@@ -38,10 +38,10 @@ export function closeAuthorized(db: DatabaseSync): void {
   db.close();
 }
 
-/** Completes the opening of a connection, and closes it if that fails. */
-export function opened<Result>(db: DatabaseSync, complete: (db: DatabaseSync) => Result): Result {
+/** Runs `initialize` on a connection that was just opened, and closes the connection if that fails. */
+export function opened<Result>(db: DatabaseSync, initialize: (db: DatabaseSync) => Result): Result {
   try {
-    return complete(db);
+    return initialize(db);
   } catch (error) {
     closeAuthorized(db);
     throw error;
@@ -64,8 +64,8 @@ export function valueLimit(maxValueBytes: number | undefined): Pick<DatabaseSync
 }
 
 /**
- * Access to a file for reading when SQLite cannot write next to it. It is for a single use: afterwards the disk may have space
- * again.
+ * Marks a connection that reads without SQLite's shared memory, because nothing can be written next to the file. Such a connection should
+ * be used only once: afterwards the disk may have space again.
  */
 export interface FallbackAccess {
   /** @throws QuorateError UNAVAILABLE when the file may have been changed since it was opened */
@@ -136,12 +136,12 @@ export function runCheckpoint(db: DatabaseSync, mode: CheckpointMode): Checkpoin
   return { complete: Number(row?.busy) === 0 && walPages === checkpointedPages, walPages, checkpointedPages };
 }
 
-/** The size of a WAL: https://www.sqlite.org/fileformat2.html#the_write_ahead_log */
+/** The sizes of the headers in a WAL: https://www.sqlite.org/fileformat2.html#the_write_ahead_log */
 const walHeaderBytes = 32;
 const frameHeaderBytes = 24;
 
 /** The WAL is truncated when its unused part exceeds this fraction of the free disk space. */
-const unusedShare = 1 / 8;
+const maxUnusedFraction = 1 / 8;
 
 /**
  * Truncates the unused end of the WAL when the disk is nearly full. SQLite would keep the space of rolled-back pages for reuse; it is freed
@@ -154,13 +154,13 @@ export function freeUndonePages(db: DatabaseSync): void {
   }
   const walPath = `${file}-wal`;
   const sizeBytes = nodeFileSystem.fileSizeSync(walPath);
-  const keptBytes = nodeFileSystem.freeBytesSync(file) * unusedShare;
-  if (sizeBytes <= keptBytes) {
+  const toleratedBytes = nodeFileSystem.freeBytesSync(file) * maxUnusedFraction;
+  if (sizeBytes <= toleratedBytes) {
     return;
   }
   const pageBytes = Number(db.prepare('PRAGMA page_size').get()?.['page_size']);
   const usedBytes = walHeaderBytes + runCheckpoint(db, 'noop').walPages * (frameHeaderBytes + pageBytes);
-  if (sizeBytes - usedBytes > keptBytes) {
+  if (sizeBytes - usedBytes > toleratedBytes) {
     using wal = nodeFileSystem.openSync(walPath, 'readwrite');
     wal.truncateSync(usedBytes);
   }
@@ -197,25 +197,25 @@ export function keepWal(path: string): Disposable | undefined {
  * Reports of SQLite's check about rows that are older than a constraint or a column type. They are valid: SQLite can read them,
  * and only applies constraints to new values (https://www.sqlite.org/pragma.html#pragma_integrity_check).
  */
-const olderThanSchema =
+const rowPredatesSchemaPattern =
   /^(?:NULL value in |CHECK constraint failed in |(?:NUMERIC|TEXT|non-(?:INT|INTEGER|REAL|TEXT|BLOB)) value in )/;
 
 /**
  * The first damage in the file; undefined if it is intact. `quick` does not check the indexes.
- * @param onOlder called for each report about rows that are older than a constraint or a column type
+ * @param onRowPredatingSchema called for each report about rows that are older than a constraint or a column type
  */
 export function findDamage(
   db: DatabaseSync,
   check: 'integrity' | 'quick',
-  onOlder: () => void = () => {},
+  onRowPredatingSchema: () => void = () => {},
 ): string | undefined {
   // Without this limit, SQLite would stop after 100 reports, which may all be about rows that are older than the schema.
-  const answers = db.prepare(`PRAGMA main.${check}_check(2147483647)`, { returnArrays: true }).iterate();
-  for (const [answer] of answers as Iterable<unknown> as Iterable<readonly [string]>) {
-    if (olderThanSchema.test(answer)) {
-      onOlder();
-    } else if (answer !== 'ok') {
-      return answer;
+  const reports = db.prepare(`PRAGMA main.${check}_check(2147483647)`, { returnArrays: true }).iterate();
+  for (const [report] of reports as Iterable<unknown> as Iterable<readonly [string]>) {
+    if (rowPredatesSchemaPattern.test(report)) {
+      onRowPredatingSchema();
+    } else if (report !== 'ok') {
+      return report;
     }
   }
   return undefined;

@@ -9,7 +9,7 @@ import { resultCodeOf } from '../sqlite-errors.ts';
 import { openDatabaseFile } from './database-file.ts';
 
 /** https://www.sqlite.org/rescode.html#busy */
-const busy = 5;
+const sqliteBusyCode = 5;
 
 /** Files that SQLite keeps next to a database file, and applies to any file with that name when it is next opened. */
 function sidecarFilesOf(filePath: string): string[] {
@@ -31,9 +31,9 @@ export function requireFreePath(filePath: string): void {
   if (nodeFileSystem.existsSync(filePath)) {
     throw new QuorateError('INVALID_ARGUMENT', `${filePath} already exists`, { hint: 'Choose another file name.' });
   }
-  const left = sidecarFilesOf(filePath).find((file) => nodeFileSystem.existsSync(file));
-  if (left !== undefined) {
-    throw new QuorateError('INVALID_ARGUMENT', `${left} exists, and SQLite would apply it to the new file`, {
+  const leftover = sidecarFilesOf(filePath).find((file) => nodeFileSystem.existsSync(file));
+  if (leftover !== undefined) {
+    throw new QuorateError('INVALID_ARGUMENT', `${leftover} exists, and SQLite would apply it to the new file`, {
       hint: 'It may contain the last changes of a database that was moved. Choose another file name, or delete it.',
     });
   }
@@ -64,7 +64,7 @@ function requireUnused(filePath: string): void {
     using db = openDatabaseFile(filePath);
     db.exec('PRAGMA locking_mode = EXCLUSIVE; PRAGMA journal_mode = DELETE; BEGIN EXCLUSIVE');
   } catch (cause) {
-    if (resultCodeOf(cause) === busy) {
+    if (resultCodeOf(cause) === sqliteBusyCode) {
       throw new QuorateError('DATABASE_LOCKED', `another program uses ${filePath}`, {
         cause,
         hint: 'Stop that program first, or choose another file name.',

@@ -13,7 +13,10 @@ export interface MemoryOptions {
   readonly timeoutMs?: number | undefined;
 }
 
-/** A database in memory, or in a temporary file. SQLite itself runs everything, and nothing is replicated. */
+/**
+ * A connection to a database in memory, with the same prepared statements as a replicated database. SQLite itself runs everything, and
+ * nothing is logged or replicated.
+ */
 export class MemoryConnection implements Disposable {
   readonly #db: DatabaseSync;
 
@@ -41,9 +44,10 @@ export class MemoryConnection implements Disposable {
     return new PreparedStatement(this.#db.prepare(withLimitAsSubquery(this.#db, sql)), sql);
   }
 
+  /** Registers SQL functions that the application has written in JavaScript. */
   define(functions: Iterable<ProgramFunction>): void {
-    for (const defined of functions) {
-      defined.register(this.#db);
+    for (const sqlFunction of functions) {
+      sqlFunction.register(this.#db);
     }
   }
 

@@ -1,6 +1,7 @@
 /**
- * Digests of a database's content at one position, by which nodes prove that they are equal (I7). A comparison narrows down from the schema
- * to ranges of keys to single rows, so that only digests and differing rows need to be transferred.
+ * Digests of a database's content in a pinned snapshot (a read transaction that stays open at one position of the log). Nodes compare them
+ * to prove that they have the same content at the same position (invariant I7). A comparison narrows down from the schema to ranges of keys
+ * to single rows, so that only digests and differing rows need to be transferred.
  */
 import { createHash } from 'node:crypto';
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
@@ -70,7 +71,7 @@ export interface SnapshotRow {
   readonly readableKey: Readonly<Record<string, ReadableValue>>;
   /** SHA-256 of the row, 32 bytes. */
   readonly digest: Uint8Array;
-  /** See `RangeDigest`. */
+  /** SHA-256 of the stored generated columns, which `digest` leaves out. Empty if there are none. */
   readonly generatedDigest: Uint8Array;
   /** The whole row: its key, then its other values. Empty unless `content` was requested. */
   readonly row: Uint8Array;
@@ -103,14 +104,14 @@ const hashBufferBytes = 64 * 1024;
 export class SnapshotConnection implements Disposable {
   readonly #db: DatabaseSync;
   readonly #begin: StatementSync;
-  readonly #state: StateTable;
+  readonly #stateTable: StateTable;
 
   private constructor(db: DatabaseSync) {
     this.#db = db;
     this.#begin = db.prepare('BEGIN');
-    this.#state = new StateTable(db);
+    this.#stateTable = new StateTable(db);
     // Reads the schema and maps the index of the WAL.
-    this.#state.read();
+    this.#stateTable.read();
   }
 
   /** @throws QuorateError UNAVAILABLE while the database changes its role or its content; IO_ERROR, DATABASE_CORRUPT */
@@ -128,7 +129,7 @@ export class SnapshotConnection implements Disposable {
   pin(): PinnedSnapshot {
     return withMappedErrors(() => {
       this.#begin.run();
-      return new PinnedSnapshot(this.#db, this.#state.read().txId);
+      return new PinnedSnapshot(this.#db, this.#stateTable.read().txId);
     });
   }
 
@@ -147,8 +148,8 @@ function reopeningError(cause: unknown): QuorateError {
 /** An open read transaction on a file: its content at one position, regardless of later writes. */
 export class PinnedSnapshot implements Disposable {
   readonly #db: DatabaseSync;
-  #readCatalogue: TableCatalogue | undefined;
-  #digest: ReturnType<typeof digestSteps> | undefined;
+  #cachedCatalogue: TableCatalogue | undefined;
+  #digestSteps: ReturnType<typeof digestSteps> | undefined;
   readonly txId: number;
 
   /** @param db has an open read transaction */
@@ -163,19 +164,19 @@ export class PinnedSnapshot implements Disposable {
   }
 
   get #catalogue(): TableCatalogue {
-    this.#readCatalogue ??= new TableCatalogue(this.#db);
-    return this.#readCatalogue;
+    this.#cachedCatalogue ??= new TableCatalogue(this.#db);
+    return this.#cachedCatalogue;
   }
 
   overview(): SnapshotOverview {
     return withMappedErrors(() => {
       const schema = this.#catalogue.current.rows.all;
-      const rest = schema.filter((row) => row.type !== 'table');
+      const otherObjects = schema.filter((row) => row.type !== 'table');
       const state = new ValueHash();
-      writeState(this.#db, schema, state.writer);
+      writeSequencesAndVersions(this.#db, schema, state.writer);
       return {
         txId: this.txId,
-        schemaDigest: sha256(Buffer.from(canonicalSchema(rest))),
+        schemaDigest: sha256(Buffer.from(canonicalSchema(otherObjects))),
         stateDigest: state.digest(),
         tables: sortedTables(this.#catalogue).map(({ name, sql }) => ({
           name,
@@ -188,19 +189,19 @@ export class PinnedSnapshot implements Disposable {
   /** Runs the next step of `logicalDigest`. Returns undefined until the digest is complete. */
   digest(): Uint8Array | undefined {
     return withMappedErrors(() => {
-      this.#digest ??= digestSteps(this.#db);
-      return this.#digest.next().value ?? undefined;
+      this.#digestSteps ??= digestSteps(this.#db);
+      return this.#digestSteps.next().value ?? undefined;
     });
   }
 
   /** Splits the table into ranges, starting after `after`. The last range of the table has an empty `through`. */
   ranges(name: string, after: Uint8Array, limits: RangeLimits): RangeDigest[] {
     return withMappedErrors(() => {
-      const table = this.#table(name);
+      const table = this.#requireTable(name);
       const ranges: RangeDigest[] = [];
       let range = new RangeHash(after);
       let totalBytes = 0;
-      for (const row of this.#read(table, { after, through: noBytes })) {
+      for (const row of this.#readRows(table, { after, through: noBytes })) {
         if (range.rows >= limits.rangeRows || range.sizeBytes >= limits.rangeBytes) {
           const ended = range.end(range.lastKey());
           ranges.push(ended);
@@ -217,15 +218,15 @@ export class PinnedSnapshot implements Disposable {
   }
 
   /** Digests of this snapshot's rows in the ranges of another snapshot. */
-  measure(name: string, wanted: readonly KeyRange[]): RangeDigest[] {
+  measure(name: string, keyRanges: readonly KeyRange[]): RangeDigest[] {
     return withMappedErrors(() => {
-      const table = this.#table(name);
-      return wanted.map((asked) => {
-        const range = new RangeHash(asked.after);
-        for (const row of this.#read(table, asked)) {
+      const table = this.#requireTable(name);
+      return keyRanges.map((keyRange) => {
+        const range = new RangeHash(keyRange.after);
+        for (const row of this.#readRows(table, keyRange)) {
           range.add(row);
         }
-        return range.end(asked.through);
+        return range.end(keyRange.through);
       });
     });
   }
@@ -233,10 +234,10 @@ export class PinnedSnapshot implements Disposable {
   /** A page of the rows in a range; the next page starts after the last key. */
   rows(name: string, range: KeyRange, { maxRows, maxBytes, content }: RowLimits): RowPage {
     return withMappedErrors(() => {
-      const table = this.#table(name);
+      const table = this.#requireTable(name);
       const rows: SnapshotRow[] = [];
       let sizeBytes = 0;
-      for (const { key, values, generated } of this.#read(table, range)) {
+      for (const { key, values, generated } of this.#readRows(table, range)) {
         if (rows.length >= maxRows || sizeBytes >= maxBytes) {
           return { rows, done: false };
         }
@@ -262,7 +263,7 @@ export class PinnedSnapshot implements Disposable {
     this.close();
   }
 
-  #read(table: TableShape, range: KeyRange): Iterable<ComparedRow> {
+  #readRows(table: TableShape, range: KeyRange): Iterable<ComparedRow> {
     const valueColumns = [...table.valueColumns, ...storedGeneratedColumns(this.#db, table)];
     const rows = readRows(this.#db, { ...table, valueColumns }, intervalOf(table, range));
     const count = table.valueColumns.length;
@@ -271,7 +272,7 @@ export class PinnedSnapshot implements Disposable {
       : rows.map(({ key, values }) => ({ key, values: values.slice(0, count), generated: values.slice(count) }));
   }
 
-  #table(name: string): TableShape {
+  #requireTable(name: string): TableShape {
     const table = this.#catalogue.current.tables.get(name);
     if (table === undefined || table.kind === 'virtual') {
       throw new QuorateError('INVALID_ARGUMENT', `table ${name} does not exist at this position`);
@@ -290,13 +291,13 @@ class ValueHash {
     return this.#hashedBytes + this.writer.length;
   }
 
-  add({ key, values }: StoredRow, isShadow = false): void {
+  add({ key, values }: StoredRow, tableKind: TableShape['kind'] = 'ordinary'): void {
     for (const value of key) {
       this.writer.stored(value);
     }
     for (const value of values) {
       // The session extension treats -0.0 as equal to 0.0, so in shadow tables the sign of zero is not replicated.
-      this.writer.stored(isShadow && value === 0 ? 0 : value);
+      this.writer.stored(tableKind === 'shadow' && value === 0 ? 0 : value);
     }
     if (this.writer.length >= hashBufferBytes) {
       this.#flush();
@@ -319,7 +320,7 @@ class ValueHash {
 class RangeHash extends ValueHash {
   readonly #after: Uint8Array;
   #lastKey: readonly StoredValue[] = [];
-  #generated: ValueHash | undefined;
+  #generatedColumnsHash: ValueHash | undefined;
   rows = 0;
 
   constructor(after: Uint8Array) {
@@ -330,8 +331,8 @@ class RangeHash extends ValueHash {
   override add(row: ComparedRow): void {
     super.add(row);
     if (row.generated !== undefined) {
-      this.#generated ??= new ValueHash();
-      this.#generated.add({ key: [], values: row.generated });
+      this.#generatedColumnsHash ??= new ValueHash();
+      this.#generatedColumnsHash.add({ key: [], values: row.generated });
     }
     this.#lastKey = row.key;
     this.rows += 1;
@@ -343,7 +344,7 @@ class RangeHash extends ValueHash {
 
   end(through: Uint8Array): RangeDigest {
     const { rows, sizeBytes } = this;
-    const generatedDigest = this.#generated?.digest() ?? noBytes;
+    const generatedDigest = this.#generatedColumnsHash?.digest() ?? noBytes;
     return { after: this.#after, through, rows, sizeBytes, digest: this.digest(), generatedDigest };
   }
 }
@@ -368,12 +369,12 @@ export interface LogicalDigest {
 }
 
 /** Bytes of rows in one step of a digest; a step takes a fraction of a second. */
-const stepBytes = 16 * 1024 * 1024;
+const bytesPerStep = 16 * 1024 * 1024;
 
 /**
  * A hash of the logical content of a file in one snapshot: schema, all rows of all tables with their rowids, types and bytes,
- * sqlite_sequence, user_version and application_id. It is equal on all nodes with the same content, regardless of their role: it
- * includes suspended triggers, but not Quorate's internal tables or the statistics of ANALYZE.
+ * sqlite_sequence, user_version and application_id. It is equal on all nodes with the same content, regardless of their role: it includes
+ * the triggers that a replica keeps disabled in an internal table, but not Quorate's internal tables or the statistics of ANALYZE.
  *
  * @throws QuorateError IO_ERROR, DATABASE_CORRUPT
  */
@@ -397,20 +398,20 @@ function* digestSteps(db: DatabaseSync): Generator<void, Uint8Array, void> {
   const schema = catalogue.current.rows.all;
   const hash = new ValueHash();
   hash.writer.raw(Buffer.from(canonicalSchema(schema)));
-  let nextStepBytes = stepBytes;
+  let nextStepBytes = bytesPerStep;
   for (const table of sortedTables(catalogue)) {
     hash.writer.name(table.name);
     for (const row of readRows(db, table)) {
       hash.writer.byte(1);
-      hash.add(row, table.kind === 'shadow');
+      hash.add(row, table.kind);
       if (hash.sizeBytes >= nextStepBytes) {
-        nextStepBytes += stepBytes;
+        nextStepBytes += bytesPerStep;
         yield;
       }
     }
     hash.writer.byte(0);
   }
-  writeState(db, schema, hash.writer);
+  writeSequencesAndVersions(db, schema, hash.writer);
   return hash.digest();
 }
 
@@ -421,7 +422,7 @@ function sortedTables({ current }: TableCatalogue): TableShape[] {
 }
 
 /** Writes the state of a database besides its tables: sqlite_sequence, user_version and application_id. */
-function writeState(db: DatabaseSync, schema: readonly SchemaRow[], writer: ByteWriter): void {
+function writeSequencesAndVersions(db: DatabaseSync, schema: readonly SchemaRow[], writer: ByteWriter): void {
   const hasSequences = schema.some((row) => row.name === 'sqlite_sequence');
   const select = 'SELECT name, seq FROM sqlite_sequence ORDER BY name, rowid';
   for (const row of hasSequences ? db.prepare(select, { readBigInts: true }).all() : []) {

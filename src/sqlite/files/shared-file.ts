@@ -62,12 +62,12 @@ export class SharedFile implements Disposable {
 
   /** Returns the rows of a statement, and caches it. */
   rows(sql: string, ...parameters: readonly SqlValue[]): Record<string, SqlValue>[] {
-    return withMappedErrors(() => this.#prepared(sql).all(...parameters)) as Record<string, SqlValue>[];
+    return withMappedErrors(() => this.#prepareCached(sql).all(...parameters)) as Record<string, SqlValue>[];
   }
 
   /** Runs a statement, caches it, and returns the number of changed rows. */
   run(sql: string, ...parameters: readonly SqlValue[]): number {
-    return withMappedErrors(() => Number(this.#prepared(sql).run(...parameters).changes));
+    return withMappedErrors(() => Number(this.#prepareCached(sql).run(...parameters).changes));
   }
 
   [Symbol.dispose](): void {
@@ -90,7 +90,7 @@ export class SharedFile implements Disposable {
     });
   }
 
-  #prepared(sql: string): StatementSync {
+  #prepareCached(sql: string): StatementSync {
     let statement = this.#statements.get(sql);
     if (statement === undefined) {
       statement = this.#db.prepare(sql);
@@ -101,7 +101,7 @@ export class SharedFile implements Disposable {
 }
 
 /** SQLITE_BUSY, https://sqlite.org/rescode.html#busy */
-const busy = 5;
+const sqliteBusyCode = 5;
 
 /**
  * A lock between processes: an empty SQLite file with an open exclusive transaction. The operating system releases the lock when
@@ -117,15 +117,18 @@ export class FileLock implements Disposable {
   /** Takes the lock without waiting. @throws QuorateError DATABASE_LOCKED when it is taken, also by this process; IO_ERROR */
   static acquire(filePath: string): FileLock {
     if (!isReadOnlyStorage(filePath)) {
-      return new FileLock([locked(filePath, 'BEGIN EXCLUSIVE')]);
+      return new FileLock([openAndLock(filePath, 'BEGIN EXCLUSIVE')]);
     }
     // A read-only file cannot be locked exclusively. A shared lock excludes processes that start when the disk is writable again,
     // and a lock file elsewhere those that start before that.
-    const substitute = locked(substitutePath(filePath), 'BEGIN EXCLUSIVE');
+    const fallbackLock = openAndLock(fallbackLockPath(filePath), 'BEGIN EXCLUSIVE');
     try {
-      return new FileLock([substitute, locked(filePath, 'BEGIN; SELECT 1 FROM sqlite_schema', { readOnly: true })]);
+      return new FileLock([
+        fallbackLock,
+        openAndLock(filePath, 'BEGIN; SELECT 1 FROM sqlite_schema', { readOnly: true }),
+      ]);
     } catch (error) {
-      substitute.close();
+      fallbackLock.close();
       throw error;
     }
   }
@@ -137,21 +140,21 @@ export class FileLock implements Disposable {
   }
 }
 
-function substitutePath(filePath: string): string {
+function fallbackLockPath(filePath: string): string {
   const name = createHash('sha256').update(filePath).digest('hex').slice(0, 32);
   return path.join(os.tmpdir(), `quorate-${name}.lock`);
 }
 
-function locked(filePath: string, lock: string, { readOnly = false } = {}): DatabaseSync {
+function openAndLock(filePath: string, lockSql: string, { readOnly = false } = {}): DatabaseSync {
   let connection: DatabaseSync | undefined;
   try {
     connection = new DatabaseSync(filePath, { timeout: 0, readOnly });
     // A journal on disk would fail on a full disk.
-    connection.exec(`PRAGMA journal_mode = MEMORY; ${lock}`);
+    connection.exec(`PRAGMA journal_mode = MEMORY; ${lockSql}`);
     return connection;
   } catch (cause) {
     connection?.close();
-    const isBusy = (cause as { errcode?: number }).errcode === busy;
+    const isBusy = (cause as { errcode?: number }).errcode === sqliteBusyCode;
     throw new QuorateError(
       isBusy ? 'DATABASE_LOCKED' : 'IO_ERROR',
       isBusy

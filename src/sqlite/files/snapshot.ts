@@ -16,7 +16,7 @@ import { placeDatabaseFile, removeDatabaseFile, requireFreePath } from './file-p
 const pagesPerStep = 2048;
 
 /**
- * Copies a consistent snapshot of a database, including internal tables and suspended triggers, while others read and write. The
+ * Copies a consistent snapshot of a database, including internal tables, while others read and write. The
  * copy runs inside a read transaction, so that writers neither wait for it nor restart it.
  *
  * @returns the position of the snapshot
@@ -109,31 +109,31 @@ export class FrozenFile implements Disposable {
 }
 
 /**
- * Writes a consistent copy as a plain SQLite file, while others read and write: with triggers restored, without Quorate's own tables, and
- * checked for damage. So it is an ordinary database, even if the other one is a publication or takes part in multi-primary replication. The
- * file gets its name only when it is complete.
+ * Writes a consistent copy as a plain SQLite file, while others read and write. The copy is checked for damage, and lacks Quorate's own
+ * tables, including those for publications and multi-primary replication. Triggers that a replica keeps disabled in an internal table are
+ * back in its schema. The file gets its name only when it is complete.
  *
  * @returns the last transaction in the file
- * @throws QuorateError INVALID_ARGUMENT if the target, or the WAL or journal of an earlier file of that name, exists; IO_ERROR,
- * DISK_FULL, DATABASE_CORRUPT
+ * @throws QuorateError INVALID_ARGUMENT if the target, or the WAL or journal of an earlier file of that name, exists; IO_ERROR, DISK_FULL,
+ * DATABASE_CORRUPT
  */
 export async function exportDatabase(sourcePath: string, targetPath: string): Promise<number> {
   requireFreePath(targetPath);
-  const partPath = `${targetPath}.part`;
-  const { txId } = await copySnapshot(sourcePath, partPath);
+  const temporaryPath = `${targetPath}.part`;
+  const { txId } = await copySnapshot(sourcePath, temporaryPath);
   try {
-    makePlain(partPath);
+    convertToPlainSqlite(temporaryPath);
     // Another process may have created the file during the copy.
     requireFreePath(targetPath);
-    placeDatabaseFile(partPath, targetPath);
+    placeDatabaseFile(temporaryPath, targetPath);
     return txId;
   } catch (error) {
-    removeDatabaseFile(partPath);
+    removeDatabaseFile(temporaryPath);
     throw mapSqliteError(error);
   }
 }
 
-function makePlain(filePath: string): void {
+function convertToPlainSqlite(filePath: string): void {
   using db = openDatabaseFile(filePath, { defensive: false, enableForeignKeyConstraints: false });
   db.exec('BEGIN IMMEDIATE');
   restoreTriggers(db);

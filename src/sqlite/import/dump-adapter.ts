@@ -6,18 +6,19 @@ import { mapSqliteError, violatedForeignKey } from '../sqlite-errors.ts';
 import { type DumpStatement, dumpStatementOf, isSqliteTable, ownerOfShadow } from './dump-statements.ts';
 
 /** Virtual tables that only show the index of another one. */
-const readOnlyModule = /\bUSING\s+["'`[]?(?:fts5vocab|fts4aux)\b/i;
+const readOnlyModulePattern = /\bUSING\s+["'`[]?(?:fts5vocab|fts4aux)\b/i;
 
 /** Only a table with AUTOINCREMENT creates sqlite_sequence, which then stays. */
-const createSequences = 'CREATE TABLE _quorate_load (id INTEGER PRIMARY KEY AUTOINCREMENT); DROP TABLE _quorate_load';
+const createSequenceTableSql =
+  'CREATE TABLE _quorate_load (id INTEGER PRIMARY KEY AUTOINCREMENT); DROP TABLE _quorate_load';
 
-const withoutForeignKeys = 'To load the rows as they are, begin the script with: PRAGMA foreign_keys=OFF;';
+const foreignKeysOffHint = 'To load the rows as they are, begin the script with: PRAGMA foreign_keys=OFF;';
 
 /** A row without a parent, as `PRAGMA foreign_key_check` returns it. */
 type Orphan = { readonly rowid: bigint | null; readonly parent: string };
 
 /**
- * Runs the transaction of a `LoadFile` so that the dumps of other programs load, which SQLite itself often refuses:
+ * Adapts the statements of an SQL dump while they are loaded into a temporary file. SQLite itself often refuses the dumps of other programs:
  *
  * - They list tables by name, so rows come before their parents. Foreign keys are checked at the end.
  * - They have the rows of a virtual table twice: as a query shows them, and in its shadow tables. Only the second form keeps rowids and
@@ -26,16 +27,16 @@ type Orphan = { readonly rowid: bigint | null; readonly parent: string };
  */
 export class DumpAdapter {
   readonly #db: DatabaseSync;
-  /** `suspended` while only rows are added, which no action of a foreign key can notice. */
-  #foreignKeys: 'unchanged' | 'suspended' | 'resumed' = 'unchanged';
-  readonly #filledTables = new Set<string>();
+  /** `suspended` means that enforcement is off. That is safe while rows are only added, because no foreign-key action can fire. */
+  #foreignKeyEnforcement: 'unchanged' | 'suspended' | 'resumed' = 'unchanged';
+  readonly #tablesWithInserts = new Set<string>();
   #hasTriggers = false;
   readonly #virtualTables = new Set<string>();
-  /** The virtual table whose rows are left out if they follow directly. */
-  #declaredTable: string | undefined;
+  /** The virtual table that the previous statement has inserted into sqlite_schema. Its rows are skipped if they follow directly. */
+  #justDeclaredVirtualTable: string | undefined;
   /** Shadow tables whose rows are collected in a temporary table with the same name, which SQLite finds first. */
   readonly #stagedTables = new Set<string>();
-  /** Virtual tables that have such rows. */
+  /** Virtual tables whose shadow tables have staged rows, which replace their content at the commit. */
   readonly #replacedTables = new Set<string>();
   /** Virtual tables of which rows were left out. */
   readonly #skippedTables = new Set<string>();
@@ -50,8 +51,8 @@ export class DumpAdapter {
   }
 
   begin(): void {
-    if (this.#foreignKeys === 'unchanged' && this.#isOn('foreign_keys')) {
-      this.#foreignKeys = 'suspended';
+    if (this.#foreignKeyEnforcement === 'unchanged' && this.#isPragmaOn('foreign_keys')) {
+      this.#foreignKeyEnforcement = 'suspended';
       this.#db.exec('PRAGMA foreign_keys = OFF');
     }
     this.#db.exec('BEGIN');
@@ -63,11 +64,11 @@ export class DumpAdapter {
    */
   prepare(sql: string): boolean {
     const statement = dumpStatementOf(sql);
-    if (statement?.kind === 'insert' && statement.table === this.#declaredTable) {
+    if (statement?.kind === 'insert' && statement.table === this.#justDeclaredVirtualTable) {
       this.#skippedTables.add(statement.table);
       return false;
     }
-    this.#declaredTable = undefined;
+    this.#justDeclaredVirtualTable = undefined;
     if (statement === undefined || this.#mayChangeRows(statement)) {
       this.#refuseAfterShadowRows();
       this.#resumeForeignKeys();
@@ -79,7 +80,9 @@ export class DumpAdapter {
     if (statement.kind === 'create table' && keywordsOf(sql).has('REPLACE')) {
       this.#resumeForeignKeys();
     }
-    return isSqliteTable(statement.table) ? this.#prepareOwn(statement, sql) : this.#prepareTable(statement, sql);
+    return isSqliteTable(statement.table)
+      ? this.#adaptSqliteTableStatement(statement, sql)
+      : this.#adaptUserTableStatement(statement, sql);
   }
 
   /** Whether a statement can do more than add its own rows. */
@@ -87,7 +90,7 @@ export class DumpAdapter {
     if (kind === 'insert') {
       return this.#replacedTables.has(table) || (this.#hasTriggers && !isSqliteTable(table));
     }
-    return kind === 'drop' && this.#filledTables.has(table);
+    return kind === 'drop' && this.#tablesWithInserts.has(table);
   }
 
   #refuseAfterShadowRows(): void {
@@ -101,23 +104,23 @@ export class DumpAdapter {
   }
 
   #resumeForeignKeys(): void {
-    if (this.#foreignKeys === 'suspended') {
-      this.#foreignKeys = 'resumed';
+    if (this.#foreignKeyEnforcement === 'suspended') {
+      this.#foreignKeyEnforcement = 'resumed';
       // The pragma works only between transactions. Nobody else sees this file, and a savepoint cannot be open yet.
-      const isDeferred = this.#isOn('defer_foreign_keys');
+      const isDeferred = this.#isPragmaOn('defer_foreign_keys');
       this.#db.exec(`COMMIT; PRAGMA foreign_keys = ON; BEGIN; PRAGMA defer_foreign_keys = ${isDeferred}`);
     }
   }
 
-  #isOn(pragma: string): boolean {
+  #isPragmaOn(pragma: string): boolean {
     const row = this.#db.prepare(`PRAGMA ${pragma}`, { returnArrays: false }).get();
     return Number(row?.[pragma]) === 1;
   }
 
-  #prepareTable({ kind, table }: DumpStatement, sql: string): boolean {
+  #adaptUserTableStatement({ kind, table }: DumpStatement, sql: string): boolean {
     switch (kind) {
       case 'insert':
-        this.#filledTables.add(table);
+        this.#tablesWithInserts.add(table);
         if (this.#stagedTables.has(table)) {
           this.#replacedTables.add(ownerOfShadow(table));
         }
@@ -126,7 +129,7 @@ export class DumpAdapter {
         this.#virtualTables.add(table);
         return true;
       case 'create table':
-        return !this.#stage(table, sql);
+        return !this.#stageShadowTable(table, sql);
       case 'drop':
         return !this.#isShadow(table);
       default:
@@ -137,7 +140,7 @@ export class DumpAdapter {
 
   #isReadOnly(table: string): boolean {
     const select = 'SELECT sql FROM main.sqlite_schema WHERE name = ? COLLATE NOCASE';
-    return readOnlyModule.test(String(this.#db.prepare(select, { returnArrays: false }).get(table)?.['sql']));
+    return readOnlyModulePattern.test(String(this.#db.prepare(select, { returnArrays: false }).get(table)?.['sql']));
   }
 
   #isShadow(table: string): boolean {
@@ -149,7 +152,7 @@ export class DumpAdapter {
    * Returns false if the table is not a shadow table that its virtual table has created already. A table of the application that only has
    * the name of one must fail as in SQLite, because its rows would replace those of the virtual table.
    */
-  #stage(table: string, sql: string): boolean {
+  #stageShadowTable(table: string, sql: string): boolean {
     if (!this.#isShadow(table) || columnsOf(this.#db, table) !== createdColumns(sql, table)) {
       return false;
     }
@@ -160,10 +163,10 @@ export class DumpAdapter {
   }
 
   /** For a statement about one of SQLite's own tables. */
-  #prepareOwn({ kind, table }: DumpStatement, sql: string): boolean {
+  #adaptSqliteTableStatement({ kind, table }: DumpStatement, sql: string): boolean {
     if (table === 'sqlite_master' || table === 'sqlite_schema') {
       // This connection does not see a virtual table that is added so. The rows of its shadow tables follow its own.
-      this.#declaredTable = kind === 'insert' ? declaredTable(sql) : undefined;
+      this.#justDeclaredVirtualTable = kind === 'insert' ? declaredTableName(sql) : undefined;
       return true;
     }
     const isStatistics = /^sqlite_stat\d$/.test(table);
@@ -171,7 +174,7 @@ export class DumpAdapter {
       return true;
     }
     if (!hasTable(this.#db, isStatistics ? 'sqlite_stat1' : table)) {
-      this.#db.exec(isStatistics ? 'ANALYZE sqlite_schema' : createSequences);
+      this.#db.exec(isStatistics ? 'ANALYZE sqlite_schema' : createSequenceTableSql);
     }
     // Other builds of SQLite have more kinds of statistics.
     return hasTable(this.#db, table) && (kind === 'insert' || kind === 'delete');
@@ -179,7 +182,7 @@ export class DumpAdapter {
 
   /** @throws QuorateError CONSTRAINT_VIOLATION for a row without a parent */
   commit(): void {
-    if (this.#foreignKeys !== 'unchanged') {
+    if (this.#foreignKeyEnforcement !== 'unchanged') {
       this.#checkForeignKeys();
     }
     // Full-text tables write what they have in memory now, which must not end up in the rows of the dump.
@@ -201,7 +204,7 @@ export class DumpAdapter {
         const { code, message, details } = violatedForeignKey();
         const row = orphan.rowid === null ? 'a row' : `row ${orphan.rowid}`;
         throw new QuorateError(code, `${message}: ${row} of ${name} has no parent in ${orphan.parent}`, {
-          hint: withoutForeignKeys,
+          hint: foreignKeysOffHint,
           details,
         });
       }
@@ -219,7 +222,7 @@ export class DumpAdapter {
       });
       return check.get(table) as Orphan | undefined;
     } catch (cause) {
-      const { code, message, hint = withoutForeignKeys, details } = mapSqliteError(cause);
+      const { code, message, hint = foreignKeysOffHint, details } = mapSqliteError(cause);
       throw new QuorateError(code, message, { cause, hint, details });
     }
   }
@@ -264,7 +267,7 @@ function createdColumns(sql: string, table: string): unknown {
 }
 
 /** The name in `INSERT INTO sqlite_schema(type,name,…) VALUES('table','NAME',…)`, in lower case. */
-function declaredTable(sql: string): string | undefined {
+function declaredTableName(sql: string): string | undefined {
   const [type, name] = tokenize(sql).filter(({ kind }) => kind === 'string');
   return type?.text === "'table'" && name !== undefined ? foldCase(identifierOf(sql, name)) : undefined;
 }

@@ -11,7 +11,7 @@ export interface DumpStatement {
 }
 
 /** The first words of each kind, up to the name of the table. */
-const beginnings: readonly (readonly [RegExp, DumpStatement['kind']])[] = [
+const kindsByPrefix: readonly (readonly [RegExp, DumpStatement['kind']])[] = [
   [/^INSERT INTO /, 'insert'],
   [/^CREATE TABLE (?:IF NOT EXISTS )?/, 'create table'],
   [/^CREATE VIRTUAL TABLE (?:IF NOT EXISTS )?/, 'create virtual table'],
@@ -19,17 +19,18 @@ const beginnings: readonly (readonly [RegExp, DumpStatement['kind']])[] = [
   [/^DELETE FROM /, 'delete'],
 ];
 
-const withoutTable = /^(?:CREATE (?:UNIQUE )?INDEX|CREATE VIEW|DROP (?:INDEX|VIEW|TRIGGER) IF EXISTS|ANALYZE) /;
+const tablelessStatementPattern =
+  /^(?:CREATE (?:UNIQUE )?INDEX|CREATE VIEW|DROP (?:INDEX|VIEW|TRIGGER) IF EXISTS|ANALYZE) /;
 
 /** Enough for `CREATE VIRTUAL TABLE IF NOT EXISTS name`, and a token after it. */
-const headLength = 8;
+const maxLeadingTokens = 8;
 
 /** Undefined for a statement that dumps do not have, such as a query or an update. */
 export function dumpStatementOf(sql: string): DumpStatement | undefined {
-  const head = headOf(sql);
+  const head = leadingTokens(sql);
   const words = `${head.map(({ kind, text }) => (kind === 'word' ? text : '?')).join(' ')} `;
-  for (const [beginning, kind] of beginnings) {
-    const keywords = beginning.exec(words)?.[0];
+  for (const [prefixPattern, kind] of kindsByPrefix) {
+    const keywords = prefixPattern.exec(words)?.[0];
     const [name, next] = keywords === undefined ? [] : head.slice(keywords.split(' ').length - 1);
     // Dumps name no schema, and `main.t` would bypass the temporary tables of `DumpAdapter`.
     if (next?.text === '.') {
@@ -44,13 +45,13 @@ export function dumpStatementOf(sql: string): DumpStatement | undefined {
     return { kind: 'create trigger', table: '' };
   }
   const isSetting = words.startsWith('PRAGMA ') && typeof parsePragma(sql)?.argument === 'string';
-  return isSetting || withoutTable.test(words) ? { kind: 'other', table: '' } : undefined;
+  return isSetting || tablelessStatementPattern.test(words) ? { kind: 'other', table: '' } : undefined;
 }
 
-function headOf(sql: string): Token[] {
+function leadingTokens(sql: string): Token[] {
   const head: Token[] = [];
   for (let token = nextToken(sql, 0); token !== undefined; token = nextToken(sql, token.end)) {
-    if (head.push(token) === headLength) {
+    if (head.push(token) === maxLeadingTokens) {
       break;
     }
   }
@@ -63,7 +64,7 @@ function changesRows({ kind, table }: DumpStatement, sql: string): boolean {
 }
 
 function isUpsert(sql: string): boolean {
-  // The first test spares most rows the tokenizer.
+  // The regular expression is a cheap filter that avoids tokenizing most statements.
   return /\bDO\s+UPDATE\b/i.test(sql) && keywordsOf(sql).has('UPDATE');
 }
 
@@ -73,12 +74,16 @@ export function isSqliteTable(table: string): boolean {
 }
 
 /** Errors that a statement causes itself, unlike those of the server or the connection. */
-const statementErrors: ReadonlySet<string> = new Set(['SQL_ERROR', 'UNSUPPORTED_STATEMENT', 'CONSTRAINT_VIOLATION']);
+const statementErrorCodes: ReadonlySet<string> = new Set([
+  'SQL_ERROR',
+  'UNSUPPORTED_STATEMENT',
+  'CONSTRAINT_VIOLATION',
+]);
 
 const dumpHint =
   'If this is a dump, load it into an empty database: quorate query DATABASE - < FILE. If that fails, use the SQLite file instead of its dump: quorate database import DATABASE FILE';
 
-/** Follows the statements of a script for as long as it can be a dump. BEGIN and COMMIT are left out. */
+/** Reads the statements of a script one by one, and decides whether the script looks like a dump. The caller omits BEGIN and COMMIT. */
 export class DumpWatch {
   readonly #virtualTables = new Set<string>();
   #canBeDump = true;
@@ -101,10 +106,10 @@ export class DumpWatch {
     return true;
   }
 
-  /** Whether a `LoadFile` may accept the script although a server has refused this statement of it. */
+  /** Whether the script may load into a temporary SQLite file (`DumpLoader`), although a server has refused this statement of it. */
   needsFile(sql: string, error: QuorateError): boolean {
     const statement = dumpStatementOf(sql);
-    if (statement === undefined || !statementErrors.has(error.code)) {
+    if (statement === undefined || !statementErrorCodes.has(error.code)) {
       return false;
     }
     const { kind, table } = statement;
@@ -121,7 +126,7 @@ export class DumpWatch {
   explain(error: QuorateError): QuorateError {
     const { code, message, hint, details } = error;
     // A damaged full-text index shows only when the loaded file is checked.
-    const lacksRemedy = code === 'DATABASE_CORRUPT' || (statementErrors.has(code) && hint === undefined);
+    const lacksRemedy = code === 'DATABASE_CORRUPT' || (statementErrorCodes.has(code) && hint === undefined);
     const isAboutInternals = code === 'UNSUPPORTED_STATEMENT' && this.#hasInternalTables;
     if (!this.#canBeDump || !(this.#hasTables || this.#hasInternalTables) || !(lacksRemedy || isAboutInternals)) {
       return error;

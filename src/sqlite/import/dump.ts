@@ -41,10 +41,10 @@ export function* dumpStatements(filePath: string): Generator<string> {
     yield `${sql};`;
   }
   for (const table of source.ordinaryTables) {
-    yield* inserts(table.name, tableRows(source, table));
+    yield* insertStatements(table.name, tableRows(source, table));
   }
   for (const table of source.virtualTables) {
-    yield* virtualContent(source, table);
+    yield* virtualTableStatements(source, table);
   }
   yield* sequencesAndVersions(source);
   for (const { sql } of [...source.schema('view'), ...source.schema('trigger')]) {
@@ -63,7 +63,7 @@ export function* rowStatements(filePath: string, name: string): Generator<string
   if (table === undefined) {
     throw new QuorateError('SQL_ERROR', `no such table: ${name}`, { hint: 'List the tables with .tables' });
   }
-  yield* inserts(table.name, tableRows(source, table), '\nON CONFLICT DO NOTHING');
+  yield* insertStatements(table.name, tableRows(source, table), '\nON CONFLICT DO NOTHING');
 }
 
 interface NamedRow {
@@ -78,8 +78,8 @@ function* tableRows(source: ImportSource, table: TableShape): Generator<NamedRow
   }
 }
 
-/** Multi-row INSERT statements of about `insertLength` characters, with one line for each row. */
-function* inserts(table: string, rows: Iterable<NamedRow>, ending = ''): Generator<string> {
+/** Multi-row INSERT statements of about `maxInsertLength` characters, with one line for each row. */
+function* insertStatements(table: string, rows: Iterable<NamedRow>, suffix = ''): Generator<string> {
   let names: readonly string[] = [];
   function* lines(): Generator<string> {
     for (const { columns, values } of rows) {
@@ -89,7 +89,7 @@ function* inserts(table: string, rows: Iterable<NamedRow>, ending = ''): Generat
   }
   for (const batch of batched(lines(), insertLength)) {
     const head = `INSERT INTO ${quoteIdentifier(table)} (${names.map(quoteIdentifier).join(', ')}) VALUES`;
-    yield `${head}\n${batch.join(',\n')}${ending};`;
+    yield `${head}\n${batch.join(',\n')}${suffix};`;
   }
 }
 
@@ -105,15 +105,15 @@ export function* batched(
   lengthOf = (text: string) => text.length,
 ): Generator<string[]> {
   let batch: string[] = [];
-  let sum = 0;
+  let batchLength = 0;
   for (const text of texts) {
     const length = lengthOf(text);
-    if (batch.length > 0 && sum + length > maxLength) {
+    if (batch.length > 0 && batchLength + length > maxLength) {
       yield batch;
-      [batch, sum] = [[], 0];
+      [batch, batchLength] = [[], 0];
     }
     batch.push(text);
-    sum += length;
+    batchLength += length;
   }
   if (batch.length > 0) {
     yield batch;
@@ -121,7 +121,7 @@ export function* batched(
 }
 
 /**
- * A literal without line ends, like in dumps of the sqlite3 shell. That drops a CR before an LF when it reads a script, and editors and
+ * A literal without line ends, as in dumps of the sqlite3 shell. The shell drops a CR before an LF when it reads a script, and editors and
  * Windows programs convert the line ends of the files that they save.
  */
 function oneLineLiteral(value: StoredValue): string {
@@ -133,21 +133,21 @@ function withoutLineEnd(literal: string, lineEnd: '\r' | '\n'): string {
     return literal;
   }
   const name = lineEnd === '\r' ? '\\r' : '\\n';
-  let mark = name;
-  for (let i = 1; literal.includes(mark); i++) {
-    mark = `${name}${i}`;
+  let placeholder = name;
+  for (let i = 1; literal.includes(placeholder); i++) {
+    placeholder = `${name}${i}`;
   }
-  return `replace(${literal.replaceAll(lineEnd, mark)}, '${mark}', char(${lineEnd.charCodeAt(0)}))`;
+  return `replace(${literal.replaceAll(lineEnd, placeholder)}, '${placeholder}', char(${lineEnd.charCodeAt(0)}))`;
 }
 
 /** Inserts rows through the virtual table itself, because its shadow tables are read-only. */
-function* virtualContent(source: ImportSource, table: TableShape): Generator<string> {
+function* virtualTableStatements(source: ImportSource, table: TableShape): Generator<string> {
   const module = moduleOf(table);
   if (module === 'fts5vocab' || module === 'fts4aux') {
     return;
   }
-  const isText = module.startsWith('fts');
-  const content = isText ? externalContent(table) : undefined;
+  const isFullText = module.startsWith('fts');
+  const content = isFullText ? externalContentTable(table) : undefined;
   if (content === '') {
     throw new QuorateError(
       'UNSUPPORTED_STATEMENT',
@@ -162,11 +162,14 @@ function* virtualContent(source: ImportSource, table: TableShape): Generator<str
     yield `INSERT INTO ${name} (${name}) VALUES (${quoteString('rebuild')});`;
     return;
   }
-  yield* inserts(table.name, source.virtualTableRows(table, { withRowid: isText || module === 'geopoly' }));
+  yield* insertStatements(
+    table.name,
+    source.virtualTableRows(table, { withRowid: isFullText || module === 'geopoly' }),
+  );
 }
 
 /** The table named by `content=`, empty for none; undefined when the full-text table stores its text itself. */
-function externalContent({ sql }: TableShape): string | undefined {
+function externalContentTable({ sql }: TableShape): string | undefined {
   const tokens = tokenize(sql);
   const at = tokens.findIndex(({ text }, i) => text === 'CONTENT' && tokens[i + 1]?.text === '=');
   const value: Token | undefined = at < 0 ? undefined : tokens[at + 2];
@@ -177,7 +180,7 @@ function* sequencesAndVersions(source: ImportSource): Generator<string> {
   const sequences = source.sequences();
   if (sequences.length > 0) {
     yield 'DELETE FROM sqlite_sequence;';
-    yield* inserts(
+    yield* insertStatements(
       'sqlite_sequence',
       sequences.map((values) => ({ columns: ['name', 'seq'], values })),
     );
@@ -274,7 +277,7 @@ export class LoadFile implements Disposable {
     });
   }
 
-  /** The committed content as the bytes of a file. @throws QuorateError as `importContent` does */
+  /** The committed content as the bytes of a file. @throws QuorateError as `streamFileForImport` does */
   content(): AsyncGenerator<Uint8Array> {
     return importContent(this.#path);
   }

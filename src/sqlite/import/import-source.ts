@@ -31,14 +31,15 @@ export class ImportSource implements Disposable {
   readonly #db: DatabaseSync;
   readonly #catalogue: TableCatalogue;
   /** The tables of multi-primary replication and publications, which are not imported. Exports of earlier versions contain them. */
-  readonly #omitted: ReadonlySet<unknown>;
-  #hasOlderRows = false;
+  readonly #omittedTables: ReadonlySet<unknown>;
+  /** Whether the integrity check has found rows that violate a constraint or a column type that was added after them. */
+  #hasRowsPredatingSchema = false;
 
   private constructor(file: SourceFile) {
     this.#file = file;
     this.#db = file.db;
     this.#catalogue = new TableCatalogue(file.db);
-    this.#omitted = new Set(partTables(file.db));
+    this.#omittedTables = new Set(partTables(file.db));
   }
 
   /**
@@ -66,14 +67,17 @@ export class ImportSource implements Disposable {
   }
 
   /**
-   * Whether an import would change nothing in the file: no value would be converted to the type of its column, and none would be refused.
-   * The result is valid only if the file was opened with the check of its content.
+   * Whether the file can be copied as it is, because importing it row by row would give the same result: no table would be omitted, no
+   * value would be converted to the type of its column, and none would be refused. The file must have been opened with the check of its
+   * content.
    */
   isExact(maxValueBytes: number | undefined): boolean {
-    const isLarge = this.#db.prepare('SELECT 1 FROM dbstat WHERE mx_payload > ? LIMIT 1');
-    const isOrdinary = this.#omitted.size === 0;
+    const largeRowQuery = this.#db.prepare('SELECT 1 FROM dbstat WHERE mx_payload > ? LIMIT 1');
+    const omitsNothing = this.#omittedTables.size === 0;
     return (
-      isOrdinary && !this.#hasOlderRows && (maxValueBytes === undefined || isLarge.get(maxValueBytes) === undefined)
+      omitsNothing &&
+      !this.#hasRowsPredatingSchema &&
+      (maxValueBytes === undefined || largeRowQuery.get(maxValueBytes) === undefined)
     );
   }
 
@@ -86,21 +90,21 @@ export class ImportSource implements Disposable {
 
   /** Schema rows of a type, in the order of their creation. */
   schema(type: 'index' | 'view' | 'trigger'): SchemaRow[] {
-    const isKept = (row: SchemaRow) => row.sql !== null && !this.#omitted.has(row.tbl_name);
+    const isKept = (row: SchemaRow) => row.sql !== null && !this.#omittedTables.has(row.tbl_name);
     return this.#catalogue.current.rows.all.filter((row) => row.type === type && isKept(row));
   }
 
   /** Tables that are not part of a virtual table. */
   get ordinaryTables(): TableShape[] {
-    return this.#tables('ordinary');
+    return this.#tablesOfKind('ordinary');
   }
 
   get virtualTables(): TableShape[] {
-    return this.#tables('virtual');
+    return this.#tablesOfKind('virtual');
   }
 
   get shadowTables(): TableShape[] {
-    return this.#tables('shadow');
+    return this.#tablesOfKind('shadow');
   }
 
   rows(table: TableShape): Generator<StoredRow> {
@@ -123,15 +127,18 @@ export class ImportSource implements Disposable {
     const present = hasTable(this.#db, 'sqlite_sequence') && this.#hasAutoincrement();
     const select = 'SELECT name, seq FROM sqlite_sequence';
     const rows = present ? this.#db.prepare(select, { readBigInts: true }).all() : [];
-    const kept = rows.filter((row) => !this.#omitted.has(row.name));
+    const kept = rows.filter((row) => !this.#omittedTables.has(row.name));
     return kept.map((row) => [row.name as SqlValue, row.seq as SqlValue]);
   }
 
-  /** Only an AUTOINCREMENT table creates sqlite_sequence in the copy. The source keeps it and its other rows when the last one is gone. */
+  /**
+   * Whether the copy will have sqlite_sequence, which only an AUTOINCREMENT table creates. The source can still have it after its last such
+   * table was dropped.
+   */
   #hasAutoincrement(): boolean {
     const tables = this.#db.prepare("SELECT name, sql FROM sqlite_schema WHERE type = 'table'").all();
     return tables
-      .filter(({ name }) => !this.#omitted.has(name))
+      .filter(({ name }) => !this.#omittedTables.has(name))
       .some(({ sql }) => tokenize(String(sql)).some(({ kind, text }) => kind === 'word' && text === 'AUTOINCREMENT'));
   }
 
@@ -148,8 +155,8 @@ export class ImportSource implements Disposable {
     this.#file[Symbol.dispose]();
   }
 
-  #tables(kind: TableShape['kind']): TableShape[] {
-    const isWanted = (table: TableShape) => table.kind === kind && !this.#omitted.has(table.name);
+  #tablesOfKind(kind: TableShape['kind']): TableShape[] {
+    const isWanted = (table: TableShape) => table.kind === kind && !this.#omittedTables.has(table.name);
     return [...this.#catalogue.current.tables.values()].filter(isWanted);
   }
 
@@ -164,9 +171,9 @@ export class ImportSource implements Disposable {
     for (const table of this.ordinaryTables) {
       requireCapturable(table);
     }
-    const [miscounted] = this.#catalogue.current.miscountedTables;
-    if (miscounted !== undefined) {
-      throw miscountedRefusal(miscounted);
+    const [miscountedTable] = this.#catalogue.current.miscountedTables;
+    if (miscountedTable !== undefined) {
+      throw miscountedRefusal(miscountedTable);
     }
   }
 
@@ -181,7 +188,7 @@ export class ImportSource implements Disposable {
 
   #checkContent(): void {
     const damage = findDamage(this.#db, 'integrity', () => {
-      this.#hasOlderRows = true;
+      this.#hasRowsPredatingSchema = true;
     });
     if (damage !== undefined) {
       throw new QuorateError('DATABASE_CORRUPT', `the file is damaged: ${damage}`, {
@@ -219,26 +226,26 @@ class SourceFile implements Disposable {
 
   /** @throws QuorateError DATABASE_CORRUPT, DATABASE_LOCKED, INVALID_ARGUMENT, IO_ERROR, DISK_FULL */
   static open(filePath: string): SourceFile {
-    const real = realFilePath(filePath);
-    if (nodeFileSystem.fileSizeSync(real) === 0) {
+    const realPath = realFilePath(filePath);
+    if (nodeFileSystem.fileSizeSync(realPath) === 0) {
       throw new QuorateError('INVALID_ARGUMENT', 'the file is empty', { hint: 'Use the path of a SQLite file.' });
     }
     try {
-      return new SourceFile(beginReading(real, { readOnly: true }));
+      return new SourceFile(beginReading(realPath, { readOnly: true }));
     } catch (error) {
       const code = resultCodeOf(error);
       if (code === resultCodes.readOnly || code === resultCodes.cannotOpen) {
-        return SourceFile.#openRecovered(real);
+        return SourceFile.#openRecovered(realPath);
       }
       throw openError(error);
     }
   }
 
-  static #openRecovered(real: string): SourceFile {
+  static #openRecovered(realPath: string): SourceFile {
     const scratch = ScratchFolder.create();
     try {
       for (const suffix of ['', '-journal', '-wal']) {
-        scratch.copy(`${real}${suffix}`, `recovered${suffix}`);
+        scratch.copy(`${realPath}${suffix}`, `recovered${suffix}`);
       }
       return new SourceFile(beginReading(scratch.file('recovered'), { readOnly: false }), scratch);
     } catch (error) {

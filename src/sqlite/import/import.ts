@@ -1,6 +1,6 @@
 /**
- * Imports a SQLite file into an empty database: either row by row through the log, or, if that would change nothing, by adopting a copy of
- * the file.
+ * Imports a SQLite file into an empty database. Either its rows are inserted on the primary, where they are captured (recorded for the log)
+ * like any other write, or a copy of the file is adopted as the content of the database, if that gives the same result.
  */
 import { assertInvariant, QuorateError } from '../../errors/interface.ts';
 import { TableWriter, wholeRow } from '../apply/table-writer.ts';
@@ -50,10 +50,10 @@ const defaultChunkBytes = 4 * 1024 * 1024;
 const defaultChunkSteps = 20_000;
 
 /** Steps between two calls of `onProgress`. */
-const progressSteps = 1000;
+const stepsPerProgressCall = 1000;
 
-/** One step of an import: a schema statement or a row. */
-type Step =
+/** One step of an import: a statement, the name of a shadow table to empty, or a row to insert. */
+type ImportStep =
   | { readonly sql: string; readonly parameters?: readonly SqlValue[] }
   | { readonly clear: string }
   | { readonly table: string; readonly row: StoredRow };
@@ -80,7 +80,7 @@ export function* importDatabase(
   const importer = new RowImporter(connection.merging);
   importer.enforceChecks(false);
   try {
-    yield* chunks(connection, importer, steps(source), options);
+    yield* importChunks(connection, importer, importSteps(source), options);
   } finally {
     connection.rollback();
     importer.enforceChecks(true);
@@ -88,10 +88,10 @@ export function* importDatabase(
   }
 }
 
-function* chunks(
+function* importChunks(
   connection: PrimaryConnection,
   importer: RowImporter,
-  source: Generator<Step>,
+  source: Generator<ImportStep>,
   { chunkBytes = defaultChunkBytes, chunkSteps = defaultChunkSteps, onProgress = () => {} }: ImportOptions,
 ): Generator<ImportedChunk, void> {
   let progress: ImportProgress = { table: undefined, rows: 0, bytes: 0 };
@@ -100,9 +100,9 @@ function* chunks(
     connection.beginClient();
     const endBytes = progress.bytes + chunkBytes;
     for (let count = 0; next.done !== true && count < chunkSteps && progress.bytes < endBytes; count++) {
-      progress = perform(connection, importer, next.value, progress);
+      progress = runStep(connection, importer, next.value, progress);
       next = source.next();
-      if (count % progressSteps === 0) {
+      if (count % stepsPerProgressCall === 0) {
         onProgress();
       }
     }
@@ -110,10 +110,10 @@ function* chunks(
   }
 }
 
-function perform(
+function runStep(
   connection: PrimaryConnection,
   importer: RowImporter,
-  step: Step,
+  step: ImportStep,
   progress: ImportProgress,
 ): ImportProgress {
   if ('sql' in step) {
@@ -125,7 +125,7 @@ function perform(
     return progress;
   }
   insertRow(importer, step.table, step.row);
-  const bytes = progress.bytes + sizeOf(step.row.key) + sizeOf(step.row.values);
+  const bytes = progress.bytes + valuesSizeBytes(step.row.key) + valuesSizeBytes(step.row.values);
   return { table: step.table, rows: progress.rows + 1, bytes };
 }
 
@@ -148,19 +148,19 @@ function insertRow(importer: RowImporter, table: string, row: StoredRow): void {
 }
 
 /** Indexes, views and triggers come last: rows load faster without them, and triggers have fired already. */
-function* steps(source: ImportSource): Generator<Step> {
+function* importSteps(source: ImportSource): Generator<ImportStep> {
   for (const table of source.ordinaryTables) {
     yield { sql: table.sql };
-    yield* tableRows(source, table);
+    yield* rowSteps(source, table);
   }
   for (const table of source.virtualTables) {
     yield { sql: table.sql };
   }
   for (const table of source.shadowTables) {
     yield { clear: table.name };
-    yield* tableRows(source, table);
+    yield* rowSteps(source, table);
   }
-  yield* finalState(source);
+  yield* sequenceAndVersionSteps(source);
   for (const type of ['index', 'view', 'trigger'] as const) {
     for (const { sql } of source.schema(type)) {
       yield { sql: sql as string };
@@ -171,13 +171,13 @@ function* steps(source: ImportSource): Generator<Step> {
   }
 }
 
-function* tableRows(source: ImportSource, table: TableShape): Generator<Step> {
+function* rowSteps(source: ImportSource, table: TableShape): Generator<ImportStep> {
   for (const row of source.rows(table)) {
     yield { table: table.name, row };
   }
 }
 
-function* finalState(source: ImportSource): Generator<Step> {
+function* sequenceAndVersionSteps(source: ImportSource): Generator<ImportStep> {
   const sequences = source.sequences();
   if (sequences.length > 0) {
     yield { sql: 'DELETE FROM sqlite_sequence' };
@@ -190,7 +190,7 @@ function* finalState(source: ImportSource): Generator<Step> {
   }
 }
 
-function sizeOf(values: readonly StoredValue[]): number {
+function valuesSizeBytes(values: readonly StoredValue[]): number {
   let bytes = 0;
   for (const value of values) {
     if (value instanceof RawText) {
@@ -242,20 +242,20 @@ export async function adoptFile({ sourcePath, targetPath, position, maxValueByte
 function normalizePageLayout(filePath: string): void {
   using db = openDatabaseFile(filePath, { defensive: false });
   const { page_size: size } = db.prepare('PRAGMA page_size').get() ?? {};
-  const { auto_vacuum: shrinks } = db.prepare('PRAGMA auto_vacuum').get() ?? {};
-  if (size !== pageBytes || shrinks !== 0) {
+  const { auto_vacuum: autoVacuum } = db.prepare('PRAGMA auto_vacuum').get() ?? {};
+  if (size !== pageBytes || autoVacuum !== 0) {
     db.exec(`PRAGMA page_size = ${pageBytes}; PRAGMA auto_vacuum = NONE`);
     compactFile(db);
   }
 }
 
 /**
- * Writes rows with their rowids into tables of a primary, including shadow tables, inside a client transaction. They are not restricted
- * like those of clients.
+ * Writes rows with their rowids into tables of a primary, inside a client transaction, so that they are captured for the log. Unlike a
+ * client, it may also write to the shadow tables of virtual tables.
  */
 export class RowImporter {
   readonly #connection: MergeConnection;
-  #open: { readonly table: TableShape; readonly writer: TableWriter; readonly writes: WriteSet } | undefined;
+  #currentTarget: { readonly table: TableShape; readonly writer: TableWriter; readonly writes: WriteSet } | undefined;
 
   constructor(connection: MergeConnection) {
     this.#connection = connection;
@@ -264,11 +264,13 @@ export class RowImporter {
   /** Deletes the rows that creating a virtual table has put into its shadow table. */
   clear(tableName: string): void {
     const { db } = this.#connection;
-    this.#write(tableName, () => Number(db.prepare(`DELETE FROM main.${quoteIdentifier(tableName)}`).run().changes));
+    this.#writeCaptured(tableName, () =>
+      Number(db.prepare(`DELETE FROM main.${quoteIdentifier(tableName)}`).run().changes),
+    );
   }
 
   insert(tableName: string, row: StoredRow): void {
-    this.#write(tableName, (writer) => Number(writer.apply(wholeRow(rowItems.insert, row))));
+    this.#writeCaptured(tableName, (writer) => Number(writer.apply(wholeRow(rowItems.insert, row))));
   }
 
   /** Switches CHECK constraints on or off, because imported rows may be older than a constraint. Call this outside a transaction. */
@@ -278,20 +280,24 @@ export class RowImporter {
 
   /** Makes virtual tables read their shadow tables again. Call this outside a transaction. */
   finish(): void {
-    this.#open?.writer.close();
+    this.#currentTarget?.writer.close();
     this.#connection.db.exec('PRAGMA writable_schema = RESET');
   }
 
   /** @param statement returns the number of changed rows */
-  #write(tableName: string, statement: (writer: TableWriter) => number): void {
+  #writeCaptured(tableName: string, statement: (writer: TableWriter) => number): void {
     const { db, catalogue, capture } = this.#connection;
     const table = catalogue.current.tables.get(tableName);
     assertInvariant(table !== undefined, `the imported table ${tableName} exists`);
-    if (this.#open?.table !== table) {
-      this.#open?.writer.close();
-      this.#open = { table, writer: new TableWriter(db, table), writes: directWrite(catalogue.current, table, []) };
+    if (this.#currentTarget?.table !== table) {
+      this.#currentTarget?.writer.close();
+      this.#currentTarget = {
+        table,
+        writer: new TableWriter(db, table),
+        writes: directWrite(catalogue.current, table, []),
+      };
     }
-    const { writer, writes } = this.#open;
+    const { writer, writes } = this.#currentTarget;
     capture.triggers.install(writes.tables);
     this.#connection.write(writes, () => ({ changes: statement(writer), lastInsertRowid: 0n }));
   }

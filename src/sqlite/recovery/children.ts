@@ -1,6 +1,6 @@
 /**
- * Extends the rows that are copied back from a restored copy along foreign keys, so that the effects of ON DELETE actions are undone
- * together with the deletion of their parent.
+ * Extends the chosen rows, which are copied back from a restored copy, along foreign keys, so that the effects of ON DELETE actions are
+ * undone together with the deletion of their parent. `missing` rows are only in the copy, `new` ones only in the live database.
  */
 import { QuorateError } from '../../errors/interface.ts';
 import { changesChildren } from '../schema/table-shape.ts';
@@ -14,12 +14,12 @@ interface Reference {
   readonly rule: ChildRule;
 }
 
-const parentRow = '_quorate_parent';
+const parentRowAlias = '_quorate_parent';
 
-function referencesIn(all: ReadonlyMap<string, ChosenRows>): Reference[] {
-  return [...all.values()].flatMap((child) =>
+function referencesIn(chosenByTable: ReadonlyMap<string, ChosenRows>): Reference[] {
+  return [...chosenByTable.values()].flatMap((child) =>
     child.pair.rules.flatMap((rule): Reference[] => {
-      const parent = all.get(rule.parent);
+      const parent = chosenByTable.get(rule.parent);
       return parent === undefined || child.pair.isDropped ? [] : [{ child, parent, rule }];
     }),
   );
@@ -28,32 +28,40 @@ function referencesIn(all: ReadonlyMap<string, ChosenRows>): Reference[] {
 /**
  * Adds the rows that SQLite has deleted or changed together with a parent: children of missing rows, which come back with them, and
  * children of new rows, which are deleted with them.
- * @param all by folded name
+ * @param chosenByTable by table name in lower case
  */
-export function addChildren(all: ReadonlyMap<string, ChosenRows>): void {
-  const references = referencesIn(all);
-  const deleted = references.filter(({ rule }) => rule.action === 'CASCADE');
+export function addChildren(chosenByTable: ReadonlyMap<string, ChosenRows>): void {
+  const references = referencesIn(chosenByTable);
+  const cascadingReferences = references.filter(({ rule }) => rule.action === 'CASCADE');
   for (let added = 1; added > 0; ) {
     added = 0;
-    for (const reference of deleted) {
-      added += reference.child.addSingle('missing', refersTo(reference, 'missing'));
-      added += reference.child.addSingle('new', refersTo(reference, 'new'));
+    for (const reference of cascadingReferences) {
+      added += reference.child.addSingle('missing', refersToChosenParentSql(reference, 'missing'));
+      added += reference.child.addSingle('new', refersToChosenParentSql(reference, 'new'));
     }
   }
-  for (const reference of deleted) {
+  for (const reference of cascadingReferences) {
     const { child, rule } = reference;
     // The key was used again after the deletion, or the row was given to another parent before it.
     const isSameChild = rule.columns.map((name) => `${liveRow}.${name} IS ${copyRow}.${name}`).join(' AND ');
-    child.addChanged(new Set(child.pair.columns), `NOT (${isSameChild}) AND ${refersTo(reference, 'missing')}`, 'kept');
-    child.addReplaced(refersTo(reference, 'missing'), 'kept');
+    child.addChanged(
+      new Set(child.pair.columns),
+      `NOT (${isSameChild}) AND ${refersToChosenParentSql(reference, 'missing')}`,
+      'kept',
+    );
+    child.addReplaced(refersToChosenParentSql(reference, 'missing'), 'kept');
   }
   for (const reference of references.filter(({ rule }) => rule.action.startsWith('SET'))) {
     const { child, rule } = reference;
     const columns = new Set(child.pair.columns.filter(({ sql }) => rule.columns.includes(sql)));
-    const isCut = [...columns].map(({ sql, initial }) => {
-      return `${liveRow}.${sql} IS ${rule.action === 'SET NULL' ? 'NULL' : `(${initial})`}`;
+    const wasResetSql = [...columns].map(({ sql, defaultSql }) => {
+      return `${liveRow}.${sql} IS ${rule.action === 'SET NULL' ? 'NULL' : `(${defaultSql})`}`;
     });
-    child.addChanged(columns, [...isCut, refersTo(reference, 'missing')].join(' AND '), 'unlinked');
+    child.addChanged(
+      columns,
+      [...wasResetSql, refersToChosenParentSql(reference, 'missing')].join(' AND '),
+      'unlinked',
+    );
   }
 }
 
@@ -61,20 +69,20 @@ export function addChildren(all: ReadonlyMap<string, ChosenRows>): void {
  * Refuses a restore in which deleting new rows would also delete or change children that were not chosen.
  * @throws QuorateError INVALID_ARGUMENT if there are any
  */
-export function requireNoOldChildren(all: ReadonlyMap<string, ChosenRows>): void {
-  for (const reference of referencesIn(all)) {
+export function requireNoOldChildren(chosenByTable: ReadonlyMap<string, ChosenRows>): void {
+  for (const reference of referencesIn(chosenByTable)) {
     const { child, parent, rule } = reference;
-    if (changesChildren(rule.action) && child.hasUnchosen(refersTo(reference, 'new'))) {
+    if (changesChildren(rule.action) && child.hasUnchosen(refersToChosenParentSql(reference, 'new'))) {
       const message = `rows of ${child.pair.name} refer to new rows of ${parent.pair.name}, and would change with them`;
       throw new QuorateError('INVALID_ARGUMENT', message, { hint: `Choose the table ${child.pair.name}, too.` });
     }
   }
 }
 
-function refersTo({ parent, rule }: Reference, kind: 'missing' | 'new'): string {
+function refersToChosenParentSql({ parent, rule }: Reference, kind: 'missing' | 'new'): string {
   const { pair } = parent;
   const [table, child, key] = kind === 'new' ? [pair.live, liveRow, pair.liveKey] : [pair.copy, copyRow, pair.copyKey];
   const names = rule.parentColumns.length === 0 ? pair.primaryKey : rule.parentColumns;
-  const match = rule.columns.map((name, i) => `${parentRow}.${names[i]} = ${child}.${name}`).join(' AND ');
-  return `EXISTS (SELECT 1 FROM ${table} AS ${parentRow} WHERE ${match} AND ${parent.has(kind, parentRow, key)})`;
+  const match = rule.columns.map((name, i) => `${parentRowAlias}.${names[i]} = ${child}.${name}`).join(' AND ');
+  return `EXISTS (SELECT 1 FROM ${table} AS ${parentRowAlias} WHERE ${match} AND ${parent.has(kind, parentRowAlias, key)})`;
 }

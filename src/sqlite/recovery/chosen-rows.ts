@@ -1,6 +1,6 @@
 /**
- * Finds the rows of one table that differ between the live database and a restored copy. SQLite does the comparison, on a connection to
- * which both files are attached.
+ * Finds the rows of one table that differ between the live database and a restored copy; those that are to be copied back are called
+ * chosen. SQLite does the comparison, on a connection to which both files are attached.
  */
 import type { DatabaseSync } from 'node:sqlite';
 import { readCells } from '../digest/stored-rows.ts';
@@ -22,6 +22,7 @@ export interface RowGroup {
   readonly rows: number;
   /** The columns that differ in some row. All columns, unless both sides have the row. */
   readonly columns: readonly PairedColumn[];
+  /** One character for each column of the table, '1' if it differs. Empty for missing and new rows. */
   readonly mask: string;
   /** A later transaction has changed these rows, so they stay as they are. */
   readonly isConflict: boolean;
@@ -48,7 +49,10 @@ const maxConcatArguments = 100;
 export class ChosenRows {
   readonly pair: TablePair;
   readonly history: RowHistory;
-  /** The TEMP table. Its columns `k0`, `k1` … are the key, `o0`, `o1` … the key in the copy; `later` is that of a conflict. */
+  /**
+   * The TEMP table. Its columns `k0`, `k1` … are the key, `o0`, `o1` … the key in the copy; `later` is the number of a later transaction
+   * that has changed the row, which makes it a conflict.
+   */
   readonly name: string;
   readonly #db: DatabaseSync;
   readonly #keys: readonly string[];
@@ -60,63 +64,69 @@ export class ChosenRows {
     this.name = `temp._quorate_chosen_${number}`;
     this.history = new RowHistory(db, pair, number);
     this.#keys = numbered('k', pair.liveKey);
-    const old = numbered('o', pair.copyKey);
+    const oldKeys = numbered('o', pair.copyKey);
     // The key has no type and the collation BINARY, so it is stored as it is.
     db.exec(
-      `CREATE TABLE ${this.name} (${this.#keys}, ${old}, kind, mask, later, PRIMARY KEY (${this.#keys})) WITHOUT ROWID`,
+      `CREATE TABLE ${this.name} (${this.#keys}, ${oldKeys}, kind, mask, later, PRIMARY KEY (${this.#keys})) WITHOUT ROWID`,
     );
   }
 
   /**
    * Adds the rows that both sides have, with different values in these columns.
-   * @param where condition for `liveRow` and `copyRow`
+   * @param where condition for `liveRowAlias` and `copyRowAlias`
    */
   addChanged(columns: ReadonlySet<PairedColumn>, where = 'true', kind: Difference = 'changed'): number {
-    return this.#addBoth(columns, `${this.#sameKey} WHERE NOT ${this.history.isOther} AND (${where})`, kind);
+    return this.#addRowsOnBothSides(
+      columns,
+      `${this.#joinOnKeySql} WHERE NOT ${this.history.isOther} AND (${where})`,
+      kind,
+    );
   }
 
   /** Adds changed rows that have another key now. */
   addRenamed(columns: ReadonlySet<PairedColumn>, where: string): number {
     const { pair, history } = this;
     const renamed = `${history.renamed('renamed')} ${joined(pair, 'copy', 'renamed')} ${joined(pair, 'live', 'renamed')}`;
-    return this.#addBoth(columns, `${renamed} WHERE ${where}`, 'changed');
+    return this.#addRowsOnBothSides(columns, `${renamed} WHERE ${where}`, 'changed');
   }
 
   /** Adds the rows that have the key of another row in the copy. */
   addReplaced(where: string, kind: Difference): number {
-    return this.#addBoth(
+    return this.#addRowsOnBothSides(
       new Set(this.pair.columns),
-      `${this.#sameKey} WHERE ${this.history.isOther} AND ${where}`,
+      `${this.#joinOnKeySql} WHERE ${this.history.isOther} AND ${where}`,
       kind,
     );
   }
 
-  get #sameKey(): string {
+  get #joinOnKeySql(): string {
     const { pair } = this;
     return `${pair.copy} AS ${copyRow} CROSS JOIN ${pair.live} AS ${liveRow} ON ${sameKey(pair)}`;
   }
 
-  #addBoth(columns: ReadonlySet<PairedColumn>, from: string, kind: Difference): number {
+  #addRowsOnBothSides(columns: ReadonlySet<PairedColumn>, from: string, kind: Difference): number {
     const { liveKey, copyKey, columns: all } = this.pair;
-    const flags = all.map((column) => (columns.has(column) ? `iif(${differs(column)}, 1, 0)` : '0'));
+    const flags = all.map((column) => (columns.has(column) ? `iif(${differsSql(column)}, 1, 0)` : '0'));
     const keys = numbered('k', liveKey);
-    const old = numbered('o', copyKey);
-    const cells = [...cellsOf(liveRow, liveKey, keys), ...cellsOf(copyRow, copyKey, old)];
+    const oldKeys = numbered('o', copyKey);
+    const cells = [...aliasedColumnsSql(liveRow, liveKey, keys), ...aliasedColumnsSql(copyRow, copyKey, oldKeys)];
     const mask = { missing: "''", new: "''", replaced: `'${'1'.repeat(all.length)}'` }[kind as string] ?? 'mask';
-    const masked = `SELECT ${cells}, ${concatenated(flags)} AS mask FROM ${from}`;
-    return this.#add(`SELECT ${[...keys, ...old]}, '${kind}', ${mask}, NULL FROM (${masked}) WHERE mask GLOB '*1*'`);
+    const masked = `SELECT ${cells}, ${concatSql(flags)} AS mask FROM ${from}`;
+    return this.#add(
+      `SELECT ${[...keys, ...oldKeys]}, '${kind}', ${mask}, NULL FROM (${masked}) WHERE mask GLOB '*1*'`,
+    );
   }
 
   /** Adds the rows that only one side has. */
   addSingle(kind: 'missing' | 'new', where = 'true'): number {
     const { pair, history } = this;
-    const own = { table: pair.copy, alias: copyRow, key: pair.copyKey } as const;
-    const other = { table: pair.live, alias: liveRow, key: pair.liveKey } as const;
-    const [has, lacks] = kind === 'missing' ? [own, other] : [other, own];
-    const cells = has.key.map((name) => `${has.alias}.${name}`);
-    const exists = `SELECT 1 FROM ${lacks.table} AS ${lacks.alias} WHERE ${sameKey(pair)}`;
-    return this.#add(`SELECT ${[...cells, ...cells]}, '${kind}', '', NULL FROM ${has.table} AS ${has.alias}
-      WHERE NOT EXISTS (${exists}) AND NOT ${history.isRenamed(has.alias)} AND ${where}`);
+    const copySide = { table: pair.copy, alias: copyRow, key: pair.copyKey } as const;
+    const liveSide = { table: pair.live, alias: liveRow, key: pair.liveKey } as const;
+    const [sideWithRow, sideWithoutRow] = kind === 'missing' ? [copySide, liveSide] : [liveSide, copySide];
+    const cells = sideWithRow.key.map((name) => `${sideWithRow.alias}.${name}`);
+    const exists = `SELECT 1 FROM ${sideWithoutRow.table} AS ${sideWithoutRow.alias} WHERE ${sameKey(pair)}`;
+    return this.#add(`SELECT ${[...cells, ...cells]}, '${kind}', '', NULL FROM ${sideWithRow.table} AS ${sideWithRow.alias}
+      WHERE NOT EXISTS (${exists}) AND NOT ${history.isRenamed(sideWithRow.alias)} AND ${where}`);
   }
 
   #add(select: string): number {
@@ -126,25 +136,24 @@ export class ChosenRows {
 
   /** Condition that this row was chosen as missing or new. @param key its key columns, in SQL */
   has(kind: 'missing' | 'new', alias: string, key: readonly string[]): string {
-    return `EXISTS (SELECT 1 FROM ${this.name} WHERE ${this.#matches(alias, key)} AND kind IN ('${kind}', 'replaced') AND later IS NULL)`;
+    return `EXISTS (SELECT 1 FROM ${this.name} WHERE ${this.#keyMatchesSql(alias, key)} AND kind IN ('${kind}', 'replaced') AND later IS NULL)`;
   }
 
-  /** Whether there are live rows that were not chosen. @param where condition for `liveRow` */
+  /** Whether there are live rows that were not chosen. @param where condition for `liveRowAlias` */
   hasUnchosen(where: string): boolean {
     const { live, liveKey } = this.pair;
-    const isChosen = `SELECT 1 FROM ${this.name} WHERE ${this.#matches(liveRow, liveKey)} AND kind <> 'kept' AND later IS NULL`;
+    const isChosen = `SELECT 1 FROM ${this.name} WHERE ${this.#keyMatchesSql(liveRow, liveKey)} AND kind <> 'kept' AND later IS NULL`;
     const select = `SELECT 1 FROM ${live} AS ${liveRow} WHERE NOT EXISTS (${isChosen}) AND ${where} LIMIT 1`;
     return this.#db.prepare(select).get() !== undefined;
   }
 
-  #matches(alias: string, key: readonly string[]): string {
+  #keyMatchesSql(alias: string, key: readonly string[]): string {
     return key.map((name, i) => `k${i} = +${alias}.${name}`).join(' AND ');
   }
 
   /**
    * Marks the rows that later transactions have changed as conflicts. With `isUndo`, first removes those that the undone transaction has
    * not changed.
-   * @param isUndo whether only those stay in the choice that one transaction has changed
    */
   compareWith(changes: LaterChanges, { isUndo }: { readonly isUndo: boolean }): void {
     this.#groups = undefined;
@@ -167,7 +176,7 @@ export class ChosenRows {
 
   #readGroups(): RowGroup[] {
     const { columns } = this.pair;
-    this.#joinGroups();
+    this.#mergeGroupsIfTooMany();
     const select = `SELECT kind, mask, later IS NOT NULL AS conflict, count(*) AS rows FROM ${this.name}
       GROUP BY kind, mask, conflict ORDER BY conflict, kind, mask`;
     return this.#db
@@ -185,7 +194,8 @@ export class ChosenRows {
       });
   }
 
-  #joinGroups(): void {
+  /** Merges the groups of changed rows into one if there are more than `maxGroups`. */
+  #mergeGroupsIfTooMany(): void {
     const masks = this.#db.prepare(`SELECT DISTINCT mask FROM ${this.name} WHERE kind = 'changed'`);
     const all = this.pair.columns.map(() => '0');
     let count = 0;
@@ -200,17 +210,17 @@ export class ChosenRows {
     }
   }
 
-  /** Reads the rows of a group in the order of their keys. @param where condition for `liveRow` and `copyRow` */
+  /** Reads the rows of a group in the order of their keys. @param where condition for `liveRowAlias` and `copyRowAlias` */
   *read(
     { kind, mask, columns, isConflict }: RowGroup,
     where = 'true',
-    more: readonly string[] = [],
+    extraColumns: readonly string[] = [],
   ): Generator<ChosenRow> {
     const { pair } = this;
     const hasLive = kind !== 'missing';
     const hasCopy = kind !== 'new';
     const [keyRow, keyNames] = hasLive ? [liveRow, pair.liveKey] : [copyRow, pair.copyKey];
-    const names = [...columns.map(({ sql }) => sql), ...more];
+    const names = [...columns.map(({ sql }) => sql), ...extraColumns];
     const cells = [
       'chosen.later',
       ...keyNames.map((name) => `${keyRow}.${name}`),
@@ -223,16 +233,21 @@ export class ChosenRows {
     ];
     const from = `${this.name} AS chosen ${joins.join(' ')} WHERE chosen.kind = '${kind}' AND chosen.mask = '${mask}'
       AND chosen.later IS ${isConflict ? 'NOT NULL' : 'NULL'} AND ${where}`;
-    const first = keyNames.length;
-    const second = keyNames.length + (hasLive ? names.length : 0);
+    const keyEnd = keyNames.length;
+    const liveEnd = keyNames.length + (hasLive ? names.length : 0);
     for (const [later, ...values] of readCells(this.#db, cells, from)) {
       const changedBy = isConflict ? Number(later) : undefined;
-      yield { key: values.slice(0, first), live: values.slice(first, second), copy: values.slice(second), changedBy };
+      yield {
+        key: values.slice(0, keyEnd),
+        live: values.slice(keyEnd, liveEnd),
+        copy: values.slice(liveEnd),
+        changedBy,
+      };
     }
   }
 }
 
-function cellsOf(alias: string, names: readonly string[], newNames: readonly string[]): string[] {
+function aliasedColumnsSql(alias: string, names: readonly string[], newNames: readonly string[]): string[] {
   return names.map((name, i) => `${alias}.${name} AS ${newNames[i]}`);
 }
 
@@ -244,14 +259,14 @@ export function joined({ live, copy, liveKey, copyKey }: TablePair, side: 'live'
 }
 
 /** Whether a value differs in its type or bytes. A migration may have changed the type of all values. */
-function differs({ sql, isExact }: PairedColumn): string {
+function differsSql({ sql, hasSameAffinity }: PairedColumn): string {
   const live = `${liveRow}.${sql}`;
   const copy = `${copyRow}.${sql}`;
   const value = `${live} IS NOT ${copy} COLLATE BINARY`;
-  return isExact ? `typeof(${live}) <> typeof(${copy}) OR ${value}` : value;
+  return hasSameAffinity ? `typeof(${live}) <> typeof(${copy}) OR ${value}` : value;
 }
 
-function concatenated(flags: readonly string[]): string {
+function concatSql(flags: readonly string[]): string {
   const parts: string[] = [];
   for (let i = 0; i < flags.length; i += maxConcatArguments) {
     parts.push(`concat(${flags.slice(i, i + maxConcatArguments).join(', ')})`);

@@ -10,27 +10,30 @@ import type { AppliedPosition } from '../types.ts';
 import { withMappedErrors } from '../writing-connection.ts';
 import { copySchema, pairTables, type TablePair } from './table-pair.ts';
 
-/** The tables of a live database and of a restored copy, in one snapshot of both files. Temporary tables can be added. */
+/**
+ * Opens a live database and a restored copy of it on one connection, in one snapshot, and pairs their tables so that SQL can compare their
+ * rows. The files are only read, but TEMP tables can be added.
+ */
 export class ComparedTables implements Disposable {
   readonly db: DatabaseSync;
   /** Schema rows in the order of their creation. */
   readonly schema: Readonly<Record<'live' | 'copy', readonly SchemaRow[]>>;
-  /** By folded name. */
+  /** By folded (lower-case) name. */
   readonly pairs: ReadonlyMap<string, TablePair>;
   /** Tables that only the live database has, or whose primary key has changed. */
   readonly others: readonly string[];
   /** Names of the tables whose updates can be deletions and insertions in the log. */
   readonly netTables: Pick<ReadonlySet<string>, 'has'>;
 
-  private constructor(db: DatabaseSync, old: TableCatalogue) {
+  private constructor(db: DatabaseSync, copyCatalogue: TableCatalogue) {
     this.db = db;
     db.exec('BEGIN');
-    const own = new TableCatalogue(db);
-    this.netTables = own.current.netTables;
-    this.schema = { live: own.current.rows.all, copy: old.current.rows.all };
-    const tables = new Map(ordinaryTables(own).map((table) => [table.foldedName, table]));
+    const liveCatalogue = new TableCatalogue(db);
+    this.netTables = liveCatalogue.current.netTables;
+    this.schema = { live: liveCatalogue.current.rows.all, copy: copyCatalogue.current.rows.all };
+    const tables = new Map(ordinaryTables(liveCatalogue).map((table) => [table.foldedName, table]));
     this.pairs = new Map(
-      ordinaryTables(old).flatMap((table) => {
+      ordinaryTables(copyCatalogue).flatMap((table) => {
         const pair = pairTables(db, tables.get(table.foldedName), table);
         return pair === undefined ? [] : [[table.foldedName, pair]];
       }),
@@ -41,21 +44,21 @@ export class ComparedTables implements Disposable {
   /** @throws QuorateError IO_ERROR, DATABASE_CORRUPT */
   static open(livePath: string, copyPath: string): ComparedTables {
     return withMappedErrors(() => {
-      const old = openDatabaseFile(copyPath, { readOnly: true });
+      const copyDb = openDatabaseFile(copyPath, { readOnly: true });
       const db = openDatabaseFile(livePath, { readOnly: true });
       try {
         db.prepare(`ATTACH ? AS ${copySchema}`).run(copyPath);
-        return new ComparedTables(db, new TableCatalogue(old));
+        return new ComparedTables(db, new TableCatalogue(copyDb));
       } catch (error) {
         db.close();
         throw error;
       } finally {
-        old.close();
+        copyDb.close();
       }
     });
   }
 
-  /** The positions of both sides in their logs, and those before each term of the copy, the newest first. */
+  /** The positions of both sides in their logs. `earlierTxIds` has the last transaction before each term of the copy, newest first. */
   history(): {
     readonly live: AppliedPosition;
     readonly copy: AppliedPosition;

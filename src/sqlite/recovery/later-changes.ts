@@ -1,6 +1,9 @@
 /**
  * When rows are copied back from a restored copy, or one transaction is undone, later writes must not be overwritten unnoticed. This file
  * tracks from the log which rows later transactions have changed, and marks them as conflicts.
+ *
+ * The chosen rows are those that are to be copied back. Their TEMP table has the key in the live database as `k0`, `k1` … and the key in
+ * the copy as `o0`, `o1` ….
  */
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { changeFlags, rowItems } from '../operations/operation-format.ts';
@@ -14,7 +17,7 @@ export interface ChangeMeaning {
   readonly txId: number;
   /** It is the transaction that is undone. Otherwise it is a later one, whose changes must stay. */
   readonly isUndone: boolean;
-  /** Whether a deletion and an insertion can be a part of an update: see `netTables`. */
+  /** Whether the log has the net effect of each statement for this table, in which an update can appear as a deletion and an insertion. */
   readonly isNet: boolean;
   /** Returns the hash of the values that were inserted or deleted. */
   readonly content: () => Uint8Array;
@@ -25,39 +28,39 @@ export interface ChangeMeaning {
  * transaction that has changed it since. `clash`: the same for columns that would be copied back. `gone`: the one that has deleted it.
  * `added`: the one that has put another row there.
  */
-const marks = ['undone', 'later', 'clash', 'gone', 'added'] as const;
+const markColumns = ['undone', 'later', 'clash', 'gone', 'added'] as const;
 
-type Mark = (typeof marks)[number];
+type Mark = (typeof markColumns)[number];
 
 /** The alias of the TEMP table in SQL conditions. */
 const marksAlias = '_quorate_noted';
 
-/** What some transactions have done to the rows of one table, as a TEMP table with keys of the log. */
+/** What the tracked transactions have done to the rows of one table, as a TEMP table with the keys by which the log identifies rows. */
 export class LaterChanges {
   readonly #db: DatabaseSync;
   readonly #pair: TablePair;
-  readonly #name: string;
-  readonly #add: Readonly<Record<Mark, StatementSync>>;
+  readonly #tempTable: string;
+  readonly #markStatements: Readonly<Record<Mark, StatementSync>>;
   /** Stores the hash of a deleted row's values, by which `#undelete` recognizes the row if it is inserted again. */
   readonly #storeHash: StatementSync;
   readonly #undelete: StatementSync;
-  #hasDeleted = false;
+  #hasSeenDeletion = false;
   /** The columns that the undone transaction has updated, in SQL; undefined for all. */
-  #columns: Set<string> | undefined;
+  #undoneColumns: Set<string> | undefined;
 
   constructor(db: DatabaseSync, pair: TablePair, { number, isUndo }: { number: number; isUndo: boolean }) {
     this.#db = db;
     this.#pair = pair;
-    this.#name = `temp._quorate_later_${number}`;
-    this.#columns = isUndo ? new Set() : undefined;
+    this.#tempTable = `temp._quorate_later_${number}`;
+    this.#undoneColumns = isUndo ? new Set() : undefined;
     const { live } = pair.logKey;
     const keys = numbered('k', live);
-    db.exec(`CREATE TABLE ${this.#name} (${keys}, ${marks}, content, PRIMARY KEY (${keys}))`);
+    db.exec(`CREATE TABLE ${this.#tempTable} (${keys}, ${markColumns}, content, PRIMARY KEY (${keys}))`);
     const txId = `?${2 * live.length + 1}`;
-    const insert = (mark: Mark, then: string) =>
-      db.prepare(`INSERT INTO ${this.#name} (${keys}, ${mark}) VALUES (${live.map((_, i) => keyParameter(i))}, ${txId})
-        ON CONFLICT (${keys}) DO UPDATE SET ${then}`);
-    this.#add = {
+    const insert = (mark: Mark, onConflictSql: string) =>
+      db.prepare(`INSERT INTO ${this.#tempTable} (${keys}, ${mark}) VALUES (${live.map((_, i) => keyParameter(i))}, ${txId})
+        ON CONFLICT (${keys}) DO UPDATE SET ${onConflictSql}`);
+    this.#markStatements = {
       undone: insert('undone', 'undone = excluded.undone'),
       // Once another row has this key, further changes concern that row and are ignored.
       later: insert('later', 'later = excluded.later WHERE added IS NULL'),
@@ -66,13 +69,13 @@ export class LaterChanges {
       added: insert('added', 'added = coalesce(added, excluded.added)'),
     };
     const isRow = `(${keys}) = (${live.map((_, i) => keyParameter(i))}) AND gone > 0`;
-    this.#storeHash = db.prepare(`UPDATE ${this.#name} SET content = ${txId} WHERE ${isRow}`);
-    this.#undelete = db.prepare(`UPDATE ${this.#name} SET gone = NULL WHERE ${isRow} AND content = ${txId}`);
+    this.#storeHash = db.prepare(`UPDATE ${this.#tempTable} SET content = ${txId} WHERE ${isRow}`);
+    this.#undelete = db.prepare(`UPDATE ${this.#tempTable} SET gone = NULL WHERE ${isRow} AND content = ${txId}`);
   }
 
   /** Whether the undone transaction has updated a column; true without such a transaction. */
   hasUpdated(column: string): boolean {
-    return this.#columns?.has(column) ?? true;
+    return this.#undoneColumns?.has(column) ?? true;
   }
 
   track(table: TableReference, change: RowChange, { txId, isUndone, isNet, content }: ChangeMeaning): void {
@@ -80,27 +83,27 @@ export class LaterChanges {
     if (key.length !== this.#pair.logKey.live.length) {
       return;
     }
-    const add = (mark: Mark, one: RowChange['key']) =>
-      this.#add[mark].run(...one.flatMap((value): SqlValue[] => keyParameters(value)), txId);
+    const addMark = (mark: Mark, rowKey: RowChange['key']) =>
+      this.#markStatements[mark].run(...rowKey.flatMap((value): SqlValue[] => keyParameters(value)), txId);
     // An update can be written as a deletion and an insertion.
     const isNew = kind === rowItems.insert && !isNet && (flags & changeFlags.replace) === 0;
     const columns = kind === rowItems.update && !isRekeyed(change) ? this.#changedColumns(table, change) : undefined;
     if (isUndone) {
-      add('undone', key);
-      isRekeyed(change) && add('undone', newKey);
+      addMark('undone', key);
+      isRekeyed(change) && addMark('undone', newKey);
       this.#trackColumns(columns, isNew || kind === rowItems.delete);
     } else if (kind === rowItems.delete) {
-      add('gone', key);
+      addMark('gone', key);
       this.#storeHash.run(...key.flatMap(keyParameters), content());
-      this.#hasDeleted = true;
-    } else if (kind === rowItems.insert && this.#hasDeleted && this.#isReinserted(key, content())) {
+      this.#hasSeenDeletion = true;
+    } else if (kind === rowItems.insert && this.#hasSeenDeletion && this.#isReinserted(key, content())) {
       return;
     } else if (isNew) {
-      add('added', key);
+      addMark('added', key);
     } else {
-      add('later', key);
-      (columns?.some((name) => this.hasUpdated(name)) ?? true) && add('clash', key);
-      isRekeyed(change) && add('added', newKey);
+      addMark('later', key);
+      (columns?.some((name) => this.hasUpdated(name)) ?? true) && addMark('clash', key);
+      isRekeyed(change) && addMark('added', newKey);
     }
   }
 
@@ -111,10 +114,10 @@ export class LaterChanges {
 
   #trackColumns(columns: readonly string[] | undefined, isWholeRow: boolean): void {
     if (columns === undefined && !isWholeRow) {
-      this.#columns = undefined;
+      this.#undoneColumns = undefined;
     }
     for (const name of columns ?? []) {
-      this.#columns?.add(name);
+      this.#undoneColumns?.add(name);
     }
   }
 
@@ -128,7 +131,7 @@ export class LaterChanges {
   /** Keeps only those chosen rows that the undone transaction has changed. @param chosen TEMP table of `ChosenRows` */
   keepUndone(chosen: string): void {
     const isUndone = (['live', 'copy'] as const).map(
-      (side) => `EXISTS (${this.#of(side, '1')} AND ${marksAlias}.undone IS NOT NULL)`,
+      (side) => `EXISTS (${this.#selectMarksSql(side, '1')} AND ${marksAlias}.undone IS NOT NULL)`,
     );
     this.#db.exec(`DELETE FROM ${chosen} AS chosen WHERE NOT (${isUndone.join(' OR ')})`);
   }
@@ -136,21 +139,21 @@ export class LaterChanges {
   /** Marks the chosen rows that a later transaction has changed. */
   markConflicts(chosen: string): void {
     const changed = `iif(chosen.kind IN ('changed', 'unlinked'), ${marksAlias}.clash, ${marksAlias}.later)`;
-    const own = `nullif(max(coalesce(${changed}, 0), coalesce(${marksAlias}.gone, 0)), 0)`;
-    const live = this.#of('live', `max(coalesce(${own}, 0), coalesce(${marksAlias}.added, 0))`);
+    const rowConflict = `nullif(max(coalesce(${changed}, 0), coalesce(${marksAlias}.gone, 0)), 0)`;
+    const live = this.#selectMarksSql('live', `max(coalesce(${rowConflict}, 0), coalesce(${marksAlias}.added, 0))`);
     const found = [
       `iif(chosen.kind = 'missing', 0, coalesce((${live}), 0))`,
-      `iif(chosen.kind = 'new', 0, coalesce((${this.#of('copy', own)}), 0))`,
+      `iif(chosen.kind = 'new', 0, coalesce((${this.#selectMarksSql('copy', rowConflict)}), 0))`,
     ];
     this.#db.exec(`UPDATE ${chosen} AS chosen SET later = nullif(max(${found.join(', ')}), 0)`);
   }
 
   /** The query for the marks of a chosen row, found by its key on one side. */
-  #of(side: 'live' | 'copy', value: string): string {
+  #selectMarksSql(side: 'live' | 'copy', value: string): string {
     const { live, copy, liveKey, copyKey, logKey } = this.#pair;
     const [table, row, key, prefix] =
       side === 'live' ? ([live, liveRow, liveKey, 'k'] as const) : ([copy, copyRow, copyKey, 'o'] as const);
-    return `SELECT ${value} FROM ${table} AS ${row} CROSS JOIN ${this.#name} AS ${marksAlias}
+    return `SELECT ${value} FROM ${table} AS ${row} CROSS JOIN ${this.#tempTable} AS ${marksAlias}
       ON ${hasKey(marksAlias, numbered('k', logKey[side]), row, logKey[side])} WHERE ${equal(row, key, 'chosen', numbered(prefix, key))}`;
   }
 }

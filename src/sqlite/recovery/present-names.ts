@@ -23,9 +23,9 @@ export function renameToPresentNames(livePath: string, copyPath: string): Presen
   using copy = openDatabaseFile(copyPath);
   const history = new SchemaHistory(live);
   const { rows, tables } = new TableCatalogue(copy).current;
-  const [age = 0] = history.agesOf(rows.hash, new TableCatalogue(live).current);
+  const [changeCount = 0] = history.agesOf(rows.hash, new TableCatalogue(live).current);
   const successors = [...tables.values()].flatMap(({ name, kind }) => {
-    const { name: now, renames } = history.successor(kind === 'ordinary' ? age : 0, name);
+    const { name: now, renames } = history.successor(kind === 'ordinary' ? changeCount : 0, name);
     return now === undefined ? [] : [{ name, now, renames }];
   });
   copy.exec('BEGIN');
@@ -33,10 +33,10 @@ export function renameToPresentNames(livePath: string, copyPath: string): Presen
     for (const { name, renames } of successors) {
       renameColumns(copy, name, renames);
     }
-    const moved = successors.filter(({ name, now }) => foldCase(name) !== foldCase(now));
-    renameTables(copy, moved);
+    const renamedTables = successors.filter(({ name, now }) => foldCase(name) !== foldCase(now));
+    renameTables(copy, renamedTables);
     copy.exec('COMMIT');
-    return moved.length === 0 ? [] : successors.map(({ name, now }) => [foldCase(name), foldCase(now)]);
+    return renamedTables.length === 0 ? [] : successors.map(({ name, now }) => [foldCase(name), foldCase(now)]);
   } catch (error) {
     // SQLite itself ends the transaction when the disk is full.
     if (!copy.isTransaction) {
@@ -61,7 +61,7 @@ function renameColumns(db: DatabaseSync, table: string, renames: readonly Column
       dropped.add(before);
     } else if (columns.has(before) && !dropped.has(before)) {
       if (dropped.has(now) && columns.has(now)) {
-        rename(to, formerName(to));
+        rename(to, droppedName(to));
       }
       rename(from, to);
       columns.delete(before);
@@ -72,49 +72,53 @@ function renameColumns(db: DatabaseSync, table: string, renames: readonly Column
 }
 
 /** Renames in two steps through temporary names, because tables can have swapped their names. */
-function renameTables(db: DatabaseSync, moved: readonly { readonly name: string; readonly now: string }[]): void {
+function renameTables(
+  db: DatabaseSync,
+  renamedTables: readonly { readonly name: string; readonly now: string }[],
+): void {
   const rename = (from: string, to: string) =>
     db.exec(`ALTER TABLE ${quoteIdentifier(from)} RENAME TO ${quoteIdentifier(to)}`);
-  for (const [i, { name }] of moved.entries()) {
+  for (const [i, { name }] of renamedTables.entries()) {
     rename(name, `_quorate_renamed_${i}`);
   }
   const isTaken = db.prepare("SELECT 1 FROM main.sqlite_schema WHERE type = 'table' AND name = ? COLLATE NOCASE");
-  for (const [i, { now }] of moved.entries()) {
+  for (const [i, { now }] of renamedTables.entries()) {
     if (isTaken.get(now) !== undefined) {
-      rename(now, formerName(now));
+      rename(now, droppedName(now));
     }
     rename(`_quorate_renamed_${i}`, now);
   }
 }
 
 /** The substitute name for a dropped table or column whose name another one has now. */
-function formerName(name: string): string {
+function droppedName(name: string): string {
   return `${name} (dropped)`;
 }
 
-/** Finds the present names of the tables that records since the earlier state refer to. */
+/** Translates the table names in the log records since the earlier state into the present names, while the records are read in order. */
 export class RecordedNames {
-  readonly #names: Map<string, string>;
+  readonly #presentNameByRecordedName: Map<string, string>;
   /** Present names that their tables do not have yet. */
-  readonly #future: Set<string>;
+  readonly #namesNotYetInUse: Set<string>;
 
   constructor(names: PresentNames) {
-    this.#names = new Map(names);
-    this.#future = new Set(names.flatMap(([before, now]) => (before === now ? [] : [now])));
+    this.#presentNameByRecordedName = new Map(names);
+    this.#namesNotYetInUse = new Set(names.flatMap(([before, now]) => (before === now ? [] : [now])));
   }
 
   /** The present name of a table, in lower case; undefined for a table that is gone. */
   find(name: string): string | undefined {
     const folded = foldCase(name);
-    return this.#names.get(folded) ?? (this.#future.has(folded) ? undefined : folded);
+    return this.#presentNameByRecordedName.get(folded) ?? (this.#namesNotYetInUse.has(folded) ? undefined : folded);
   }
 
   /**
-   * Call this after each record.
+   * Call this after each record, to follow its renames of tables.
    * @param statements its schema statements
-   * @returns false if it renames a table that is not known. Often this replaces another one, and its rows may have other rowids
+   * @returns false if it renames a table that is not known, or also changes rows. Such a rename often replaces another table, and the rows
+   * may then have other rowids
    */
-  follow(statements: readonly string[], changesRows: boolean): boolean {
+  follow(statements: readonly string[], { changesRows }: { readonly changesRows: boolean }): boolean {
     return statements.every((sql) => {
       const { table, column, to } = renameIn(sql) ?? { table: '', column: '', to: '' };
       if (column !== undefined) {
@@ -122,14 +126,14 @@ export class RecordedNames {
       }
       const before = foldCase(table);
       const after = foldCase(to);
-      const now = this.#names.get(before);
+      const now = this.#presentNameByRecordedName.get(before);
       if (now === undefined || changesRows) {
         return false;
       }
-      this.#names.delete(before);
-      this.#names.set(after, now);
+      this.#presentNameByRecordedName.delete(before);
+      this.#presentNameByRecordedName.set(after, now);
       if (after === now) {
-        this.#future.delete(now);
+        this.#namesNotYetInUse.delete(now);
       }
       return true;
     });

@@ -46,13 +46,17 @@ export interface TableDifferences extends Readonly<Record<RowKind, number>> {
   readonly isDropped: boolean;
   /** Columns that only the copy has. */
   readonly lostColumns: string[];
-  /** Rows that stay as they are, although the copy has them as children of a missing row: see `Difference`. */
+  /** Rows that stay as they are, because they have the key of a missing row, or belong to another parent than in the copy. */
   readonly kept: number;
-  /** Rows that stay as they are, because a later transaction has changed them: see `RowComparison.note`. */
+  /** Rows that stay as they are, because a later transaction has changed them. */
   readonly conflicts: number;
 }
 
-/** Compares a restored copy of a database with the live one, and chooses rows to copy back. */
+/**
+ * Compares a restored copy of a database with the live one, and chooses rows to copy back, for example after a mistaken DELETE. The caller
+ * first passes it the log records since the copy was made, so that it can tell a changed row from a new one with the same key, and can
+ * leave rows alone that were changed later. Maps are keyed by folded (lower-case) table names.
+ */
 export class RowComparison implements Disposable {
   readonly tables: ComparedTables;
   /** By folded name. */
@@ -60,17 +64,17 @@ export class RowComparison implements Disposable {
   /** Folded names of the dropped tables that are created again. */
   readonly recreated = new Set<string>();
   /** Folded names of the tables in the choice, without those of children. */
-  readonly #selected = new Set<string>();
+  readonly #selectedTables = new Set<string>();
   /** The reader is reused because it caches the last table, which most records have in common. */
   readonly #reader = new RowChangeReader({ keysOnly: true });
-  #records = 0;
+  #recordCount = 0;
   readonly #presentNames: PresentNames;
   readonly #historyNames: RecordedNames;
   #conflictNames = new RecordedNames([]);
   /** By folded name. */
-  readonly #later = new Map<string, LaterChanges>();
+  readonly #laterChanges = new Map<string, LaterChanges>();
   /** Folded names of the tables that the undone transaction has changed or dropped; undefined if there is no such transaction. */
-  #undone: Set<string> | undefined;
+  #undoneTables: Set<string> | undefined;
 
   private constructor(tables: ComparedTables, names: PresentNames) {
     this.tables = tables;
@@ -81,7 +85,7 @@ export class RowComparison implements Disposable {
 
   /**
    * Opens two SQLite files, without comparing them.
-   * @param names if the tables of the copy have got their present names
+   * @param names the renames that were applied to the tables of the copy, if any
    * @throws QuorateError IO_ERROR, DATABASE_CORRUPT
    */
   static open(livePath: string, copyPath: string, names: PresentNames = []): RowComparison {
@@ -91,66 +95,69 @@ export class RowComparison implements Disposable {
 
   /**
    * Reads the next record of the log since the copy, so that rows are recognized by more than their keys.
-   * @returns false if that is not possible any more: see `RecordedNames.follow`
+   * @returns false if rows cannot be traced beyond this record, because it may have rebuilt a table with other rowids
    */
   follow(operations: Uint8Array): boolean {
-    this.#records += 1;
-    const meaning = { record: this.#records, content: () => this.#reader.contentHash() };
+    this.#recordCount += 1;
+    const context = { record: this.#recordCount, content: () => this.#reader.contentHash() };
     withMappedErrors(() => {
       for (const { table, change } of rowChanges(operations, this.#reader)) {
-        const { history, pair } = this.#chosenAt(this.#historyNames, table) ?? {};
-        history?.add(change, { ...meaning, isNet: this.#isNet(pair) });
+        const { history, pair } = this.#chosenRowsFor(this.#historyNames, table) ?? {};
+        history?.add(change, { ...context, isNet: this.#isLoggedAsNetEffect(pair) });
       }
     });
-    return this.#historyNames.follow(schemaStatements(operations), changesRows(operations));
+    return this.#historyNames.follow(schemaStatements(operations), { changesRows: changesRows(operations) });
   }
 
   /**
-   * Reads the next record after the state that the user has seen. The rows that it changes become conflicts, and are not overwritten. If
-   * the first record is to be undone, only rows that it has changed can be chosen.
-   * @returns false as `follow` does
+   * Reads the next record after the state that the user has seen. The rows that a `later` record changes become conflicts, and are not
+   * overwritten. If the first record is the `undone` one, only rows that it has changed can be chosen.
+   * @returns false as `traceRowIdentities` does
    */
-  note({ txId, operations }: Pick<SourceRecord, 'txId' | 'operations'>, isUndone: boolean): boolean {
+  note({ txId, operations }: Pick<SourceRecord, 'txId' | 'operations'>, role: 'undone' | 'later'): boolean {
+    const isUndone = role === 'undone';
     const statements = schemaStatements(operations);
     if (isUndone) {
-      this.#undone = new Set(statements.flatMap((sql) => this.#droppedBy(sql)));
+      this.#undoneTables = new Set(statements.flatMap((sql) => this.#tablesDroppedBy(sql)));
       this.#conflictNames = new RecordedNames(this.#presentNames);
     }
     withMappedErrors(() => {
       for (const { table, change } of rowChanges(operations, this.#reader)) {
-        const pair = this.#chosenAt(this.#conflictNames, table)?.pair;
+        const pair = this.#chosenRowsFor(this.#conflictNames, table)?.pair;
         const name = foldCase(pair?.name ?? '');
-        if (pair === undefined || pair.isDropped || !(isUndone || (this.#undone?.has(name) ?? true))) {
+        if (pair === undefined || pair.isDropped || !(isUndone || (this.#undoneTables?.has(name) ?? true))) {
           continue;
         }
-        const isUndo = this.#undone !== undefined;
+        const isUndo = this.#undoneTables !== undefined;
         const later =
-          this.#later.get(name) ?? new LaterChanges(this.tables.db, pair, { number: this.#later.size, isUndo });
-        this.#later.set(name, later);
-        isUndone && this.#undone?.add(name);
+          this.#laterChanges.get(name) ??
+          new LaterChanges(this.tables.db, pair, { number: this.#laterChanges.size, isUndo });
+        this.#laterChanges.set(name, later);
+        isUndone && this.#undoneTables?.add(name);
         const content = () => this.#reader.contentHash();
-        later.track(table, change, { txId, isUndone, isNet: this.#isNet(pair), content });
+        later.track(table, change, { txId, isUndone, isNet: this.#isLoggedAsNetEffect(pair), content });
       }
     });
-    return this.#conflictNames.follow(statements, changesRows(operations));
+    return this.#conflictNames.follow(statements, { changesRows: changesRows(operations) });
   }
 
   /** The table that a record names. */
-  #chosenAt(names: RecordedNames, { name }: TableReference): ChosenRows | undefined {
+  #chosenRowsFor(names: RecordedNames, { name }: TableReference): ChosenRows | undefined {
     return this.chosen.get(names.find(name) ?? '');
   }
 
-  #isNet(pair: TablePair | undefined): boolean {
+  /** Whether the log has the net effect of each statement for this table, in which an update can appear as a deletion and an insertion. */
+  #isLoggedAsNetEffect(pair: TablePair | undefined): boolean {
     return pair !== undefined && this.tables.netTables.has(pair.name);
   }
 
-  #droppedBy(sql: string): string[] {
+  #tablesDroppedBy(sql: string): string[] {
     const dropped = /^\s*DROP\s+TABLE\b/i.test(sql) ? foldCase(droppedObject(sql).name) : '';
     return this.chosen.get(dropped)?.pair.isDropped ? [dropped] : [];
   }
 
   /**
-   * Compares rows, with their children: see `addChildren`.
+   * Chooses the differing rows, and the children that foreign-key actions have deleted or changed with them.
    * @throws QuorateError INVALID_ARGUMENT for unknown tables and columns; SQL_ERROR for the condition
    */
   choose(choice: RowChoice): void {
@@ -162,17 +169,19 @@ export class RowComparison implements Disposable {
       history.finish();
     }
     const names = tables.length === 0 ? this.chosen.keys() : tables.map((name) => this.tables.requirePair(name));
-    for (const name of [...names].filter((one) => this.#undone?.has(one) ?? true)) {
-      this.#selected.add(name);
+    for (const name of [...names].filter((candidate) => this.#undoneTables?.has(candidate) ?? true)) {
+      this.#selectedTables.add(name);
       const rows = this.chosen.get(name) as ChosenRows;
-      checksWhere && requireSimple(rows.pair, where);
+      checksWhere && requireRowOnlyCondition(rows.pair, where);
       if (rows.pair.isDropped && kinds.includes('missing')) {
         this.recreated.add(name);
       }
-      const condition = (row: string) => (where === undefined ? 'true' : meets(rows.pair, where, row));
+      const condition = (row: string) => (where === undefined ? 'true' : conditionSql(rows.pair, where, row));
       if (kinds.includes('changed')) {
         const wanted = columnsOf(rows.pair, columns);
-        const compared = new Set([...wanted].filter(({ sql }) => this.#later.get(name)?.hasUpdated(sql) ?? true));
+        const compared = new Set(
+          [...wanted].filter(({ sql }) => this.#laterChanges.get(name)?.hasUpdated(sql) ?? true),
+        );
         rows.addChanged(compared, condition(copyRow));
         rows.addRenamed(compared, `(${condition(copyRow)} OR ${condition(liveRow)})`);
       }
@@ -187,13 +196,13 @@ export class RowComparison implements Disposable {
         rows.addSingle('new', condition(liveRow));
       }
     }
-    this.#compareLater({ isUndo: this.#undone !== undefined });
+    this.#applyLaterChanges({ isUndo: this.#undoneTables !== undefined });
     addChildren(this.chosen);
-    this.#compareLater({ isUndo: false });
+    this.#applyLaterChanges({ isUndo: false });
   }
 
-  #compareLater({ isUndo }: { readonly isUndo: boolean }): void {
-    for (const [name, later] of this.#later) {
+  #applyLaterChanges({ isUndo }: { readonly isUndo: boolean }): void {
+    for (const [name, later] of this.#laterChanges) {
       this.chosen.get(name)?.compareWith(later, { isUndo });
     }
   }
@@ -203,7 +212,8 @@ export class RowComparison implements Disposable {
     return [...this.chosen].flatMap(([folded, rows]) => {
       const { name, isDropped, lost } = rows.pair;
       const groups = rows.allGroups();
-      const count = (...kinds: Difference[]) => countRows(groups, (one) => !one.isConflict && kinds.includes(one.kind));
+      const count = (...kinds: Difference[]) =>
+        countRows(groups, (candidate) => !candidate.isConflict && kinds.includes(candidate.kind));
       const counts = {
         changed: count('changed', 'unlinked'),
         missing: count('missing', 'replaced'),
@@ -211,7 +221,7 @@ export class RowComparison implements Disposable {
         kept: countRows(groups, ({ kind }) => kind === 'kept'),
         conflicts: countRows(groups, ({ kind, isConflict }) => isConflict && kind !== 'kept'),
       };
-      const isChanged = this.#selected.has(folded) && (isDropped || lost.length > 0);
+      const isChanged = this.#selectedTables.has(folded) && (isDropped || lost.length > 0);
       return groups.length > 0 || isChanged ? [{ table: name, ...counts, isDropped, lostColumns: [...lost] }] : [];
     });
   }
@@ -232,7 +242,7 @@ export class RowComparison implements Disposable {
                   { ...row, copy: [] },
                 ]
               : [row];
-          yield* sides.map((side) => readable(rows.pair, group, side));
+          yield* sides.map((side) => toDifferentRow(rows.pair, group, side));
         }
       }
     }
@@ -252,7 +262,7 @@ function replacedKind({ rowid, keyNames }: TablePair, kinds: readonly RowKind[])
 }
 
 /** @throws QuorateError INVALID_ARGUMENT */
-function requireSimple({ name, keyNames, columns }: TablePair, where: string | undefined): void {
+function requireRowOnlyCondition({ name, keyNames, columns }: TablePair, where: string | undefined): void {
   if (where !== undefined) {
     checkRowCondition(where, { name, columns: [...new Set([...keyNames, ...columns.map((column) => column.name)])] });
   }
@@ -262,24 +272,24 @@ function requireSimple({ name, keyNames, columns }: TablePair, where: string | u
  * SQL for whether a row meets the user's condition in the live database or in the copy.
  * @param row the row that must meet it on one of the sides
  */
-function meets({ name, live, copy, liveKey, copyKey }: TablePair, where: string, row: string): string {
+function conditionSql({ name, live, copy, liveKey, copyKey }: TablePair, where: string, row: string): string {
   const table = quoteIdentifier(name);
   const rowKey = row === liveRow ? liveKey : copyKey;
-  const isMetIn = (place: string, key: readonly string[]) => {
+  const isMetIn = (qualifiedTable: string, key: readonly string[]) => {
     const match = key.map((column, i) => `${table}.${column} = ${row}.${rowKey[i]}`).join(' AND ');
     // A comment at the end of the condition must not hide the brackets.
-    return `EXISTS (SELECT 1 FROM ${place} AS ${table} WHERE ${match} AND (${where}\n))`;
+    return `EXISTS (SELECT 1 FROM ${qualifiedTable} AS ${table} WHERE ${match} AND (${where}\n))`;
   };
   return `(${isMetIn(live, liveKey)} OR ${isMetIn(copy, copyKey)})`;
 }
 
 /** @throws QuorateError INVALID_ARGUMENT */
 function columnsOf({ name, columns }: TablePair, wanted: readonly string[]): ReadonlySet<PairedColumn> {
-  const found = wanted.map((one) => {
-    const column = columns.find((known) => foldCase(known.name) === foldCase(one));
+  const found = wanted.map((candidate) => {
+    const column = columns.find((paired) => foldCase(paired.name) === foldCase(candidate));
     if (column === undefined) {
-      throw new QuorateError('INVALID_ARGUMENT', `no column ${one} in ${name}, or only on one side`, {
-        hint: `Columns that can be compared: ${columns.map((known) => known.name).join(', ')}`,
+      throw new QuorateError('INVALID_ARGUMENT', `no column ${candidate} in ${name}, or only on one side`, {
+        hint: `Columns that can be compared: ${columns.map((paired) => paired.name).join(', ')}`,
       });
     }
     return column;
@@ -287,7 +297,7 @@ function columnsOf({ name, columns }: TablePair, wanted: readonly string[]): Rea
   return new Set(wanted.length === 0 ? columns : found);
 }
 
-function readable(
+function toDifferentRow(
   { name, keyNames }: TablePair,
   { columns }: RowGroup,
   { key, live, copy, changedBy }: ChosenRow,

@@ -52,7 +52,7 @@ class CopiedPair extends ReplicatedPair {
       comparison.follow(operations);
     }
     for (const [i, { operations }] of undoes ? since.entries() : []) {
-      assert.ok(comparison.note({ txId: i + 1, operations }, i === 0));
+      assert.ok(comparison.note({ txId: i + 1, operations }, i === 0 ? 'undone' : 'later'));
     }
     comparison.choose({ tables: [], columns: [], kinds: rowKinds, ...choice });
     return { ...triggerPause(comparison), writes: [...rowWrites(comparison)].map(({ sql }) => sql) };

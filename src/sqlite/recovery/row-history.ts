@@ -6,15 +6,15 @@ import type { SqlValue } from '../types.ts';
 import { copyRow, equal, hasKey, liveRow, type TablePair } from './table-pair.ts';
 
 /** Aliases in SQL conditions: for a row of the TEMP tables, and for another row of the compared table. */
-const moved = '_quorate_moved';
-const other = '_quorate_other';
+const originAlias = '_quorate_moved';
+const otherRowAlias = '_quorate_other';
 
 /** Number of rows that one row can replace: one for each unique index. */
-const maxReplaced = 10;
+const maxReplacedRows = 10;
 
 /**
- * What has happened to the rows of one table since the copy was made, according to the log. The keys alone do not tell: a later row can
- * have the key of a deleted one, and a row can have got another key.
+ * Traces the identity of the rows of one table through the log, from a restored copy to the live database. The keys alone do not tell which
+ * rows are the same: a later row can have the key of a deleted one, and a row can have got another key.
  */
 export class RowHistory {
   readonly #db: DatabaseSync;
@@ -23,35 +23,37 @@ export class RowHistory {
    * TEMP table with keys of the log, which are often rowids: the row at `k0`, `k1` … was at `o0`, `o1` … in the copy, or is a later one
    * (NULL). `gone` is the record that has deleted it, `content` the hash of its values. All other rows are where they were.
    */
-  readonly #origins: string;
+  readonly #originsTable: string;
   /**
    * TEMP table of the rows with another primary key: `k0`, `k1` … now, `o0`, `o1` … in the copy. `free` if no other row has one of
    * these keys on the other side.
    */
-  readonly #renamed: string;
+  readonly #rekeyedTable: string;
   #statements: OriginStatements | undefined;
   /** Keys of the rows that the log has as deleted directly before the next change, which may have replaced them. */
-  #deleted: (readonly SqlValue[])[] = [];
-  #hasDeleted = false;
+  #justDeletedKeys: (readonly SqlValue[])[] = [];
+  #hasSeenDeletion = false;
 
   constructor(db: DatabaseSync, pair: TablePair, number: number) {
     this.#db = db;
     this.#pair = pair;
-    this.#origins = `temp._quorate_origins_${number}`;
-    this.#renamed = `temp._quorate_renamed_${number}`;
-    this.#createTable(this.#renamed, pair.copyKey, 'free');
+    this.#originsTable = `temp._quorate_origins_${number}`;
+    this.#rekeyedTable = `temp._quorate_renamed_${number}`;
+    this.#createTable(this.#rekeyedTable, pair.copyKey, 'free');
   }
 
-  #createTable(name: string, key: readonly string[], more: string): void {
+  #createTable(name: string, key: readonly string[], extraColumns: string): void {
     const keys = numbered('k', key);
-    const old = numbered('o', key);
-    this.#db.exec(`CREATE TABLE ${name} (${keys}, ${old}, ${more}, PRIMARY KEY (${keys}), UNIQUE (${old}))`);
+    const oldKey = numbered('o', key);
+    this.#db.exec(
+      `CREATE TABLE ${name} (${keys}, ${oldKey}, ${extraColumns}, PRIMARY KEY (${keys}), UNIQUE (${oldKey}))`,
+    );
   }
 
   /**
    * Adds the next change in the log.
    * @param record number of its record
-   * @param isNet whether it can be a part of an update: see `netTables`
+   * @param isNet whether the log has the net effect of each statement, in which an update can appear as a deletion and an insertion
    * @param content returns the hash of the values that were inserted or deleted
    */
   add(
@@ -63,36 +65,41 @@ export class RowHistory {
       return;
     }
     this.#statements ??= this.#prepare();
-    const { same, later, vacate, move, remove, undelete } = this.#statements;
-    const old = key.flatMap(keyParameters);
+    const { addOriginalRow, addNewRow, deleteEntry, changeKey, markDeleted, undelete } = this.#statements;
+    const oldKey = key.flatMap(keyParameters);
     if ((flags & changeFlags.rekeyed) !== 0) {
-      const next = newKey.flatMap(keyParameters);
-      same.run(...old);
-      vacate.run(...next);
-      move.run(...old, ...next);
-      later.run(...old);
-      later.run(...next);
+      const nextKey = newKey.flatMap(keyParameters);
+      addOriginalRow.run(...oldKey);
+      deleteEntry.run(...nextKey);
+      changeKey.run(...oldKey, ...nextKey);
+      addNewRow.run(...oldKey);
+      addNewRow.run(...nextKey);
     } else if (kind === rowItems.delete) {
-      same.run(...old);
-      remove.run(...old, record, content());
-      this.#hasDeleted = true;
-      this.#deleted = [...this.#deleted.slice(1 - maxReplaced), old];
+      addOriginalRow.run(...oldKey);
+      markDeleted.run(...oldKey, record, content());
+      this.#hasSeenDeletion = true;
+      this.#justDeletedKeys = [...this.#justDeletedKeys.slice(1 - maxReplacedRows), oldKey];
       return;
-    } else if (kind === rowItems.insert && !(this.#hasDeleted && undelete.run(...old, content()).changes > 0)) {
+    } else if (kind === rowItems.insert && !(this.#hasSeenDeletion && undelete.run(...oldKey, content()).changes > 0)) {
       const isUpdate = this.#hasPrimaryKey && (isNet || (flags & changeFlags.replace) !== 0);
-      this.#insert(this.#statements, old, isUpdate ? record : undefined);
+      this.#trackInsertion(this.#statements, oldKey, isUpdate ? record : undefined);
     }
-    this.#deleted = [];
+    this.#justDeletedKeys = [];
   }
 
-  /** @param record the one that may have deleted the row in order to update it */
-  #insert({ mark, vacate, later }: OriginStatements, key: readonly SqlValue[], record: number | undefined): void {
-    const isUpdated = (one: readonly SqlValue[]) => record !== undefined && mark.run(...one, null, record).changes > 0;
+  /** Tracks an insertion. @param record the number of the record that may have deleted the row only in order to update it */
+  #trackInsertion(
+    { replaceDeletionMark, deleteEntry, addNewRow }: OriginStatements,
+    key: readonly SqlValue[],
+    record: number | undefined,
+  ): void {
+    const isUpdated = (rowKey: readonly SqlValue[]) =>
+      record !== undefined && replaceDeletionMark.run(...rowKey, null, record).changes > 0;
     if (!isUpdated(key)) {
-      vacate.run(...key);
-      later.run(...key);
+      deleteEntry.run(...key);
+      addNewRow.run(...key);
       // A replaced row has another rowid, but its primary key.
-      (this.#pair.rowid === undefined ? [] : this.#deleted).forEach(isUpdated);
+      (this.#pair.rowid === undefined ? [] : this.#justDeletedKeys).forEach(isUpdated);
     }
   }
 
@@ -105,28 +112,28 @@ export class RowHistory {
     const { copy, logKey } = this.#pair;
     const { length } = logKey.copy;
     const keys = numbered('k', logKey.copy);
-    const given = (first = 0) => logKey.copy.map((_, i) => keyParameter(first + i)).join(', ');
-    this.#createTable(this.#origins, logKey.copy, 'gone, content');
-    const isCopied = `EXISTS (SELECT 1 FROM ${copy} AS ${copyRow} WHERE (${logKey.copy.map((name) => `${copyRow}.${name}`)}) = (${given()}))`;
+    const keyParametersSql = (first = 0) => logKey.copy.map((_, i) => keyParameter(first + i)).join(', ');
+    this.#createTable(this.#originsTable, logKey.copy, 'gone, content');
+    const isCopied = `EXISTS (SELECT 1 FROM ${copy} AS ${copyRow} WHERE (${logKey.copy.map((name) => `${copyRow}.${name}`)}) = (${keyParametersSql()}))`;
     const add = (origin: string) =>
       this.#db.prepare(
-        `INSERT OR IGNORE INTO ${this.#origins} SELECT ${given()}, ${origin}, NULL, NULL WHERE ${isCopied}`,
+        `INSERT OR IGNORE INTO ${this.#originsTable} SELECT ${keyParametersSql()}, ${origin}, NULL, NULL WHERE ${isCopied}`,
       );
-    const change = (sql: string) => this.#db.prepare(`${sql} WHERE (${keys}) = (${given()})`);
+    const change = (sql: string) => this.#db.prepare(`${sql} WHERE (${keys}) = (${keyParametersSql()})`);
     return {
-      same: add(given()),
-      later: add(logKey.copy.map(() => 'NULL').join(', ')),
-      vacate: change(`DELETE FROM ${this.#origins}`),
-      move: change(`UPDATE ${this.#origins} SET (${keys}) = (${given(length)})`),
-      remove: this.#db.prepare(
-        `UPDATE ${this.#origins} SET (gone, content) = (?${2 * length + 1}, ?${2 * length + 2})
-          WHERE (${keys}) = (${given()}) AND gone IS NULL`,
+      addOriginalRow: add(keyParametersSql()),
+      addNewRow: add(logKey.copy.map(() => 'NULL').join(', ')),
+      deleteEntry: change(`DELETE FROM ${this.#originsTable}`),
+      changeKey: change(`UPDATE ${this.#originsTable} SET (${keys}) = (${keyParametersSql(length)})`),
+      markDeleted: this.#db.prepare(
+        `UPDATE ${this.#originsTable} SET (gone, content) = (?${2 * length + 1}, ?${2 * length + 2})
+          WHERE (${keys}) = (${keyParametersSql()}) AND gone IS NULL`,
       ),
       undelete: this.#db.prepare(
-        `UPDATE ${this.#origins} SET gone = NULL WHERE (${keys}) = (${given()}) AND gone > 0 AND content = ?${2 * length + 1}`,
+        `UPDATE ${this.#originsTable} SET gone = NULL WHERE (${keys}) = (${keyParametersSql()}) AND gone > 0 AND content = ?${2 * length + 1}`,
       ),
-      mark: this.#db.prepare(
-        `UPDATE ${this.#origins} SET gone = ?${2 * length + 1} WHERE (${keys}) = (${given()}) AND gone IS ?${2 * length + 2}`,
+      replaceDeletionMark: this.#db.prepare(
+        `UPDATE ${this.#originsTable} SET gone = ?${2 * length + 1} WHERE (${keys}) = (${keyParametersSql()}) AND gone IS ?${2 * length + 2}`,
       ),
     };
   }
@@ -138,29 +145,29 @@ export class RowHistory {
     }
     const { live, copy, liveKey, copyKey, logKey } = this.#pair;
     const keys = numbered('k', logKey.copy);
-    const old = numbered('o', logKey.copy);
+    const oldKey = numbered('o', logKey.copy);
     const isLogKey = liveKey.join() === logKey.live.join();
     const pairs = isLogKey
-      ? `${this.#origins} AS ${moved} CROSS JOIN ${live} AS ${liveRow} ON ${equal(liveRow, logKey.live, moved, keys)}
-          CROSS JOIN ${copy} AS ${copyRow} ON ${equal(copyRow, logKey.copy, moved, old)} WHERE ${moved}.gone IS NULL`
+      ? `${this.#originsTable} AS ${originAlias} CROSS JOIN ${live} AS ${liveRow} ON ${equal(liveRow, logKey.live, originAlias, keys)}
+          CROSS JOIN ${copy} AS ${copyRow} ON ${equal(copyRow, logKey.copy, originAlias, oldKey)} WHERE ${originAlias}.gone IS NULL`
       : `${copy} AS ${copyRow} CROSS JOIN ${live} AS ${liveRow} ON ${equal(liveRow, logKey.live, copyRow, logKey.copy)}
-          WHERE NOT ${this.#hasLeft}`;
+          WHERE NOT ${this.#hasMovedSql}`;
     const isFree = [
-      `NOT EXISTS (SELECT 1 FROM ${live} AS ${other} WHERE ${equal(other, liveKey, copyRow, copyKey)})`,
-      `NOT EXISTS (SELECT 1 FROM ${copy} AS ${other} WHERE ${equal(other, copyKey, liveRow, liveKey)})`,
+      `NOT EXISTS (SELECT 1 FROM ${live} AS ${otherRowAlias} WHERE ${equal(otherRowAlias, liveKey, copyRow, copyKey)})`,
+      `NOT EXISTS (SELECT 1 FROM ${copy} AS ${otherRowAlias} WHERE ${equal(otherRowAlias, copyKey, liveRow, liveKey)})`,
     ];
     const cells = [...liveKey.map((name) => `${liveRow}.${name}`), ...copyKey.map((name) => `${copyRow}.${name}`)];
-    this.#db.exec(`INSERT INTO ${this.#renamed} SELECT ${cells}, ${isFree.join(' AND ')}
+    this.#db.exec(`INSERT INTO ${this.#rekeyedTable} SELECT ${cells}, ${isFree.join(' AND ')}
       FROM ${pairs} AND NOT (${equal(liveRow, liveKey, copyRow, copyKey)})`);
   }
 
   /** Condition that the row of the copy is no longer where it was. */
-  get #hasLeft(): string {
+  get #hasMovedSql(): string {
     const keys = numbered('k', this.#pair.logKey.copy);
-    const old = numbered('o', this.#pair.logKey.copy);
-    const isSame = `${moved}.gone IS NULL AND ${equal(moved, keys, moved, old)}`;
-    return `EXISTS (SELECT 1 FROM ${this.#origins} AS ${moved}
-      WHERE ${hasKey(moved, keys, copyRow, this.#pair.logKey.copy)} AND (${isSame}) IS NOT true)`;
+    const oldKey = numbered('o', this.#pair.logKey.copy);
+    const isSame = `${originAlias}.gone IS NULL AND ${equal(originAlias, keys, originAlias, oldKey)}`;
+    return `EXISTS (SELECT 1 FROM ${this.#originsTable} AS ${originAlias}
+      WHERE ${hasKey(originAlias, keys, copyRow, this.#pair.logKey.copy)} AND (${isSame}) IS NOT true)`;
   }
 
   /** Condition that the live row is another one than the row of the copy with the same key. */
@@ -168,46 +175,50 @@ export class RowHistory {
     if (this.#statements === undefined) {
       return 'false';
     }
-    return `(${this.#hasLeft} OR ${this.#isIn(this.#renamed, copyRow)})`;
+    return `(${this.#hasMovedSql} OR ${this.#isInTableSql(this.#rekeyedTable, copyRow)})`;
   }
 
-  /** Condition that a row, `liveRow` or `copyRow`, is on the other side with another key. */
+  /** Condition that a row, `liveRowAlias` or `copyRowAlias`, is on the other side with another key. */
   isRenamed(row: string): string {
-    return this.#isIn(this.renamed('free'), row);
+    return this.#isInTableSql(this.renamed('free'), row);
   }
 
-  #isIn(renamed: string, row: string): string {
+  #isInTableSql(renamed: string, row: string): string {
     const { liveKey, copyKey } = this.#pair;
     const [key, names] = row === liveRow ? [liveKey, numbered('k', liveKey)] : [copyKey, numbered('o', copyKey)];
     return `EXISTS (SELECT 1 FROM ${renamed} WHERE (${names}) = (${key.map((name) => `+${row}.${name}`)}))`;
   }
 
-  /** Selects the rows that can get their old key back. @param name alias, with both keys as in `#renamed` */
+  /** Selects the rows that can get their old key back. @param name alias, with both keys as in `#rekeyedTable` */
   renamed(name: string): string {
-    return `(SELECT * FROM ${this.#renamed} WHERE free) AS ${name}`;
+    return `(SELECT * FROM ${this.#rekeyedTable} WHERE free) AS ${name}`;
   }
 }
 
-/** The prepared statements that maintain `#origins`. */
+/** The prepared statements that maintain `#originsTable`. */
 interface OriginStatements {
   /** Adds a row that still has its key from the copy. */
-  readonly same: StatementSync;
+  readonly addOriginalRow: StatementSync;
   /** Adds a row that was created after the copy. */
-  readonly later: StatementSync;
-  readonly vacate: StatementSync;
-  readonly move: StatementSync;
-  readonly remove: StatementSync;
+  readonly addNewRow: StatementSync;
+  /** Removes the entry for a key. */
+  readonly deleteEntry: StatementSync;
+  /** Gives an entry another current key. */
+  readonly changeKey: StatementSync;
+  /** Marks a row as deleted, with the number of the record and the hash of its values. */
+  readonly markDeleted: StatementSync;
   /** Marks that a deleted row was inserted again with the same values, such as by a restore. */
   readonly undelete: StatementSync;
-  readonly mark: StatementSync;
+  /** Sets `gone` of an entry to a new value if it has the expected one. */
+  readonly replaceDeletionMark: StatementSync;
 }
 
-/** Names of the columns of a key in TEMP tables. */
+/** Names of the columns of a key in TEMP tables: `k0`, `k1` … for the current key, `o0`, `o1` … for the old key in the copy. */
 export function numbered(prefix: 'k' | 'o', key: readonly string[]): string[] {
   return key.map((_, i) => `${prefix}${i}`);
 }
 
-/** SQL for a value of a key that `keyParameters` passes. node:sqlite alters text that has a NUL or invalid UTF-8, so text is passed as bytes. */
+/** SQL for a value of a key that `keyParameterValues` passes. node:sqlite alters text that has a NUL or invalid UTF-8, so text is passed as bytes. */
 export function keyParameter(i: number): string {
   return `iif(?${2 * i + 1}, CAST(?${2 * i + 2} AS TEXT), ?${2 * i + 2})`;
 }

@@ -23,16 +23,19 @@ export interface TriggerPause {
 export function triggerPause({ tables, chosen }: RowComparison): TriggerPause {
   const { live } = tables.schema;
   if (live.some(({ name }) => name === 'quorate_members')) {
+    // Only a database with several primaries has that table, and a pragma that switches triggers off.
     return { before: ['PRAGMA quorate_triggers = OFF'], after: [] };
   }
-  const virtual = new Set(live.flatMap(({ name, sql }) => (/^CREATE VIRTUAL/.test(sql ?? '') ? [foldCase(name)] : [])));
+  const virtualTables = new Set(
+    live.flatMap(({ name, sql }) => (/^CREATE VIRTUAL/.test(sql ?? '') ? [foldCase(name)] : [])),
+  );
   const written = writtenTables(chosen);
   const paused = live.filter(({ type, tbl_name: table, sql }) => {
     if (type !== 'trigger' || sql === null || !written.has(foldCase(table))) {
       return false;
     }
     const { targets } = triggerTraits(sql);
-    return targets.size === 0 || [...targets].some((target) => !virtual.has(target));
+    return targets.size === 0 || [...targets].some((target) => !virtualTables.has(target));
   });
   return {
     before: paused.map(({ name }) => `DROP TRIGGER ${quoteIdentifier(name)}`),
@@ -65,37 +68,38 @@ export function* rowWrites({ tables, chosen, recreated }: RowComparison): Genera
   for (const rows of written) {
     requireFreeValues(tables.db, rows);
   }
-  const ordered = written.map((rows) => {
-    const own = rules.filter(({ parent }) => parent === foldCase(rows.pair.name));
-    return new TableWrites(tables.db, rows, new Set(own.flatMap(({ parentColumns }) => parentColumns)));
+  const orderedTables = written.map((rows) => {
+    const childRules = rules.filter(({ parent }) => parent === foldCase(rows.pair.name));
+    return new TableWrites(tables.db, rows, new Set(childRules.flatMap(({ parentColumns }) => parentColumns)));
   });
-  const declared = (type: string) =>
+  const recreateStatements = (type: string) =>
     tables.schema.copy.flatMap(({ sql, ...row }) =>
       row.type === type && sql !== null && recreated.has(foldCase(row.tbl_name)) ? [{ sql, unfinished: false }] : [],
     );
-  yield* [...declared('table'), ...declared('index')];
+  yield* [...recreateStatements('table'), ...recreateStatements('index')];
   // Rows may refer to a key that only `rename` brings back.
-  let unfinished = ordered.some(({ renames }) => renames);
-  for (const step of ['check', 'free', 'insert', 'update', 'rename'] as const) {
+  let unfinished = orderedTables.some(({ renames }) => renames);
+  // The phases: check foreign-key columns, free unique values, insert missing rows, update changed ones, and restore their keys.
+  for (const phase of ['check', 'free', 'insert', 'update', 'rename'] as const) {
     // A child whose key refers to its parent must get its own key back before it can follow the parent.
-    for (const table of step === 'rename' ? ordered.toReversed() : ordered) {
-      for (const write of table[step]()) {
-        unfinished ||= step === 'check' || step === 'free';
+    for (const table of phase === 'rename' ? orderedTables.toReversed() : orderedTables) {
+      for (const write of table[phase]()) {
+        unfinished ||= phase === 'check' || phase === 'free';
         yield { ...write, unfinished };
       }
     }
   }
-  for (const table of ordered.reverse()) {
+  for (const table of orderedTables.reverse()) {
     for (const write of table.delete()) {
       yield { ...write, unfinished: false };
     }
   }
-  yield* declared('trigger');
+  yield* recreateStatements('trigger');
 }
 
 /** Parents before their children, as far as possible, because a large restore needs several transactions. */
 function parentsFirst(chosen: RowComparison['chosen']): ChosenRows[] {
-  const ordered = new Set<ChosenRows>();
+  const orderedTables = new Set<ChosenRows>();
   const visited = new Set<string>();
   const visit = (name: string) => {
     const rows = chosen.get(name);
@@ -104,11 +108,11 @@ function parentsFirst(chosen: RowComparison['chosen']): ChosenRows[] {
       for (const { parent } of rows.pair.rules) {
         visit(parent);
       }
-      ordered.add(rows);
+      orderedTables.add(rows);
     }
   };
   for (const name of chosen.keys()) {
     visit(name);
   }
-  return [...ordered];
+  return [...orderedTables];
 }

@@ -12,12 +12,12 @@ export interface PairedColumn {
   /** The quoted name. */
   readonly sql: string;
   /** The value of its DEFAULT, in SQL. */
-  readonly initial: string;
+  readonly defaultSql: string;
   readonly isNullable: boolean;
   /** SQL for a value that no row of the live table has. */
   readonly freshValue: string;
   /** The same value has the same type on both sides. */
-  readonly isExact: boolean;
+  readonly hasSameAffinity: boolean;
 }
 
 /** What happens to children when their parent is deleted. */
@@ -33,7 +33,7 @@ export interface ChildRule {
   readonly follows: boolean;
 }
 
-/** A table in the live database and in its restored copy. Most names are quoted for SQL; `name`, `keyNames` and `lost` are plain. */
+/** A table in the live database and in its restored copy. Most names are quoted for SQL; `name`, `keyNames` and `droppedColumns` are plain. */
 export interface TablePair {
   readonly name: string;
   /** Where the live rows are: an empty TEMP table if the table was dropped. */
@@ -71,46 +71,46 @@ export function pairTables(db: DatabaseSync, live: TableShape | undefined, copy:
   if (live === undefined) {
     db.exec(copy.sql.replace(/^CREATE TABLE/, 'CREATE TEMP TABLE'));
   }
-  const own = live ?? copy;
-  const places = {
-    live: `${live === undefined ? 'temp' : 'main'}.${quoteIdentifier(own.name)}`,
+  const liveShape = live ?? copy;
+  const qualifiedNames = {
+    live: `${live === undefined ? 'temp' : 'main'}.${quoteIdentifier(liveShape.name)}`,
     copy: `${copySchema}.${quoteIdentifier(copy.name)}`,
   };
-  const keys = keysOf(db, places, own, copy);
+  const keys = keysOf(db, qualifiedNames, liveShape, copy);
   if (keys === undefined) {
     return undefined;
   }
-  const declared = { schema: live === undefined ? 'temp' : 'main', table: own.name };
-  const old = new Map(storedColumns(copy).map((column) => [foldCase(column.name), column]));
-  const columns = pairColumns(db, declared, storedColumns(own), old);
+  const location = { schema: live === undefined ? 'temp' : 'main', table: liveShape.name };
+  const copyColumns = new Map(storedColumns(copy).map((column) => [foldCase(column.name), column]));
+  const columns = pairColumns(db, location, storedColumns(liveShape), copyColumns);
   const names = new Set(columns.map(({ sql }) => sql));
-  const known = new Set(storedColumns(own).map(({ name }) => foldCase(name)));
+  const liveNames = new Set(storedColumns(liveShape).map(({ name }) => foldCase(name)));
   return {
-    name: own.name,
-    ...places,
+    name: liveShape.name,
+    ...qualifiedNames,
     ...keys,
-    logKey: { live: logKeyOf(own), copy: logKeyOf(copy) },
-    logValues: { live: logValuesOf(own), copy: logValuesOf(copy) },
+    logKey: { live: logKeyOf(liveShape), copy: logKeyOf(copy) },
+    logValues: { live: logValuesOf(liveShape), copy: logValuesOf(copy) },
     isDropped: live === undefined,
-    primaryKey: own.primaryKey.map(quoteIdentifier),
+    primaryKey: liveShape.primaryKey.map(quoteIdentifier),
     columns,
-    rowid: hiddenRowid(own) === hiddenRowid(copy) ? hiddenRowid(own) : undefined,
-    lost: [...old].flatMap(([folded, { name }]) => (known.has(folded) ? [] : [name])),
-    autoincrement: own.autoincrement,
-    rules: own.foreignKeys.map(ruleOf).filter((rule) => rule.columns.every((name) => names.has(name))),
+    rowid: hiddenRowid(liveShape) === hiddenRowid(copy) ? hiddenRowid(liveShape) : undefined,
+    lost: [...copyColumns].flatMap(([folded, { name }]) => (liveNames.has(folded) ? [] : [name])),
+    autoincrement: liveShape.autoincrement,
+    rules: liveShape.foreignKeys.map(childRuleOf).filter((rule) => rule.columns.every((name) => names.has(name))),
   };
 }
 
-interface Declared {
+interface TableLocation {
   readonly schema: string;
   readonly table: string;
 }
 
 function pairColumns(
   db: DatabaseSync,
-  { table, schema }: Declared,
-  own: readonly ColumnShape[],
-  old: ReadonlyMap<string, ColumnShape>,
+  { table, schema }: TableLocation,
+  liveColumns: readonly ColumnShape[],
+  copyColumns: ReadonlyMap<string, ColumnShape>,
 ): PairedColumn[] {
   const select =
     'SELECT name, "notnull" = 0 AND pk = 0 AS nullable, dflt_value AS initial FROM pragma_table_xinfo(?, ?)';
@@ -120,18 +120,18 @@ function pairColumns(
       .all(table, schema)
       .map((row) => [row['name'], row]),
   );
-  return own.flatMap((column) => {
-    const other = old.get(foldCase(column.name));
+  return liveColumns.flatMap((column) => {
+    const copyColumn = copyColumns.get(foldCase(column.name));
     const { nullable, initial } = details.get(column.name) ?? {};
     const paired = {
       name: column.name,
       sql: quoteIdentifier(column.name),
-      initial: (initial as string | null) ?? 'NULL',
+      defaultSql: (initial as string | null) ?? 'NULL',
       isNullable: Number(nullable) === 1,
       freshValue: freshValue(column),
-      isExact: other?.affinity === column.affinity,
+      hasSameAffinity: copyColumn?.affinity === column.affinity,
     };
-    return other === undefined ? [] : [paired];
+    return copyColumn === undefined ? [] : [paired];
   });
 }
 
@@ -141,13 +141,18 @@ export function sameKey({ liveKey, copyKey }: TablePair): string {
 }
 
 /** Condition that columns of two rows are equal, which are given by their aliases. */
-export function equal(one: string, names: readonly string[], other: string, others: readonly string[]): string {
-  return names.map((name, i) => `${one}.${name} = ${other}.${others[i]}`).join(' AND ');
+export function equal(
+  leftAlias: string,
+  names: readonly string[],
+  rightAlias: string,
+  rightNames: readonly string[],
+): string {
+  return names.map((name, i) => `${leftAlias}.${name} = ${rightAlias}.${rightNames[i]}`).join(' AND ');
 }
 
 /**
- * Condition that the key in a TEMP table is that of a row. The columns there have no type; without `+`, SQLite would convert their values, and
- * read the whole table for each row.
+ * Condition that the key in a TEMP table is that of a row. The columns there have no type; without `+`, SQLite would convert their values,
+ * and read the whole table for each row.
  */
 export function hasKey(table: string, names: readonly string[], row: string, key: readonly string[]): string {
   return names.map((name, i) => `${table}.${name} = +${row}.${key[i]}`).join(' AND ');
@@ -165,16 +170,16 @@ function hiddenRowid({ keyedByPrimaryKey, keyColumns: [key], primaryKey }: Table
 /** The primary key; the rowid if there is none, or if it can be NULL. */
 function keysOf(
   db: DatabaseSync,
-  places: Pick<TablePair, 'live' | 'copy'>,
+  qualifiedNames: Pick<TablePair, 'live' | 'copy'>,
   live: TableShape,
   copy: TableShape,
 ): Pick<TablePair, 'liveKey' | 'copyKey' | 'keyNames'> | undefined {
-  const [names = [], others = []] = [live, copy].map(({ primaryKey }) => primaryKey.map(quoteIdentifier));
-  const isSame = names.length > 0 && foldCase(names.join()) === foldCase(others.join());
+  const [names = [], copyNames = []] = [live, copy].map(({ primaryKey }) => primaryKey.map(quoteIdentifier));
+  const isSame = names.length > 0 && foldCase(names.join()) === foldCase(copyNames.join());
   const isNull = names.map((name) => `${name} IS NULL`).join(' OR ');
   const hasNull = (table: string) => db.prepare(`SELECT 1 FROM ${table} WHERE ${isNull} LIMIT 1`).get() !== undefined;
-  if (isSame && !hasNull(places.live) && !hasNull(places.copy)) {
-    return { liveKey: names, copyKey: others, keyNames: live.primaryKey };
+  if (isSame && !hasNull(qualifiedNames.live) && !hasNull(qualifiedNames.copy)) {
+    return { liveKey: names, copyKey: copyNames, keyNames: live.primaryKey };
   }
   if (live.keyedByPrimaryKey || copy.keyedByPrimaryKey) {
     return undefined;
@@ -194,7 +199,7 @@ function freshValue({ affinity }: ColumnShape): string {
   return affinity === 'TEXT' ? 'hex(randomblob(16))' : affinity === 'BLOB' ? 'randomblob(16)' : 'random()';
 }
 
-function ruleOf({ parent, columns, parentColumns, onDelete, onUpdate }: ForeignKeyShape): ChildRule {
+function childRuleOf({ parent, columns, parentColumns, onDelete, onUpdate }: ForeignKeyShape): ChildRule {
   return {
     parent: foldCase(parent),
     columns: columns.map(quoteIdentifier),

@@ -17,22 +17,25 @@ export interface RowWrite {
 
 type Write = Omit<RowWrite, 'unfinished'>;
 
-/** Statements that make the chosen rows of one table as they are in the copy. They override the conflict clauses of the table. */
+/**
+ * Generates the statements that copy the chosen rows of one table back from a restored copy into the live database. Each public generator
+ * is one phase, which the caller runs for all tables before the next. The statements override the conflict clauses of the table.
+ */
 export class TableWrites {
   readonly #db: DatabaseSync;
-  readonly #rows: ChosenRows;
-  readonly #referenced: ReadonlySet<string>;
+  readonly #chosenRows: ChosenRows;
+  readonly #referencedColumns: ReadonlySet<string>;
   /** In the live database. */
-  readonly #table: string;
+  readonly #quotedTable: string;
   /** Columns whose old values were already compared. */
-  readonly #compared = new Set<string>();
+  readonly #verifiedColumns = new Set<string>();
 
-  /** @param referenced columns of this table to which foreign keys refer */
-  constructor(db: DatabaseSync, rows: ChosenRows, referenced: ReadonlySet<string>) {
-    this.#referenced = referenced;
+  /** @param referencedColumns columns of this table to which foreign keys refer */
+  constructor(db: DatabaseSync, rows: ChosenRows, referencedColumns: ReadonlySet<string>) {
+    this.#referencedColumns = referencedColumns;
     this.#db = db;
-    this.#rows = rows;
-    this.#table = quoteIdentifier(rows.pair.name);
+    this.#chosenRows = rows;
+    this.#quotedTable = quoteIdentifier(rows.pair.name);
   }
 
   /**
@@ -40,8 +43,14 @@ export class TableWrites {
    * cascades into these columns.
    */
   *check(): Generator<Write> {
-    const followers = new Set(this.#rows.pair.rules.flatMap((rule) => (rule.follows ? rule.columns : [])));
-    yield* this.#prepare([...followers], ({ sql }) => `${this.#table}.${sql}`, 'changed', 'replaced', 'unlinked');
+    const cascadingColumns = new Set(this.#chosenRows.pair.rules.flatMap((rule) => (rule.follows ? rule.columns : [])));
+    yield* this.#setInterimValues(
+      [...cascadingColumns],
+      ({ sql }) => `${this.#quotedTable}.${sql}`,
+      'changed',
+      'replaced',
+      'unlinked',
+    );
   }
 
   /**
@@ -51,9 +60,16 @@ export class TableWrites {
   *free(): Generator<Write> {
     const freed = new Set<string>();
     for (const names of this.#uniqueColumns().filter((columns) => this.#hasUniqueCollision(columns))) {
-      const others = names.filter((name) => !freed.has(name) && !this.#isKey(name));
-      yield* this.#prepare(others, (column) => this.#placeholder(column), 'changed', 'replaced', 'unlinked', 'new');
-      for (const name of others) {
+      const remainingColumns = names.filter((name) => !freed.has(name) && !this.#isKey(name));
+      yield* this.#setInterimValues(
+        remainingColumns,
+        (column) => this.#placeholder(column),
+        'changed',
+        'replaced',
+        'unlinked',
+        'new',
+      );
+      for (const name of remainingColumns) {
         freed.add(name);
       }
     }
@@ -64,10 +80,11 @@ export class TableWrites {
    * back.
    */
   #placeholder({ sql, isNullable, freshValue }: PairedColumn): string {
-    return isNullable && !this.#referenced.has(sql) ? 'NULL' : freshValue;
+    return isNullable && !this.#referencedColumns.has(sql) ? 'NULL' : freshValue;
   }
 
-  *#prepare(
+  /** Sets columns to interim values. These updates also verify the compared values, so later ones need not. */
+  *#setInterimValues(
     names: readonly string[],
     newValue: (column: PairedColumn) => string,
     ...kinds: readonly RowGroup['kind'][]
@@ -77,10 +94,11 @@ export class TableWrites {
       yield* this.#updates(group, columns, newValue);
     }
     for (const name of names) {
-      this.#compared.add(name);
+      this.#verifiedColumns.add(name);
     }
   }
 
+  /** Restores the columns outside the key, in the rows that both sides have. */
   *update(): Generator<Write> {
     for (const group of this.#groups('changed', 'replaced', 'unlinked')) {
       yield* this.#updates(
@@ -101,7 +119,7 @@ export class TableWrites {
   }
 
   #isKey(column: string): boolean {
-    return this.#rows.pair.liveKey.includes(column);
+    return this.#chosenRows.pair.liveKey.includes(column);
   }
 
   get renames(): boolean {
@@ -117,24 +135,26 @@ export class TableWrites {
     if (columns.length === 0) {
       return;
     }
-    const { liveKey } = this.#rows.pair;
+    const { liveKey } = this.#chosenRows.pair;
     const { length: keys } = liveKey;
-    const compared = columns.filter((column) => !this.#compared.has(column.sql));
+    const compared = columns.filter((column) => !this.#verifiedColumns.has(column.sql));
     const value = (i: number) => `quorate_values.column${i + 1}`;
     const conditions = [
-      ...liveKey.map((name, i) => `${this.#table}.${name} = ${value(i)}`),
-      ...compared.map(({ sql }, i) => `${shortened(`${this.#table}.${sql}`)} IS ${value(keys + i)} COLLATE BINARY`),
+      ...liveKey.map((name, i) => `${this.#quotedTable}.${name} = ${value(i)}`),
+      ...compared.map(
+        ({ sql }, i) => `${valueOrLengthSql(`${this.#quotedTable}.${sql}`)} IS ${value(keys + i)} COLLATE BINARY`,
+      ),
     ];
     const changes = columns.map((column, i) => {
       return `${column.sql} = ${newValue?.(column) ?? value(keys + compared.length + i)}`;
     });
-    const indexes = [compared, columns].map((some) => some.map((column) => group.columns.indexOf(column)));
+    const indexes = [compared, columns].map((columnList) => columnList.map((column) => group.columns.indexOf(column)));
     const cells = ({ key, live, copy }: ChosenRow) => [
       ...key,
-      ...(indexes[0] ?? []).map((i) => shortenedValue(live[i] as StoredValue)),
+      ...(indexes[0] ?? []).map((i) => valueOrLength(live[i] as StoredValue)),
       ...(newValue === undefined ? (indexes[1] ?? []).map((i) => copy[i] as StoredValue) : []),
     ];
-    const head = `UPDATE OR ABORT ${this.#table} SET ${changes.join(', ')} FROM (VALUES`;
+    const head = `UPDATE OR ABORT ${this.#quotedTable} SET ${changes.join(', ')} FROM (VALUES`;
     yield* this.#batches(
       group,
       cells,
@@ -142,19 +162,20 @@ export class TableWrites {
     );
   }
 
+  /** Inserts the rows that only the copy has. */
   *insert(): Generator<Write> {
-    const { pair } = this.#rows;
+    const { pair } = this.#chosenRows;
     const { columns, rowid, live } = pair;
     const names = columns.map(({ sql }) => sql);
     for (const group of this.#groups('missing')) {
-      const insert = (more: readonly string[], where?: string) => {
-        const head = `INSERT OR ABORT INTO ${this.#table} (${[...names, ...more].join(', ')}) VALUES`;
+      const insert = (extraColumns: readonly string[], where?: string) => {
+        const head = `INSERT OR ABORT INTO ${this.#quotedTable} (${[...names, ...extraColumns].join(', ')}) VALUES`;
         return this.#batches(
           group,
           ({ copy }) => copy,
           (lines) => `${head}\n${lines}`,
           where,
-          more,
+          extraColumns,
         );
       };
       if (rowid === undefined) {
@@ -166,26 +187,27 @@ export class TableWrites {
       yield* insert([rowid], `NOT ${isOccupied}`);
       yield* insert([], isOccupied);
     }
-    yield* this.#sequence();
+    yield* this.#restoreSequence();
   }
 
   /** The counter of a dropped table, so that the keys of rows that were deleted earlier are not used again. */
-  *#sequence(): Generator<Write> {
-    const { isDropped, autoincrement, name } = this.#rows.pair;
+  *#restoreSequence(): Generator<Write> {
+    const { isDropped, autoincrement, name } = this.#chosenRows.pair;
     if (isDropped && autoincrement) {
       const select = `SELECT CAST(seq AS TEXT) AS seq FROM ${copySchema}.sqlite_sequence WHERE name = ? COLLATE NOCASE`;
       const seq = this.#db.prepare(select).get(name)?.['seq'] ?? 0;
-      const own = `sqlite_sequence WHERE name = ${quoteString(name)}`;
-      yield { sql: `DELETE FROM ${own}` };
+      const sequenceRow = `sqlite_sequence WHERE name = ${quoteString(name)}`;
+      yield { sql: `DELETE FROM ${sequenceRow}` };
       yield { sql: `INSERT INTO sqlite_sequence (name, seq) VALUES (${quoteString(name)}, ${seq})` };
     }
   }
 
+  /** Deletes the rows that only the live database has. */
   *delete(): Generator<Write> {
-    const { liveKey } = this.#rows.pair;
+    const { liveKey } = this.#chosenRows.pair;
     const key = liveKey.length === 1 ? liveKey[0] : `(${liveKey.join(', ')})`;
     for (const group of this.#groups('new')) {
-      const sql = (lines: string) => `DELETE FROM ${this.#table} WHERE ${key} IN (VALUES ${lines})`;
+      const sql = (lines: string) => `DELETE FROM ${this.#quotedTable} WHERE ${key} IN (VALUES ${lines})`;
       for (const write of this.#batches(group, (row) => row.key, sql)) {
         // The write has no expected row count, because some rows may already have been deleted with their parents.
         yield { sql: write.sql };
@@ -198,9 +220,9 @@ export class TableWrites {
     cells: (row: ChosenRow) => readonly StoredValue[],
     sql: (lines: string) => string,
     where?: string,
-    more?: readonly string[],
+    extraColumns?: readonly string[],
   ): Generator<Write> {
-    const rows = this.#rows.read(group, where, more);
+    const rows = this.#chosenRows.read(group, where, extraColumns);
     function* lines(): Generator<string> {
       for (const row of rows) {
         yield valuesLine(cells(row));
@@ -212,12 +234,12 @@ export class TableWrites {
   }
 
   #groups(...kinds: readonly RowGroup['kind'][]): RowGroup[] {
-    return this.#rows.groups().filter(({ kind }) => kinds.includes(kind));
+    return this.#chosenRows.groups().filter(({ kind }) => kinds.includes(kind));
   }
 
   /** The columns of each unique index, in SQL. */
   #uniqueColumns(): (readonly string[])[] {
-    const { name, isDropped } = this.#rows.pair;
+    const { name, isDropped } = this.#chosenRows.pair;
     const select = `SELECT list.name AS list, info.name FROM pragma_index_list(?, 'main') AS list, pragma_index_info(list.name, 'main') AS info
       WHERE list."unique" ORDER BY list.name, info.seqno`;
     const rows = isDropped ? [] : this.#db.prepare(select).all(name);
@@ -228,7 +250,7 @@ export class TableWrites {
 
   /** Whether a live row has the values that another row gets back. */
   #hasUniqueCollision(columns: readonly string[]): boolean {
-    const { pair, name } = this.#rows;
+    const { pair, name } = this.#chosenRows;
     const match = equal(liveRow, columns, copyRow, columns);
     const from = `${name} AS chosen ${joined(pair, 'copy', 'chosen')} CROSS JOIN ${pair.live} AS ${liveRow} ON ${match}`;
     const isItself = equal(liveRow, pair.liveKey, 'chosen', numbered('k', pair.liveKey));
@@ -238,13 +260,13 @@ export class TableWrites {
 }
 
 /** Longer values are compared by their length, because a statement that repeats them could exceed the size of a message. */
-const comparedBytes = 64 * 1024;
+const maxComparedBytes = 64 * 1024;
 
-function shortened(cell: string): string {
-  return `iif(octet_length(${cell}) > ${comparedBytes}, octet_length(${cell}), ${cell})`;
+function valueOrLengthSql(cell: string): string {
+  return `iif(octet_length(${cell}) > ${maxComparedBytes}, octet_length(${cell}), ${cell})`;
 }
 
-function shortenedValue(value: StoredValue): StoredValue {
+function valueOrLength(value: StoredValue): StoredValue {
   const bytes = value instanceof RawText ? value.bytes : value;
-  return bytes instanceof Uint8Array && bytes.length > comparedBytes ? BigInt(bytes.length) : value;
+  return bytes instanceof Uint8Array && bytes.length > maxComparedBytes ? BigInt(bytes.length) : value;
 }

@@ -1,3 +1,7 @@
+/**
+ * Checks unique indexes before rows are copied back from a restored copy into the live database, so that the error can name the conflicting
+ * rows. The chosen rows are those that are to be copied back.
+ */
 import type { DatabaseSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
 import { quoteIdentifier, quoteString } from '../sql/tokenizer.ts';
@@ -8,7 +12,7 @@ import { copyRow, hasKey, liveRow } from './table-pair.ts';
 /** The columns of a unique index. */
 type UniqueColumns = readonly { readonly name: string; readonly collation: string }[];
 
-const other = '_quorate_other';
+const otherRowAlias = '_quorate_other';
 
 /**
  * Refuses a restore if a row that was not chosen has a unique value which a chosen row gets back. SQLite would refuse this, too, but
@@ -18,7 +22,7 @@ const other = '_quorate_other';
 export function requireFreeValues(db: DatabaseSync, rows: ChosenRows): void {
   for (const columns of rows.pair.isDropped ? [] : uniqueIndexes(db, rows.pair.name)) {
     for (const group of rows.groups().filter(({ kind }) => kind !== 'new' && kind !== 'kept')) {
-      const conflict = db.prepare(conflictsOf(rows, group, columns)).get();
+      const conflict = db.prepare(conflictQuerySql(rows, group, columns)).get();
       if (conflict !== undefined) {
         const names = columns.map(({ name }) => `${rows.pair.name}.${name}`).join(', ');
         const message = `UNIQUE constraint failed: ${names}: the row ${conflict['holder']} has the value that ${conflict['chosen']} gets back`;
@@ -42,24 +46,24 @@ function uniqueIndexes(db: DatabaseSync, table: string): UniqueColumns[] {
   });
 }
 
-function conflictsOf(
+function conflictQuerySql(
   { pair, name }: ChosenRows,
-  { kind, mask, columns: restored }: RowGroup,
+  { kind, mask, columns: restoredColumns }: RowGroup,
   columns: UniqueColumns,
 ): string {
-  const isRestored = (column: string) => restored.some((one) => one.name === column);
+  const isRestored = (column: string) => restoredColumns.some((candidate) => candidate.name === column);
   const match = columns.map((column) => {
     const sql = quoteIdentifier(column.name);
-    return `${other}.${sql} = ${isRestored(column.name) ? copyRow : liveRow}.${sql} COLLATE ${column.collation}`;
+    return `${otherRowAlias}.${sql} = ${isRestored(column.name) ? copyRow : liveRow}.${sql} COLLATE ${column.collation}`;
   });
-  const key = (alias: string, names: readonly string[]) =>
+  const keyDescriptionSql = (alias: string, names: readonly string[]) =>
     names
       .map((column, i) => `${quoteString(`${pair.keyNames[i]} = `)} || quote(${alias}.${column})`)
       .join(` || ', ' || `);
-  const isChosen = `SELECT 1 FROM ${name} AS one WHERE ${hasKey('one', numbered('k', pair.liveKey), other, pair.liveKey)} AND one.kind <> 'kept' AND one.later IS NULL`;
-  return `SELECT ${key(other, pair.liveKey)} AS holder, ${key(copyRow, pair.copyKey)} AS chosen
+  const isChosen = `SELECT 1 FROM ${name} AS one WHERE ${hasKey('one', numbered('k', pair.liveKey), otherRowAlias, pair.liveKey)} AND one.kind <> 'kept' AND one.later IS NULL`;
+  return `SELECT ${keyDescriptionSql(otherRowAlias, pair.liveKey)} AS holder, ${keyDescriptionSql(copyRow, pair.copyKey)} AS chosen
     FROM ${name} AS chosen ${joined(pair, 'copy', 'chosen')} ${kind === 'missing' ? '' : joined(pair, 'live', 'chosen')}
-    CROSS JOIN ${pair.live} AS ${other} ON ${match.join(' AND ')}
+    CROSS JOIN ${pair.live} AS ${otherRowAlias} ON ${match.join(' AND ')}
     WHERE chosen.kind = '${kind}' AND chosen.mask = '${mask}' AND chosen.later IS NULL AND ${columns.some((column) => isRestored(column.name))}
       AND NOT EXISTS (${isChosen}) LIMIT 1`;
 }

@@ -12,7 +12,7 @@ export const internalPrefix = '_quorate_';
 
 /** The position in the log that the content corresponds to, in one row. */
 export const stateTable = '_quorate_state';
-/** The triggers that a replica has suspended. */
+/** The triggers that a replica has moved out of `sqlite_schema`, so that they do not fire when it applies the log. */
 export const suspendedTriggersTable = '_quorate_trigger';
 
 /** Idempotency keys of the last day. */
@@ -24,7 +24,9 @@ export const termTable = '_quorate_term';
 /** Replaced definitions of tables, for reading older records of the log. */
 export const schemaTable = '_quorate_schema';
 
-/** How far this database has merged others. */
+/**
+ * For each database whose transactions are merged into this one, as in multi-primary replication: the position up to which that is done.
+ */
 export const mergeTable = '_quorate_merge';
 
 /** Whether a name is internal; SQLite ignores ASCII case in names. */
@@ -38,10 +40,11 @@ export function hasTable(db: DatabaseSync, name: string): boolean {
 }
 
 /**
- * The internal tables. Nodes of the previous version get them with snapshots during an upgrade, and refuse a later version. So add
- * tables without a step, and use steps only for changes that these nodes cannot handle.
+ * The format version of the internal tables, with the migration steps between versions. During an upgrade, nodes of the previous version
+ * get these tables with snapshots, and refuse a later format. So add new tables without a step, and use steps only for changes that these
+ * nodes cannot handle.
  */
-const internalTables: StoredFormat<(db: DatabaseSync) => void> = { name: 'SQLite file', first: 1, steps: [] };
+const internalTablesFormat: StoredFormat<(db: DatabaseSync) => void> = { name: 'SQLite file', first: 1, steps: [] };
 
 const createSql = `
   CREATE TABLE IF NOT EXISTS main.${stateTable} (
@@ -58,7 +61,7 @@ const createSql = `
   CREATE TABLE IF NOT EXISTS main.${mergeTable} (
     source BLOB PRIMARY KEY, tx_id INTEGER NOT NULL, term INTEGER NOT NULL, own_tx_id INTEGER NOT NULL,
     own_term INTEGER NOT NULL) STRICT, WITHOUT ROWID;
-  INSERT OR IGNORE INTO main.${stateTable} VALUES (1, ${latestVersion(internalTables)}, 0, 0, zeroblob(32));
+  INSERT OR IGNORE INTO main.${stateTable} VALUES (1, ${latestVersion(internalTablesFormat)}, 0, 0, zeroblob(32));
   CREATE TABLE IF NOT EXISTS main.${termTable} (tx_id INTEGER PRIMARY KEY, term INTEGER NOT NULL) STRICT;
   INSERT INTO main.${termTable} SELECT tx_id, term FROM main.${stateTable}
     WHERE tx_id > 0 AND term > (SELECT ifnull(max(term), 0) FROM main.${termTable});`;
@@ -66,7 +69,7 @@ const createSql = `
 /** Creates missing internal tables and upgrades others, inside a transaction. @throws QuorateError FORMAT_VERSION */
 export function createInternalTables(db: DatabaseSync): void {
   db.exec(createSql);
-  upgradeStored(internalTables, {
+  upgradeStored(internalTablesFormat, {
     version: Number(db.prepare(`SELECT format FROM main.${stateTable}`).get()?.format),
     place: db.location() ?? '',
     target: db,
@@ -87,43 +90,43 @@ export function requireUtf8(db: DatabaseSync): void {
 /** Reads and writes the position in the log that the content corresponds to. */
 export class StateTable {
   readonly #db: DatabaseSync;
-  readonly #read: StatementSync;
-  readonly #readPosition: StatementSync;
-  readonly #write: StatementSync;
+  readonly #selectState: StatementSync;
+  readonly #selectPosition: StatementSync;
+  readonly #updateState: StatementSync;
 
   /** Term of the last committed transaction, if known. */
-  #term: number | undefined;
+  #committedTerm: number | undefined;
 
   constructor(db: DatabaseSync) {
     this.#db = db;
-    this.#read = db.prepare(`SELECT tx_id, term, hash FROM main.${stateTable} WHERE id = 1`);
-    this.#readPosition = db.prepare(`SELECT tx_id, term FROM main.${stateTable} WHERE id = 1`);
-    this.#readPosition.setReturnArrays(true);
-    this.#write = db.prepare(`UPDATE main.${stateTable} SET tx_id = ?, term = ?, hash = ? WHERE id = 1`);
+    this.#selectState = db.prepare(`SELECT tx_id, term, hash FROM main.${stateTable} WHERE id = 1`);
+    this.#selectPosition = db.prepare(`SELECT tx_id, term FROM main.${stateTable} WHERE id = 1`);
+    this.#selectPosition.setReturnArrays(true);
+    this.#updateState = db.prepare(`UPDATE main.${stateTable} SET tx_id = ?, term = ?, hash = ? WHERE id = 1`);
   }
 
   read(): AppliedPosition {
-    const row = this.#read.get();
+    const row = this.#selectState.get();
     return { txId: Number(row?.tx_id), term: Number(row?.term), hash: row?.hash as Uint8Array };
   }
 
   /** Like `read`, but without the hash, which takes half as long. */
   position(): Position {
-    const [txId, term] = this.#readPosition.get() as unknown as readonly [number, number];
+    const [txId, term] = this.#selectPosition.get() as unknown as readonly [number, number];
     return { txId, term };
   }
 
   /** Call this inside the transaction that the position belongs to, once for each term in it. */
   write(position: AppliedPosition): void {
-    if (position.term !== this.#term) {
+    if (position.term !== this.#committedTerm) {
       this.#recordTermChange(position);
     }
-    this.#write.run(position.txId, position.term, position.hash);
+    this.#updateState.run(position.txId, position.term, position.hash);
   }
   /** Records that a new term starts, or that one is undone with its transactions. The transaction may still be rolled back. */
   #recordTermChange({ txId, term }: AppliedPosition): void {
     const before = this.read();
-    this.#term = before.term === term ? term : undefined;
+    this.#committedTerm = before.term === term ? term : undefined;
     if (before.term !== term) {
       this.#db.prepare(`DELETE FROM main.${termTable} WHERE tx_id > ?`).run(txId);
     }

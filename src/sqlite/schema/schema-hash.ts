@@ -29,7 +29,7 @@ export function canonicalRow(row: SchemaRow): string {
   return [row.type, row.name, row.tbl_name, row.sql ?? ''].map((field) => `${field.length}:${field}`).join('');
 }
 
-/** The logical rows as one text, in the order of the hash. */
+/** The rows that users have declared as one text, in the order of the hash. */
 export function canonicalSchema(rows: readonly SchemaRow[]): string {
   return rows.filter(isLogical).sort(compareRows).map(canonicalRow).join('');
 }

@@ -15,7 +15,7 @@ import type { TableShape } from './table-shape.ts';
 import { type TableSuccessor, tableSuccessors } from './table-successors.ts';
 
 /** Number of schema changes that are kept. */
-const maxChanges = 1000;
+const maxStoredChanges = 1000;
 
 /** CREATE statements by the names of the tables. Creating a virtual table also creates its shadow tables. */
 export type TableDefinitions = ReadonlyMap<string, string>;
@@ -60,53 +60,57 @@ export class SchemaHistory {
     const last = this.#db
       .prepare(`SELECT number, next_hash FROM main.${schemaTable} ORDER BY number DESC LIMIT 1`)
       .get();
-    if (last !== undefined && last.next_hash !== toSigned(before.rows.hash)) {
+    if (last !== undefined && last.next_hash !== toSignedInt64(before.rows.hash)) {
       // Quorate 0.1.0 has changed the schema meanwhile, without storing it.
       this.#db.exec(`DELETE FROM main.${schemaTable}`);
     }
     const number = Number(last?.number ?? 0) + 1;
-    const tables = replacedTables(before, after, this.#withRebuilt(tableSuccessors(operations)));
+    const tables = replacedTables(before, after, this.#withMultiTransactionRebuilds(tableSuccessors(operations)));
     this.#db
       .prepare(`INSERT INTO main.${schemaTable} VALUES (?, ?, ?, ?)`)
-      .run(number, toSigned(before.rows.hash), toSigned(after.rows.hash), JSON.stringify(tables));
-    this.#db.prepare(`DELETE FROM main.${schemaTable} WHERE number <= ?`).run(number - maxChanges);
+      .run(number, toSignedInt64(before.rows.hash), toSignedInt64(after.rows.hash), JSON.stringify(tables));
+    this.#db.prepare(`DELETE FROM main.${schemaTable} WHERE number <= ?`).run(number - maxStoredChanges);
   }
 
   /**
    * Recognizes a rebuild of a table that is spread over several transactions: a migration creates a new table, drops the old one, and gives
    * the new one its name. The old table then counts as rebuilt instead of dropped.
    */
-  #withRebuilt(successors: ReadonlyMap<string, TableSuccessor>): ReadonlyMap<string, TableSuccessor> {
+  #withMultiTransactionRebuilds(successors: ReadonlyMap<string, TableSuccessor>): ReadonlyMap<string, TableSuccessor> {
     const renamed = [...successors].filter(([before, { name = before }]) => foldCase(name) !== before);
     const sql = `SELECT tables FROM main.${schemaTable} WHERE tables <> '[]' ORDER BY number DESC LIMIT 2`;
     const rows = renamed.length === 0 ? [] : this.#db.prepare(sql).all();
-    const [last = [], earlier = []] = rows.map(({ tables }) => JSON.parse(String(tables)) as ReplacedTable[]);
-    const has = (change: readonly ReplacedTable[], name: string, isSame: (table: ReplacedTable) => boolean) =>
+    const [last = [], secondLastChange = []] = rows.map(({ tables }) => JSON.parse(String(tables)) as ReplacedTable[]);
+    const hasTableIn = (change: readonly ReplacedTable[], name: string, isSame: (table: ReplacedTable) => boolean) =>
       change.some((table) => foldCase(table[0]) === name && isSame(table));
-    const found = new Map(successors);
+    const result = new Map(successors);
     for (const [name, { name: next = '' }] of renamed) {
       const target = foldCase(next);
-      const isNew = (change: readonly ReplacedTable[]) => has(change, name, ([, definition]) => definition === null);
+      const wasCreatedIn = (change: readonly ReplacedTable[]) =>
+        hasTableIn(change, name, ([, definition]) => definition === null);
       const isDroppedNow = successors.get(target)?.name === undefined && successors.has(target);
-      const wasDropped = has(last, target, ([, , , successor]) => successor === '');
-      if ((isDroppedNow && isNew(last)) || (wasDropped && (isNew(last) || isNew(earlier)))) {
-        found.set(name, { name: undefined, renames: [] });
-        found.set(target, { name: next, renames: [], isRebuilt: true });
+      const wasDropped = hasTableIn(last, target, ([, , , successor]) => successor === '');
+      if (
+        (isDroppedNow && wasCreatedIn(last)) ||
+        (wasDropped && (wasCreatedIn(last) || wasCreatedIn(secondLastChange)))
+      ) {
+        result.set(name, { name: undefined, renames: [] });
+        result.set(target, { name: next, renames: [], isRebuilt: true });
       }
     }
-    return found;
+    return result;
   }
 
   /** The tables when the schema had this hash; undefined if that is not known. */
   tablesAt(hash: bigint, current: SchemaSnapshot): TableDefinitions | undefined {
     const tables = new Map(definitions(current));
-    let reached = current.rows.hash;
+    let reachedHash = current.rows.hash;
     const changes = this.#db.prepare(`SELECT hash, next_hash, tables FROM main.${schemaTable} ORDER BY number DESC`);
-    for (const change of reached === hash ? [] : changes.iterate()) {
-      if (change.next_hash !== toSigned(reached)) {
+    for (const change of reachedHash === hash ? [] : changes.iterate()) {
+      if (change.next_hash !== toSignedInt64(reachedHash)) {
         return undefined;
       }
-      reached = BigInt.asUintN(64, change.hash as bigint);
+      reachedHash = BigInt.asUintN(64, change.hash as bigint);
       for (const [name, sql] of JSON.parse(change.tables as string) as ReplacedTable[]) {
         if (sql === null) {
           tables.delete(name);
@@ -114,25 +118,25 @@ export class SchemaHistory {
           tables.set(name, sql);
         }
       }
-      if (reached === hash) {
+      if (reachedHash === hash) {
         break;
       }
     }
-    return reached === hash ? tables : undefined;
+    return reachedHash === hash ? tables : undefined;
   }
 
-  /** The schema hash before the oldest known change to this one. */
+  /** The hash of the schema before the oldest stored change that resulted in `hash`. */
   hashBefore(hash: bigint): bigint | undefined {
     const select = `SELECT hash FROM main.${schemaTable} WHERE next_hash = ? ORDER BY number LIMIT 1`;
-    const row = this.#db.prepare(select, { readBigInts: true }).get(toSigned(hash));
+    const row = this.#db.prepare(select, { readBigInts: true }).get(toSignedInt64(hash));
     return row && BigInt.asUintN(64, row.hash as bigint);
   }
 
   /** How many changes ago the schema had this hash, the latest time first. It can have had it several times. */
   agesOf(hash: bigint, current: SchemaSnapshot): number[] {
     const changes = this.#db.prepare(`SELECT hash FROM main.${schemaTable} ORDER BY number DESC`).all();
-    const hashes = [toSigned(current.rows.hash), ...changes.map((change) => BigInt(change.hash as bigint))];
-    return hashes.flatMap((one, age) => (one === toSigned(hash) ? [age] : []));
+    const hashes = [toSignedInt64(current.rows.hash), ...changes.map((change) => BigInt(change.hash as bigint))];
+    return hashes.flatMap((candidate, age) => (candidate === toSignedInt64(hash) ? [age] : []));
   }
 
   /** What became of a table in the last `age` schema changes. */
@@ -150,36 +154,38 @@ export class SchemaHistory {
       .flatMap(({ tables }) => JSON.parse(String(tables)) as ReplacedTable[])
       .some((replaced) => {
         const [, , , next, isRebuilt] = replaced;
-        return foldCase(next ?? '') === foldCase(table) && (isRebuilt || continuesDropped(replaced));
+        return foldCase(next ?? '') === foldCase(table) && (isRebuilt || recreatesDroppedTable(replaced));
       });
   }
 }
 
-interface Succession extends TableSuccessor {
+interface TrackedSuccessor extends TableSuccessor {
   /** Its name if the last change has dropped it. */
-  readonly dropped?: string;
+  readonly droppedName?: string;
 }
 
 /** What became of a table after one more change. */
-function successorAfter(succession: Succession, change: readonly ReplacedTable[]): Succession {
-  const { name, renames, dropped, isRebuilt = false } = succession;
+function successorAfter(succession: TrackedSuccessor, change: readonly ReplacedTable[]): TrackedSuccessor {
+  const { name, renames, droppedName, isRebuilt = false } = succession;
   if (name === undefined) {
-    const again = change.find((table) => continuesDropped(table) && foldCase(table[0]) === foldCase(dropped ?? ''));
-    return { name: again?.[0], renames, isRebuilt: true };
+    const recreated = change.find(
+      (table) => recreatesDroppedTable(table) && foldCase(table[0]) === foldCase(droppedName ?? ''),
+    );
+    return { name: recreated?.[0], renames, isRebuilt: true };
   }
   const replaced = change.find(([before]) => foldCase(before) === foldCase(name));
-  const [, , more = [], next = name, isRebuiltNow = false] = replaced ?? [name, ''];
+  const [, , newRenames = [], next = name, isRebuiltNow = false] = replaced ?? [name, ''];
   return next === ''
-    ? { name: undefined, renames, dropped: name }
-    : { name: next, renames: [...renames, ...more], isRebuilt: isRebuilt || isRebuiltNow };
+    ? { name: undefined, renames, droppedName: name }
+    : { name: next, renames: [...renames, ...newRenames], isRebuilt: isRebuilt || isRebuiltNow };
 }
 
-function continuesDropped([name, sql, , next]: ReplacedTable): boolean {
+function recreatesDroppedTable([name, sql, , next]: ReplacedTable): boolean {
   return sql === null && next === name;
 }
 
 /** A hash as it is stored, because SQLite has only signed integers. */
-function toSigned(hash: bigint): bigint {
+function toSignedInt64(hash: bigint): bigint {
   return BigInt.asIntN(64, hash);
 }
 
@@ -234,7 +240,7 @@ export class PastSchema implements Disposable {
     const isVirtual = (sql: string) => Number(sql.startsWith('CREATE VIRTUAL'));
     // The index of a full-text table may refer to an ordinary table.
     for (const sql of [...definitions.values()].sort((a, b) => isVirtual(a) - isVirtual(b))) {
-      this.#run(sql);
+      this.#runIgnoringErrors(sql);
     }
     this.#catalogue = new TableCatalogue(this.#db);
   }
@@ -246,8 +252,8 @@ export class PastSchema implements Disposable {
   /** The table that a change refers to; undefined if it is not known. */
   find({ name, keyCount, valueCount }: TableReference): TableShape | undefined {
     const shape = this.#catalogue.current.tables.get(name);
-    const fits = shape?.keyColumns.length === keyCount && shape.valueColumns.length === valueCount;
-    return fits ? shape : undefined;
+    const hasSameColumnCounts = shape?.keyColumns.length === keyCount && shape.valueColumns.length === valueCount;
+    return hasSameColumnCounts ? shape : undefined;
   }
 
   /** Runs a schema statement of the log, unless it only concerns indexes, triggers or views. */
@@ -255,13 +261,13 @@ export class PastSchema implements Disposable {
     const [first, second] = tokenize(sql);
     const createsOrDrops = first?.text === 'CREATE' || first?.text === 'DROP';
     if (!createsOrDrops || second?.text === 'TABLE' || second?.text === 'VIRTUAL') {
-      this.#run(sql);
+      this.#runIgnoringErrors(sql);
       this.#catalogue.refresh(sql);
     }
   }
 
   /** Runs a statement and ignores errors. A table that is missing as a result is only shown with numbers instead of column names. */
-  #run(sql: string): void {
+  #runIgnoringErrors(sql: string): void {
     try {
       this.#statements.run(sql);
     } catch {
@@ -291,7 +297,7 @@ export class LoggedStatements {
   constructor(db: DatabaseSync) {
     this.#db = db;
     db.setAuthorizer((code, first, second) => {
-      if (!this.#isRunning || isAllowed(code, first ?? '', second)) {
+      if (!this.#isRunning || isAllowedInLog(code, first ?? '', second)) {
         return sqlite.SQLITE_OK;
       }
       this.#refusal ??= new QuorateError('UNSUPPORTED_STATEMENT', 'the log contains a statement that is not allowed', {
@@ -315,7 +321,7 @@ export class LoggedStatements {
   }
 }
 
-function isAllowed(code: number, first: string, second: string | null): boolean {
+function isAllowedInLog(code: number, first: string, second: string | null): boolean {
   switch (code) {
     case sqlite.SQLITE_ATTACH:
     case sqlite.SQLITE_DETACH:

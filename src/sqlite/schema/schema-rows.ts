@@ -9,6 +9,7 @@ import { droppedObject, isDroppedWith } from './schema-statements.ts';
 interface SchemaEntry extends SchemaRow {
   /** The rowid; for a suspended trigger its position, as a negative number. */
   readonly id: number;
+  /** The row as one text, for comparing and hashing it. */
   readonly canonical: string;
 }
 
@@ -27,24 +28,27 @@ const countSql = `
   SELECT (SELECT count(*) FROM main.sqlite_schema) + (SELECT count(*) FROM main.${suspendedTriggersTable}) AS count`;
 
 /**
- * All rows of the schema, including suspended triggers. After a statement, only the rows that it may have changed are read,
- * because reading thousands of rows takes longer than the statement itself.
+ * An immutable copy of the rows of `sqlite_schema` and of the suspended triggers, with their hash. Suspended triggers are those that a
+ * replica has moved from `sqlite_schema` to an internal table, so that they do not fire when it applies the log.
+ *
+ * After a statement, only the rows that it may have changed are read, because reading thousands of rows takes longer than the statement
+ * itself.
  */
 export class SchemaRows {
   readonly #all: readonly SchemaEntry[];
   /** Rows declared by users, in the order of the hash. */
-  readonly #logical: readonly SchemaEntry[];
+  readonly #userRows: readonly SchemaEntry[];
   #hash: bigint | undefined;
 
-  private constructor(all: readonly SchemaEntry[], logical: readonly SchemaEntry[]) {
+  private constructor(all: readonly SchemaEntry[], userRows: readonly SchemaEntry[]) {
     this.#all = all;
-    this.#logical = logical;
+    this.#userRows = userRows;
   }
 
   static read(db: DatabaseSync): SchemaRows {
     const rows = [
-      ...select(db, selectSql, 0),
-      ...(hasTable(db, suspendedTriggersTable) ? select(db, selectSuspendedSql, 0) : []),
+      ...selectEntries(db, selectSql, 0),
+      ...(hasTable(db, suspendedTriggersTable) ? selectEntries(db, selectSuspendedSql, 0) : []),
     ];
     return new SchemaRows(rows, rows.filter(isLogical).sort(compareRows));
   }
@@ -52,19 +56,20 @@ export class SchemaRows {
   /** The changes of a schema statement: CREATE adds rows at the end, DROP removes rows, others may rewrite any. */
   changeBy(db: DatabaseSync, sql: string): SchemaChange {
     const keyword = firstKeyword(sql);
-    const change = keyword === 'CREATE' ? this.#withAdded(db) : keyword === 'DROP' ? this.#without(sql) : undefined;
+    const change =
+      keyword === 'CREATE' ? this.#changeAfterCreate(db) : keyword === 'DROP' ? this.#changeAfterDrop(sql) : undefined;
     const count = db.prepare(countSql, { readBigInts: false }).get()?.count;
     return change !== undefined && change.rows.#all.length === count ? change : SchemaRows.read(db).changeSince(this);
   }
 
   changeSince(before: SchemaRows | undefined): SchemaChange {
     const all = before === undefined ? [] : before.#all;
-    const had = new Set(all.map((row) => row.canonical));
-    const has = new Set(this.#all.map((row) => row.canonical));
+    const oldRows = new Set(all.map((row) => row.canonical));
+    const newRows = new Set(this.#all.map((row) => row.canonical));
     return {
       rows: this,
-      removed: all.filter((row) => !has.has(row.canonical)),
-      added: this.#all.filter((row) => !had.has(row.canonical)),
+      removed: all.filter((row) => !newRows.has(row.canonical)),
+      added: this.#all.filter((row) => !oldRows.has(row.canonical)),
     };
   }
 
@@ -73,10 +78,10 @@ export class SchemaRows {
     return this.#all;
   }
 
-  /** First 8 bytes of the SHA-256 of the logical rows, as an unsigned number: see `docs/operations-format.md`. */
+  /** First 8 bytes of the SHA-256 of the rows that users have declared, as an unsigned number: see `docs/operations-format.md`. */
   get hash(): bigint {
     this.#hash ??= createHash('sha256')
-      .update(this.#logical.map((row) => row.canonical).join(''), 'utf8')
+      .update(this.#userRows.map((row) => row.canonical).join(''), 'utf8')
       .digest()
       .readBigUInt64BE(0);
     return this.#hash;
@@ -89,42 +94,46 @@ export class SchemaRows {
 
   /** Whether the declarations of users are the same. */
   equals(other: SchemaRows): boolean {
-    const theirs = other.#logical;
+    const otherRows = other.#userRows;
     return (
-      this.#logical.length === theirs.length && this.#logical.every((row, i) => row.canonical === theirs[i]?.canonical)
+      this.#userRows.length === otherRows.length &&
+      this.#userRows.every((row, i) => row.canonical === otherRows[i]?.canonical)
     );
   }
 
   /** Triggers declared by users. */
   get triggers(): readonly SchemaRow[] {
-    return this.#logical.filter((row) => row.type === 'trigger');
+    return this.#userRows.filter((row) => row.type === 'trigger');
   }
 
   /** The SQL of the indexes of each of these tables. */
   indexSql(tables: ReadonlySet<string>): Map<string, string> {
-    const indexes = this.#logical.filter((row) => row.type === 'index' && tables.has(row.tbl_name));
+    const indexes = this.#userRows.filter((row) => row.type === 'index' && tables.has(row.tbl_name));
     const byTable = Map.groupBy(indexes, (row) => row.tbl_name);
     return new Map([...tables].map((name) => [name, (byTable.get(name) ?? []).map((row) => row.sql).join(';')]));
   }
 
-  #withAdded(db: DatabaseSync): SchemaChange {
+  #changeAfterCreate(db: DatabaseSync): SchemaChange {
     const ids = this.#all.map((row) => row.id);
-    const last = ids.reduce((a, b) => Math.max(a, b), 0);
-    const lastSuspended = ids.reduce((a, b) => Math.max(a, -b), 0);
-    const rows = [...select(db, selectSql, last), ...select(db, selectSuspendedSql, lastSuspended)];
-    const logical = [...this.#logical];
+    const lastRowid = ids.reduce((a, b) => Math.max(a, b), 0);
+    const lastSuspendedPosition = ids.reduce((a, b) => Math.max(a, -b), 0);
+    const rows = [
+      ...selectEntries(db, selectSql, lastRowid),
+      ...selectEntries(db, selectSuspendedSql, lastSuspendedPosition),
+    ];
+    const userRows = [...this.#userRows];
     for (const row of rows.filter(isLogical)) {
-      logical.splice(insertionIndex(row, logical), 0, row);
+      userRows.splice(insertionIndex(row, userRows), 0, row);
     }
-    return { rows: new SchemaRows([...this.#all, ...rows], logical), removed: [], added: rows };
+    return { rows: new SchemaRows([...this.#all, ...rows], userRows), removed: [], added: rows };
   }
 
-  #without(sql: string): SchemaChange {
+  #changeAfterDrop(sql: string): SchemaChange {
     const dropped = droppedObject(sql);
     const removed = new Set<SchemaRow>(this.#all.filter((row) => isDroppedWith(dropped, row)));
     const stays = (row: SchemaEntry) => !removed.has(row);
     return {
-      rows: new SchemaRows(this.#all.filter(stays), this.#logical.filter(stays)),
+      rows: new SchemaRows(this.#all.filter(stays), this.#userRows.filter(stays)),
       removed: [...removed],
       added: [],
     };
@@ -146,7 +155,7 @@ function insertionIndex(row: SchemaRow, sorted: readonly SchemaRow[]): number {
   return low;
 }
 
-function select(db: DatabaseSync, sql: string, after: number): SchemaEntry[] {
-  const rows = db.prepare(sql, { readBigInts: false }).all(after) as unknown as (SchemaRow & { id: number })[];
+function selectEntries(db: DatabaseSync, sql: string, afterId: number): SchemaEntry[] {
+  const rows = db.prepare(sql, { readBigInts: false }).all(afterId) as unknown as (SchemaRow & { id: number })[];
   return rows.map((row) => ({ ...row, canonical: canonicalRow(row) }));
 }

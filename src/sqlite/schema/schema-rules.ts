@@ -7,9 +7,13 @@ import { requireCompatibleSqlite } from './sqlite-differences.ts';
 import type { SchemaSnapshot } from './table-catalogue.ts';
 
 /** Refuses problems that only the changed schema reveals, such as the new name after RENAME TO. */
-export function validateSchemaChange(before: SchemaSnapshot, after: SchemaSnapshot, created: string | undefined): void {
+export function validateSchemaChange(
+  before: SchemaSnapshot,
+  after: SchemaSnapshot,
+  createdTableName: string | undefined,
+): void {
   for (const [name, table] of after.tables) {
-    const becomesShadow = before.tables.get(name)?.kind === 'ordinary' || name === created;
+    const becomesShadow = before.tables.get(name)?.kind === 'ordinary' || name === createdTableName;
     if (table.kind === 'shadow' && becomesShadow) {
       throw new QuorateError('UNSUPPORTED_STATEMENT', `SQLite would treat table ${name} as part of a virtual table`, {
         hint: 'Give the table a name that does not start with the name of a full-text or R-Tree table.',
@@ -20,8 +24,8 @@ export function validateSchemaChange(before: SchemaSnapshot, after: SchemaSnapsh
   if (miscounted !== undefined) {
     throw miscountedRefusal(miscounted);
   }
-  const own = before.rows.internalNames;
-  const reserved = after.rows.internalNames.find((name) => !own.includes(name));
+  const existingInternalNames = before.rows.internalNames;
+  const reserved = after.rows.internalNames.find((name) => !existingInternalNames.includes(name));
   if (reserved !== undefined) {
     throw new QuorateError('UNSUPPORTED_STATEMENT', `the name ${reserved} is reserved`, {
       hint: 'Choose a name that does not start with _quorate_.',
@@ -29,7 +33,10 @@ export function validateSchemaChange(before: SchemaSnapshot, after: SchemaSnapsh
   }
 }
 
-/** See `SchemaSnapshot.miscountedTables`. */
+/**
+ * The error for a table with deferred foreign keys whose BEFORE trigger writes to the table itself. SQLite then counts violations with
+ * outdated values, and can refuse a valid COMMIT.
+ */
 export function miscountedRefusal(table: string): QuorateError {
   const what = `a BEFORE trigger of ${table} writes to it, and the table has deferred foreign keys`;
   return new QuorateError('UNSUPPORTED_STATEMENT', `${what}, whose violations SQLite then counts wrongly`, {
@@ -42,17 +49,17 @@ export function miscountedRefusal(table: string): QuorateError {
 export function requireSchemaReaders(
   before: SchemaSnapshot,
   sql: string,
-  readers: readonly ReplicaCapabilities[] = [],
+  replicas: readonly ReplicaCapabilities[] = [],
 ): void {
-  requireReaders('strings in double quotes in a schema', readers, () => hasDoubleQuotedStrings(before.rows.all, sql));
-  requireCompatibleSqlite({ sql, tables: before.tables }, readers);
+  requireReaders('strings in double quotes in a schema', replicas, () => hasDoubleQuotedStrings(before.rows.all, sql));
+  requireCompatibleSqlite({ sql, tables: before.tables }, replicas);
 }
 
-/** How SQLite explains that it takes a name in double quotes for a column. */
-const explanation = 'should this be a string literal in single-quotes?';
+/** The part of an error message by which SQLite reports a string in double quotes. */
+const doubleQuoteErrorText = 'should this be a string literal in single-quotes?';
 
 /**
- * Whether a schema statement has strings in double quotes, which replicas of db6cda1 refuse. SQLite takes them for names of columns, as
+ * Whether a schema statement has strings in double quotes, which the earliest replicas refuse. SQLite takes them for names of columns, as
  * far as these exist, so it must run the statement to find out.
  * @param schema before the statement, in the order in which it was created
  * @param sql as it is logged
@@ -60,18 +67,18 @@ const explanation = 'should this be a string literal in single-quotes?';
 function hasDoubleQuotedStrings(schema: Iterable<SchemaRow>, sql: string): boolean {
   using db = openDatabaseFile(':memory:', { enableDoubleQuotedStringLiterals: false });
   for (const row of schema) {
-    isRefused(() => db.exec(row.sql ?? ''));
+    failsOnDoubleQuotes(() => db.exec(row.sql ?? ''));
   }
-  return isRefused(() => db.exec(sql));
+  return failsOnDoubleQuotes(() => db.exec(sql));
 }
 
-function isRefused(action: () => void): boolean {
+function failsOnDoubleQuotes(action: () => void): boolean {
   try {
     action();
     return false;
   } catch (error) {
     // Other errors do not matter: some objects already exist because another one has created them, and this node's functions are missing
     // here.
-    return (error as Error).message.includes(explanation);
+    return (error as Error).message.includes(doubleQuoteErrorText);
   }
 }

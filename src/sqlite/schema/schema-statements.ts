@@ -60,7 +60,7 @@ export function createdTable(sql: string): string | undefined {
   if (!isWord(create, 'CREATE') || !isWord(table, 'TABLE')) {
     return undefined;
   }
-  const name = afterSchema(isWord(rest[1], 'NOT') ? rest.slice(3) : rest)[0];
+  const name = skipSchemaName(isWord(rest[1], 'NOT') ? rest.slice(3) : rest)[0];
   return name && identifierOf(sql, name);
 }
 
@@ -68,10 +68,10 @@ export function createdTable(sql: string): string | undefined {
 export function alterTokens(sql: string): readonly Token[] {
   const tokens = tokenize(sql);
   const alter = tokens.findIndex((token, i) => isWord(token, 'ALTER') && isWord(tokens[i + 1], 'TABLE'));
-  return alter < 0 ? [] : afterSchema(tokens.slice(alter + 2));
+  return alter < 0 ? [] : skipSchemaName(tokens.slice(alter + 2));
 }
 
-function afterSchema(tokens: readonly Token[]): readonly Token[] {
+function skipSchemaName(tokens: readonly Token[]): readonly Token[] {
   return tokens[1]?.text === '.' ? tokens.slice(2) : tokens;
 }
 
@@ -106,9 +106,13 @@ export function isDroppedWith(
   { type, name }: DroppedObject,
   row: { readonly type: string; readonly name: string; readonly tbl_name: string },
 ): boolean {
-  const attached = type === 'table' || type === 'view';
-  const owner = attached ? row.tbl_name : row.name;
-  return (attached || row.type === type) && owner.length === name.length && owner.toLowerCase() === name.toLowerCase();
+  const ownsOtherObjects = type === 'table' || type === 'view';
+  const owner = ownsOtherObjects ? row.tbl_name : row.name;
+  return (
+    (ownsOtherObjects || row.type === type) &&
+    owner.length === name.length &&
+    owner.toLowerCase() === name.toLowerCase()
+  );
 }
 
 /** A column or a constraint of a CREATE TABLE statement. */
@@ -167,10 +171,10 @@ function partOf(sql: string, tokens: readonly Token[]): DefinitionPart {
 }
 
 /** The CREATE TABLE statement without some columns, and without the constraints of the table that mention them. */
-export function withoutColumns(sql: string, hidden: ReadonlySet<string>): string {
+export function withoutColumns(sql: string, removedColumns: ReadonlySet<string>): string {
   const { start, end, parts } = parseDefinition(sql);
   const kept = parts.filter(({ column, names }) =>
-    column === undefined ? !names.some((name) => hidden.has(name)) : !hidden.has(column),
+    column === undefined ? !names.some((name) => removedColumns.has(name)) : !removedColumns.has(column),
   );
   return `${start}${kept.map((part) => part.sql).join(', ')}${end}`;
 }
@@ -191,19 +195,19 @@ export function withoutForeignKeys(
 /** A column or constraint without some of its foreign keys. */
 function withoutReferences(sql: string, isRemoved: Parameters<typeof withoutForeignKeys>[1]): string {
   const tokens = tokenize(sql);
-  const found = tokens.findIndex(({ text }, i) => {
+  const referencesIndex = tokens.findIndex(({ text }, i) => {
     const referenced = text === 'REFERENCES' ? tokens.slice(i + 1, endOfParent(tokens, i + 1)) : [];
     const names = referenced.filter(({ kind }) => kind !== 'symbol').map((token) => identifierOf(sql, token));
     const [parent, ...columns] = names;
     return parent !== undefined && isRemoved(parent, columns);
   });
-  if (found < 0) {
+  if (referencesIndex < 0) {
     return sql;
   }
-  const foreign = tokens.slice(0, found).findLastIndex(({ text }) => text === 'FOREIGN');
-  const first = foreign < 0 ? found : foreign;
+  const foreignIndex = tokens.slice(0, referencesIndex).findLastIndex(({ text }) => text === 'FOREIGN');
+  const first = foreignIndex < 0 ? referencesIndex : foreignIndex;
   const start = tokens[first - 2]?.text === 'CONSTRAINT' ? first - 2 : first;
-  const next = tokens[endOfActions(tokens, endOfParent(tokens, found + 1))];
+  const next = tokens[endOfActions(tokens, endOfParent(tokens, referencesIndex + 1))];
   const rest = `${sql.slice(0, tokens[start - 1]?.end ?? 0)} ${next === undefined ? '' : sql.slice(next.start)}`;
   return withoutReferences(rest.trim(), isRemoved);
 }
@@ -238,10 +242,13 @@ export function differsInForeignKeys(one: string, other: string): boolean {
 
 type Tables = ReadonlyMap<string, { readonly sql: string }>;
 
-/** Statements that may give tables their new columns, and keep the rows. */
-export function alterationsTo(wanted: Tables, own: Tables): string[] {
-  return [...wanted].flatMap(([name, { sql }]) => {
-    const before = own.get(name)?.sql;
+/**
+ * The ALTER TABLE statements that add and drop columns so that the current tables have the wanted ones, and keep their rows. Other
+ * differences are not handled.
+ */
+export function alterationsTo(wantedTables: Tables, currentTables: Tables): string[] {
+  return [...wantedTables].flatMap(([name, { sql }]) => {
+    const before = currentTables.get(name)?.sql;
     return before === undefined || before === sql ? [] : alterationsBetween(name, before, sql);
   });
 }
@@ -276,12 +283,14 @@ export function legacyAlterText(sql: string, before: TableShapes, after: TableSh
 
 /** The SQL that gives tables these definitions, which may differ from the old ones only in foreign keys. */
 export function definitionUpdate(tables: readonly Definition[]): string {
-  return ['PRAGMA writable_schema = ON', ...tables.map(schemaUpdate), 'PRAGMA writable_schema = RESET'].join(';\n');
+  return ['PRAGMA writable_schema = ON', ...tables.map(schemaRowUpdateSql), 'PRAGMA writable_schema = RESET'].join(
+    ';\n',
+  );
 }
 
 type TableShapes = ReadonlyMap<string, Definition>;
 type Definition = Pick<TableShape, 'name' | 'sql'>;
 
-function schemaUpdate({ name, sql }: Definition): string {
+function schemaRowUpdateSql({ name, sql }: Definition): string {
   return `UPDATE main.sqlite_schema SET sql = ${quoteString(sql)} WHERE type = 'table' AND name = ${quoteString(name)}`;
 }

@@ -1,6 +1,7 @@
 /**
  * The schema features that supported versions of SQLite treat differently. A primary refuses such a schema statement while a known replica
- * has a version that would fail on it or compute other values (invariant I7).
+ * has a version that would fail on it or compute other values, because nodes at the same position must have the same content (invariant
+ * I7).
  */
 import { QuorateError } from '../../errors/interface.ts';
 import type { ReplicaCapabilities } from '../operations/later-features.ts';
@@ -21,10 +22,10 @@ export interface SchemaStatement {
 }
 
 /** Something in a schema that versions of SQLite treat differently. */
-interface Difference {
+interface VersionDifference {
   /** The first version with the new behaviour. */
-  readonly since: string;
-  /** The replicas that cannot follow a primary on the other side of `since`. */
+  readonly sinceVersion: string;
+  /** The replicas that cannot follow a primary on the other side of `sinceVersion`. */
   readonly affects: 'older' | 'newer' | 'both';
   /** Subject of the error message. */
   readonly name: string;
@@ -33,43 +34,48 @@ interface Difference {
   isUsed(statement: SchemaStatement): boolean;
 }
 
-const convertingAlternative =
+const realConversionAdvice =
   "Declare columns that never hold reals as TEXT or INTEGER, use printf('%.2f', x), or use a generated column that is VIRTUAL and has no index.";
 
 /** The differences between the versions of SQLite in supported versions of Node.js, from 3.51 to 3.54. */
-const differences: readonly Difference[] = [
+const differences: readonly VersionDifference[] = [
   {
-    since: '3.52.0',
+    sinceVersion: '3.52.0',
     affects: 'older',
     name: 'adding or dropping a constraint with ALTER TABLE',
     alternative: 'Create a new table with the constraints, and copy the rows.',
     isUsed: altersConstraint,
   },
-  { since: '3.52.0', affects: 'older', name: 'an alias for the table that a trigger changes', isUsed: aliasesTarget },
-  newFunctions('3.52.0', ['json_array_insert', 'jsonb_array_insert']),
-  newFunctions('3.53.0', ['median', 'percentile', 'percentile_cont', 'percentile_disc']),
   {
-    since: '3.52.0',
+    sinceVersion: '3.52.0',
+    affects: 'older',
+    name: 'an alias for the table that a trigger changes',
+    isUsed: aliasesTarget,
+  },
+  addedFunctionsDifference('3.52.0', ['json_array_insert', 'jsonb_array_insert']),
+  addedFunctionsDifference('3.53.0', ['median', 'percentile', 'percentile_cont', 'percentile_disc']),
+  {
+    sinceVersion: '3.52.0',
     affects: 'both',
     name: 'a stored generated column or an index that may turn a real into text',
-    alternative: convertingAlternative,
+    alternative: realConversionAdvice,
     isUsed: (statement) => conversionsOf(statement).has('text'),
   },
   {
-    since: '3.53.2',
+    sinceVersion: '3.53.2',
     affects: 'both',
     name: 'a stored generated column or an index that may put a real into JSON',
-    alternative: convertingAlternative,
+    alternative: realConversionAdvice,
     isUsed: (statement) => conversionsOf(statement).has('json'),
   },
   {
-    since: '3.54.0',
+    sinceVersion: '3.54.0',
     affects: 'both',
     name: "the date modifiers 'end of …' and 'weekday -N'",
     isUsed: hasNewDateModifier,
   },
   {
-    since: '3.54.0',
+    sinceVersion: '3.54.0',
     affects: 'newer',
     name: 'ALTER TABLE with a column named rowid, _rowid_ or oid',
     isUsed: altersRowidName,
@@ -79,45 +85,47 @@ const differences: readonly Difference[] = [
 /**
  * Refuses a schema statement that a replica with another version of SQLite cannot apply, or applies with other results. Replicas that do
  * not send their versions refuse nothing: most of them have the same SQLite, and earlier versions of Quorate did not check it.
- * @param own version of SQLite on this node
+ * @param localVersion version of SQLite on this node
  * @throws QuorateError UNSUPPORTED_STATEMENT
  */
 export function requireCompatibleSqlite(
   statement: SchemaStatement,
-  readers: readonly ReplicaCapabilities[],
-  own = sqliteVersion,
+  replicas: readonly ReplicaCapabilities[],
+  localVersion = sqliteVersion,
 ): void {
   for (const difference of differences) {
-    const affected = readers.filter(({ versions }) => versions && isAffected(difference, own, versions.sqlite));
+    const affected = replicas.filter(
+      ({ versions }) => versions && isAffected(difference, localVersion, versions.sqlite),
+    );
     if (affected.length > 0 && difference.isUsed(statement)) {
-      throw refusal(difference, own, affected);
+      throw incompatibilityError(difference, localVersion, affected);
     }
   }
 }
 
-function isAffected({ since, affects }: Difference, own: string, other: string): boolean {
-  const isOlder = isBefore(other, since);
-  return isOlder !== isBefore(own, since) && affects !== (isOlder ? 'newer' : 'older');
+function isAffected({ sinceVersion, affects }: VersionDifference, localVersion: string, other: string): boolean {
+  const isOlder = isOlderVersion(other, sinceVersion);
+  return isOlder !== isOlderVersion(localVersion, sinceVersion) && affects !== (isOlder ? 'newer' : 'older');
 }
 
-function isBefore(version: string, other: string): boolean {
+function isOlderVersion(version: string, other: string): boolean {
   return version.localeCompare(other, 'en', { numeric: true }) < 0;
 }
 
-function refusal(
-  { name, since, alternative }: Difference,
-  own: string,
+function incompatibilityError(
+  { name, sinceVersion, alternative }: VersionDifference,
+  localVersion: string,
   affected: readonly ReplicaCapabilities[],
 ): QuorateError {
   const names = affected.map(({ replicaName }) => replicaName).join(', ');
   const described = affected.map(({ replicaName, versions }) => `${replicaName} has ${versions?.sqlite}`).join(', ');
-  const outdated = isBefore(own, since) ? 'this node' : names;
+  const outdated = isOlderVersion(localVersion, sinceVersion) ? 'this node' : names;
   const remedies = [
-    `Upgrade Node.js on ${outdated} first, to a version with SQLite ${since} or later.`,
+    `Upgrade Node.js on ${outdated} first, to a version with SQLite ${sinceVersion} or later.`,
     ...(alternative === undefined ? [] : [alternative]),
     'To forget a replica that is gone for good: quorate database forget-replica DATABASE REPLICA',
   ];
-  const message = `${name}: replicas with another version of SQLite cannot follow: this node has ${own}, ${described}`;
+  const message = `${name}: replicas with another version of SQLite cannot follow: this node has ${localVersion}, ${described}`;
   return new QuorateError('UNSUPPORTED_STATEMENT', message, { hint: remedies.join(' '), details: { replicas: names } });
 }
 
@@ -137,17 +145,19 @@ function aliasesTarget({ sql }: SchemaStatement): boolean {
 }
 
 /** Older versions accept calls in views, triggers and defaults, but then fail in reads, or in writes after a failover. */
-function newFunctions(since: string, names: readonly string[]): Difference {
+function addedFunctionsDifference(sinceVersion: string, names: readonly string[]): VersionDifference {
   const name = `the functions ${names.join(', ')}`;
-  return { since, affects: 'older', name, isUsed: ({ sql }) => calls(sql, names) };
+  return { sinceVersion, affects: 'older', name, isUsed: ({ sql }) => callsAnyFunction(sql, names) };
 }
 
 /** After these words, a name with a bracket is a table with its columns. */
-const beforeTable: ReadonlySet<string> = new Set('TABLE VIEW EXISTS INTO REFERENCES ON WITH RECURSIVE .'.split(' '));
+const keywordsBeforeTable: ReadonlySet<string> = new Set(
+  'TABLE VIEW EXISTS INTO REFERENCES ON WITH RECURSIVE .'.split(' '),
+);
 
-function calls(sql: string, names: readonly string[]): boolean {
+function callsAnyFunction(sql: string, names: readonly string[]): boolean {
   const tokens = tokenize(sql);
-  const isCall = (i: number) => tokens[i + 1]?.text === '(' && !beforeTable.has(tokens[i - 1]?.text ?? '');
+  const isCall = (i: number) => tokens[i + 1]?.text === '(' && !keywordsBeforeTable.has(tokens[i - 1]?.text ?? '');
   return tokens.some((token, i) => isCall(i) && names.includes(foldCase(identifierOf(sql, token))));
 }
 
@@ -156,7 +166,7 @@ const dateFunctions = ['date', 'time', 'datetime', 'julianday', 'unixepoch', 'st
 /** Older versions return NULL for them. */
 function hasNewDateModifier({ sql }: SchemaStatement): boolean {
   const isModifier = ({ text }: Token) => /^'(?:end of (?:day|month|year)|weekday -\d)'$/i.test(text);
-  return tokenize(sql).some(isModifier) && calls(sql, dateFunctions);
+  return tokenize(sql).some(isModifier) && callsAnyFunction(sql, dateFunctions);
 }
 
 function altersRowidName(statement: SchemaStatement): boolean {

@@ -1,6 +1,6 @@
 /**
- * SQLite's own tables `sqlite_sequence` and `sqlite_stat1` cannot have capture triggers. This file turns their content into SQL for the
- * log, and has helpers that make SQLite read its schema again.
+ * SQLite's own tables `sqlite_sequence` and `sqlite_stat1` cannot have the triggers that record changed rows for the log. This file turns
+ * their content into SQL for the log instead, and has helpers that make SQLite read its schema again.
  */
 import type { DatabaseSync } from 'node:sqlite';
 import { readRows } from '../digest/stored-rows.ts';
@@ -8,15 +8,15 @@ import { sqlLiteral } from '../sql/sql-literal.ts';
 import type { SqlValue } from '../types.ts';
 import { hasTable, internalPrefix } from './internal-schema.ts';
 
-const emptySequencesSql = 'DELETE FROM main.sqlite_sequence;';
+const clearSequencesSql = 'DELETE FROM main.sqlite_sequence;';
 
-const column = (name: string) => ({ name, affinity: 'BLOB', textual: true, untyped: true }) as const;
+const untypedColumn = (name: string) => ({ name, affinity: 'BLOB', textual: true, untyped: true }) as const;
 
 /** For reading sqlite_sequence. Clients can write any values to it. */
 export const sequenceTable = {
   name: 'sqlite_sequence',
-  keyColumns: [column('rowid')],
-  valueColumns: [column('name'), column('seq')],
+  keyColumns: [untypedColumn('rowid')],
+  valueColumns: [untypedColumn('name'), untypedColumn('seq')],
 };
 
 /** All rows of sqlite_sequence, as SQL that copies them to another database. */
@@ -24,28 +24,28 @@ export function sequencesSql(db: DatabaseSync): string {
   const inserts = [...readRows(db, sequenceTable)].map(
     ({ values }) => ` INSERT INTO main.sqlite_sequence VALUES (${values.map(sqlLiteral).join(', ')});`,
   );
-  return emptySequencesSql + inserts.join('');
+  return clearSequencesSql + inserts.join('');
 }
 
 /** Whether a schema operation contains only rows of sqlite_sequence. */
 export function isSequencesSql(sql: string): boolean {
-  return sql.startsWith(emptySequencesSql);
+  return sql.startsWith(clearSequencesSql);
 }
 
 /** Empties sqlite_stat1. The ANALYZE creates the table if it is missing. */
-const emptyStatisticsSql = 'ANALYZE main.sqlite_schema; DELETE FROM main.sqlite_stat1;';
+const clearStatisticsSql = 'ANALYZE main.sqlite_schema; DELETE FROM main.sqlite_stat1;';
 
 /** The statistics of ANALYZE, as SQL that copies them to another database. */
 export function statisticsSql(db: DatabaseSync): string {
   if (!hasTable(db, 'sqlite_stat1')) {
-    return emptyStatisticsSql;
+    return clearStatisticsSql;
   }
   const rows = db.prepare('SELECT tbl, idx, stat FROM main.sqlite_stat1 ORDER BY tbl, idx').all();
   const inserts = rows.map(({ tbl, idx, stat }) => {
     const values = [tbl, idx, stat].map((value) => sqlLiteral(value as SqlValue));
     return ` INSERT INTO main.sqlite_stat1 VALUES (${values.join(', ')});`;
   });
-  return emptyStatisticsSql + inserts.join('');
+  return clearStatisticsSql + inserts.join('');
 }
 
 /** Deletes the statistics about Quorate's internal tables, which must stay hidden. */
@@ -57,7 +57,7 @@ export function hideInternalStatistics(db: DatabaseSync): void {
 
 /** Whether a schema operation contains only statistics. */
 export function isStatisticsSql(sql: string): boolean {
-  return sql.startsWith(emptyStatisticsSql);
+  return sql.startsWith(clearStatisticsSql);
 }
 
 /**

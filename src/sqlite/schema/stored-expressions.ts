@@ -5,7 +5,7 @@
  * The types of expressions are inferred from the declared types of columns. A value without a declared type may be a real.
  */
 
-import { affinityOf } from '../../formats/interface.ts';
+import { type Affinity, affinityOf } from '../../formats/interface.ts';
 import { foldCase, identifierOf, outerTokens, type Token, tokenize } from '../sql/tokenizer.ts';
 import { addedColumn, createdTable, type DefinitionPart, parseDefinition } from './schema-statements.ts';
 
@@ -26,19 +26,19 @@ export function realConversions(
   const partsOf = (table: string) => parseDefinition(definitionOf(foldCase(table)) ?? '').parts;
   if (createdTable(sql) !== undefined) {
     const { parts } = parseDefinition(sql);
-    return new TableExpressions(parts).ofDefinitions(parts);
+    return new TableExpressions(parts).conversionsInDefinitions(parts);
   }
   const added = addedColumn(sql);
   if (added !== undefined) {
     const { parts } = parseDefinition(`(${added.definition})`);
-    return new TableExpressions([...partsOf(added.table), ...parts]).ofDefinitions(parts);
+    return new TableExpressions([...partsOf(added.table), ...parts]).conversionsInDefinitions(parts);
   }
   const tokens = tokenize(sql);
   const isIndex = tokens[0]?.text === 'CREATE' && ['INDEX', 'UNIQUE'].includes(tokens[1]?.text ?? '');
   const on = tokens.findIndex(({ text }) => text === 'ON');
   const table = tokens[on + 1];
   return isIndex && table !== undefined
-    ? new TableExpressions(partsOf(identifierOf(sql, table))).ofIndex(sql.slice(table.end))
+    ? new TableExpressions(partsOf(identifierOf(sql, table))).conversionsInIndex(sql.slice(table.end))
     : new Set();
 }
 
@@ -56,7 +56,7 @@ class TableExpressions {
   }
 
   /** Reads the stored columns among these parts of a table, and the columns that their UNIQUE constraints index. */
-  ofDefinitions(parts: readonly DefinitionPart[]): ReadonlySet<RealConversion> {
+  conversionsInDefinitions(parts: readonly DefinitionPart[]): ReadonlySet<RealConversion> {
     for (const { sql, column, names } of parts) {
       const tokens = tokenize(sql);
       const isStored = outerTokens(tokens).some((i) => ['STORED', 'UNIQUE'].includes(tokens[i]?.text ?? ''));
@@ -68,11 +68,11 @@ class TableExpressions {
   }
 
   /** @param sql `(terms) [WHERE condition]` */
-  ofIndex(sql: string): ReadonlySet<RealConversion> {
+  conversionsInIndex(sql: string): ReadonlySet<RealConversion> {
     const reader = new ExpressionReader(sql, this);
-    reader.list();
+    reader.readList();
     if (reader.accept('WHERE')) {
-      reader.expression();
+      reader.readExpression();
     }
     return this.conversions;
   }
@@ -96,8 +96,8 @@ class TableExpressions {
     const as = outerTokens(tokens)
       .map((i) => tokens[i])
       .find((token) => token?.text === 'AS');
-    const computed = as && widest(new ExpressionReader(sql.slice(as.end), this).list());
-    if (computed === 'real' && affinityOf(declared, false) === 'TEXT') {
+    const computed = as && widestType(new ExpressionReader(sql.slice(as.end), this).readList());
+    if (computed === 'real' && nonStrictAffinity(declared) === 'TEXT') {
       this.conversions.add('text');
     }
     return declaredType(declared) ?? computed ?? 'real';
@@ -106,7 +106,7 @@ class TableExpressions {
 
 /** Undefined for columns that take any value. Names such as DATETIME and UUID have numeric affinity, but are not meant for reals. */
 function declaredType(declared: string): ValueType | undefined {
-  const affinity = affinityOf(declared, false);
+  const affinity = nonStrictAffinity(declared);
   if (declared === '' || declared.toUpperCase() === 'ANY') {
     return undefined;
   }
@@ -116,7 +116,13 @@ function declaredType(declared: string): ValueType | undefined {
   return affinity === 'INTEGER' || /BOOL/i.test(declared) ? 'integer' : 'text';
 }
 
-function widest(types: readonly ValueType[]): ValueType {
+/** The affinity of a declared type in a table that is not STRICT. */
+function nonStrictAffinity(typeName: string): Affinity {
+  const isStrict = false;
+  return affinityOf(typeName, isStrict);
+}
+
+function widestType(types: readonly ValueType[]): ValueType {
   return types.includes('real') ? 'real' : types.includes('text') ? 'text' : 'integer';
 }
 
@@ -125,7 +131,7 @@ function wordSet(words: string): ReadonlySet<string> {
 }
 
 /** Functions by what they do with their arguments. All others read them as text, and return text. */
-const functions = {
+const functionsByBehaviour = {
   returnReal:
     wordSet(`acos acosh asin asinh atan atan2 atanh cos cosh degrees exp julianday ln log log10 log2 mod pi pow power
     radians round sin sinh sqrt tan tanh`),
@@ -138,16 +144,16 @@ const functions = {
 };
 
 /** Operators with an integer result, those with two characters first. */
-const conditions = '<= >= <> != == << >> = < > & | AND OR IS IN BETWEEN ESCAPE'.split(' ');
+const integerResultOperators = '<= >= <> != == << >> = < > & | AND OR IS IN BETWEEN ESCAPE'.split(' ');
 const patternOperators = ['LIKE', 'GLOB'];
-const arithmetic = ['+', '-', '*', '/', '%'];
+const arithmeticOperators = ['+', '-', '*', '/', '%'];
 
 /** Infers the types of expressions that SQLite has accepted: https://www.sqlite.org/lang_expr.html */
 class ExpressionReader {
   readonly #sql: string;
   readonly #tokens: readonly Token[];
   readonly #table: TableExpressions;
-  #at = 0;
+  #tokenIndex = 0;
 
   constructor(sql: string, table: TableExpressions) {
     this.#sql = sql;
@@ -158,8 +164,8 @@ class ExpressionReader {
   /** Skips a keyword or an operator if it comes next. Each character of an operator is a token. */
   accept(text: string): boolean {
     const texts = /\w/.test(text) ? [text] : [...text];
-    const isNext = texts.every((one, i) => this.#tokens[this.#at + i]?.text === one);
-    this.#at += isNext ? texts.length : 0;
+    const isNext = texts.every((one, i) => this.#tokens[this.#tokenIndex + i]?.text === one);
+    this.#tokenIndex += isNext ? texts.length : 0;
     return isNext;
   }
 
@@ -168,154 +174,155 @@ class ExpressionReader {
   }
 
   /** Reads `(expression, …)`. */
-  list(): ValueType[] {
+  readList(): ValueType[] {
     const types: ValueType[] = [];
     this.accept('(');
-    while (this.#at < this.#tokens.length && !this.accept(')')) {
-      types.push(this.expression());
+    while (this.#tokenIndex < this.#tokens.length && !this.accept(')')) {
+      types.push(this.readExpression());
       this.#acceptAny(['ASC', 'DESC']);
       this.accept(',');
     }
     return types;
   }
 
-  expression(): ValueType {
-    let last = this.#sum();
+  readExpression(): ValueType {
+    let last = this.#readArithmetic();
     for (let type = last; ; type = 'integer') {
       this.accept('NOT');
       if (this.#acceptAny(patternOperators)) {
         const subject = last;
-        last = this.#sum();
-        this.#convert([subject, last]);
-      } else if (this.#acceptAny(conditions)) {
-        last = this.#sum();
+        last = this.#readArithmetic();
+        this.#recordConversion([subject, last]);
+      } else if (this.#acceptAny(integerResultOperators)) {
+        last = this.#readArithmetic();
       } else if (!this.#acceptAny(['ISNULL', 'NOTNULL', 'NULL'])) {
         return type;
       }
     }
   }
 
-  #sum(): ValueType {
-    const types = [this.#concatenation()];
-    while (this.#acceptAny(arithmetic)) {
-      types.push(this.#concatenation());
+  #readArithmetic(): ValueType {
+    const types = [this.#readConcatenation()];
+    while (this.#acceptAny(arithmeticOperators)) {
+      types.push(this.#readConcatenation());
     }
     // Arithmetic reads text as a number, which may be a real.
-    return types.length > 1 && widest(types) === 'text' ? 'real' : widest(types);
+    return types.length > 1 && widestType(types) === 'text' ? 'real' : widestType(types);
   }
 
-  #concatenation(): ValueType {
-    let type = this.#operand();
+  #readConcatenation(): ValueType {
+    let type = this.#readOperand();
     for (;;) {
       const operator = ['||', '->>', '->', 'COLLATE'].find((text) => this.accept(text));
       if (operator === undefined) {
         return type;
       }
       if (operator === 'COLLATE') {
-        this.#at += 1;
+        this.#tokenIndex += 1;
         continue;
       }
-      const right = this.#operand();
-      this.#convert(operator === '||' ? [type, right] : []);
+      const right = this.#readOperand();
+      this.#recordConversion(operator === '||' ? [type, right] : []);
       type = operator === '->>' ? 'real' : 'text';
     }
   }
 
-  #operand(): ValueType {
+  #readOperand(): ValueType {
     // DISTINCT FROM is the end of the operator IS.
     if (this.#acceptAny(['-', '+', '~', 'NOT', 'DISTINCT', 'FROM'])) {
-      return this.#operand();
+      return this.#readOperand();
     }
     if (this.accept('CASE')) {
-      return this.#case();
+      return this.#readCase();
     }
-    const token = this.#tokens[this.#at];
+    const token = this.#tokens[this.#tokenIndex];
     if (token?.text === '(') {
-      return widest(this.list());
+      return widestType(this.readList());
     }
-    this.#at += 1;
+    this.#tokenIndex += 1;
     if (token?.kind === 'number') {
       return /^0x|^[\d_]+$/i.test(token.text) ? 'integer' : 'real';
     }
-    return token === undefined || token.kind === 'blob' ? 'text' : this.#named(token);
+    return token === undefined || token.kind === 'blob' ? 'text' : this.#readColumnOrCall(token);
   }
 
-  #named(token: Token): ValueType {
+  #readColumnOrCall(token: Token): ValueType {
     const name = foldCase(identifierOf(this.#sql, token));
     if (this.accept('.')) {
-      return this.#operand();
+      return this.#readOperand();
     }
-    if (this.#tokens[this.#at]?.text === '(') {
-      return name === 'cast' ? this.#cast() : this.#call(name);
+    if (this.#tokens[this.#tokenIndex]?.text === '(') {
+      return name === 'cast' ? this.#readCast() : this.#readCall(name);
     }
     // In an index, SQLite takes a string for the name of a column.
     const type = this.#table.typeOf(name);
     return token.kind === 'string' ? 'text' : type;
   }
 
-  #case(): ValueType {
+  #readCase(): ValueType {
     const results: ValueType[] = [];
-    while (this.#at < this.#tokens.length && !this.accept('END')) {
+    while (this.#tokenIndex < this.#tokens.length && !this.accept('END')) {
       const isResult = this.#acceptAny(['THEN', 'ELSE']);
       this.accept('WHEN');
-      const type = this.expression();
+      const type = this.readExpression();
       results.push(isResult ? type : 'integer');
     }
-    return widest(results);
+    return widestType(results);
   }
 
-  #cast(): ValueType {
+  #readCast(): ValueType {
     this.accept('(');
-    const type = this.expression();
+    const type = this.readExpression();
     this.accept('AS');
-    const start = this.#at;
-    for (let depth = 1; depth > 0 && this.#at < this.#tokens.length; this.#at += 1) {
-      const text = this.#tokens[this.#at]?.text;
+    const start = this.#tokenIndex;
+    for (let depth = 1; depth > 0 && this.#tokenIndex < this.#tokens.length; this.#tokenIndex += 1) {
+      const text = this.#tokens[this.#tokenIndex]?.text;
       depth += Number(text === '(') - Number(text === ')');
     }
-    const words = this.#tokens.slice(start, this.#at).map(({ text }) => text);
-    const affinity = affinityOf(words.join(' '), false);
+    const words = this.#tokens.slice(start, this.#tokenIndex).map(({ text }) => text);
+    const affinity = nonStrictAffinity(words.join(' '));
     if (affinity === 'TEXT' || affinity === 'BLOB') {
-      this.#convert([type]);
+      this.#recordConversion([type]);
       return 'text';
     }
     return affinity === 'INTEGER' ? 'integer' : 'real';
   }
 
-  #call(name: string): ValueType {
-    const first = this.#tokens[this.#at + 1];
-    const format = first?.kind === 'string' && this.#tokens[this.#at + 2]?.text === ',' ? first.text : undefined;
-    const types = this.list();
-    if (functions.returnReal.has(name) || /^jsonb?_extract$/.test(name)) {
+  #readCall(name: string): ValueType {
+    const first = this.#tokens[this.#tokenIndex + 1];
+    const format =
+      first?.kind === 'string' && this.#tokens[this.#tokenIndex + 2]?.text === ',' ? first.text : undefined;
+    const types = this.readList();
+    if (functionsByBehaviour.returnReal.has(name) || /^jsonb?_extract$/.test(name)) {
       return 'real';
     }
-    if (functions.returnArgument.has(name)) {
-      return widest(types);
+    if (functionsByBehaviour.returnArgument.has(name)) {
+      return widestType(types);
     }
-    if (functions.takeNumbersReturnInteger.has(name)) {
+    if (functionsByBehaviour.takeNumbersReturnInteger.has(name)) {
       return 'integer';
     }
     if (name.startsWith('json')) {
       // The other functions begin with a document.
-      this.#convert(/^jsonb?_(array|object|quote)$/.test(name) ? types : types.slice(1), 'json');
+      this.#recordConversion(/^jsonb?_(array|object|quote)$/.test(name) ? types : types.slice(1), 'json');
     } else if (['printf', 'format', 'strftime'].includes(name)) {
-      this.#format(format, types);
-    } else if (!functions.takeNumbers.has(name)) {
-      this.#convert(types);
+      this.#recordFormatConversions(format, types);
+    } else if (!functionsByBehaviour.takeNumbers.has(name)) {
+      this.#recordConversion(types);
     }
-    return functions.returnInteger.has(name) ? 'integer' : 'text';
+    return functionsByBehaviour.returnInteger.has(name) ? 'integer' : 'text';
   }
 
   /** Formats such as `%.2f` give the same digits in all versions. Others use the default digits or the maximum. */
-  #format(format: string | undefined, types: readonly ValueType[]): void {
+  #recordFormatConversions(format: string | undefined, types: readonly ValueType[]): void {
     if (format?.includes('%J')) {
-      this.#convert(['real']);
+      this.#recordConversion(['real']);
     } else if (format === undefined || /%[^a-z%]*(?:!|[sqwz])/i.test(format)) {
-      this.#convert(types);
+      this.#recordConversion(types);
     }
   }
 
-  #convert(types: readonly ValueType[], conversion: RealConversion = 'text'): void {
+  #recordConversion(types: readonly ValueType[], conversion: RealConversion = 'text'): void {
     if (types.includes('real')) {
       this.#table.conversions.add(conversion);
     }

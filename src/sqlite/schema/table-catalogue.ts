@@ -15,7 +15,7 @@ export interface SchemaSnapshot {
   readonly triggersFail: boolean;
   /** Names of the tables whose changes are captured as the net effect of each statement, with the SQL of their indexes. */
   readonly netTables: ReadonlyMap<string, string>;
-  /** Names of the tables that have a `replacedRowsTrigger`, because a statement may replace their rows, with the SQL of their indexes. */
+  /** Names of the tables that have an extra trigger to capture the rows that REPLACE deletes, with the SQL of their indexes. */
   readonly replacedTables: ReadonlyMap<string, string>;
   /** Some foreign key is only checked at commit. */
   readonly deferredForeignKeys: boolean;
@@ -26,7 +26,7 @@ export interface SchemaSnapshot {
   readonly miscountedTables: readonly string[];
 }
 
-const shadowSql = "SELECT name FROM pragma_table_list WHERE type = 'shadow' AND schema = 'main'";
+const shadowTableNamesSql = "SELECT name FROM pragma_table_list WHERE type = 'shadow' AND schema = 'main'";
 
 function isVirtual(sql: string | null): boolean {
   return sql?.startsWith('CREATE VIRTUAL') === true;
@@ -36,17 +36,22 @@ function isTable(row: SchemaRow): boolean {
   return row.type === 'table' && isLogical(row);
 }
 
-/** The cached schema of the main database. It is read once and then updated incrementally, each time as a new `SchemaSnapshot`. */
+/**
+ * The cached schema of the main database. It is read once and then updated incrementally, each time as a new `SchemaSnapshot`.
+ *
+ * It also records how the changes of each table are captured, that is, recorded for the log. Usually triggers record each changed row.
+ * Where they could miss a change, the net effect of the whole statement is recorded instead.
+ */
 export class TableCatalogue {
   readonly #db: DatabaseSync;
   /** All table shapes by their number. The list never shrinks, since captured changes and triggers refer to tables by number. */
   readonly #shapes: TableShape[] = [];
-  #traits = new Map<string, TriggerTraits>();
+  #traitsByTriggerSql = new Map<string, TriggerTraits>();
   #current: SchemaSnapshot;
 
   constructor(db: DatabaseSync) {
     this.#db = db;
-    this.#current = this.#read(SchemaRows.read(db).changeSince(undefined), new Map());
+    this.#current = this.#buildSnapshot(SchemaRows.read(db).changeSince(undefined), new Map());
   }
 
   get current(): SchemaSnapshot {
@@ -64,25 +69,25 @@ export class TableCatalogue {
     const change = rows.changeBy(this.#db, sql);
     // Statistics, for example, change nothing about tables.
     const isSame = ![...change.added, ...change.removed].some(isLogical);
-    this.#current = isSame ? { ...this.#current, rows: change.rows } : this.#read(change, tables);
+    this.#current = isSame ? { ...this.#current, rows: change.rows } : this.#buildSnapshot(change, tables);
     return this.#current;
   }
 
   /** Captures the changes of these tables as net effect, until the schema changes. Returns whether that is new for any. */
   captureNet(names: readonly string[]): boolean {
-    return this.#add('netTables', names);
+    return this.#addCaptureTables('netTables', names);
   }
 
   /** Captures the rows of these tables that new rows replace, until the schema changes. Returns whether that is new for any. */
   captureReplaced(names: readonly string[]): boolean {
-    return this.#add('replacedTables', names);
+    return this.#addCaptureTables('replacedTables', names);
   }
 
-  #add(kind: 'netTables' | 'replacedTables', names: readonly string[]): boolean {
-    const known = this.#current[kind];
-    const isNew = names.some((name) => !known.has(name));
+  #addCaptureTables(kind: 'netTables' | 'replacedTables', names: readonly string[]): boolean {
+    const existing = this.#current[kind];
+    const isNew = names.some((name) => !existing.has(name));
     if (isNew) {
-      const all = this.#current.rows.indexSql(new Set([...known.keys(), ...names]));
+      const all = this.#current.rows.indexSql(new Set([...existing.keys(), ...names]));
       this.#current = { ...this.#current, [kind]: all };
     }
     return isNew;
@@ -93,8 +98,8 @@ export class TableCatalogue {
     this.#current = snapshot;
   }
 
-  #read(change: SchemaChange, known: ReadonlyMap<string, TableShape>): SchemaSnapshot {
-    const tables = this.#tables(change, known);
+  #buildSnapshot(change: SchemaChange, existing: ReadonlyMap<string, TableShape>): SchemaSnapshot {
+    const tables = this.#updatedTables(change, existing);
     const traits = this.#readTriggers(change.rows.triggers);
     const all = [...tables.values()];
     return {
@@ -105,20 +110,21 @@ export class TableCatalogue {
       netTables: change.rows.indexSql(netTables(tables, traits)),
       replacedTables: new Map(),
       deferredForeignKeys: all.some((table) => table.deferredForeignKeys),
-      miscountedTables: this.#miscounted(tables, traits),
+      miscountedTables: this.#findMiscountedTables(tables, traits),
     };
   }
 
-  #tables({ removed, added }: SchemaChange, known: ReadonlyMap<string, TableShape>): Map<string, TableShape> {
-    const tables = new Map(known);
+  #updatedTables({ removed, added }: SchemaChange, existing: ReadonlyMap<string, TableShape>): Map<string, TableShape> {
+    const tables = new Map(existing);
     for (const row of removed.filter(isTable)) {
       tables.delete(row.name);
     }
     const created = added.filter(isTable);
-    const virtual = [...removed, ...created].some((row) => isVirtual(row.sql));
-    const shadows = this.#shadowTables(virtual || [...tables.values()].some((table) => table.kind === 'virtual'));
+    const changesVirtualTable = [...removed, ...created].some((row) => isVirtual(row.sql));
+    const mayHaveShadows = changesVirtualTable || [...tables.values()].some((table) => table.kind === 'virtual');
+    const shadows = mayHaveShadows ? this.#readShadowTableNames() : new Set<string>();
     // A virtual table turns other tables into its shadow tables, based on their names.
-    for (const { name, sql } of [...(virtual ? tables.values() : []), ...created]) {
+    for (const { name, sql } of [...(changesVirtualTable ? tables.values() : []), ...created]) {
       const kind = isVirtual(sql) ? 'virtual' : shadows.has(name) ? 'shadow' : 'ordinary';
       if (tables.get(name)?.kind !== kind) {
         tables.set(name, this.#readShape({ name, kind, sql: sql as string }));
@@ -128,12 +134,12 @@ export class TableCatalogue {
   }
 
   /** Names of the shadow tables, which SQLite derives from the names of virtual tables. */
-  #shadowTables(possible: boolean): Set<string> {
-    const rows = possible ? this.#db.prepare(shadowSql).all() : [];
+  #readShadowTableNames(): Set<string> {
+    const rows = this.#db.prepare(shadowTableNamesSql).all();
     return new Set(rows.map((row) => row.name as string));
   }
 
-  #miscounted(tables: ReadonlyMap<string, TableShape>, traits: readonly TableTrigger[]): string[] {
+  #findMiscountedTables(tables: ReadonlyMap<string, TableShape>, traits: readonly TableTrigger[]): string[] {
     const triggers = traits.filter((trigger) => trigger.writesOwnTableBefore);
     if (triggers.length === 0) {
       return [];
@@ -141,8 +147,10 @@ export class TableCatalogue {
     const children = [...tables.values()].filter((table) => table.deferredForeignKeys);
     const list = this.#db.prepare(`SELECT "table" AS parent FROM pragma_foreign_key_list(?, 'main')`);
     const parents = children.flatMap((table) => list.all(table.name).map((row) => row.parent as string));
-    const counted = new Set([...children.map((table) => table.name), ...parents].map((name) => name.toLowerCase()));
-    return triggers.flatMap(({ table }) => (counted.has(table.toLowerCase()) ? [table] : []));
+    const deferredKeyTables = new Set(
+      [...children.map((table) => table.name), ...parents].map((name) => name.toLowerCase()),
+    );
+    return triggers.flatMap(({ table }) => (deferredKeyTables.has(table.toLowerCase()) ? [table] : []));
   }
 
   #readShape(declaration: TableDeclaration): TableShape {
@@ -152,8 +160,13 @@ export class TableCatalogue {
   }
 
   #readTriggers(rows: readonly SchemaRow[]): TableTrigger[] {
-    const known = this.#traits;
-    this.#traits = new Map(rows.map(({ sql }) => [sql ?? '', known.get(sql ?? '') ?? triggerTraits(sql ?? '')]));
-    return rows.map((row) => ({ table: row.tbl_name, ...(this.#traits.get(row.sql ?? '') as TriggerTraits) }));
+    const existing = this.#traitsByTriggerSql;
+    this.#traitsByTriggerSql = new Map(
+      rows.map(({ sql }) => [sql ?? '', existing.get(sql ?? '') ?? triggerTraits(sql ?? '')]),
+    );
+    return rows.map((row) => ({
+      table: row.tbl_name,
+      ...(this.#traitsByTriggerSql.get(row.sql ?? '') as TriggerTraits),
+    }));
   }
 }

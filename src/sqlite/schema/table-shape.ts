@@ -1,6 +1,6 @@
 /**
- * The shape of a table is what capture and apply need to know about it: the key that identifies its rows, its stored columns, and its
- * constraints. This file derives it from the CREATE statement and SQLite's pragmas.
+ * The shape of a table is what a primary needs to capture its changed rows for the log, and a replica to apply them: the key that
+ * identifies its rows, its stored columns, and its constraints. This file derives it from the CREATE statement and SQLite's pragmas.
  */
 import type { DatabaseSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
@@ -23,8 +23,22 @@ export interface ColumnShape {
 
 type TableKind = 'ordinary' | 'shadow' | 'virtual';
 
+/** The properties of a table that follow from the keywords in its CREATE statement. */
+interface KeywordTraits {
+  readonly autoincrement: boolean;
+  /** A unique constraint of the table has ON CONFLICT REPLACE. */
+  readonly replaces: boolean;
+  /** A constraint of the table has ON CONFLICT FAIL. */
+  readonly fails: boolean;
+  /** A constraint of the table has ON CONFLICT IGNORE or ROLLBACK. */
+  readonly ignores: boolean;
+  /** A foreign key of the table is only checked at commit. */
+  readonly deferredForeignKeys: boolean;
+}
+
 /** Properties of a table in the main schema that capture and apply need. */
-export interface TableShape {
+export interface TableShape extends KeywordTraits {
+  /** Identifies this version of the table within one `TableCatalogue`. */
   readonly number: number;
   readonly name: string;
   /** The name in lower case, by which other tables and triggers may refer to it. */
@@ -37,15 +51,6 @@ export interface TableShape {
   readonly keyColumns: readonly ColumnShape[];
   /** All stored columns outside the key; without generated columns. */
   readonly valueColumns: readonly ColumnShape[];
-  readonly autoincrement: boolean;
-  /** A unique constraint of the table has ON CONFLICT REPLACE. */
-  readonly replaces: boolean;
-  /** A constraint of the table has ON CONFLICT FAIL. */
-  readonly fails: boolean;
-  /** A constraint of the table has ON CONFLICT IGNORE or ROLLBACK. */
-  readonly ignores: boolean;
-  /** A foreign key of the table is only checked at commit. */
-  readonly deferredForeignKeys: boolean;
   /** Names of the primary key columns, even if they do not identify the rows. */
   readonly primaryKey: readonly string[];
   readonly foreignKeys: readonly ForeignKeyShape[];
@@ -78,7 +83,7 @@ interface ColumnRow {
   readonly hidden: number;
 }
 
-function columnShape(row: ColumnRow, strict: boolean): ColumnShape {
+function columnShape(row: ColumnRow, { strict }: { readonly strict: boolean }): ColumnShape {
   const affinity = affinityOf(row.type, strict);
   const strictBlob = strict && row.type.toUpperCase() === 'BLOB';
   return {
@@ -106,12 +111,12 @@ function freeRowidName(declaration: TableDeclaration, columns: readonly ColumnRo
 
 /** The column that is an alias of the rowid (INTEGER PRIMARY KEY without a separate index). */
 function rowidColumn(db: DatabaseSync, name: string, keys: readonly ColumnRow[]): ColumnRow | undefined {
-  const [only] = keys;
-  if (keys.length !== 1 || only === undefined || only.type.toUpperCase() !== 'INTEGER') {
+  const [onlyKey] = keys;
+  if (keys.length !== 1 || onlyKey === undefined || onlyKey.type.toUpperCase() !== 'INTEGER') {
     return undefined;
   }
   const index = db.prepare("SELECT 1 FROM pragma_index_list(?, 'main') WHERE origin = 'pk'").get(name);
-  return index === undefined ? only : undefined;
+  return index === undefined ? onlyKey : undefined;
 }
 
 /** The options after the column list. */
@@ -121,7 +126,7 @@ function tableOptions(sql: string): { readonly strict: boolean; readonly without
   return { strict: options.includes('STRICT'), withoutRowid: options.includes('ROWID') };
 }
 
-function tableWords(sql: string) {
+function traitsFromKeywords(sql: string): KeywordTraits {
   const words = tokenize(sql).flatMap((token) => (token.kind === 'word' ? [token.text] : []));
   const afterConflict = (word: string) => words.some((text, i) => text === word && words[i - 1] === 'CONFLICT');
   return {
@@ -172,9 +177,9 @@ const maxCacheKeyLength = 4096;
 /** Returns the shape of a table. @throws QuorateError UNSUPPORTED_STATEMENT if its rows cannot be identified */
 export function readTableShape(db: DatabaseSync, declaration: TableDeclaration, number: number): TableShape {
   const key = JSON.stringify([declaration.name, declaration.kind, declaration.sql]);
-  const known = shapeCache.get(key);
-  if (known !== undefined) {
-    return { ...known, number };
+  const cached = shapeCache.get(key);
+  if (cached !== undefined) {
+    return { ...cached, number };
   }
   const shape = deriveTableShape(db, declaration, number);
   if (key.length <= maxCacheKeyLength) {
@@ -193,7 +198,7 @@ function deriveTableShape(db: DatabaseSync, declaration: TableDeclaration, numbe
     kind: declaration.kind,
     sql: declaration.sql,
     foreignKeys: /references/i.test(declaration.sql) ? readForeignKeys(db, declaration.name) : [],
-    ...tableWords(declaration.sql),
+    ...traitsFromKeywords(declaration.sql),
   };
   if (declaration.kind === 'virtual') {
     return { ...base, primaryKey: [], keyedByPrimaryKey: false, keyColumns: [], valueColumns: [] };
@@ -206,8 +211,8 @@ function deriveTableShape(db: DatabaseSync, declaration: TableDeclaration, numbe
   const keyedByPrimaryKey = withoutRowid || (declaration.kind === 'shadow' && keys.length > 0 && rowid === undefined);
   if (keyedByPrimaryKey) {
     const values = stored.filter((column) => column.pk === 0);
-    const keyColumns = shapes(keys, strict);
-    return { ...base, primaryKey, keyedByPrimaryKey, keyColumns, valueColumns: shapes(values, strict) };
+    const keyColumns = columnShapes(keys, { strict });
+    return { ...base, primaryKey, keyedByPrimaryKey, keyColumns, valueColumns: columnShapes(values, { strict }) };
   }
   const key = {
     name: rowid?.name ?? freeRowidName(declaration, columns),
@@ -221,7 +226,7 @@ function deriveTableShape(db: DatabaseSync, declaration: TableDeclaration, numbe
     primaryKey,
     keyedByPrimaryKey,
     keyColumns: [key],
-    valueColumns: withKeyCollations(db, declaration, shapes(values, strict)),
+    valueColumns: withKeyCollations(db, declaration, columnShapes(values, { strict })),
   };
 }
 
@@ -241,8 +246,8 @@ export function collateClause({ keyCollation }: Pick<ColumnShape, 'keyCollation'
   return keyCollation === undefined ? '' : ` COLLATE ${quoteIdentifier(keyCollation)}`;
 }
 
-function shapes(columns: readonly ColumnRow[], strict: boolean): ColumnShape[] {
-  return columns.map((column) => columnShape(column, strict));
+function columnShapes(columns: readonly ColumnRow[], options: { readonly strict: boolean }): ColumnShape[] {
+  return columns.map((column) => columnShape(column, options));
 }
 
 /** https://www.sqlite.org/pragma.html#pragma_table_xinfo */
@@ -251,7 +256,7 @@ const hiddenAsStoredGenerated = 3;
 /** The columns that are declared `AS (…) STORED`. They are not logged: each node computes them. */
 export function storedGeneratedColumns(db: DatabaseSync, { name, sql }: TableShape): ColumnShape[] {
   const generated = readColumns(db, name).filter(({ hidden }) => hidden === hiddenAsStoredGenerated);
-  return shapes(generated, tableOptions(sql).strict);
+  return columnShapes(generated, tableOptions(sql));
 }
 
 /** All columns of an ordinary table, including generated ones. */
@@ -270,8 +275,8 @@ export function uniqueColumns(db: DatabaseSync, table: TableShape): ReadonlySet<
     .all(table.name);
   const names = new Set(rows.map(({ name }) => name));
   const positions = [...table.valueColumns.keys()];
-  const known = positions.filter((i) => names.has(table.valueColumns[i]?.name ?? ''));
+  const indexedPositions = positions.filter((i) => names.has(table.valueColumns[i]?.name ?? ''));
   // An index of an expression or of a generated column may depend on any column.
-  const own = new Set([...table.keyColumns, ...table.valueColumns].map(({ name }) => name));
-  return new Set([...names].every((name) => own.has(name as string)) ? known : positions);
+  const storedNames = new Set([...table.keyColumns, ...table.valueColumns].map(({ name }) => name));
+  return new Set([...names].every((name) => storedNames.has(name as string)) ? indexedPositions : positions);
 }

@@ -17,8 +17,8 @@ export interface TableSuccessor {
 }
 
 /**
- * Ends a logged DROP TABLE if its transaction has a TEMP table, which the log does not show. A table that is then created under the same
- * name has its rows: Rails builds tables again in this way.
+ * A comment that is appended to a logged DROP TABLE if its transaction has a TEMP table, which the log does not show. A table that is then
+ * created under the same name is assumed to have the rows of the dropped one, because Rails rebuilds tables in this way.
  */
 export const besideTempTable = '\n/* beside a TEMP table */';
 
@@ -31,7 +31,7 @@ export function dropsTable(sql: string): boolean {
 /** The identity of a table, which stays the same when a transaction renames or rebuilds it. */
 interface Lineage {
   /** Its name before the transaction, in lower case; undefined if the transaction has created it. */
-  readonly origin: string | undefined;
+  readonly originalName: string | undefined;
   readonly renames: ColumnRename[];
 }
 
@@ -42,7 +42,7 @@ interface Lineage {
 export function tableSuccessors(operations: Uint8Array): ReadonlyMap<string, TableSuccessor> {
   const tracker = new LineageTracker();
   for (const sql of schemaStatements(operations)) {
-    tracker.change(sql);
+    tracker.applyStatement(sql);
   }
   return tracker.successors();
 }
@@ -50,91 +50,97 @@ export function tableSuccessors(operations: Uint8Array): ReadonlyMap<string, Tab
 /** Tracks the lineage of each table, statement by statement. The keys of all maps are names in lower case. */
 class LineageTracker {
   /** Tables that a statement has named, by their current names; undefined for one that is gone. */
-  readonly #tables = new Map<string, Lineage | undefined>();
+  readonly #lineageByName = new Map<string, Lineage | undefined>();
   /** The last dropped table of each name. */
   readonly #dropped = new Map<string, Lineage>();
-  /** The dropped tables whose rows may have been copied to a TEMP table; see `besideTempTable`. */
-  readonly #copied = new Map<string, Lineage | undefined>();
+  /** The dropped tables whose rows may have been copied to a TEMP table; see `tempTableMarker`. */
+  readonly #copiedToTemp = new Map<string, Lineage | undefined>();
   /** Renamed tables, by the names that they had before. */
   readonly #renamed = new Map<string, Lineage>();
   /** Dropped tables that are older than the transaction, by their names before it. */
-  readonly #ended = new Set<string>();
+  readonly #droppedOriginalNames = new Set<string>();
   /** New names as the statements have them. */
-  readonly #names = new Map<string, string>();
+  readonly #newNameSpellings = new Map<string, string>();
 
-  change(sql: string): void {
+  applyStatement(sql: string): void {
     const rename = renameIn(sql);
     const drop = droppedColumn(sql);
     const created = createdTable(sql);
     if (rename?.column !== undefined) {
-      this.#find(rename.table)?.renames.push([rename.column, rename.to]);
+      this.#lineageOf(rename.table)?.renames.push([rename.column, rename.to]);
     } else if (rename !== undefined) {
       this.#rename(rename.table, rename.to);
     } else if (drop !== undefined) {
-      this.#find(drop.table)?.renames.push([drop.column, '']);
+      this.#lineageOf(drop.table)?.renames.push([drop.column, '']);
     } else if (created !== undefined) {
-      this.#tables.set(foldCase(created), this.#copied.get(foldCase(created)) ?? { origin: undefined, renames: [] });
+      this.#lineageByName.set(
+        foldCase(created),
+        this.#copiedToTemp.get(foldCase(created)) ?? { originalName: undefined, renames: [] },
+      );
     } else if (dropsTable(sql)) {
       const name = foldCase(droppedObject(sql).name);
-      this.#copied.set(name, sql.endsWith(besideTempTable) ? this.#find(name) : undefined);
+      this.#copiedToTemp.set(name, sql.endsWith(besideTempTable) ? this.#lineageOf(name) : undefined);
       this.#drop(name);
     }
   }
 
   /** A table that no statement has named before is older than the transaction. */
-  #find(name: string): Lineage | undefined {
+  #lineageOf(name: string): Lineage | undefined {
     const folded = foldCase(name);
-    if (!this.#tables.has(folded)) {
-      this.#tables.set(folded, { origin: folded, renames: [] });
+    if (!this.#lineageByName.has(folded)) {
+      this.#lineageByName.set(folded, { originalName: folded, renames: [] });
     }
-    return this.#tables.get(folded);
+    return this.#lineageByName.get(folded);
   }
 
   #rename(from: string, to: string): void {
     const before = foldCase(from);
     const after = foldCase(to);
-    const lineage = this.#find(before);
+    const lineage = this.#lineageOf(before);
     if (lineage !== undefined) {
-      this.#tables.set(before, undefined);
+      this.#lineageByName.set(before, undefined);
       this.#renamed.set(before, lineage);
-      this.#tables.set(after, lineage.origin === undefined ? (this.#dropped.get(after) ?? lineage) : lineage);
-      this.#names.set(after, to);
+      this.#lineageByName.set(
+        after,
+        lineage.originalName === undefined ? (this.#dropped.get(after) ?? lineage) : lineage,
+      );
+      this.#newNameSpellings.set(after, to);
     }
   }
 
   #drop(name: string): void {
-    const lineage = this.#find(name);
+    const lineage = this.#lineageOf(name);
     if (lineage === undefined) {
       return;
     }
-    this.#tables.set(name, undefined);
+    this.#lineageByName.set(name, undefined);
     this.#dropped.set(name, lineage);
-    if (lineage.origin !== undefined) {
-      this.#ended.add(lineage.origin);
+    if (lineage.originalName !== undefined) {
+      this.#droppedOriginalNames.add(lineage.originalName);
     }
     // Some migrations rename the old table first, and copy its rows into a new one with the old name.
-    const [former] = [...this.#renamed].find(([, renamed]) => renamed === lineage) ?? [];
-    const next = former === undefined ? undefined : this.#tables.get(former);
-    if (former !== undefined && next !== undefined && next.origin === undefined) {
-      this.#tables.set(former, lineage);
+    const [formerName] = [...this.#renamed].find(([, renamed]) => renamed === lineage) ?? [];
+    const next = formerName === undefined ? undefined : this.#lineageByName.get(formerName);
+    if (formerName !== undefined && next !== undefined && next.originalName === undefined) {
+      this.#lineageByName.set(formerName, lineage);
     }
   }
 
   successors(): ReadonlyMap<string, TableSuccessor> {
-    const found = new Map<string, TableSuccessor>(
-      Array.from(this.#ended, (origin) => [origin, { name: undefined, renames: [] }]),
+    const result = new Map<string, TableSuccessor>(
+      Array.from(this.#droppedOriginalNames, (originalName) => [originalName, { name: undefined, renames: [] }]),
     );
-    for (const [current, lineage] of this.#tables) {
-      if (lineage?.origin !== undefined) {
-        const { origin, renames } = lineage;
-        const successor = { name: this.#names.get(current) ?? current, renames };
-        if (found.has(origin)) {
-          found.set(origin, { ...successor, isRebuilt: true });
-        } else if (origin !== current || renames.length > 0) {
-          found.set(origin, successor);
+    for (const [current, lineage] of this.#lineageByName) {
+      if (lineage?.originalName !== undefined) {
+        const { originalName, renames } = lineage;
+        const successor = { name: this.#newNameSpellings.get(current) ?? current, renames };
+        if (result.has(originalName)) {
+          result.set(originalName, { ...successor, isRebuilt: true });
+        } else if (originalName !== current || renames.length > 0) {
+          result.set(originalName, successor);
         }
       }
     }
-    return found;
+    return result;
   }
 }

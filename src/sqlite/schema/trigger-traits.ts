@@ -1,3 +1,7 @@
+/**
+ * Derives from the text of a CREATE TRIGGER statement what the trigger can do. The primary needs this to choose how it records changed rows
+ * for the log.
+ */
 import { foldCase, identifierOf, type Token, tokenize } from '../sql/tokenizer.ts';
 
 /** Effects of a trigger, derived from its text. Conservative: a trait may be set unnecessarily. */
@@ -14,13 +18,13 @@ export interface TriggerTraits {
   readonly writesOwnTableBefore: boolean;
 }
 
-const statementWords = new Set(['SELECT', 'VALUES', 'WITH', 'INSERT', 'REPLACE', 'UPDATE', 'DELETE']);
+const statementKeywords = new Set(['SELECT', 'VALUES', 'WITH', 'INSERT', 'REPLACE', 'UPDATE', 'DELETE']);
 
 /** When a trigger runs, and the position of the BEGIN of its statements. */
 export function triggerParts(tokens: readonly Token[]): Pick<TriggerTraits, 'time'> & { readonly body: number } {
   const words = wordsOf(tokens);
   // A column may also be named begin: UPDATE OF begin ON t.
-  const body = words.findIndex((word, i) => word === 'BEGIN' && statementWords.has(words[i + 1] ?? ''));
+  const body = words.findIndex((word, i) => word === 'BEGIN' && statementKeywords.has(words[i + 1] ?? ''));
   // The time follows the name, which may be qualified: CREATE TRIGGER [main .] name [time].
   const word = words[tokens[3]?.text === '.' ? 5 : 3];
   return { time: word === 'AFTER' ? 'after' : word === 'INSTEAD' ? 'instead' : 'before', body };
@@ -36,10 +40,10 @@ export function triggerTraits(sql: string): TriggerTraits {
   const words = wordsOf(tokens);
   const { time, body } = triggerParts(tokens);
   const targets = new Set(
-    tokens.flatMap((token, i) => (i > body && isTarget(tokens, i) ? [foldCase(identifierOf(sql, token))] : [])),
+    tokens.flatMap((token, i) => (i > body && isWriteTarget(tokens, i) ? [foldCase(identifierOf(sql, token))] : [])),
   );
-  const on = tokens.findIndex((token, i) => i < body && token.text === 'ON');
-  const own = tokens[on + 1];
+  const onIndex = tokens.findIndex((token, i) => i < body && token.text === 'ON');
+  const triggerTable = tokens[onIndex + 1];
   return {
     replaces: words.some((text, i) => text === 'REPLACE' && tokens[i + 1]?.text !== '('),
     fails: words.includes('FAIL'),
@@ -48,13 +52,13 @@ export function triggerTraits(sql: string): TriggerTraits {
     writesOwnTableBefore:
       time === 'before' &&
       !words.slice(0, body).includes('INSERT') &&
-      own !== undefined &&
-      targets.has(foldCase(identifierOf(sql, own))),
+      triggerTable !== undefined &&
+      targets.has(foldCase(identifierOf(sql, triggerTable))),
   };
 }
 
 /** UPDATE [OR …] name, DELETE FROM name, INTO name. */
-function isTarget(tokens: readonly Token[], at: number): boolean {
+function isWriteTarget(tokens: readonly Token[], at: number): boolean {
   const [third, second, first] = [at - 3, at - 2, at - 1].map((i) => tokens[i]?.text);
   return (
     first === 'UPDATE' ||

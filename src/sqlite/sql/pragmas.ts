@@ -37,7 +37,7 @@ const readOnlyPragmas = new Set([
 ]);
 
 /** Pragmas that the writer sets for one client's transaction. Readers ignore them, since they write nothing. */
-const transactionPragmas = new Set(['defer_foreign_keys', 'foreign_keys', 'legacy_alter_table']);
+const clientScopedPragmas = new Set(['defer_foreign_keys', 'foreign_keys', 'legacy_alter_table']);
 
 /** Switches the triggers of the schema off for the rest of a transaction. Only in a database with several primaries. */
 export const triggersPragma = 'quorate_triggers';
@@ -85,7 +85,7 @@ const reportOnlyPragmas = new Set([
 ]);
 
 /** Settings that would change the behaviour or results of statements, with a hint why they keep their default value. */
-const fixedPragmas: Readonly<Record<string, string>> = {
+const fixedPragmaHints: Readonly<Record<string, string>> = {
   case_sensitive_like: 'It would change LIKE for other clients. Use GLOB, or compare with = and substr().',
   count_changes: 'The result of a statement already includes the number of changes.',
   full_column_names: 'Name the columns of a query with AS.',
@@ -97,7 +97,7 @@ const fixedPragmas: Readonly<Record<string, string>> = {
 };
 
 /** A statement without effect, because SQLite ignores unknown pragmas. */
-const noOperation = 'PRAGMA _quorate_ignored';
+const noOpSql = 'PRAGMA _quorate_ignored';
 
 /** Parses a PRAGMA statement. Undefined if it is malformed, which SQLite then reports. */
 export function parsePragma(sql: string): PragmaCall | undefined {
@@ -126,11 +126,14 @@ const connectionPragmas = new Set(['data_version', 'database_list', 'freelist_co
 
 /** Whether the answer of a pragma depends on the content of the database. */
 export function isContentPragma({ name }: PragmaCall): boolean {
-  const others = [connectionPragmas, transactionPragmas, ignoredPragmas, reportOnlyPragmas];
-  return !Object.hasOwn(fixedPragmas, name) && !others.some((names) => names.has(name));
+  const others = [connectionPragmas, clientScopedPragmas, ignoredPragmas, reportOnlyPragmas];
+  return !Object.hasOwn(fixedPragmaHints, name) && !others.some((names) => names.has(name));
 }
 
-/** The statement to run for a client's pragma; one without effect for an ignored setting. */
+/**
+ * The statement to run for a client's pragma; one without effect for an ignored setting.
+ * @param writes whether it runs on the connection that writes
+ */
 export function pragmaToRun(sql: string, { writes }: { readonly writes: boolean }): string {
   const call = parsePragma(sql);
   if (call === undefined) {
@@ -144,21 +147,21 @@ export function pragmaToRun(sql: string, { writes }: { readonly writes: boolean 
     return "SELECT seq, name, '' AS file FROM pragma_database_list";
   }
   if (name === 'table_list') {
-    return tableList(sql, argument);
+    return tableListSql(sql, argument);
   }
   if (reportOnlyPragmas.has(name)) {
     return `PRAGMA ${name}`;
   }
-  const sets = argument !== null || name === 'incremental_vacuum' || name === 'shrink_memory';
+  const changesSetting = argument !== null || name === 'incremental_vacuum' || name === 'shrink_memory';
   const isIgnored =
     ignoredPragmas.has(name) ||
-    isDefault(call) ||
-    (transactionPragmas.has(name) && (!writes || name === 'foreign_keys'));
-  return sets && isIgnored ? noOperation : sql;
+    setsFixedPragmaToDefault(call) ||
+    (clientScopedPragmas.has(name) && (!writes || name === 'foreign_keys'));
+  return changesSetting && isIgnored ? noOpSql : sql;
 }
 
 /** `PRAGMA schema.table_list(table)` without Quorate's internal tables. */
-function tableList(sql: string, table: string | null): string {
+function tableListSql(sql: string, table: string | null): string {
   const tokens = tokenize(sql);
   const schema = tokens[2]?.text === '.' ? identifierOf(sql, tokens[1] as Token) : undefined;
   const conditions = [
@@ -170,8 +173,8 @@ function tableList(sql: string, table: string | null): string {
 }
 
 /** Whether a fixed setting is set to the value that it already has. */
-function isDefault({ name, argument }: PragmaCall): boolean {
-  return Object.hasOwn(fixedPragmas, name) && isOff(argument);
+function setsFixedPragmaToDefault({ name, argument }: PragmaCall): boolean {
+  return Object.hasOwn(fixedPragmaHints, name) && isOff(argument);
 }
 
 function isOff(argument: string | null): boolean {
@@ -180,12 +183,12 @@ function isOff(argument: string | null): boolean {
 
 /**
  * The error for a pragma on a connection that writes, or undefined if it is allowed.
- * @param isMulti whether the database has several primaries
+ * @param isMultiPrimary whether the database has several primaries
  */
-export function pragmaRefusal(call: PragmaCall, isMulti = false): QuorateError | undefined {
+export function pragmaRefusal(call: PragmaCall, { isMultiPrimary = false } = {}): QuorateError | undefined {
   const { name, argument } = call;
-  const suspendsTriggers = isMulti && name === triggersPragma && isOff(argument);
-  return suspendsTriggers || persistentPragmas.has(name) || (transactionPragmas.has(name) && name !== 'foreign_keys')
+  const disablesTriggers = isMultiPrimary && name === triggersPragma && isOff(argument);
+  return disablesTriggers || persistentPragmas.has(name) || (clientScopedPragmas.has(name) && name !== 'foreign_keys')
     ? undefined
     : readPragmaRefusal(call);
 }
@@ -193,26 +196,28 @@ export function pragmaRefusal(call: PragmaCall, isMulti = false): QuorateError |
 /** The error for a pragma on a read-only connection, or undefined if it is allowed. */
 export function readPragmaRefusal(call: PragmaCall): QuorateError | undefined {
   const { name, argument } = call;
-  if (readOnlyPragmas.has(name) || `PRAGMA ${name}` === noOperation || (argument === null && isKnown(name))) {
+  if (readOnlyPragmas.has(name) || `PRAGMA ${name}` === noOpSql || (argument === null && isReadableSetting(name))) {
     return undefined;
   }
-  const what = argument === null ? name : `${name} = ${argument}`;
-  return new QuorateError('UNSUPPORTED_STATEMENT', `PRAGMA ${what} is not allowed`, {
-    hint: Object.hasOwn(fixedPragmas, name) ? fixedPragmas[name] : 'docs/clients.md lists the supported pragmas.',
+  const pragmaText = argument === null ? name : `${name} = ${argument}`;
+  return new QuorateError('UNSUPPORTED_STATEMENT', `PRAGMA ${pragmaText} is not allowed`, {
+    hint: Object.hasOwn(fixedPragmaHints, name)
+      ? fixedPragmaHints[name]
+      : 'docs/clients.md lists the supported pragmas.',
     details: { pragma: name },
   });
 }
 
 /** Whether the value of a setting can be read; `optimize` writes. */
-function isKnown(name: string): boolean {
-  const settings = [transactionPragmas, ignoredPragmas, reportOnlyPragmas];
+function isReadableSetting(name: string): boolean {
+  const settings = [clientScopedPragmas, ignoredPragmas, reportOnlyPragmas];
   const isStored = name === 'schema_version' || (persistentPragmas.has(name) && name !== 'optimize');
-  return isStored || Object.hasOwn(fixedPragmas, name) || settings.some((names) => names.has(name));
+  return isStored || Object.hasOwn(fixedPragmaHints, name) || settings.some((names) => names.has(name));
 }
 
-/** Whether `ConnectionSettings` stores this pragma. */
+/** Whether `ConnectionSettings` stores this pragma for the client's later transactions. */
 export function isLasting({ name }: PragmaCall): boolean {
-  return transactionPragmas.has(name);
+  return clientScopedPragmas.has(name);
 }
 
 /** Whether SQLite interprets the argument of a pragma as "on". */
@@ -228,9 +233,10 @@ export function pragmaOf(sql: string): PragmaCall | undefined {
 /**
  * Whether a transaction runs with foreign keys. `PRAGMA foreign_keys` takes effect before the first other statement, because a
  * script for SQLite is not yet in a transaction there.
+ * @param pragmas the client's settings before these statements
  */
-export function enforcesForeignKeys(statements: readonly Statement[], isOnBefore = true): boolean {
-  let enforces = isOnBefore;
+export function enforcesForeignKeys(statements: readonly Statement[], pragmas: TransactionPragmas = {}): boolean {
+  let enforces = pragmas.foreignKeys ?? true;
   for (const { sql } of statements) {
     const pragma = pragmaOf(sql);
     if (pragma === undefined) {
@@ -251,7 +257,7 @@ export function pragmaStatements({ legacyAlterTable, deferForeignKeys }: Transac
   ];
 }
 
-const withoutEffect =
+const foreignKeysIgnoredWarning =
   'PRAGMA foreign_keys = OFF has no effect inside a transaction: DROP TABLE still deletes rows that reference the table with ON DELETE CASCADE. ' +
   'Run the pragma before the transaction.';
 
@@ -314,7 +320,7 @@ export class ConnectionSettings {
     if (name === 'foreign_keys' && !inTransaction) {
       this.#foreignKeys = isOn(argument);
     } else if (name === 'foreign_keys' && this.#foreignKeys && !isOn(argument)) {
-      this.#warn(withoutEffect);
+      this.#warn(foreignKeysIgnoredWarning);
     } else if (name === 'legacy_alter_table') {
       this.#legacyAlterTable = isOn(argument);
     } else if (name === 'defer_foreign_keys' && !inTransaction) {

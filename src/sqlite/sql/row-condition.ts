@@ -15,10 +15,10 @@ import { quoteIdentifier, tokenize } from './tokenizer.ts';
 const timeFunctions = new Set(['DATE', 'TIME', 'DATETIME', 'JULIANDAY', 'UNIXEPOCH', 'STRFTIME', 'TIMEDIFF']);
 
 /**
- * Nothing can interrupt a condition. These functions and operators need time in proportion to the size of the row, and return
- * nothing larger. Others can take hours or gigabytes: instr(), hex(), zeroblob() …
+ * The functions and operators that a condition may use. They need time in proportion to the size of the row, and return nothing larger.
+ * Others, such as instr(), hex() and zeroblob(), can take hours or gigabytes, and nothing can interrupt a condition.
  */
-const functions: ReadonlySet<string | null> = new Set([
+const allowedFunctions: ReadonlySet<string | null> = new Set([
   ...['->', '->>', 'abs', 'coalesce', 'glob', 'if', 'ifnull', 'iif', 'json_array_length', 'json_extract', 'json_type'],
   ...['json_valid', 'length', 'like', 'lower', 'max', 'min', 'nullif', 'octet_length', 'round', 'sign', 'substr'],
   ...['substring', 'typeof', 'unicode', 'upper'],
@@ -34,7 +34,7 @@ export function checkRowCondition(
   condition: string,
   table: { readonly name: string; readonly columns: readonly string[] },
 ): void {
-  const problem = problemIn(condition) ?? refusalOfSqlite(condition, table);
+  const problem = findTokenProblem(condition) ?? findSqliteRefusal(condition, table);
   if (problem !== undefined) {
     throw new QuorateError('INVALID_ARGUMENT', `invalid condition for ${table.name}: ${condition} (${problem})`, {
       hint: `Compare columns of the same row with constants, such as: region = 'eu'`,
@@ -42,7 +42,7 @@ export function checkRowCondition(
   }
 }
 
-function problemIn(condition: string): string | undefined {
+function findTokenProblem(condition: string): string | undefined {
   const tokens = tokenize(condition);
   let depth = 0;
   for (const [i, { kind, text }] of tokens.entries()) {
@@ -57,7 +57,7 @@ function problemIn(condition: string): string | undefined {
   return tokens.length === 0 ? 'it is empty' : undefined;
 }
 
-function refusalOfSqlite(
+function findSqliteRefusal(
   condition: string,
   { name, columns }: { readonly name: string; readonly columns: readonly string[] },
 ): string | undefined {
@@ -66,7 +66,7 @@ function refusalOfSqlite(
     const names = columns.map(quoteIdentifier);
     db.exec(`CREATE TABLE ${quoteIdentifier(name)} (${names.join(', ')})`);
     db.setAuthorizer((code, _first, called) =>
-      code === sqlite.SQLITE_FUNCTION && !functions.has(called) ? sqlite.SQLITE_DENY : sqlite.SQLITE_OK,
+      code === sqlite.SQLITE_FUNCTION && !allowedFunctions.has(called) ? sqlite.SQLITE_DENY : sqlite.SQLITE_OK,
     );
     // A comment at the end of the condition must not hide the bracket.
     db.exec(`CREATE INDEX "" ON ${quoteIdentifier(name)} (${names[0]}) WHERE (${condition}\n)`);
@@ -86,7 +86,7 @@ const limits = { length: 128 * 1024 * 1024, likePatternLength: 200 };
  */
 export class RowExpression implements Disposable {
   readonly #db: DatabaseSync;
-  readonly #insert: (marks: string) => string;
+  readonly #insertSql: (placeholders: string) => string;
   /** Prepared inserts by their list of placeholders, which differs where a text is bound as a blob. */
   readonly #statements = new Map<string, StatementSync>();
   readonly #clear: StatementSync;
@@ -104,7 +104,8 @@ export class RowExpression implements Disposable {
     this.#db.exec(`PRAGMA ignore_check_constraints = ON; ${sql}`);
     const table = quoteIdentifier(name);
     const columns = [...keyColumns, ...valueColumns].map((column) => quoteIdentifier(column.name)).join(', ');
-    this.#insert = (marks) => `INSERT INTO ${table} (${columns}) VALUES (${marks}) RETURNING (${expression}\n) IS TRUE`;
+    this.#insertSql = (placeholders) =>
+      `INSERT INTO ${table} (${columns}) VALUES (${placeholders}) RETURNING (${expression}\n) IS TRUE`;
     this.#clear = this.#db.prepare(`DELETE FROM ${table}`);
     const all = this.#db.prepare('SELECT name FROM pragma_table_xinfo(?)').all(name) as unknown as [string][];
     this.columns = all.flat();
@@ -117,7 +118,7 @@ export class RowExpression implements Disposable {
    */
   isTrue(row: readonly StoredValue[], parameters: readonly StoredValue[] = []): boolean {
     try {
-      const cells = this.#statement(row).get(...row.map(bindable), ...parameters.map(bindable));
+      const cells = this.#insertStatementFor(row).get(...row.map(toBindableValue), ...parameters.map(toBindableValue));
       this.#clear.run();
       return (cells as unknown as [bigint])[0] === 1n;
     } catch (error) {
@@ -128,12 +129,12 @@ export class RowExpression implements Disposable {
     }
   }
 
-  #statement(row: readonly StoredValue[]): StatementSync {
-    const marks = row.map((value) => (value instanceof RawText ? 'CAST(? AS TEXT)' : '?')).join(', ');
-    let statement = this.#statements.get(marks);
+  #insertStatementFor(row: readonly StoredValue[]): StatementSync {
+    const placeholders = row.map((value) => (value instanceof RawText ? 'CAST(? AS TEXT)' : '?')).join(', ');
+    let statement = this.#statements.get(placeholders);
     if (statement === undefined) {
-      statement = this.#db.prepare(this.#insert(marks));
-      this.#statements.set(marks, statement);
+      statement = this.#db.prepare(this.#insertSql(placeholders));
+      this.#statements.set(placeholders, statement);
     }
     return statement;
   }
@@ -143,24 +144,29 @@ export class RowExpression implements Disposable {
   }
 }
 
-function bindable(value: StoredValue): SqlValue {
+function toBindableValue(value: StoredValue): SqlValue {
   return value instanceof RawText ? value.bytes : value;
 }
 
-/** What can fail for some rows, such as json_extract() for text that is not JSON. Generated columns can contain it, too. */
-const canFail = /json|->|\|\||\b(abs|like|glob|replace|hex|zeroblob|printf|format|quote|concat(_ws)?|char)\b/i;
+/**
+ * Matches the functions and operators that can fail for some rows, such as json_extract() for text that is not JSON. Generated columns can
+ * contain them, too.
+ */
+const fallibleSqlPattern =
+  /json|->|\|\||\b(abs|like|glob|replace|hex|zeroblob|printf|format|quote|concat(_ws)?|char)\b/i;
 
-const matchFunction = '_quorate_matches';
+const matchFunctionName = '_quorate_matches';
 
 /** The statements that evaluate a condition for one row, by connection. */
-const statementsOf = new WeakMap<DatabaseSync, StatementSync[]>();
+const matchStatementsByConnection = new WeakMap<DatabaseSync, StatementSync[]>();
 
 /**
- * SQL for whether a row of `main.TABLE` matches a condition. A row for which the condition fails does not match, so that it cannot stop
- * the publication. SQL cannot catch errors, so a function evaluates such conditions.
+ * SQL for whether a row of `main.TABLE` matches a condition. A row for which the condition raises an error does not match, so that it
+ * cannot stop a publication (a filtered copy of a database). SQL cannot catch errors, so a JavaScript function evaluates conditions that
+ * can fail.
  */
 export function matchSql(db: DatabaseSync, { name, sql, keyColumns }: TableShape, condition: string): string {
-  if (!canFail.test(`${condition} ${sql}`)) {
+  if (!fallibleSqlPattern.test(`${condition} ${sql}`)) {
     return `(${condition}\n)`;
   }
   const table = `main.${quoteIdentifier(name)}`;
@@ -169,23 +175,26 @@ export function matchSql(db: DatabaseSync, { name, sql, keyColumns }: TableShape
   const values = keys.map(
     (key) => `typeof(${key}) = 'text', iif(typeof(${key}) = 'text', CAST(${key} AS BLOB), ${key})`,
   );
-  const isRow = keys.map((key, i) => `${key} = iif(?${2 * i + 1}, CAST(?${2 * i + 2} AS TEXT), ?${2 * i + 2})`);
-  const number = statementNumber(db, `SELECT 1 FROM ${table} WHERE ${isRow.join(' AND ')} AND (${condition}\n)`);
-  return `${matchFunction}(${number}, ${values.join(', ')})`;
+  const keyConditions = keys.map((key, i) => `${key} = iif(?${2 * i + 1}, CAST(?${2 * i + 2} AS TEXT), ?${2 * i + 2})`);
+  const number = statementNumber(
+    db,
+    `SELECT 1 FROM ${table} WHERE ${keyConditions.join(' AND ')} AND (${condition}\n)`,
+  );
+  return `${matchFunctionName}(${number}, ${values.join(', ')})`;
 }
 
 function statementNumber(db: DatabaseSync, sql: string): number {
-  const statements = statementsOf.get(db) ?? addFunction(db);
-  const known = statements.findIndex(({ sourceSQL }) => sourceSQL === sql);
-  return known === -1 ? statements.push(db.prepare(sql)) - 1 : known;
+  const statements = matchStatementsByConnection.get(db) ?? registerMatchFunction(db);
+  const index = statements.findIndex(({ sourceSQL }) => sourceSQL === sql);
+  return index === -1 ? statements.push(db.prepare(sql)) - 1 : index;
 }
 
-function addFunction(db: DatabaseSync): StatementSync[] {
+function registerMatchFunction(db: DatabaseSync): StatementSync[] {
   const statements: StatementSync[] = [];
-  db.function(matchFunction, { varargs: true, useBigIntArguments: true }, (number, ...key) =>
+  db.function(matchFunctionName, { varargs: true, useBigIntArguments: true }, (number, ...key) =>
     isMatch(statements[Number(number)], key as SqlValue[]),
   );
-  statementsOf.set(db, statements);
+  matchStatementsByConnection.set(db, statements);
   return statements;
 }
 

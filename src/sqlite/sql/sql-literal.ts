@@ -1,3 +1,7 @@
+/**
+ * Writes stored values as SQL literals that SQLite reads back exactly. `RawText` is a text value that is kept as its bytes, because it may
+ * not be valid UTF-8.
+ */
 import { RawText, type StoredValue } from '../operations/byte-reader.ts';
 import { quoteString } from './tokenizer.ts';
 

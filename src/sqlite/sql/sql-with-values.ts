@@ -3,21 +3,24 @@ import type { SqlValue } from '../types.ts';
 import { sqlLiteral } from './sql-literal.ts';
 import { nextToken } from './tokenizer.ts';
 
-/** The text of a statement with its values instead of the parameters, for people. `values` are in SQLite's numbering. */
+/**
+ * The text of a statement with its bound values in place of the parameters, for display, like sqlite3_expanded_sql. `values` are in the
+ * order of SQLite's parameter numbers.
+ */
 export function sqlWithValues(sql: string, { names }: ParameterList, values: readonly SqlValue[]): string {
   const parts: string[] = [];
-  let end = 0;
-  let last = -1;
+  let copiedUpTo = 0;
+  let highestIndex = -1;
   for (let token = nextToken(sql, 0); token !== undefined; token = nextToken(sql, token.end)) {
     if (token.kind === 'parameter') {
-      const known = token.text === '?' ? -1 : names.indexOf(token.text);
-      const index = known < 0 ? last + 1 : known;
-      last = Math.max(last, index);
+      const namedIndex = token.text === '?' ? -1 : names.indexOf(token.text);
+      const index = namedIndex < 0 ? highestIndex + 1 : namedIndex;
+      highestIndex = Math.max(highestIndex, index);
       // SQLite binds NaN as NULL.
       const value = Number.isNaN(values[index]) ? null : values[index];
-      parts.push(sql.slice(end, token.start), sqlLiteral(value ?? null));
-      end = token.end;
+      parts.push(sql.slice(copiedUpTo, token.start), sqlLiteral(value ?? null));
+      copiedUpTo = token.end;
     }
   }
-  return [...parts, sql.slice(end)].join('');
+  return [...parts, sql.slice(copiedUpTo)].join('');
 }

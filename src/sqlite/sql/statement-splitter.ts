@@ -4,7 +4,7 @@ import type { StatementKind } from '../types.ts';
 import { nextToken, type Token } from './tokenizer.ts';
 
 /** EXPLAIN QUERY PLAN CREATE TEMP TRIGGER: TRIGGER is at most the sixth word. */
-const headWords = 6;
+const maxWordsUpToTrigger = 6;
 
 const wordsBeforeTrigger = new Set(['TEMP', 'TEMPORARY', 'EXPLAIN', 'QUERY', 'PLAN']);
 
@@ -13,26 +13,26 @@ const wordsBeforeTrigger = new Set(['TEMP', 'TEMPORARY', 'EXPLAIN', 'QUERY', 'PL
  * sqlite3_complete (https://sqlite.org/c3ref/complete.html): BEGIN and END can also be column names, and END also closes CASE.
  */
 class StatementBoundary {
-  #words = 0;
-  #creates = false;
+  #tokenCount = 0;
+  #followsCreate = false;
   #isTrigger = false;
-  #begun = false;
+  #hasSeenBegin = false;
   /** The relevant part of the last two tokens: `;` or `; END`. */
   #tail: '' | ';' | '; END' = '';
 
-  get insideBody(): boolean {
-    return this.#begun && this.#tail !== '; END';
+  get isInsideTriggerBody(): boolean {
+    return this.#hasSeenBegin && this.#tail !== '; END';
   }
 
   feed(token: Token): void {
-    this.#words++;
+    this.#tokenCount++;
     const word = token.kind === 'word' ? token.text : '';
     if (this.#isTrigger) {
-      this.#begun ||= word === 'BEGIN';
+      this.#hasSeenBegin ||= word === 'BEGIN';
       this.#tail = this.#tail === ';' && word === 'END' ? '; END' : token.text === ';' ? ';' : '';
-    } else if (this.#words <= headWords) {
-      this.#isTrigger = this.#creates && word === 'TRIGGER';
-      this.#creates = word === 'CREATE' || (this.#creates && wordsBeforeTrigger.has(word));
+    } else if (this.#tokenCount <= maxWordsUpToTrigger) {
+      this.#isTrigger = this.#followsCreate && word === 'TRIGGER';
+      this.#followsCreate = word === 'CREATE' || (this.#followsCreate && wordsBeforeTrigger.has(word));
     }
   }
 }
@@ -75,17 +75,17 @@ export interface TurnOptions {
 
 /** Like `splitStatements`, but lets other work run meanwhile. Returns one statement more than the maximum if there are more. */
 export async function splitCooperatively(sql: string, { maxStatements, turn }: TurnOptions): Promise<string[]> {
-  const parts = scanInParts(sql, maxStatements);
-  let part = parts.next();
-  while (part.done !== true) {
+  const scanner = scanInSlices(sql, maxStatements);
+  let progress = scanner.next();
+  while (progress.done !== true) {
     await turn();
-    part = parts.next();
+    progress = scanner.next();
   }
-  const { statements, last } = part.value;
+  const { statements, last } = progress.value;
   return last === '' ? statements : [...statements, last];
 }
 
-interface Scan {
+interface ScanResult {
   readonly statements: string[];
   /** Offset after the last semicolon. */
   readonly restStart: number;
@@ -93,20 +93,20 @@ interface Scan {
   readonly last: string;
 }
 
-function scan(sql: string, maxStatements = Number.POSITIVE_INFINITY): Scan {
-  const parts = scanInParts(sql, maxStatements);
-  let part = parts.next();
-  while (part.done !== true) {
-    part = parts.next();
+function scan(sql: string, maxStatements = Number.POSITIVE_INFINITY): ScanResult {
+  const scanner = scanInSlices(sql, maxStatements);
+  let progress = scanner.next();
+  while (progress.done !== true) {
+    progress = scanner.next();
   }
-  return part.value;
+  return progress.value;
 }
 
-/** Number of tokens in a part; they take a few milliseconds. */
-const partTokens = 20_000;
+/** Number of tokens that are scanned between two pauses; they take a few milliseconds. */
+const tokensPerSlice = 20_000;
 
-/** Yields after each part of a text. Stops when there are more statements than the maximum. */
-function* scanInParts(sql: string, maxStatements: number): Generator<void, Scan> {
+/** Scans a text, and yields after every `tokensPerSlice` tokens. Stops when there are more statements than the maximum. */
+function* scanInSlices(sql: string, maxStatements: number): Generator<void, ScanResult> {
   let tokens = 0;
   const statements: string[] = [];
   let start = -1;
@@ -115,10 +115,10 @@ function* scanInParts(sql: string, maxStatements: number): Generator<void, Scan>
   let boundary = new StatementBoundary();
   for (let token = nextToken(sql, 0); token !== undefined; token = nextToken(sql, token.end)) {
     tokens += 1;
-    if (tokens % partTokens === 0) {
+    if (tokens % tokensPerSlice === 0) {
       yield;
     }
-    if (token.text === ';' && token.kind === 'symbol' && !boundary.insideBody) {
+    if (token.text === ';' && token.kind === 'symbol' && !boundary.isInsideTriggerBody) {
       if (start >= 0) {
         statements.push(sql.slice(start, end));
       }
@@ -165,13 +165,13 @@ const kindsByKeyword: Readonly<Record<string, StatementKind>> = {
 /** The verb of `WITH a (b) AS (…), … verb`: the first word after a closing parenthesis that is not AS. */
 function verbAfterWith(sql: string, first: Token): string {
   let depth = 0;
-  let closed = false;
+  let followsClosingBracket = false;
   for (let token = nextToken(sql, first.end); token !== undefined; token = nextToken(sql, token.end)) {
-    if (closed && depth === 0 && token.kind === 'word' && token.text !== 'AS') {
+    if (followsClosingBracket && depth === 0 && token.kind === 'word' && token.text !== 'AS') {
       return token.text;
     }
-    closed = token.text === ')';
-    depth += token.text === '(' ? 1 : closed ? -1 : 0;
+    followsClosingBracket = token.text === ')';
+    depth += token.text === '(' ? 1 : followsClosingBracket ? -1 : 0;
   }
   return '';
 }

@@ -29,7 +29,7 @@ export interface StatementText {
   /** Whether it does not change the content. */
   readonly isReadOnly: boolean;
   readonly command: TransactionCommand | undefined;
-  /** A pragma that `ConnectionSettings` stores, if the statement sets or reads one. */
+  /** A pragma that is stored for the client's later transactions, such as `foreign_keys`, if the statement sets or reads one. */
   readonly setting: PragmaCall | undefined;
 }
 
@@ -42,7 +42,7 @@ export function readStatements(text: string): StatementText[] {
 export function readStatement(sql: string): StatementText {
   const kind = classify(sql);
   const verb = verbOf(sql);
-  const command = kind === 'transaction-control' ? readCommand(sql) : undefined;
+  const command = kind === 'transaction-control' ? parseTransactionCommand(sql) : undefined;
   const pragma = kind === 'pragma' ? parsePragma(sql) : undefined;
   return {
     sql,
@@ -62,28 +62,28 @@ function isReadOnlyCommand(command: TransactionCommand | undefined): boolean {
 }
 
 /** Parses a transaction statement; undefined if it is malformed, which SQLite then reports. */
-function readCommand(sql: string): TransactionCommand | undefined {
+function parseTransactionCommand(sql: string): TransactionCommand | undefined {
   const tokens = tokenize(sql);
   const words = tokens.map((token) => (token.kind === 'word' ? token.text : ''));
   switch (words[0]) {
     case 'BEGIN':
-      return readBegin(words);
+      return parseBegin(words);
     case 'COMMIT':
     case 'END':
       return tokens.length === 1 || (tokens.length === 2 && words[1] === 'TRANSACTION')
         ? { action: 'commit' }
         : undefined;
     case 'ROLLBACK':
-      return readRollback(sql, tokens, words);
+      return parseRollback(sql, tokens, words);
     case 'SAVEPOINT':
-      return named('savepoint', sql, tokens, 1);
+      return namedSavepointCommand('savepoint', sql, tokens, 1);
     default:
-      return named('release', sql, tokens, words[1] === 'SAVEPOINT' && tokens.length > 2 ? 2 : 1);
+      return namedSavepointCommand('release', sql, tokens, words[1] === 'SAVEPOINT' && tokens.length > 2 ? 2 : 1);
   }
 }
 
 /** Some clients send `BEGIN TRANSACTION READONLY` for read-only transactions; for SQLite, READONLY is a name. */
-function readBegin(words: readonly string[]): TransactionCommand | undefined {
+function parseBegin(words: readonly string[]): TransactionCommand | undefined {
   const [, ...rest] = words;
   const modes = rest.filter((word) => word !== 'TRANSACTION');
   const mode = modes[0] ?? 'DEFERRED';
@@ -99,13 +99,17 @@ function readBegin(words: readonly string[]): TransactionCommand | undefined {
   return mode === 'IMMEDIATE' || mode === 'EXCLUSIVE' ? { action: 'begin', mode: 'immediate' } : undefined;
 }
 
-function readRollback(sql: string, tokens: readonly Token[], words: readonly string[]): TransactionCommand | undefined {
+function parseRollback(
+  sql: string,
+  tokens: readonly Token[],
+  words: readonly string[],
+): TransactionCommand | undefined {
   const rest = words[1] === 'TRANSACTION' ? 2 : 1;
   if (tokens.length === rest) {
     return { action: 'rollback' };
   }
   return words[rest] === 'TO'
-    ? named(
+    ? namedSavepointCommand(
         'rollback-to',
         sql,
         tokens,
@@ -114,7 +118,7 @@ function readRollback(sql: string, tokens: readonly Token[], words: readonly str
     : undefined;
 }
 
-function named(
+function namedSavepointCommand(
   action: SavepointCommand['action'],
   sql: string,
   tokens: readonly Token[],
@@ -146,11 +150,11 @@ export function savepointsAfter({ action, name }: SavepointCommand, savepoints: 
  * Maximum number of open savepoints in a transaction, and maximum length of a name, to limit the memory that a client can use.
  */
 const maxSavepoints = 10_000;
-const maxSavepointName = 1_000;
+const maxSavepointNameLength = 1_000;
 
 /** @throws QuorateError OVERLOADED when the transaction has reached the limit */
-export function requireSavepointRoom(open: number): void {
-  if (open >= maxSavepoints) {
+export function requireSavepointRoom(openCount: number): void {
+  if (openCount >= maxSavepoints) {
     throw new QuorateError('OVERLOADED', `the limit of ${maxSavepoints} open savepoints is reached`, {
       hint: 'RELEASE savepoints that are no longer needed.',
       details: { limit: maxSavepoints },
@@ -158,7 +162,7 @@ export function requireSavepointRoom(open: number): void {
   }
 }
 
-function refuse(keyword: string): never {
+function refuseTransactionControl(keyword: string): never {
   throw new QuorateError('UNSUPPORTED_STATEMENT', `${keyword} is not allowed here`, {
     hint: 'Omit BEGIN and COMMIT: the statements run as one transaction. For a transaction over several calls, use db.transaction(async (tx) => …).',
   });
@@ -175,9 +179,9 @@ export function parseSavepoint(sql: string): SavepointCommand {
   const words = tokens.map((token) => (token.kind === 'word' ? token.text : ''));
   const keyword = words[0] ?? '';
   const last = tokens.at(-1);
-  const toAt = words.indexOf('TO');
-  if ((keyword === 'ROLLBACK' && toAt < 1) || !['SAVEPOINT', 'RELEASE', 'ROLLBACK'].includes(keyword)) {
-    refuse(keyword);
+  const toIndex = words.indexOf('TO');
+  if ((keyword === 'ROLLBACK' && toIndex < 1) || !['SAVEPOINT', 'RELEASE', 'ROLLBACK'].includes(keyword)) {
+    refuseTransactionControl(keyword);
   }
   const name = last === undefined ? '' : foldCase(identifierOf(sql, last));
   if (isInternalName(name)) {
@@ -185,11 +189,15 @@ export function parseSavepoint(sql: string): SavepointCommand {
       hint: 'Choose a name that does not start with _quorate_.',
     });
   }
-  if (name.length > maxSavepointName) {
-    throw new QuorateError('MESSAGE_TOO_LARGE', `the savepoint name is longer than ${maxSavepointName} characters`, {
-      hint: 'Use a shorter name.',
-      details: { limit: maxSavepointName },
-    });
+  if (name.length > maxSavepointNameLength) {
+    throw new QuorateError(
+      'MESSAGE_TOO_LARGE',
+      `the savepoint name is longer than ${maxSavepointNameLength} characters`,
+      {
+        hint: 'Use a shorter name.',
+        details: { limit: maxSavepointNameLength },
+      },
+    );
   }
   const actions = { SAVEPOINT: 'savepoint', RELEASE: 'release', ROLLBACK: 'rollback-to' } as const;
   return { action: actions[keyword as keyof typeof actions], name };
@@ -206,7 +214,7 @@ export function refuseLoneSavepoint(statements: readonly Statement[]): void {
 }
 
 /** Keywords before a table that is read; `x IN t` reads t, too. */
-const beforeTables = new Set(['FROM', 'IN']);
+const keywordsBeforeTable = new Set(['FROM', 'IN']);
 
 /**
  * Whether the result of a read depends on the content of the database. `SELECT changes()`, `SELECT random()` and `PRAGMA
@@ -215,7 +223,7 @@ const beforeTables = new Set(['FROM', 'IN']);
 export function readsContent(sql: string): boolean {
   const pragma = pragmaOf(sql);
   return pragma === undefined
-    ? tokenize(sql).some(({ kind, text }) => kind === 'word' && beforeTables.has(text))
+    ? tokenize(sql).some(({ kind, text }) => kind === 'word' && keywordsBeforeTable.has(text))
     : isContentPragma(pragma);
 }
 
@@ -224,16 +232,17 @@ export function readsContent(sql: string): boolean {
  * between its statements; inside one, the pragma has no effect, and `DROP TABLE` would delete rows that the script wants to keep.
  */
 export class ForeignKeysWatch {
-  #enforces = true;
-  #hasBegun = false;
-  #isLate = false;
+  #enforcesForeignKeys = true;
+  #hasSeenStatement = false;
+  /** Whether a pragma after the first statement has asked for another value than the one in effect. */
+  #hasIneffectivePragma = false;
 
   /** Checks the next statement. @throws QuorateError INVALID_ARGUMENT when it relies on a pragma without effect */
   check(sql: string): void {
     const pragma = pragmaOf(sql);
     if (pragma === undefined) {
-      this.#hasBegun = true;
-      if (this.#isLate && changesRows(sql)) {
+      this.#hasSeenStatement = true;
+      if (this.#hasIneffectivePragma && changesRows(sql)) {
         throw new QuorateError(
           'INVALID_ARGUMENT',
           'PRAGMA foreign_keys has no effect in the middle of a script, but a later statement relies on it',
@@ -244,8 +253,8 @@ export class ForeignKeysWatch {
       }
     } else if (pragma.name === 'foreign_keys' && pragma.argument !== null) {
       const enforces = isOn(pragma.argument);
-      this.#isLate = this.#hasBegun && enforces !== this.#enforces;
-      this.#enforces = this.#hasBegun ? this.#enforces : enforces;
+      this.#hasIneffectivePragma = this.#hasSeenStatement && enforces !== this.#enforcesForeignKeys;
+      this.#enforcesForeignKeys = this.#hasSeenStatement ? this.#enforcesForeignKeys : enforces;
     }
   }
 }

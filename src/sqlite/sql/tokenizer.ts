@@ -1,6 +1,5 @@
-import { foldCase } from '../../formats/interface.ts';
-
 /** A tokenizer for SQLite's dialect of SQL, with helpers to read and edit statements token by token. */
+import { foldCase } from '../../formats/interface.ts';
 
 /** Kinds of SQL tokens. Comments and whitespace are not tokens. */
 export type TokenKind =
@@ -25,17 +24,17 @@ export interface Token {
 }
 
 /** SQLite treats a vertical tab as whitespace only after another whitespace character. */
-const blank = /(?:[ \t\n\f\r][ \t\n\v\f\r]*|\uFEFF)+/y;
-const wordStart = /[A-Za-z_\u0080-\uFFFF]/;
-const word = /[A-Za-z0-9_$\u0080-\uFFFF]+/y;
-const number = /0[xX][0-9a-fA-F]+|(?:[0-9][0-9_]*\.?[0-9_]*|\.[0-9][0-9_]*)(?:[eE][+-]?[0-9]+)?/y;
+const whitespacePattern = /(?:[ \t\n\f\r][ \t\n\v\f\r]*|\uFEFF)+/y;
+const wordStartPattern = /[A-Za-z_\u0080-\uFFFF]/;
+const wordPattern = /[A-Za-z0-9_$\u0080-\uFFFF]+/y;
+const numberPattern = /0[xX][0-9a-fA-F]+|(?:[0-9][0-9_]*\.?[0-9_]*|\.[0-9][0-9_]*)(?:[eE][+-]?[0-9]+)?/y;
 const questionParameter = /\?[0-9]*/y;
 /**
  * `:a`, `@a`, `$a`, and Tcl forms such as `:a::b(c)`. SQLite refuses an unclosed bracket; accepting it here avoids searching the
  * rest of the text for each one.
  */
 const namedParameter = /[:@#$](?:::)*[A-Za-z0-9_$\u0080-\uFFFF](?:[A-Za-z0-9_$\u0080-\uFFFF]|::)*(?:\([^)\s]*\)?)?/y;
-const digit = /[0-9]/;
+const digitPattern = /[0-9]/;
 /** Clears the bit that distinguishes lower case from upper case in ASCII. */
 const upperCaseMask = 0xdf;
 
@@ -49,7 +48,7 @@ function skipBlanksAndComments(sql: string, offset: number): number {
   let at = offset;
   for (;;) {
     const start = at;
-    at = matchEnd(blank, sql, at);
+    at = matchEnd(whitespacePattern, sql, at);
     if (sql.startsWith('--', at)) {
       const lineEnd = sql.indexOf('\n', at);
       at = lineEnd < 0 ? sql.length : lineEnd + 1;
@@ -74,13 +73,13 @@ function quotedEnd(sql: string, offset: number): number {
   return at < 0 ? sql.length : at + 1;
 }
 
-function quoted(kind: TokenKind, sql: string, start: number, quote = start): Token {
+function quotedToken(kind: TokenKind, sql: string, start: number, quote = start): Token {
   const end = quotedEnd(sql, quote);
   return { kind, text: sql.slice(start, end), start, end };
 }
 
 function wordToken(sql: string, start: number): Token {
-  const end = matchEnd(word, sql, start);
+  const end = matchEnd(wordPattern, sql, start);
   return { kind: 'word', text: sql.slice(start, end).toUpperCase(), start, end };
 }
 
@@ -99,18 +98,18 @@ export function nextToken(sql: string, offset: number): Token | undefined {
     return undefined;
   }
   if ((first === 'x' || first === 'X') && sql[start + 1] === "'") {
-    return quoted('blob', sql, start, start + 1);
+    return quotedToken('blob', sql, start, start + 1);
   }
-  if (wordStart.test(first)) {
+  if (wordStartPattern.test(first)) {
     return wordToken(sql, start);
   }
   switch (first) {
     case "'":
-      return quoted('string', sql, start);
+      return quotedToken('string', sql, start);
     case '"':
     case '`':
     case '[':
-      return quoted('quoted', sql, start);
+      return quotedToken('quoted', sql, start);
     case '?':
       return patternToken('parameter', questionParameter, sql, start);
     case ':':
@@ -119,8 +118,8 @@ export function nextToken(sql: string, offset: number): Token | undefined {
     case '$':
       return patternToken('parameter', namedParameter, sql, start);
     default:
-      return digit.test(first) || first === '.'
-        ? patternToken('number', number, sql, start)
+      return digitPattern.test(first) || first === '.'
+        ? patternToken('number', numberPattern, sql, start)
         : { kind: 'symbol', text: first, start, end: start + 1 };
   }
 }
@@ -143,8 +142,8 @@ export function firstKeyword(sql: string): string {
 /** Whether a statement starts with this keyword, given in upper case. The first letter is enough to exclude most statements. */
 export function startsWithKeyword(sql: string, keyword: string): boolean {
   const letter = sql.charCodeAt(0) & upperCaseMask;
-  const isOther = letter >= 0x41 && letter <= 0x5a && letter !== keyword.charCodeAt(0);
-  return !isOther && firstKeyword(sql) === keyword;
+  const startsWithOtherLetter = letter >= 0x41 && letter <= 0x5a && letter !== keyword.charCodeAt(0);
+  return !startsWithOtherLetter && firstKeyword(sql) === keyword;
 }
 
 /** The identifier in a word, quoted or string token; other tokens unchanged. */
